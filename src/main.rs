@@ -3,10 +3,10 @@
 use anyhow::Context;
 use clap::Parser;
 use lvs_worker::AgentError;
-use lvs_base::{errors::with_sources, io::{memory, privilege::{AGENT, allow_many_files, give_up}}};
+use lvs_base::{errors::with_sources, io::{memory, privilege::{AGENT, raise_open_file_limit, drop_privileges}}};
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, args::LogArgs};
 use lvs_model::{config::{AgentConfig, LoadError, load_agent}, node::guard_addr};
-use lvs_vip::guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::Word};
+use lvs_vip::guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::SdNotify};
 use lvs_health::io::script_runner;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -14,12 +14,12 @@ fn main() -> ExitCode {
     lvs_base::build_info::set_commit(option_env!("LVS_AGENT_COMMIT").unwrap_or_default());
     let args = match Args::try_parse() {
         Ok(args) => args,
-        Err(error) => return lvs_cli::wrong_usage(&error),
+        Err(error) => return lvs_cli::usage_error(&error),
     };
     match &args.command {
-        CliCommand::Run(log) => ended(&args, log, |config| start_guard(config, |process| args.for_child(process, log))),
-        CliCommand::Worker(log) => ended(&args, log, |config| start_worker(config, &args)),
-        CliCommand::ScriptRunner(log) => ended(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?)),
+        CliCommand::Run(log) => run_process(&args, log, |config| start_guard(config, |process| args.for_child(process, log))),
+        CliCommand::Worker(log) => run_process(&args, log, |config| start_worker(config, &args)),
+        CliCommand::ScriptRunner(log) => run_process(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?)),
         _ => lvs_cli::run(&args),
     }
 }
@@ -39,9 +39,9 @@ fn start_guard(config: AgentConfig, arguments: impl Fn(&str) -> Vec<OsString>) -
 /// Runs the worker process.
 fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
     // Drop capabilities before any thread starts, since they are per thread.
-    give_up(&AGENT, &[])?;
-    allow_many_files();
-    memory::give_back_heap();
+    drop_privileges(&AGENT, &[])?;
+    raise_open_file_limit();
+    memory::configure_allocator();
     // One thread: the worker mostly waits, and two would wake each other for every datagram. Disk
     // I/O has its own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -61,19 +61,19 @@ fn with_socket(loaded: Result<AgentConfig, LoadError>, socket: Option<&Path>) ->
 
 /// Shows the failure in `systemctl status`. The unit does not restart for this, since only an
 /// operator can fix the file.
-fn tell_service_manager(failure: &CommandFailure) {
+fn notify_service_manager(failure: &CommandFailure) {
     let lines: Vec<&str> = failure.lines.iter().take(2).filter_map(|detail| detail.lines().next()).collect();
-    ServiceManager::from_environment().tell(&[Word::Status(lines.join(": "))]);
+    ServiceManager::from_environment().notify(&[SdNotify::Status(lines.join(": "))]);
 }
 
 /// Loads the configuration, starts logging, runs one of the agent's processes, and logs its
 /// failure.
-fn ended(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow::Result<()>) -> ExitCode {
+fn run_process(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow::Result<()>) -> ExitCode {
     let config = match with_socket(load_agent(&args.config_path()), args.socket.as_deref()) {
         Ok(config) => config,
         Err(error) => {
             let failure = error.into();
-            tell_service_manager(&failure);
+            notify_service_manager(&failure);
             return lvs_cli::fail(&failure);
         }
     };

@@ -75,12 +75,12 @@ fn replay(dir: &Path, args: &[&str], mut agent: MockAgent<'_>) -> io::Result<Out
 }
 
 /// Sentences may be reworded. All other values must be identical.
-fn is_same_value(recorded: &Value, today: &Value) -> bool {
-    recorded == today || (today.is_string() && recorded.as_str().is_some_and(|text| text.contains(' ')))
+fn is_same_value(recorded: &Value, current: &Value) -> bool {
+    recorded == current || (current.is_string() && recorded.as_str().is_some_and(|text| text.contains(' ')))
 }
 
-fn is_same_type(recorded: &Value, today: &Value) -> bool {
-    recorded.is_null() || today.is_null() || discriminant(recorded) == discriminant(today)
+fn is_same_type(recorded: &Value, current: &Value) -> bool {
+    recorded.is_null() || current.is_null() || discriminant(recorded) == discriminant(current)
 }
 
 fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<String> {

@@ -18,16 +18,16 @@ use serde::{Serialize, de::DeserializeOwned};
 /// A parser's result. A violated invariant panics instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    Taken,
+    Accepted,
     /// With a one-line reason.
-    Refused(String),
+    Rejected(String),
 }
 
 impl<T, E: std::error::Error + 'static> From<Result<T, E>> for Outcome {
     fn from(result: Result<T, E>) -> Self {
         match result {
-            Ok(_) => Outcome::Taken,
-            Err(error) => Outcome::Refused(lvs_base::errors::with_sources(&error)),
+            Ok(_) => Outcome::Accepted,
+            Err(error) => Outcome::Rejected(lvs_base::errors::with_sources(&error)),
         }
     }
 }
@@ -73,7 +73,7 @@ pub fn targets() -> Vec<Target> {
 }
 
 /// Decodes a value with the project's codec, and checks that it round-trips.
-fn coded<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Outcome {
+fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Outcome {
     let value = match codec::decode::<T>(bytes, limit) {
         Ok(value) => value,
         Err(error) => return Err::<(), _>(error).into(),
@@ -81,15 +81,15 @@ fn coded<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Outcome
     let written = codec::encode(&value, usize::MAX).expect("a decoded value can be encoded");
     let again = codec::decode::<T>(&written, usize::MAX).expect("an encoded value can be decoded");
     assert_eq!(codec::encode(&again, usize::MAX).expect("it was encoded before"), written, "the round trip changed the value");
-    Outcome::Taken
+    Outcome::Accepted
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
     codec::encode(value, usize::MAX).expect("samples can be encoded")
 }
 
-fn refused(why: &str) -> Outcome {
-    Outcome::Refused(why.to_owned())
+fn rejected(why: &str) -> Outcome {
+    Outcome::Rejected(why.to_owned())
 }
 
 #[cfg(test)]
@@ -102,7 +102,7 @@ mod tests {
             assert!(!target.seeds.is_empty(), "{} has no seeds", target.name);
             for (at, seed) in target.seeds.iter().enumerate() {
                 assert!(seed.len() <= target.max_bytes, "{} seed {at}", target.name);
-                assert_eq!((target.parse)(seed), Outcome::Taken, "{} seed {at}", target.name);
+                assert_eq!((target.parse)(seed), Outcome::Accepted, "{} seed {at}", target.name);
             }
         }
     }

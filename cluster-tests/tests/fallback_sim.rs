@@ -20,7 +20,7 @@ fn seeds() -> std::ops::RangeInclusive<u64> {
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn one_director_a_network_serves_and_two_never_for_long() {
+fn each_lan_converges_to_one_holder() {
     let mut taken = 0;
     for seed in seeds() {
         let mut world = World::new(seed, Rules::ON);
@@ -42,36 +42,36 @@ fn found(rules: Rules, wanted: Violation) -> bool {
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn two_take_it_if_answers_to_probes_keep_nobody_out() {
-    assert!(found(Rules { probe: false, ..Rules::ON }, Violation::TwoTook));
+fn ignoring_probe_replies_causes_double_takeover() {
+    assert!(found(Rules { probe: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn two_have_it_for_long_if_nobody_yields_to_what_arp_says() {
-    assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::TwoForLong));
+fn ignoring_arp_conflicts_causes_long_conflict() {
+    assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::LongConflict));
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn a_fallback_goes_on_beside_a_lease_if_nobody_yields_to_it() {
+fn ignoring_lease_holders_keeps_two_holders() {
     assert!(found(Rules { lease: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn two_fallbacks_go_on_beside_each_other_if_nobody_yields_to_the_better() {
+fn ignoring_better_holders_keeps_two_holders() {
     assert!(found(Rules { better: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn two_take_it_at_once_if_nobody_makes_way() {
-    assert!(found(Rules { rank: false, ..Rules::ON }, Violation::TwoTook));
+fn ignoring_rank_causes_double_takeover() {
+    assert!(found(Rules { rank: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
-fn the_vip_moves_when_the_majority_is_back_if_nobody_defers() {
+fn without_deference_vip_moves_when_quorum_returns() {
     assert!(found(Rules { deference: false, ..Rules::ON }, Violation::Moved));
 }

@@ -2,7 +2,7 @@
 //! director holds all groups and two others vote.
 
 use lvs_base::clock::BootInstant;
-use lvs_vip::{guard::{effect::Effect, leases::{LeaseEvent, Leases, Moment}, protocol::GroupOrder}, lease::LeaseMessage};
+use lvs_vip::{guard::{effect::Effect, leases::{LeaseEvent, Leases, Moment}, protocol::GroupSpec}, lease::LeaseMessage};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority, LeaseMembership, MembershipId};
 use std::{
@@ -48,7 +48,7 @@ const RENEWAL: Duration = Duration::from_millis(75);
 struct Guards {
     now: Duration,
     leases: BTreeMap<NodeId, Leases>,
-    acts: VecDeque<Effect>,
+    effects: VecDeque<Effect>,
     installs: u64,
     /// Counted only in steps that announce nothing.
     allocations: u64,
@@ -59,11 +59,11 @@ impl Guards {
         let now = Duration::from_secs(1000);
         let started = BootInstant::from_boot(Duration::ZERO);
         let leases = NODES.map(|id| (id, Leases::new(id, TimingProfile::Lan, started, id.0 << 32)));
-        let mut guards = Self { now, leases: leases.into(), acts: VecDeque::new(), installs: 0, allocations: 0 };
+        let mut guards = Self { now, leases: leases.into(), effects: VecDeque::new(), installs: 0, allocations: 0 };
         let addresses = NODES.map(|id| (id, address(id))).into();
         let id = MembershipId { term: 1, leader: HOLDER, index: 1 };
         let membership = LeaseMembership { id, voters: vec![NODES.into()], addresses };
-        let orders: Vec<GroupOrder> = (0..groups).map(order).collect();
+        let orders: Vec<GroupSpec> = (0..groups).map(order).collect();
         for id in NODES {
             guards.event(id, LeaseEvent::Membership(membership.clone()));
             guards.event(id, LeaseEvent::Groups(orders.clone()));
@@ -89,13 +89,13 @@ impl Guards {
             let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
             let leases = self.leases.get_mut(&node).expect("known node");
             let before = ALLOCATIONS.load(Ordering::Relaxed);
-            leases.step(event, at, &mut self.acts);
+            leases.step(event, at, &mut self.effects);
             // Periodic announcements may allocate.
-            if !self.acts.iter().any(|act| matches!(act, Effect::Announce { .. })) {
+            if !self.effects.iter().any(|act| matches!(act, Effect::Announce { .. })) {
                 self.allocations += ALLOCATIONS.load(Ordering::Relaxed) - before;
             }
             let mut sent: Vec<(NodeId, Vec<LeaseMessage>)> = Vec::new();
-            for effect in self.acts.drain(..) {
+            for effect in self.effects.drain(..) {
                 match effect {
                     Effect::Send { to, message } => match sent.iter_mut().find(|(receiver, _)| address(*receiver) == to) {
                         Some((_, messages)) => messages.push(message),
@@ -107,7 +107,7 @@ impl Guards {
                     Effect::Install { group, .. } => {
                         self.installs += 1;
                         let lasts = at.now + Duration::from_secs(3600);
-                        events.push_back((node, LeaseEvent::Installed { group, lasts, left: Default::default() }));
+                        events.push_back((node, LeaseEvent::Installed { group, valid_until: lasts, left: Default::default() }));
                     }
                     Effect::Remove { group, .. } => events.push_back((node, LeaseEvent::Removed(group))),
                     Effect::Close { group, .. } => events.push_back((node, LeaseEvent::Closed(group))),
@@ -115,8 +115,8 @@ impl Guards {
                 }
             }
             let from = (node, address(node));
-            let heard = |(to, messages)| (to, LeaseEvent::Heard { from: from.0, source: from.1, messages });
-            events.extend(sent.into_iter().map(heard));
+            let received = |(to, messages)| (to, LeaseEvent::Received { from: from.0, source: from.1, messages });
+            events.extend(sent.into_iter().map(received));
         }
     }
 }
@@ -125,7 +125,7 @@ fn address(node: NodeId) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, u8::try_from(node.0).expect("there are three")], 7401))
 }
 
-fn order(group: usize) -> GroupOrder {
+fn order(group: usize) -> GroupSpec {
     let addresses = (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("valid address")).collect();
     let name = format!("g{group}").parse().expect("valid name");
     let group = VipGroup {
@@ -138,7 +138,7 @@ fn order(group: usize) -> GroupOrder {
         routing: Default::default(),
         preference: Default::default(),
     };
-    GroupOrder { group, candidates: vec![HOLDER], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
+    GroupSpec { group, candidates: vec![HOLDER], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use cluster_tests::sim::{
     Options, TTL,
-    run::{Findings, run_seed},
+    run::{RunStats, run_seed},
 };
 
 const SEEDS: u64 = 1_000;
@@ -21,7 +21,7 @@ fn never_two_holders_and_always_one_again() {
     let first = only.or_else(|| from_environment("LVS_SIM_FIRST")).unwrap_or(1);
     let seeds = if only.is_some() { 1 } else { from_environment("LVS_SIM_SEEDS").unwrap_or(SEEDS) };
     println!("seeds {first}..{}", first + seeds);
-    let mut all: Vec<Findings> = Vec::new();
+    let mut all: Vec<RunStats> = Vec::new();
     let mut failures = Vec::new();
     for seed in first..first + seeds {
         // Half of the seeds keep their membership, and half have no kernel failures. Every fifth
@@ -33,7 +33,7 @@ fn never_two_holders_and_always_one_again() {
             Err(failure) => failures.push(format!("LVS_SIM_SEED={seed}: {failure:?}")),
         }
     }
-    let total = |of: fn(&Findings) -> u64| all.iter().map(of).sum::<u64>();
+    let total = |of: fn(&RunStats) -> u64| all.iter().map(of).sum::<u64>();
     println!(
         "{} steps, {} installs under faults, {} log entries, {} configuration revisions",
         total(|f| f.steps),

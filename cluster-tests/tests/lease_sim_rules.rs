@@ -3,7 +3,7 @@
 //! scripted tests instead.
 
 use cluster_tests::sim::{
-    Options, Violated, Violation,
+    Options, ViolationReport, Violation,
     run::{Failure, run_chaos, run_seed},
 };
 
@@ -17,8 +17,8 @@ fn search(rule: &str, options: Options) -> Option<u64> {
 
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn search_for(what: Violation, rule: &str, options: Options) -> Option<u64> {
-    let is_it = |violated: &Violated| violated.what == what;
-    let found = (1..=SEEDS).find_map(|seed| run_chaos(seed, options).err().filter(is_it).map(|violated| (seed, violated)));
+    let matches = |violated: &ViolationReport| violated.kind == what;
+    let found = (1..=SEEDS).find_map(|seed| run_chaos(seed, options).err().filter(matches).map(|violated| (seed, violated)));
     match &found {
         Some((seed, violated)) => println!("without {rule}: seed {seed}, {violated:?}"),
         None => println!("without {rule}: nothing in {SEEDS} seeds"),
@@ -31,7 +31,7 @@ fn search_for(what: Violation, rule: &str, options: Options) -> Option<u64> {
 #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
 fn no_holder_if_a_single_hint_is_trusted() {
     let mut options = Options::default();
-    options.product.two_voices = false;
+    options.product.two_voter_hints = false;
     let found = (1..=SEEDS).find_map(|seed| match run_seed(seed, options) {
         Err(Failure::NoHolder(what)) => Some((seed, what)),
         Err(Failure::Unsafe(_)) | Ok(_) => None,
@@ -46,7 +46,7 @@ fn no_holder_if_a_single_hint_is_trusted() {
 fn addresses_outlast_lease_with_a_fixed_reserve() {
     let mut options = Options::default();
     options.product.learned_reserve = false;
-    assert!(search_for(Violation::LeftOn, "learned_reserve", options).is_some());
+    assert!(search_for(Violation::AddressOutlivedLease, "learned_reserve", options).is_some());
 }
 
 /// `too` switches off a second rule that guards against the same failure.
@@ -64,20 +64,20 @@ macro_rules! found_without {
 }
 
 found_without! {
-    two_hold_if_a_starting_guard_does_not_remove_first: product.removal_at_start, too own_life;
-    two_hold_if_hints_from_non_voters_are_trusted: product.only_the_asked, too two_voices;
-    two_hold_if_an_adopted_membership_stands_alone: product.told_and_adopted, too two_voices;
+    two_hold_if_a_starting_guard_does_not_remove_first: product.removal_at_start, too same_incarnation;
+    two_hold_if_hints_from_non_voters_are_trusted: product.only_round_voters, too two_voter_hints;
+    two_hold_if_an_adopted_membership_stands_alone: product.reported_and_adopted, too two_voter_hints;
     two_hold_if_released_rounds_are_not_dead: product.dead_rounds;
     two_hold_if_a_holder_releases_a_failed_renewal: product.no_release_while_holding;
     two_hold_if_a_renewal_shrinks_a_promise: product.max_of_until;
     two_hold_if_a_voter_grants_right_after_its_start: product.quiet_after_restart;
     two_hold_if_old_rounds_are_granted: product.old_rounds;
     two_hold_if_a_lease_counts_from_its_grant: product.count_from_t0;
-    two_hold_if_a_single_hint_is_trusted: product.two_voices;
+    two_hold_if_a_single_hint_is_trusted: product.two_voter_hints;
     two_hold_if_promises_ignore_addresses: product.by_address;
     two_hold_if_older_memberships_are_granted: product.refuse_older_membership;
     two_hold_if_release_precedes_removal: product.removal_before_release;
     two_hold_if_release_precedes_the_fence: product.fence_before_release;
-    two_hold_if_an_unknown_batch_is_renewed: product.whole_bundle;
+    two_hold_if_an_unknown_batch_is_renewed: product.whole_batch;
     two_hold_if_several_voters_change_at_once: log.one_at_a_time;
 }

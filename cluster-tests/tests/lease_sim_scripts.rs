@@ -1,7 +1,7 @@
 //! Scripted schedules for the rules that random search would take too long for. Each produces two
 //! holders without its rule, and one with it.
 
-use cluster_tests::sim::{Options, TTL, Violated, dice::Dice, log::LogRuleToggles, rules::one_group, world::World};
+use cluster_tests::sim::{Options, TTL, ViolationReport, rng::SimRng, log::LogRuleToggles, rules::one_group, world::World};
 use lvs_vip::{guard::leases::LeaseEvent, lease::{LeaseMessage, rule_toggles::RuleToggles}};
 use lvs_model::NodeId;
 use std::collections::BTreeSet;
@@ -19,19 +19,19 @@ fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
 /// candidate.
 fn calm_world(voters: &[u64], options: Options, seed: u64) -> World {
     let options = Options { kernel_failures: false, ..options };
-    let mut world = World::new(6, vec![set(voters)], one_group(&[RIVAL, OLD_HOLDER]), options, Dice::new(seed));
+    let mut world = World::new(6, vec![set(voters)], one_group(&[RIVAL, OLD_HOLDER]), options, SimRng::new(seed));
     world.network.delay = TTL / 3_000;
-    pass(&mut world, 3);
-    old_holder_takes_it(&mut world);
+    run_for(&mut world, 3);
+    move_to_old_holder(&mut world);
     world
 }
 
-fn old_holder_takes_it(world: &mut World) {
+fn move_to_old_holder(world: &mut World) {
     world.input(RIVAL, LeaseEvent::Ready(false));
-    pass(world, 1);
+    run_for(world, 1);
     assert_eq!(world.holders(), [OLD_HOLDER]);
     world.input(RIVAL, LeaseEvent::Ready(true));
-    pass(world, 1);
+    run_for(world, 1);
 }
 
 fn without(switch: fn(&mut Options)) -> Options {
@@ -40,7 +40,7 @@ fn without(switch: fn(&mut Options)) -> Options {
     options
 }
 
-fn pass(world: &mut World, ttls: u64) {
+fn run_for(world: &mut World, ttls: u64) {
     world.run_until(world.now + ttls * TTL);
 }
 
@@ -49,7 +49,7 @@ fn cut(world: &mut World, here: usize, there: &[usize]) {
 }
 
 /// Replicates the leader's log twice, so that the followers also learn the commit index.
-fn spread(world: &mut World, leader: usize, followers: &[usize]) {
+fn replicate_to(world: &mut World, leader: usize, followers: &[usize]) {
     for follower in followers.iter().chain(followers) {
         world.replicate(leader, *follower, world.log.len(leader));
     }
@@ -61,38 +61,38 @@ fn change(world: &mut World, leader: usize, to: &[u64], joint_on: &[usize], unif
     if !world.propose(leader, &set(to)) {
         return 0;
     }
-    spread(world, leader, joint_on);
+    replicate_to(world, leader, joint_on);
     if !world.propose(leader, &set(to)) {
         return 1;
     }
-    spread(world, leader, uniform_on);
+    replicate_to(world, leader, uniform_on);
     2
 }
 
 /// Makes the waiting rival request the lease immediately.
-fn rival_asks(world: &mut World) {
+fn rival_requests(world: &mut World) {
     world.input(RIVAL, LeaseEvent::Ready(false));
     world.input(RIVAL, LeaseEvent::Ready(true));
-    pass(world, 1);
+    run_for(world, 1);
 }
 
 /// Two changes in a row, {0,1,2} to {0,1,2,3} to {1,2,3}, while the old holder renews with 0 and 1.
-fn two_changes(options: Options, wait_between: u64, seed: u64) -> (usize, Option<Violated>) {
+fn two_changes(options: Options, wait_between: u64, seed: u64) -> (usize, Option<ViolationReport>) {
     let mut world = calm_world(&[0, 1, 2], options, seed);
     assert!(world.election_among(2, &[0, 1, 3, 4, 5]));
-    spread(&mut world, 2, &[0, 1, 3, 4, 5]);
+    replicate_to(&mut world, 2, &[0, 1, 3, 4, 5]);
     cut(&mut world, OLD_HOLDER, &[2, 3, 4, 5]);
-    pass(&mut world, 4);
+    run_for(&mut world, 4);
     assert_eq!(world.holders(), [OLD_HOLDER]);
     assert_eq!(change(&mut world, 2, &[0, 1, 2, 3], &[1, 3], &[1, 3]), 2);
-    pass(&mut world, wait_between);
+    run_for(&mut world, wait_between);
     let second = change(&mut world, 2, &[1, 2, 3], &[1, 3], &[3]);
-    spread(&mut world, 2, &[RIVAL]);
-    if !world.options.log.order_of_knowing {
+    replicate_to(&mut world, 2, &[RIVAL]);
+    if !world.options.log.guard_learns_first {
         let known = world.log.effective(RIVAL);
         world.input(RIVAL, LeaseEvent::Membership(known));
     }
-    rival_asks(&mut world);
+    rival_requests(&mut world);
     (second, world.violation)
 }
 
@@ -111,7 +111,7 @@ fn spacing_must_count_from_the_later_time() {
 
 #[test]
 fn guard_must_learn_membership_before_the_ack() {
-    let late = without(|options| options.log.order_of_knowing = false);
+    let late = without(|options| options.log.guard_learns_first = false);
     let found = (1..=100).find(|seed| two_changes(late, 3, *seed).1.is_some());
     assert!(found.is_some(), "some of 100 random lags are long enough");
     for seed in 1..=100 {
@@ -120,22 +120,22 @@ fn guard_must_learn_membership_before_the_ack() {
 }
 
 /// Two leaders, on either side of a partition, each store a joint membership that never commits.
-fn rival_joints(options: Options) -> Option<Violated> {
+fn rival_joints(options: Options) -> Option<ViolationReport> {
     let mut world = calm_world(&[0, 1, 2, 3], options, 1);
     assert!(world.election_among(OLD_HOLDER, &[1, 2, 3]));
-    spread(&mut world, OLD_HOLDER, &[1, 2, 3, 4, 5]);
-    pass(&mut world, 3);
+    replicate_to(&mut world, OLD_HOLDER, &[1, 2, 3, 4, 5]);
+    run_for(&mut world, 3);
     assert!(world.propose(OLD_HOLDER, &set(&[0, 1, 2])), "stored on node 0 only");
     assert!(!world.election_among(3, &[2]), "two of four are no majority");
     assert!(world.election_among(3, &[1, 2]));
-    spread(&mut world, 3, &[1, 2, 4, 5]);
+    replicate_to(&mut world, 3, &[1, 2, 4, 5]);
     for node in [0, 1] {
         cut(&mut world, node, &[2, 3, RIVAL]);
     }
-    pass(&mut world, 3);
+    run_for(&mut world, 3);
     assert!(world.propose(3, &set(&[1, 2, 3])));
-    spread(&mut world, 3, &[2, RIVAL]);
-    pass(&mut world, 3);
+    replicate_to(&mut world, 3, &[2, RIVAL]);
+    run_for(&mut world, 3);
     world.violation
 }
 
@@ -148,21 +148,21 @@ fn joint_memberships_need_both_majorities() {
 
 /// The holder's clock runs slow and all others fast, within the allowed drift, while its guard is
 /// paused repeatedly.
-fn slow_holder(product: RuleToggles) -> Option<Violated> {
+fn slow_holder(product: RuleToggles) -> Option<ViolationReport> {
     let mut world = calm_world(&[0, 1, 2], Options { product, ..Options::default() }, 1);
     for node in 0..world.nodes.len() {
         let rate = if node == OLD_HOLDER { 995_000 } else { 1_005_000 };
         world.nodes[node].clock.change_rate(world.now, rate);
     }
     for _ in 0..100 {
-        let some_time = world.dice.below(TTL);
+        let some_time = world.rng.below(TTL);
         world.run_until(world.now + some_time);
         world.pause(OLD_HOLDER, 2 * TTL);
-        pass(&mut world, 4);
+        run_for(&mut world, 4);
         if world.violation.is_some() {
             break;
         }
-        old_holder_takes_it(&mut world);
+        move_to_old_holder(&mut world);
     }
     world.violation
 }
@@ -178,11 +178,11 @@ fn margin_covers_clock_drift() {
 /// the uniform {0123} only locally. Node 0 leads next, reverts to {012} before committing anything
 /// in its term, and loses. Node 2 leads again and commits its old {0123}, then {01234}. The ghost
 /// {012} has a higher ID than {0123}, so node 1 keeps granting under it.
-fn ghost(log: LogRuleToggles) -> Option<Violated> {
+fn ghost(log: LogRuleToggles) -> Option<ViolationReport> {
     let mut world = calm_world(&[0, 1, 2], Options { log, ..Options::default() }, 1);
     assert!(world.election_among(2, &[0, 1, 3, 4, 5]));
-    spread(&mut world, 2, &[0, 1, 3, 4, 5]);
-    pass(&mut world, 3);
+    replicate_to(&mut world, 2, &[0, 1, 3, 4, 5]);
+    run_for(&mut world, 3);
     assert_eq!(change(&mut world, 2, &[0, 1, 2, 3], &[0, 1, 3, 4, 5], &[]), 2);
 
     assert!(world.election_among(0, &[1, 3]));
@@ -192,10 +192,10 @@ fn ghost(log: LogRuleToggles) -> Option<Violated> {
 
     assert!(!world.election_among(2, &[1, 3]), "it learns that its term is over");
     assert!(world.election_among(2, &[1, 3]));
-    spread(&mut world, 2, &[1, 3, 4, 5]);
-    pass(&mut world, 3);
+    replicate_to(&mut world, 2, &[1, 3, 4, 5]);
+    run_for(&mut world, 3);
     assert_eq!(change(&mut world, 2, &[0, 1, 2, 3, 4], &[1, 3, 4, 5], &[3, 4, 5]), 2);
-    rival_asks(&mut world);
+    rival_requests(&mut world);
     world.violation
 }
 
@@ -215,33 +215,33 @@ fn leader_must_commit_in_its_term_before_changes() {
 /// The holder releases, but its `Release` to voter 1 is delayed. That voter restarts and forgets.
 /// The holder restarts with its wall clock stepped back, cut off from voter 2, which remembers. It
 /// then reacquires the group from 0 and 1 in a round earlier than that of the `Release`.
-fn late_release(product: RuleToggles) -> Option<Violated> {
+fn late_release(product: RuleToggles) -> Option<ViolationReport> {
     let mut world = calm_world(&[0, 1, 2], Options { product, ..Options::default() }, 1);
     world.input(RIVAL, LeaseEvent::Ready(false));
-    world.swallow = Some(|from, to, message| (from, to) == (OLD_HOLDER, 1) && matches!(message, LeaseMessage::Release { .. }));
+    world.intercept = Some(|from, to, message| (from, to) == (OLD_HOLDER, 1) && matches!(message, LeaseMessage::Release { .. }));
     world.input(OLD_HOLDER, LeaseEvent::Ready(false));
-    pass(&mut world, 1);
-    world.swallow = None;
+    run_for(&mut world, 1);
+    world.intercept = None;
     cut(&mut world, OLD_HOLDER, &[2]);
     for node in [OLD_HOLDER, 1] {
         world.crash(node, false);
         world.start_guard(node);
         if let Some(guard) = world.nodes[node].guard.as_mut() {
-            guard.lost = 20 * TTL;
+            guard.clock_step_back = 20 * TTL;
         }
     }
-    pass(&mut world, 4);
+    run_for(&mut world, 4);
     assert_eq!(world.holders(), [OLD_HOLDER]);
-    let late = std::mem::take(&mut world.swallowed);
+    let late = std::mem::take(&mut world.intercepted);
     assert!(!late.is_empty());
     late.into_iter().for_each(|event| world.after(0, event));
-    rival_asks(&mut world);
+    rival_requests(&mut world);
     world.violation
 }
 
 #[test]
 fn late_release_from_old_incarnation_is_ignored() {
     assert_eq!(late_release(RuleToggles::ON), None);
-    let found = late_release(RuleToggles { own_life: false, ..RuleToggles::ON });
+    let found = late_release(RuleToggles { same_incarnation: false, ..RuleToggles::ON });
     assert_eq!(found.map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
 }

@@ -3,14 +3,14 @@
 //!
 //! `LVS_SIM_SEEDS=N` runs N seeds starting at `LVS_SIM_FIRST`. `LVS_SIM_SEED=S` runs a single seed.
 
-use cluster_tests::sim::verdicts::{Cluster, Findings, Millis, VerdictRules, Violation};
+use cluster_tests::sim::verdicts::{Cluster, RunStats, Millis, VerdictRules, Violation};
 
 /// Takes a few seconds in a debug build.
 const SEEDS: u64 = if cfg!(debug_assertions) { 5 } else { 1_000 };
 /// The search for a violation gives up after this many seeds, far more than it needs.
-const MOST_SEEDS: u64 = 5_000;
+const MAX_SEEDS: u64 = 5_000;
 /// The simulated duration of each seed.
-const LASTS: Millis = 120_000;
+const DURATION: Millis = 120_000;
 
 fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
@@ -18,14 +18,14 @@ fn from_environment(name: &str) -> Option<u64> {
 
 /// Runs the seeds with all rules on, and fails if any of them violates an invariant.
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
-fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> Findings {
+fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> RunStats {
     let only = from_environment("LVS_SIM_SEED");
     let first = only.or_else(|| from_environment("LVS_SIM_FIRST")).unwrap_or(1);
     let seeds = if only.is_some() { 1 } else { from_environment("LVS_SIM_SEEDS").unwrap_or(SEEDS) };
     println!("seeds {first}..{}", first + seeds);
-    let (mut all, mut failures) = (Findings::default(), Vec::new());
+    let (mut all, mut failures) = (RunStats::default(), Vec::new());
     for seed in first..first + seeds {
-        match cluster(seed, VerdictRules::ON).run(LASTS) {
+        match cluster(seed, VerdictRules::ON).run(DURATION) {
             Ok(found) => {
                 all.steps += found.steps;
                 all.decisions += found.decisions;
@@ -38,7 +38,7 @@ fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> Findings {
             Err(violated) => failures.push(format!("LVS_SIM_SEED={seed}: {violated:?}")),
         }
     }
-    let Findings { steps, decisions, changes, right, slowest, pools, slowest_pool } = all;
+    let RunStats { steps, decisions, changes, right, slowest, pools, slowest_pool } = all;
     println!(
         "{steps} steps, {decisions} decisions, {changes} verdicts committed (slowest {slowest} ms), {right} verdicts confirmed, {pools} pools checked (slowest recovery {slowest_pool} ms)"
     );
@@ -63,10 +63,10 @@ fn pools_recover_whichever_members_crash() {
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
-fn is_found(rules: VerdictRules, wanted: Violation) -> bool {
+fn finds_violation(rules: VerdictRules, wanted: Violation) -> bool {
     let cluster = if wanted == Violation::DeadServer { Cluster::crashing } else { Cluster::new };
-    let violated = |seed| cluster(seed, rules).run(LASTS).err().filter(|violated| violated.what == wanted);
-    let found = (1..=MOST_SEEDS).find_map(|seed| Some((seed, violated(seed)?)));
+    let violated = |seed| cluster(seed, rules).run(DURATION).err().filter(|violated| violated.kind == wanted);
+    let found = (1..=MAX_SEEDS).find_map(|seed| Some((seed, violated(seed)?)));
     println!("{rules:?}: {found:?}");
     found.is_some()
 }
@@ -76,7 +76,7 @@ macro_rules! found_without {
         #[test]
         #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
         fn $name() {
-            assert!(is_found(VerdictRules { $rule: false, ..VerdictRules::ON }, Violation::$violation));
+            assert!(finds_violation(VerdictRules { $rule: false, ..VerdictRules::ON }, Violation::$violation));
         }
     )*};
 }
@@ -88,7 +88,7 @@ found_without! {
     wrong_verdict_if_old_check_results_count: fingerprint, WrongDecision;
     wrong_verdict_if_a_suspicion_is_a_vote: suspicion, WrongDecision;
     verdict_flaps_without_damping: damping, TooOften;
-    wrong_weight_if_one_observer_is_enough: middle, WrongWeight;
+    wrong_weight_if_one_observer_is_enough: median, WrongWeight;
     wrong_weight_if_non_observers_count: observers_only, WrongWeight;
     pool_stays_wrong_if_lost_observers_count: lost_observers, DeadServer;
 }

@@ -44,7 +44,7 @@ pub(super) enum RequestOrigin {
         source: SocketAddr,
         /// The client certificate from the handshake, if one was presented.
         certificate: Option<Arc<Certificate>>,
-        gate: Arc<dyn Authoriser>,
+        authoriser: Arc<dyn Authoriser>,
     },
 }
 
@@ -59,13 +59,13 @@ pub(super) enum Requester {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RouteAccess {
     /// Reads cluster state: any authorised identity.
-    Look,
+    Read,
     /// Lists tokens and identities: administrators only.
     Secrets,
     /// Changes the cluster: administrators only.
     Change,
     /// Changes this node's own membership: local socket only.
-    Here,
+    LocalOnly,
 }
 
 const NO_CERTIFICATE: &str = "a client certificate is required: create one with `lvs-agent identity create NAME` on a director, \
@@ -73,7 +73,7 @@ then run `lvs-agent --server HOST:PORT --cert NAME.pem …`";
 
 /// Authenticates a request, or responds with 401 or 403. This is the outermost layer, so it runs
 /// before routing and before any body is read.
-pub(super) async fn admit(State(peer): State<RequestOrigin>, mut request: Request, next: Next) -> Response {
+pub(super) async fn authenticate(State(peer): State<RequestOrigin>, mut request: Request, next: Next) -> Response {
     match who(&peer) {
         Ok(who) => {
             request.extensions_mut().insert(who);
@@ -85,12 +85,12 @@ pub(super) async fn admit(State(peer): State<RequestOrigin>, mut request: Reques
 }
 
 fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
-    let RequestOrigin::Remote { source, certificate, gate } = peer else { return Ok(Requester::Local) };
+    let RequestOrigin::Remote { source, certificate, authoriser } = peer else { return Ok(Requester::Local) };
     let Some(certificate) = certificate else {
         tracing::debug!(%source, "refused a remote request without a certificate");
         return Err(FailureResponse::new(StatusCode::UNAUTHORIZED, NO_CERTIFICATE));
     };
-    match gate.access(certificate) {
+    match authoriser.access(certificate) {
         Ok(caller) => Ok(Requester::Remote { source: *source, caller }),
         Err(why) => {
             tracing::warn!(%source, subject = ?certificate.subject, certificate = %certificate.fingerprint, why, "refused a remote request");
@@ -100,31 +100,31 @@ fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
 }
 
 /// Passes a request to its handler if the sender is authorised. Logs changes with their result.
-pub(super) async fn check(State(need): State<RouteAccess>, request: Request, next: Next) -> Response {
+pub(super) async fn authorise(State(required): State<RouteAccess>, request: Request, next: Next) -> Response {
     let Some(who) = request.extensions().get::<Requester>().cloned() else {
         // Reachable only if a route lacks the authentication layer. Fail closed.
         return FailureResponse::new(StatusCode::INTERNAL_SERVER_ERROR, "the request was not authenticated")
             .into_response();
     };
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    if let Err(why) = may(&who, need) {
+    if let Err(why) = check_access(&who, required) {
         tracing::warn!(who = %who, %method, path, why, "denied an admin request");
         return FailureResponse::new(StatusCode::FORBIDDEN, why).into_response();
     }
-    let request = match whole(request, need).await {
+    let request = match buffer_body(request, required).await {
         Ok(request) => request,
         Err(failure) => return failure.into_response(),
     };
-    let answer = next.run(request).await;
-    if matches!(need, RouteAccess::Change | RouteAccess::Here) {
-        tracing::info!(who = %who, %method, path, code = answer.status().as_u16(), "handled an admin change request");
+    let response = next.run(request).await;
+    if matches!(required, RouteAccess::Change | RouteAccess::LocalOnly) {
+        tracing::info!(who = %who, %method, path, code = response.status().as_u16(), "handled an admin change request");
     }
-    answer
+    response
 }
 
 /// Buffers the body of a remote request, then authorises it again: the certificate may have been
 /// revoked in the meantime.
-async fn whole(request: Request, need: RouteAccess) -> Result<Request, FailureResponse> {
+async fn buffer_body(request: Request, required: RouteAccess) -> Result<Request, FailureResponse> {
     let Some(peer @ RequestOrigin::Remote { .. }) = request.extensions().get::<RequestOrigin>().cloned() else {
         return Ok(request);
     };
@@ -136,15 +136,15 @@ async fn whole(request: Request, need: RouteAccess) -> Result<Request, FailureRe
         let code = if is_long { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::BAD_REQUEST };
         FailureResponse::new(code, format!("cannot read the request body: {error}"))
     })?;
-    may(&who(&peer)?, need).map_err(|why| FailureResponse::new(StatusCode::FORBIDDEN, why))?;
+    check_access(&who(&peer)?, required).map_err(|why| FailureResponse::new(StatusCode::FORBIDDEN, why))?;
     Ok(Request::from_parts(parts, Body::from(body)))
 }
 
-fn may(who: &Requester, need: RouteAccess) -> Result<(), String> {
+fn check_access(who: &Requester, required: RouteAccess) -> Result<(), String> {
     let Requester::Remote { caller: RemoteAdmin { name, access }, .. } = who else { return Ok(()) };
-    match (need, access) {
-        (RouteAccess::Here, _) => Err("this request is only allowed on the node itself, not through the remote API".to_owned()),
-        (RouteAccess::Look, Access::ReadOnly | Access::Admin) | (RouteAccess::Secrets | RouteAccess::Change, Access::Admin) => {
+    match (required, access) {
+        (RouteAccess::LocalOnly, _) => Err("this request is only allowed on the node itself, not through the remote API".to_owned()),
+        (RouteAccess::Read, Access::ReadOnly | Access::Admin) | (RouteAccess::Secrets | RouteAccess::Change, Access::Admin) => {
             Ok(())
         }
         (RouteAccess::Secrets | RouteAccess::Change, Access::ReadOnly) => Err(format!(
@@ -156,7 +156,7 @@ fn may(who: &Requester, need: RouteAccess) -> Result<(), String> {
 impl Requester {
     /// Returns true if responses to this requester may include secrets.
     pub(super) fn may_see_secrets(&self) -> bool {
-        may(self, RouteAccess::Secrets).is_ok()
+        check_access(self, RouteAccess::Secrets).is_ok()
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
             caller: RemoteAdmin { name: "ann".to_owned(), access },
         };
         let allowed = |who: &Requester| {
-            [RouteAccess::Look, RouteAccess::Secrets, RouteAccess::Change, RouteAccess::Here].map(|need| may(who, need).is_ok())
+            [RouteAccess::Read, RouteAccess::Secrets, RouteAccess::Change, RouteAccess::LocalOnly].map(|required| check_access(who, required).is_ok())
         };
         assert_eq!(allowed(&Requester::Local), [true; 4]);
         assert_eq!(allowed(&remote(Access::Admin)), [true, true, true, false]);

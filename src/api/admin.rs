@@ -3,14 +3,14 @@
 use super::{
     error::AdminError,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
-    lifecycle::{BackupAnswer, FinishAnswer, RecoverAnswer, UpgradeStatus},
-    maintenance::{MaintenanceAnswer, MaintenanceList, MaintenanceRequest},
+    lifecycle::{BackupResponse, FinishResponse, RecoverResponse, UpgradeStatus},
+    maintenance::{MaintenanceResponse, MaintenanceList, MaintenanceRequest},
     message::{
-        IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer, LeaveRequest, TokenMade, TokenRequest,
-        TokenStatus, WithdrawAnswer,
+        CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, CreatedToken, TokenRequest,
+        TokenStatus, WithdrawResponse,
     },
     status::Status,
-    switchover::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest},
+    switchover::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest},
 };
 use lvs_model::{shared::Shared, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName, state::{RuleSet, Warning}};
 use lvs_events::EventHistory;
@@ -75,20 +75,20 @@ pub trait RulesAdmin: Send + Sync + 'static {
 #[async_trait]
 pub trait ServersAdmin: Send + Sync + 'static {
     /// Drains, disables, enables or reweights servers.
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceAnswer, AdminError>;
+    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError>;
 
     /// Lists servers with overrides and their connection counts. Queries every reachable director.
-    async fn maintained(&self) -> Result<MaintenanceList, AdminError>;
+    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError>;
 }
 
 /// VIP placement.
 #[async_trait]
 pub trait VipsAdmin: Send + Sync + 'static {
     /// Moves VIP groups from their active director to another one.
-    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError>;
+    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverResponse, AdminError>;
 
     /// Starts or ends the maintenance of a node.
-    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceAnswer, AdminError>;
+    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceResponse, AdminError>;
 
     /// Returns the director that would take over a VIP group, and how many of the group's
     /// connections it has synced. `None` if there is no candidate, or if either director cannot
@@ -100,22 +100,22 @@ pub trait VipsAdmin: Send + Sync + 'static {
 #[async_trait]
 pub trait MembersAdmin: Send + Sync + 'static {
     /// Creates a cluster with this node as its first member.
-    async fn init(&self, level: Level) -> Result<InitAnswer, AdminError>;
+    async fn init(&self, level: Level) -> Result<InitResponse, AdminError>;
 
     /// Joins the cluster through `seeds`, or through the seeds in agent.toml if that is empty.
     ///
     /// No token is needed by a node that the cluster already knows or that has a certificate from
     /// an external CA. A member that is given a token of its own cluster adopts the CA named in the
     /// token.
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinAnswer, AdminError>;
+    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError>;
 
     /// Leaves the cluster and reverts the agent's changes to this machine. With `force`, the other
     /// nodes are not notified.
-    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError>;
+    async fn leave(&self, request: LeaveRequest) -> Result<(), AdminError>;
 
     /// Takes this node out of service until the agent restarts, and reverts its kernel changes. The
     /// node stays a member. Without a running member, only the kernel is reverted.
-    async fn withdraw(&self) -> Result<WithdrawAnswer, AdminError>;
+    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError>;
 
     /// Shuts the worker down cleanly. The guard keeps running and starts the binary now on disk.
     async fn restart_worker(&self) -> Result<(), AdminError>;
@@ -140,13 +140,13 @@ pub trait LifecycleAdmin: Send + Sync + 'static {
     async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError>;
 
     /// Raises the cluster's level to this build's, unless a member blocks that.
-    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError>;
+    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError>;
 
     /// Returns the replicated state and the CA keys.
-    async fn backup(&self) -> Result<BackupAnswer, AdminError>;
+    async fn backup(&self) -> Result<BackupResponse, AdminError>;
 
     /// Makes this node the only voter of its cluster, or of the backup's.
-    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError>;
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError>;
 }
 
 /// Queries that are forwarded to other nodes.
@@ -171,7 +171,7 @@ pub trait MachinesAdmin: Send + Sync + 'static {
 /// Join tokens, remote identities and key rotation.
 #[async_trait]
 pub trait SecurityAdmin: Send + Sync + 'static {
-    async fn make_token(&self, request: TokenRequest) -> Result<TokenMade, AdminError>;
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError>;
 
     /// The valid join tokens, without their secrets.
     async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError>;
@@ -185,7 +185,7 @@ pub trait SecurityAdmin: Send + Sync + 'static {
     async fn rotate_authority(&self) -> Result<(), AdminError>;
 
     /// Creates a client certificate for the remote API.
-    async fn make_identity(&self, request: IdentityRequest) -> Result<IdentityMade, AdminError>;
+    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError>;
 
     /// The identities that may use the remote API.
     async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError>;

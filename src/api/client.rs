@@ -7,16 +7,16 @@ pub use connect::RemoteAgent;
 pub use error::ClientError;
 
 use super::{
-    CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, for_text,
+    CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, time_for_bytes,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
-    lifecycle::{BackupAnswer, FinishAnswer, RecoverAnswer, RecoverRequest, UpgradeStatus},
-    maintenance::{MaintenanceAnswer, MaintenanceList, MaintenanceRequest},
+    lifecycle::{BackupResponse, FinishResponse, RecoverResponse, RecoverRequest, UpgradeStatus},
+    maintenance::{MaintenanceResponse, MaintenanceList, MaintenanceRequest},
     message::{
-        ApplyAnswer, ApplyRequest, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, InitRequest, JoinAnswer, JoinOrder,
-        LeaveRequest, PlanAnswer, PlanRequest, RolesRequest, TokenMade, TokenRequest, TokenStatus, Version, WithdrawAnswer,
+        ApplyResponse, ApplyRequest, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, InitRequest, JoinClusterResponse, JoinClusterRequest,
+        LeaveRequest, PlanResponse, PlanRequest, RolesRequest, CreatedToken, TokenRequest, TokenStatus, Version, WithdrawResponse,
     },
     status::Status,
-    switchover::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest},
+    switchover::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest},
     switchover_deadline,
 };
 use lvs_model::{config::cluster::MAX_FILE_BYTES, IdentityName, NodeName, Roles, ServiceName, TokenId, VipName};
@@ -30,12 +30,12 @@ use std::{path::PathBuf, time::Duration};
 use tokio::time::timeout;
 
 /// Added to the agent's own timeout, so that the user sees the agent's error rather than ours.
-const SLACK: Duration = Duration::from_secs(5);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 /// A client of one agent.
 #[derive(Clone, Debug)]
 pub struct Client {
-    place: AgentEndpoint,
+    endpoint: AgentEndpoint,
 }
 
 /// Every method returns the agent's response or a [`ClientError`].
@@ -43,12 +43,12 @@ pub struct Client {
 impl Client {
     /// Creates a client for the local agent on `socket`.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
-        Self { place: AgentEndpoint::Socket(socket.into()) }
+        Self { endpoint: AgentEndpoint::Socket(socket.into()) }
     }
 
     /// Creates a client for a remote agent.
     pub fn remote(server: RemoteAgent) -> Self {
-        Self { place: AgentEndpoint::Remote(server) }
+        Self { endpoint: AgentEndpoint::Remote(server) }
     }
 
     pub async fn status(&self) -> Result<Status, ClientError> {
@@ -64,12 +64,12 @@ impl Client {
 
     /// Runs the `verify` checks on `node`, or on all nodes.
     pub async fn verify(&self, node: Option<NodeName>) -> Result<Verification, ClientError> {
-        self.look("/v1/verify", node).await
+        self.get_slow("/v1/verify", node).await
     }
 
     /// Returns the IPVS table of `node`, or of every director.
     pub async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, ClientError> {
-        self.look("/v1/ipvs", node).await
+        self.get_slow("/v1/ipvs", node).await
     }
 
     /// Returns IPVS timeouts, sync daemons and connections of `node`, or of every director.
@@ -80,7 +80,7 @@ impl Client {
             WantedConnections::All => "true".to_owned(),
             WantedConnections::To { protocol, service } => format!("true&service={service}&protocol={protocol}"),
         };
-        self.look(&format!("/v1/ipvs/state?connections={connections}{node}"), None).await
+        self.get_slow(&format!("/v1/ipvs/state?connections={connections}{node}"), None).await
     }
 
     /// Zeroes the IPVS counters on one node or on every director.
@@ -90,28 +90,28 @@ impl Client {
 
     /// Returns the cluster's events since the given time.
     pub async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, ClientError> {
-        self.look(&format!("/v1/events?since_unix_ms={since_unix_ms}"), None).await
+        self.get_slow(&format!("/v1/events?since_unix_ms={since_unix_ms}"), None).await
     }
 
     /// Lists servers that are drained, disabled or reweighted, with their connection counts.
-    pub async fn maintained(&self) -> Result<MaintenanceList, ClientError> {
-        self.look("/v1/maintenance", None).await
+    pub async fn list_maintenance(&self) -> Result<MaintenanceList, ClientError> {
+        self.get_slow("/v1/maintenance", None).await
     }
 
     /// Drains, disables, enables or reweights servers.
-    pub async fn maintain(&self, request: &MaintenanceRequest) -> Result<MaintenanceAnswer, ClientError> {
+    pub async fn maintain(&self, request: &MaintenanceRequest) -> Result<MaintenanceResponse, ClientError> {
         self.send(Method::POST, "/v1/maintenance", request, CHANGE_DEADLINE).await
     }
 
     /// Moves VIP groups to another director. `groups` estimates their number, for the timeout.
-    pub async fn switch_over(&self, request: &SwitchoverRequest, groups: usize) -> Result<SwitchoverAnswer, ClientError> {
+    pub async fn switch_over(&self, request: &SwitchoverRequest, groups: usize) -> Result<SwitchoverResponse, ClientError> {
         self.send(Method::POST, "/v1/switchover", request, switchover_deadline(groups)).await
     }
 
     /// Returns the director that would take over a VIP group, with its synced connection count.
     pub async fn next_holder(&self, group: &VipName) -> Result<Option<NextHolder>, ClientError> {
         // Group names need no URL escaping.
-        self.look(&format!("/v1/next-holder?group={group}"), None).await
+        self.get_slow(&format!("/v1/next-holder?group={group}"), None).await
     }
 
     /// Starts or ends the maintenance of a node. `groups` estimates how many VIP groups must move,
@@ -120,7 +120,7 @@ impl Client {
         &self,
         request: &NodeMaintenanceRequest,
         groups: usize,
-    ) -> Result<NodeMaintenanceAnswer, ClientError> {
+    ) -> Result<NodeMaintenanceResponse, ClientError> {
         self.send(Method::POST, "/v1/node-maintenance", request, switchover_deadline(groups)).await
     }
 
@@ -130,41 +130,41 @@ impl Client {
 
     /// Returns the configuration as a cluster file.
     pub async fn export(&self) -> Result<String, ClientError> {
-        let bytes = self.ask(Method::GET, "/v1/export", Bytes::new(), READ_DEADLINE + for_text(MAX_FILE_BYTES)).await?;
+        let bytes = self.request_bytes(Method::GET, "/v1/export", Bytes::new(), READ_DEADLINE + time_for_bytes(MAX_FILE_BYTES)).await?;
         String::from_utf8(bytes.into()).map_err(|error| ClientError::Protocol(error.to_string()))
     }
 
     /// Returns the changes that applying a cluster file would make.
-    pub async fn plan(&self, request: &PlanRequest) -> Result<PlanAnswer, ClientError> {
-        self.send(Method::POST, "/v1/plan", request, READ_DEADLINE + for_text(request.text.len())).await
+    pub async fn plan(&self, request: &PlanRequest) -> Result<PlanResponse, ClientError> {
+        self.send(Method::POST, "/v1/plan", request, READ_DEADLINE + time_for_bytes(request.text.len())).await
     }
 
     /// Replaces the cluster configuration.
-    pub async fn apply(&self, request: &ApplyRequest) -> Result<ApplyAnswer, ClientError> {
-        self.send(Method::POST, "/v1/apply", request, CHANGE_DEADLINE + for_text(request.text.len())).await
+    pub async fn apply(&self, request: &ApplyRequest) -> Result<ApplyResponse, ClientError> {
+        self.send(Method::POST, "/v1/apply", request, CHANGE_DEADLINE + time_for_bytes(request.text.len())).await
     }
 
     /// Creates a cluster.
-    pub async fn init(&self, request: &InitRequest) -> Result<InitAnswer, ClientError> {
+    pub async fn init(&self, request: &InitRequest) -> Result<InitResponse, ClientError> {
         self.send(Method::POST, "/v1/init", request, CHANGE_DEADLINE).await
     }
 
-    pub async fn join(&self, request: &JoinOrder) -> Result<JoinAnswer, ClientError> {
+    pub async fn join(&self, request: &JoinClusterRequest) -> Result<JoinClusterResponse, ClientError> {
         self.send(Method::POST, "/v1/join", request, JOIN_DEADLINE).await
     }
 
     pub async fn leave(&self, request: &LeaveRequest) -> Result<(), ClientError> {
-        self.order(Method::POST, "/v1/leave", request, JOIN_DEADLINE).await
+        self.send_unit(Method::POST, "/v1/leave", request, JOIN_DEADLINE).await
     }
 
     /// Takes the node out of service.
-    pub async fn withdraw(&self) -> Result<WithdrawAnswer, ClientError> {
+    pub async fn withdraw(&self) -> Result<WithdrawResponse, ClientError> {
         self.send(Method::POST, "/v1/withdraw", &(), CHANGE_DEADLINE).await
     }
 
     /// Restarts the worker process.
     pub async fn restart_worker(&self) -> Result<(), ClientError> {
-        self.order(Method::POST, "/v1/restart-worker", &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::POST, "/v1/restart-worker", &(), CHANGE_DEADLINE).await
     }
 
     /// Returns the cluster's level and the level that each member supports.
@@ -173,16 +173,16 @@ impl Client {
     }
 
     /// Raises the cluster's level.
-    pub async fn finish_upgrade(&self) -> Result<FinishAnswer, ClientError> {
+    pub async fn finish_upgrade(&self) -> Result<FinishResponse, ClientError> {
         self.send(Method::POST, "/v1/upgrade/finish", &(), CHANGE_DEADLINE).await
     }
 
-    pub async fn backup(&self) -> Result<BackupAnswer, ClientError> {
-        self.look("/v1/backup", None).await
+    pub async fn backup(&self) -> Result<BackupResponse, ClientError> {
+        self.get_slow("/v1/backup", None).await
     }
 
     /// Recovers the cluster on this node.
-    pub async fn recover(&self, request: &RecoverRequest) -> Result<RecoverAnswer, ClientError> {
+    pub async fn recover(&self, request: &RecoverRequest) -> Result<RecoverResponse, ClientError> {
         self.send(Method::POST, "/v1/recover", request, JOIN_DEADLINE).await
     }
 
@@ -191,37 +191,37 @@ impl Client {
         self.get("/v1/tokens").await
     }
 
-    pub async fn make_token(&self, request: &TokenRequest) -> Result<TokenMade, ClientError> {
+    pub async fn create_token(&self, request: &TokenRequest) -> Result<CreatedToken, ClientError> {
         self.send(Method::POST, "/v1/tokens", request, CHANGE_DEADLINE).await
     }
 
     pub async fn revoke_token(&self, id: TokenId) -> Result<(), ClientError> {
-        self.order(Method::DELETE, &format!("/v1/tokens/{id}"), &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::DELETE, &format!("/v1/tokens/{id}"), &(), CHANGE_DEADLINE).await
     }
 
     /// Removes another node permanently.
     pub async fn remove_node(&self, name: &NodeName) -> Result<(), ClientError> {
-        self.order(Method::DELETE, &format!("/v1/nodes/{name}"), &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::DELETE, &format!("/v1/nodes/{name}"), &(), CHANGE_DEADLINE).await
     }
 
     /// Readmits a removed node whose certificate comes from an external CA.
     pub async fn allow_node(&self, name: &NodeName) -> Result<(), ClientError> {
-        self.order(Method::POST, &format!("/v1/nodes/{name}/allow"), &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::POST, &format!("/v1/nodes/{name}/allow"), &(), CHANGE_DEADLINE).await
     }
 
     pub async fn set_roles(&self, name: &NodeName, roles: &Roles) -> Result<(), ClientError> {
         let request = RolesRequest { roles: roles.clone() };
-        self.order(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE).await
+        self.send_unit(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE).await
     }
 
     /// Starts a gossip key rotation.
     pub async fn rotate_keys(&self) -> Result<(), ClientError> {
-        self.order(Method::POST, "/v1/keys/rotate", &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::POST, "/v1/keys/rotate", &(), CHANGE_DEADLINE).await
     }
 
     /// Starts replacing the CA and all node certificates.
     pub async fn rotate_authority(&self) -> Result<(), ClientError> {
-        self.order(Method::POST, "/v1/ca/rotate", &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::POST, "/v1/ca/rotate", &(), CHANGE_DEADLINE).await
     }
 
     /// The identities that may use the remote API.
@@ -230,26 +230,26 @@ impl Client {
     }
 
     /// Creates a client certificate for the remote API.
-    pub async fn make_identity(&self, request: &IdentityRequest) -> Result<IdentityMade, ClientError> {
+    pub async fn create_identity(&self, request: &IdentityRequest) -> Result<CreatedIdentity, ClientError> {
         self.send(Method::POST, "/v1/identities", request, CHANGE_DEADLINE).await
     }
 
     /// Revokes a remote identity's certificate.
     pub async fn revoke_identity(&self, name: &IdentityName) -> Result<(), ClientError> {
-        self.order(Method::DELETE, &format!("/v1/identities/{name}"), &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::DELETE, &format!("/v1/identities/{name}"), &(), CHANGE_DEADLINE).await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        decode(&self.ask(Method::GET, path, Bytes::new(), READ_DEADLINE).await?)
+        decode(&self.request_bytes(Method::GET, path, Bytes::new(), READ_DEADLINE).await?)
     }
 
-    async fn look<T: DeserializeOwned>(&self, path: &str, node: Option<NodeName>) -> Result<T, ClientError> {
+    async fn get_slow<T: DeserializeOwned>(&self, path: &str, node: Option<NodeName>) -> Result<T, ClientError> {
         // Node names need no URL escaping.
         let path = node.map_or_else(|| path.to_owned(), |node| format!("{path}?node={node}"));
-        decode(&self.ask(Method::GET, &path, Bytes::new(), CHANGE_DEADLINE).await?)
+        decode(&self.request_bytes(Method::GET, &path, Bytes::new(), CHANGE_DEADLINE).await?)
     }
 
-    async fn order<B: Serialize>(&self, method: Method, path: &str, body: &B, deadline: Duration) -> Result<(), ClientError> {
+    async fn send_unit<B: Serialize>(&self, method: Method, path: &str, body: &B, deadline: Duration) -> Result<(), ClientError> {
         self.send::<_, serde_json::Value>(method, path, body, deadline).await.map(|_| ())
     }
 
@@ -262,12 +262,12 @@ impl Client {
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
         // A change may have to wait for an earlier one.
-        decode(&self.ask(method, path, body.into(), deadline + READ_DEADLINE).await?)
+        decode(&self.request_bytes(method, path, body.into(), deadline + READ_DEADLINE).await?)
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Bytes, deadline: Duration) -> Result<Bytes, ClientError> {
-        let deadline = deadline + SLACK;
-        timeout(deadline, self.place.exchange(method, path, body)).await.map_err(|_| ClientError::NoAnswer(deadline))?
+    async fn request_bytes(&self, method: Method, path: &str, body: Bytes, deadline: Duration) -> Result<Bytes, ClientError> {
+        let deadline = deadline + TIMEOUT_MARGIN;
+        timeout(deadline, self.endpoint.exchange(method, path, body)).await.map_err(|_| ClientError::Timeout(deadline))?
     }
 }
 

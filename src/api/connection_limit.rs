@@ -1,6 +1,6 @@
 //! Limits a listener's connections, in total and per source address.
 
-use lvs_base::{host::host, per_source::{PerSource, Share}};
+use lvs_base::{host::host, per_source::{PerSource, SourcePermit}};
 use std::{net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -10,14 +10,14 @@ pub(super) struct ConnectionLimit {
 }
 
 /// One connection's slot, released on drop.
-pub(super) struct ConnectionShare {
-    _seat: OwnedSemaphorePermit,
-    _share: Share<IpAddr>,
+pub(super) struct ConnectionSlot {
+    _permit: OwnedSemaphorePermit,
+    _share: SourcePermit<IpAddr>,
 }
 
 impl ConnectionLimit {
-    pub(super) fn new(all: usize, most_of_one: usize) -> Self {
-        Self { free: Arc::new(Semaphore::new(all)), by_source: PerSource::new(most_of_one) }
+    pub(super) fn new(max_total: usize, max_per_source: usize) -> Self {
+        Self { free: Arc::new(Semaphore::new(max_total)), by_source: PerSource::new(max_per_source) }
     }
 
     /// Waits until the total limit allows another connection. Cancel-safe.
@@ -26,8 +26,8 @@ impl ConnectionLimit {
     }
 
     /// Takes a slot for `source`. Returns `None` if that address is at its limit.
-    pub(super) fn take(&self, seat: OwnedSemaphorePermit, source: IpAddr) -> Option<ConnectionShare> {
-        Some(ConnectionShare { _share: self.by_source.take(host(source))?, _seat: seat })
+    pub(super) fn take(&self, permit: OwnedSemaphorePermit, source: IpAddr) -> Option<ConnectionSlot> {
+        Some(ConnectionSlot { _share: self.by_source.try_acquire(host(source))?, _permit: permit })
     }
 }
 

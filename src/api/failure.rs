@@ -44,7 +44,7 @@ impl From<AdminError> for FailureResponse {
         };
         let error_line = error.to_string();
         let details = match error {
-            AdminError::NoSeed(each) | AdminError::Warned(each) => each,
+            AdminError::NoSeed(lines) | AdminError::Warned(lines) => lines,
             _ => Vec::new(),
         };
         Self { code, body: ErrorBody { error: error_line, details } }

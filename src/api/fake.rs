@@ -4,16 +4,16 @@ mod lifecycle;
 mod vips;
 
 use super::{
-    AdminError, ApplyOutcome, Authoriser, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer, LeaveRequest,
-    MachinesAdmin, MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MaintenanceStatus, MembersAdmin,
-    NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService, ServersAdmin, Status, TokenMade,
-    TokenRequest, TokenStatus, WithdrawAnswer, ZeroRequest, status::sample,
+    AdminError, ApplyOutcome, Authoriser, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest,
+    MachinesAdmin, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus, MembersAdmin,
+    NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService, ServersAdmin, Status, CreatedToken,
+    TokenRequest, TokenStatus, WithdrawResponse, ZeroRequest, status::sample,
 };
 use lvs_model::{shared::Shared, Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId, state::{CommandRefusal, RuleSet, SecurityRefusal, Warning}};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_events::EventHistory;
 use lvs_dataplane::kernel::listing::WantedConnections;
-use lvs_transport::{authority::{Authority, NodeSubject, request}, certificate::{Certificate, Subject}, io::files, node_key::NodeKey, tls::{Credentials, Presented, Trust}, token::JoinToken};
+use lvs_transport::{authority::{Authority, NodeSubject, request}, certificate::{Certificate, Subject}, io::files, node_key::NodeKey, tls::{Credentials, TlsIdentity, Trust}, token::JoinToken};
 use crate::verification::Verification;
 use async_trait::async_trait;
 use std::{
@@ -58,7 +58,7 @@ impl Default for Fake {
             gate: Notify::default(),
             finished: AtomicUsize::default(),
             joined_with: Mutex::default(),
-            authority: Authority::make("c1", unix_now()),
+            authority: Authority::generate("c1", unix_now()),
             status: Mutex::new(sample::status()),
             tokens: Mutex::default(),
             identities: Mutex::default(),
@@ -82,7 +82,7 @@ impl Fake {
         let subject = NodeSubject { cluster_id: "c1", name: &name, id: NodeId(1), roles: &roles };
         let own = self.authority.sign_node(&request(&key), &subject, unix_now()).unwrap();
         let authority = self.authority.certificate().to_vec();
-        let presented = Presented { chain: vec![own.der, authority.clone()], key: Zeroizing::new(key.pkcs8().to_vec()) };
+        let presented = TlsIdentity { chain: vec![own.der, authority.clone()], key: Zeroizing::new(key.pkcs8().to_vec()) };
         Credentials::new(Some(presented), Trust::Authorities(vec![authority])).unwrap()
     }
 }
@@ -105,11 +105,11 @@ impl Authoriser for Fake {
 #[async_trait]
 impl RulesAdmin for Fake {
     async fn status(&self, _service: Option<ServiceName>) -> Status {
-        if self.outside { Status::outside("d9".parse().unwrap()) } else { self.status.lock().unwrap().clone() }
+        if self.outside { Status::not_in_cluster("d9".parse().unwrap()) } else { self.status.lock().unwrap().clone() }
     }
 
     async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(self.rules.lock().unwrap().clone())
     }
 
@@ -118,7 +118,7 @@ impl RulesAdmin for Fake {
     }
 
     async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let mut current = self.rules.lock().unwrap();
         if let Some(base) = base.filter(|base| *base != current.0) {
             return Err(CommandRefusal::Stale { base, current: current.0 }.into());
@@ -131,29 +131,29 @@ impl RulesAdmin for Fake {
 
 #[async_trait]
 impl ServersAdmin for Fake {
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceAnswer, AdminError> {
-        self.inside()?;
+    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError> {
+        self.require_cluster()?;
         let MaintenanceRequest { server: of, change } = request;
         let status = self.status.lock().unwrap();
         let all = status.services.iter().flat_map(|service| service.servers.iter().map(move |server| (service, server)));
-        let meant = all.filter(|(service, server)| of.is_meant(&service.name, &server.name, server.address.ip()));
-        let servers: Vec<_> = meant
+        let selected = all.filter(|(service, server)| of.matches(&service.name, &server.name, server.address.ip()));
+        let servers: Vec<_> = selected
             .map(|(service, server)| ServerOfService { service: service.name.clone(), server: server.name.clone() })
             .collect();
         if servers.is_empty() {
             return Err(CommandRefusal::NoSuchServer(of).into());
         }
-        let mut said = self.maintenance.lock().unwrap();
-        servers.iter().for_each(|server| said.entry(server.clone()).or_default().change(change, 0));
-        Ok(MaintenanceAnswer { servers, warnings: Vec::new(), log_index: 0, drained_by_node: Vec::new() })
+        let mut overrides = self.maintenance.lock().unwrap();
+        servers.iter().for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
+        Ok(MaintenanceResponse { servers, warnings: Vec::new(), log_index: 0, drained_by_node: Vec::new() })
     }
 
-    async fn maintained(&self) -> Result<MaintenanceList, AdminError> {
-        self.inside()?;
+    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
+        self.require_cluster()?;
         let connections = Some(self.connections.load(Ordering::SeqCst) as u64);
-        let servers = self.maintenance.lock().unwrap().clone().into_iter().map(|(of, said)| MaintainedServer {
+        let servers = self.maintenance.lock().unwrap().clone().into_iter().map(|(of, overrides)| MaintainedServer {
             of,
-            maintenance: MaintenanceStatus { connections, ..said.into() },
+            maintenance: MaintenanceStatus { connections, ..overrides.into() },
             persistent: 0,
             takes_new: false,
         });
@@ -163,28 +163,28 @@ impl ServersAdmin for Fake {
 
 #[async_trait]
 impl MembersAdmin for Fake {
-    async fn init(&self, _level: lvs_model::Level) -> Result<InitAnswer, AdminError> {
+    async fn init(&self, _level: lvs_model::Level) -> Result<InitResponse, AdminError> {
         if !self.outside {
             return Err(AdminError::InCluster("c1".to_owned()));
         }
         let roles = Roles::new(Role::ALL).unwrap();
         let token = self.token(TokenRequest { ttl_s: 3600, uses: 100, roles });
-        let membership = JoinAnswer { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
-        Ok(InitAnswer { membership, seed: "10.0.0.19:7400".parse().unwrap(), token: Some(token) })
+        let membership = JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
+        Ok(InitResponse { membership, seed: "10.0.0.19:7400".parse().unwrap(), token: Some(token) })
     }
 
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinAnswer, AdminError> {
+    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError> {
         *self.joined_with.lock().unwrap() = token;
         if seeds.is_empty() {
             return Err(AdminError::NoSeed(vec!["10.0.0.11:7400: connection refused".to_owned()]));
         }
         self.gate.notified().await;
         self.finished.fetch_add(1, Ordering::SeqCst);
-        Ok(JoinAnswer { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
+        Ok(JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
     }
 
     async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let alone = self.status.lock().unwrap().nodes.len() == 1;
         match how {
             LeaveRequest { force: true, .. } => Ok(()),
@@ -194,9 +194,9 @@ impl MembersAdmin for Fake {
         }
     }
 
-    async fn withdraw(&self) -> Result<WithdrawAnswer, AdminError> {
+    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError> {
         let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
-        Ok(WithdrawAnswer { node, withdrawn: !self.outside, changes: 3, warnings: Vec::new() })
+        Ok(WithdrawResponse { node, withdrawn: !self.outside, changes: 3, warnings: Vec::new() })
     }
 
     /// Does nothing: the fake has no guard.
@@ -205,7 +205,7 @@ impl MembersAdmin for Fake {
     }
 
     async fn remove_node(&self, name: NodeName) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         self.member(&name)?;
         let mut status = self.status.lock().unwrap();
         status.nodes.retain(|node| node.name != name);
@@ -214,7 +214,7 @@ impl MembersAdmin for Fake {
     }
 
     async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let mut status = self.status.lock().unwrap();
         let barred = &mut status.cluster.as_mut().unwrap().security.barred;
         let at = barred.iter().position(|known| *known == name);
@@ -223,7 +223,7 @@ impl MembersAdmin for Fake {
     }
 
     async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let at = self.member(&name)?;
         self.status.lock().unwrap().nodes[at].roles = roles;
         Ok(())
@@ -233,31 +233,31 @@ impl MembersAdmin for Fake {
 #[async_trait]
 impl MachinesAdmin for Fake {
     async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let nodes = self.status.lock().unwrap().nodes.clone();
-        let asked = nodes.into_iter().map(|other| other.name).filter(|name| node.as_ref().is_none_or(|node| node == name));
-        Ok(Verification { looked: asked.map(|name| (name, 1)).collect(), ..Verification::default() })
+        let queried = nodes.into_iter().map(|other| other.name).filter(|name| node.as_ref().is_none_or(|node| node == name));
+        Ok(Verification { looked: queried.map(|name| (name, 1)).collect(), ..Verification::default() })
     }
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(node.map(|node| NodeTable { node, table: None, error: None }).into_iter().collect())
     }
 
     async fn ipvs_state(&self, node: Option<NodeName>, _: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(node.map(|node| NodeIpvs { node, state: Default::default(), error: None }).into_iter().collect())
     }
 
     /// Only d1 has IPVS.
     async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let zeroed = |node: NodeName| NodeZeroed { error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()), node };
         Ok(vec![zeroed(request.node.unwrap_or_else(|| "d1".parse().unwrap()))])
     }
 
     async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let mut history = self.events.lock().unwrap().clone();
         history.events.retain(|event| event.unix_ms >= since_unix_ms);
         Ok(history)
@@ -266,25 +266,25 @@ impl MachinesAdmin for Fake {
 
 #[async_trait]
 impl SecurityAdmin for Fake {
-    async fn make_token(&self, request: TokenRequest) -> Result<TokenMade, AdminError> {
-        self.inside()?;
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError> {
+        self.require_cluster()?;
         Ok(self.token(request))
     }
 
     async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(self.tokens.lock().unwrap().values().cloned().collect())
     }
 
     async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError> {
-        self.inside()?;
-        let gone = self.tokens.lock().unwrap().remove(&id);
-        gone.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
+        self.require_cluster()?;
+        let removed = self.tokens.lock().unwrap().remove(&id);
+        removed.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
     }
 
     /// Completes immediately by incrementing the key ID.
     async fn rotate_keys(&self) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let mut status = self.status.lock().unwrap();
         let security = &mut status.cluster.as_mut().unwrap().security;
         security.key = Some(KeyId(security.key.map_or(1, |key| key.0) + 1));
@@ -293,7 +293,7 @@ impl SecurityAdmin for Fake {
 
     /// Never completes.
     async fn rotate_authority(&self) -> Result<(), AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         let mut status = self.status.lock().unwrap();
         let security = &mut status.cluster.as_mut().unwrap().security;
         match security.rotating.replace("replacing certificates".to_owned()) {
@@ -302,36 +302,36 @@ impl SecurityAdmin for Fake {
         }
     }
 
-    async fn make_identity(&self, request: IdentityRequest) -> Result<IdentityMade, AdminError> {
-        self.inside()?;
+    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
+        self.require_cluster()?;
         let IdentityRequest { name, access, ttl_s } = request;
         let lifetime = Duration::from_secs(ttl_s);
-        let (leaf, key) = self.authority.make_identity("c1", &name, access, lifetime, unix_now()).unwrap();
+        let (leaf, key) = self.authority.issue_identity("c1", &name, access, lifetime, unix_now()).unwrap();
         let status =
             IdentityStatus { name: name.clone(), access, certificate: leaf.fingerprint, expires_unix_s: leaf.not_after_unix_s };
         self.identities.lock().unwrap().insert(name, status.clone());
-        Ok(IdentityMade { bundle: files::bundle(&key, &leaf.der, &[self.authority.certificate().to_vec()]), status })
+        Ok(CreatedIdentity { bundle: files::identity_bundle(&key, &leaf.der, &[self.authority.certificate().to_vec()]), status })
     }
 
     async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(self.identities.lock().unwrap().values().cloned().collect())
     }
 
     async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError> {
-        self.inside()?;
-        let gone = self.identities.lock().unwrap().remove(&name);
-        gone.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
+        self.require_cluster()?;
+        let removed = self.identities.lock().unwrap().remove(&name);
+        removed.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
     }
 }
 
 impl Fake {
-    fn inside(&self) -> Result<(), AdminError> {
+    fn require_cluster(&self) -> Result<(), AdminError> {
         if self.outside { Err(AdminError::NotInCluster) } else { Ok(()) }
     }
 
-    fn token(&self, request: TokenRequest) -> TokenMade {
-        let secret = JoinToken::make(self.authority.fingerprint());
+    fn token(&self, request: TokenRequest) -> CreatedToken {
+        let secret = JoinToken::generate(self.authority.fingerprint());
         let status = TokenStatus {
             id: secret.id(),
             roles: request.roles,
@@ -340,7 +340,7 @@ impl Fake {
             made_by: "d1".parse().unwrap(),
         };
         self.tokens.lock().unwrap().insert(secret.id(), status.clone());
-        TokenMade { token: secret.text(), status }
+        CreatedToken { token: secret.text(), status }
     }
 
     fn member(&self, name: &NodeName) -> Result<usize, AdminError> {

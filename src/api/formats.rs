@@ -26,7 +26,7 @@ pub struct Formats {
 
 impl Formats {
     /// This build's formats at level 1.
-    pub fn this() -> Self {
+    pub fn current() -> Self {
         Self::at(Level::FIRST)
     }
 
@@ -43,13 +43,13 @@ impl Formats {
 
     /// Lists the differences from the closest level that this build supports.
     pub fn unsupported(&self) -> Vec<String> {
-        let each = (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).apart(self));
-        each.min_by_key(Vec::len).unwrap_or_default()
+        let per_level = (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).differences(self));
+        per_level.min_by_key(Vec::len).unwrap_or_default()
     }
 
     /// Describes the formats that differ on the wire or on disk. Empty if the builds are
     /// compatible.
-    pub fn apart(&self, other: &Self) -> Vec<String> {
+    pub fn differences(&self, other: &Self) -> Vec<String> {
         let Self { peers, datagrams, raft_log, snapshot, guard_channel: _ } = self;
         let pairs = [
             ("connections between nodes", u32::from(*peers), u32::from(other.peers)),
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn every_level_up_to_this_builds_is_supported() {
-        let first = serde_json::to_string(&Formats::this()).unwrap();
+        let first = serde_json::to_string(&Formats::current()).unwrap();
         assert!(first.starts_with(r#"{"peers":19,"datagrams":6,"raft_log":15,"snapshot":14,"guard_channel":"#), "{first}");
         assert_eq!([Level::FIRST, Level::MAX].map(|level| Formats::at(level).unsupported().len()), [0, 0]);
         assert_eq!(Formats::at(Level(Level::MAX.0 + 1)).unsupported().len(), 3);
@@ -76,11 +76,11 @@ mod tests {
 
     #[test]
     fn differences_ignore_the_guard_channel() {
-        let this = Formats::this();
-        assert_eq!(this.apart(&this), [""; 0]);
-        assert_eq!(this.apart(&Formats { guard_channel: this.guard_channel + 1, ..this.clone() }), [""; 0]);
+        let this = Formats::current();
+        assert_eq!(this.differences(&this), [""; 0]);
+        assert_eq!(this.differences(&Formats { guard_channel: this.guard_channel + 1, ..this.clone() }), [""; 0]);
         let former = Formats { peers: 5, raft_log: 2, ..this.clone() };
-        let said = Formats { peers: 6, raft_log: 3, ..this }.apart(&former);
-        assert_eq!(said, ["connections between nodes (6 here, 5 there)", "the Raft log (3 here, 2 there)"]);
+        let differences = Formats { peers: 6, raft_log: 3, ..this }.differences(&former);
+        assert_eq!(differences, ["connections between nodes (6 here, 5 there)", "the Raft log (3 here, 2 there)"]);
     }
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 /// Query parameters of `GET /v1/ipvs/state`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WhichIpvs {
+pub struct IpvsStateQuery {
     /// `None` selects all directors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
@@ -23,7 +23,7 @@ pub struct WhichIpvs {
     pub protocol: Option<Protocol>,
 }
 
-impl WhichIpvs {
+impl IpvsStateQuery {
     /// Returns the connection filter.
     pub fn wanted(&self) -> WantedConnections {
         match (self.connections, self.service) {
@@ -82,7 +82,7 @@ mod tests {
     fn query_selects_connections_by_service() {
         let wanted = |query: &str| {
             let uri: Uri = format!("/v1/ipvs/state?{query}").parse().unwrap();
-            Query::<WhichIpvs>::try_from_uri(&uri).unwrap().0.wanted()
+            Query::<IpvsStateQuery>::try_from_uri(&uri).unwrap().0.wanted()
         };
         let to = |protocol, service: &str| WantedConnections::To { protocol, service: service.parse().unwrap() };
         assert_eq!(wanted("connections=false"), WantedConnections::None);

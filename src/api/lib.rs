@@ -32,23 +32,23 @@ pub use admin::{
 pub use client::{Client, ClientError, RemoteAgent};
 pub use error::AdminError;
 pub use formats::Formats;
-pub use ipvs::{NodeIpvs, NodeTable, NodeZeroed, WhichIpvs, ZeroRequest};
-pub use lifecycle::{BackupAnswer, FinishAnswer, NodeVersion, RecoverAnswer, RecoverRequest, UpgradeStatus};
+pub use ipvs::{NodeIpvs, NodeTable, NodeZeroed, IpvsStateQuery, ZeroRequest};
+pub use lifecycle::{BackupResponse, FinishResponse, NodeVersion, RecoverResponse, RecoverRequest, UpgradeStatus};
 pub use maintenance::{
-    MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MaintenanceStatus, ServerOfService,
+    MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus, ServerOfService,
 };
 pub use message::{
-    ApplyAnswer, ApplyRequest, ErrorBody, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, InitRequest, JoinAnswer,
-    JoinOrder, LeaveRequest, PlanAnswer, PlanRequest, RolesRequest, SinceWhen, TokenMade, TokenRequest, TokenStatus, Version,
-    WhichNode, WhichService, WithdrawAnswer,
+    ApplyResponse, ApplyRequest, ErrorBody, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, InitRequest, JoinClusterResponse,
+    JoinClusterRequest, LeaveRequest, PlanResponse, PlanRequest, RolesRequest, EventsQuery, CreatedToken, TokenRequest, TokenStatus, Version,
+    NodeQuery, ServiceQuery, WithdrawResponse,
 };
 pub use remote::serve_remote;
 pub use server::serve;
 pub use socket::{AdminListener, BindError};
 pub use status::Status;
 pub use switchover::{
-    MovedConnections, MovedGroup, NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest,
-    WhichGroup,
+    MovedConnections, MovedGroup, NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest,
+    GroupQuery,
 };
 
 use lvs_model::config::cluster::MAX_FILE_BYTES;
@@ -59,7 +59,7 @@ use std::{ops::RangeInclusive, time::Duration};
 pub const MAX_REQUEST_BYTES: usize = if cfg!(test) { 8 << 20 } else { 2 * MAX_FILE_BYTES };
 /// Maximum response that a client accepts. The largest is the plan for a full-size configuration
 /// against an empty cluster.
-pub const MAX_ANSWER_BYTES: usize = 256 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Timeout for requests that only read the agent's own state.
 pub const READ_DEADLINE: Duration = Duration::from_secs(5);
 /// Timeout for a change through Raft. After it, the outcome is unknown.
@@ -74,7 +74,7 @@ const LONGEST_MOVE_S: u64 = 2;
 /// A join retries its seeds and may wait for a snapshot.
 pub const JOIN_DEADLINE: Duration = Duration::from_secs(90);
 /// Prefix of export comments that list overrides which the file does not contain.
-pub const LEFT_OUT: &str = "# not in this file: ";
+pub const OMITTED_PREFIX: &str = "# not in this file: ";
 /// HTTP status of a request that must be repeated with `confirmed`.
 pub const UNCONFIRMED: u16 = 428;
 /// Allowed join token lifetime in seconds: one minute to 30 days.
@@ -90,6 +90,6 @@ const fn switchover_deadline(groups: usize) -> Duration {
 }
 
 /// Extra time for a request or response that carries a cluster file of `bytes` bytes.
-const fn for_text(bytes: usize) -> Duration {
+const fn time_for_bytes(bytes: usize) -> Duration {
     Duration::from_secs((bytes / SLOWEST_BYTES_PER_S) as u64)
 }

@@ -40,7 +40,7 @@ pub struct NodeVersion {
 
 /// The result of `upgrade finish`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FinishAnswer {
+pub struct FinishResponse {
     /// The level after the request.
     pub level: Level,
     /// True if the level was raised.
@@ -49,14 +49,14 @@ pub struct FinishAnswer {
 
 /// A backup. It holds private keys, so it has no `Debug`.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct BackupAnswer {
+pub struct BackupResponse {
     /// The file, in base64.
     backup: Zeroizing<String>,
     /// True if the director was in contact with a leader that had quorum, so the backup is current.
     pub quorum: bool,
 }
 
-impl BackupAnswer {
+impl BackupResponse {
     pub fn new(file: &[u8], quorum: bool) -> Self {
         Self { backup: to_base64(file), quorum }
     }
@@ -93,7 +93,7 @@ impl RecoverRequest {
 
 /// Confirms that the recovered cluster has been written to this node's disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RecoverAnswer {
+pub struct RecoverResponse {
     /// Unchanged by the recovery.
     pub cluster_id: String,
     /// This node, the only voter for the moment.

@@ -15,7 +15,7 @@ pub struct MaintenanceRequest {
 
 /// Confirms that the change is committed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MaintenanceAnswer {
+pub struct MaintenanceResponse {
     /// The affected servers.
     pub servers: Vec<ServerOfService>,
     /// Effects that clients will notice, one line each.
@@ -61,12 +61,12 @@ pub struct MaintenanceStatus {
 }
 
 impl From<Maintenance> for MaintenanceStatus {
-    fn from(said: Maintenance) -> Self {
+    fn from(maintenance: Maintenance) -> Self {
         Self {
-            state: said.halt.map(|halt| halt.value),
-            since_unix_s: said.halt.map(|halt| halt.unix_s),
-            weight: said.weight.map(|weight| weight.value.0),
-            weight_since_unix_s: said.weight.map(|weight| weight.unix_s),
+            state: maintenance.halt.map(|halt| halt.value),
+            since_unix_s: maintenance.halt.map(|halt| halt.unix_s),
+            weight: maintenance.weight.map(|weight| weight.value.0),
+            weight_since_unix_s: maintenance.weight.map(|weight| weight.unix_s),
             connections: None,
             node: None,
         }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 /// Query parameter that selects one node, or all if absent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WhichNode {
+pub struct NodeQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
 }
@@ -18,7 +18,7 @@ pub struct WhichNode {
 /// Query parameter of `GET /v1/events`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SinceWhen {
+pub struct EventsQuery {
     /// 0 returns all retained events.
     #[serde(default)]
     pub since_unix_ms: u64,
@@ -27,7 +27,7 @@ pub struct SinceWhen {
 /// Query parameter that limits `status` to one service. Without it, as many are listed as fit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WhichService {
+pub struct ServiceQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
 }
@@ -46,7 +46,7 @@ pub struct PlanRequest {
 
 /// The changes that applying a cluster file would make.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PlanAnswer {
+pub struct PlanResponse {
     /// The revision that the file was compared with. `apply` accepts it as `base_revision`.
     pub revision: u64,
     /// Empty if the file matches the current configuration.
@@ -80,7 +80,7 @@ pub struct ApplyRequest {
 
 /// The result of an `apply`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ApplyAnswer {
+pub struct ApplyResponse {
     /// The configuration revision after the apply.
     pub revision: u64,
     pub changed: bool,
@@ -106,7 +106,7 @@ pub struct InitRequest {
 /// Request to join a cluster. `Debug` omits the token.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct JoinOrder {
+pub struct JoinClusterRequest {
     /// Members to contact. If empty, the seeds in agent.toml are used.
     #[serde(default)]
     pub seeds: Vec<SocketAddr>,
@@ -129,7 +129,7 @@ pub struct LeaveRequest {
 
 /// The result of `withdraw`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct WithdrawAnswer {
+pub struct WithdrawResponse {
     pub node: NodeName,
     /// True if the node is out of service until its agent restarts. False if it is in no cluster.
     pub withdrawn: bool,
@@ -141,13 +141,13 @@ pub struct WithdrawAnswer {
 
 /// The result of `init`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct InitAnswer {
+pub struct InitResponse {
     #[serde(flatten)]
-    pub membership: JoinAnswer,
+    pub membership: JoinClusterResponse,
     /// The address at which the other nodes reach this one.
     pub seed: SocketAddr,
     /// A join token for any role. `None` with an external CA.
-    pub token: Option<TokenMade>,
+    pub token: Option<CreatedToken>,
 }
 
 /// Request to create a join token.
@@ -163,7 +163,7 @@ pub struct TokenRequest {
 
 /// A new join token. This is the only place where its secret is returned. `Debug` omits it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TokenMade {
+pub struct CreatedToken {
     pub token: Zeroizing<String>,
     #[serde(flatten)]
     pub status: TokenStatus,
@@ -201,7 +201,7 @@ pub struct IdentityRequest {
 /// A new client certificate. This is the only place where its private key is returned. `Debug`
 /// omits it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdentityMade {
+pub struct CreatedIdentity {
     /// PEM: private key, certificate, and the CAs to trust.
     pub bundle: Zeroizing<String>,
     #[serde(flatten)]
@@ -220,7 +220,7 @@ pub struct IdentityStatus {
 
 /// The result of `join`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct JoinAnswer {
+pub struct JoinClusterResponse {
     pub cluster_id: String,
     pub node: NodeName,
 }
@@ -247,7 +247,7 @@ pub struct Version {
 
 impl Version {
     /// This build's version, outside a cluster.
-    pub fn this() -> Self {
+    pub fn current() -> Self {
         Self::running_at(None)
     }
 
@@ -274,19 +274,19 @@ pub struct ErrorBody {
     pub details: Vec<String>,
 }
 
-impl fmt::Debug for JoinOrder {
+impl fmt::Debug for JoinClusterRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "join {:?} {} a token", self.seeds, if self.token.is_some() { "with" } else { "without" })
     }
 }
 
-impl fmt::Debug for TokenMade {
+impl fmt::Debug for CreatedToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.status.fmt(f)
     }
 }
 
-impl fmt::Debug for IdentityMade {
+impl fmt::Debug for CreatedIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.status.fmt(f)
     }
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn debug_omits_secrets_but_json_keeps_them() {
-        let request = JoinOrder { seeds: Vec::new(), token: Some(Zeroizing::new("lvs1_secret".to_owned())) };
+        let request = JoinClusterRequest { seeds: Vec::new(), token: Some(Zeroizing::new("lvs1_secret".to_owned())) };
         let status = TokenStatus {
             id: TokenId([1; 8]),
             roles: Roles::new([Role::Witness]).unwrap(),
@@ -307,14 +307,14 @@ mod tests {
             expires_unix_s: 1,
             made_by: "d1".parse().unwrap(),
         };
-        let token = TokenMade { token: Zeroizing::new("lvs1_secret".to_owned()), status };
+        let token = CreatedToken { token: Zeroizing::new("lvs1_secret".to_owned()), status };
         let status = IdentityStatus {
             name: "ann".parse().unwrap(),
             access: Access::Admin,
             certificate: Fingerprint([1; 32]),
             expires_unix_s: 1,
         };
-        let identity = IdentityMade { bundle: Zeroizing::new("lvs1_secret".to_owned()), status };
+        let identity = CreatedIdentity { bundle: Zeroizing::new("lvs1_secret".to_owned()), status };
         for (logged, json) in [
             (format!("{request:?}"), serde_json::to_string(&request).unwrap()),
             (format!("{token:?}"), serde_json::to_string(&token).unwrap()),

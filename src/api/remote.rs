@@ -8,7 +8,7 @@ use super::{
     access::RequestOrigin,
     connection_limit::ConnectionLimit,
     routes::{Api, for_peer},
-    server::{BREATHER, CONNECTION_DEADLINE, drain},
+    server::{ACCEPT_BACKOFF, CONNECTION_DEADLINE, drain},
 };
 use lvs_transport::{io::handshake, tls::Credentials};
 use axum::Router;
@@ -47,7 +47,7 @@ pub async fn serve_remote(
     listener: TcpListener,
     credentials: Credentials,
     admin: Arc<dyn Admin>,
-    gate: Arc<dyn Authoriser>,
+    authoriser: Arc<dyn Authoriser>,
     shutdown: CancellationToken,
 ) {
     let routes = Api::new(admin).routes();
@@ -56,28 +56,28 @@ pub async fn serve_remote(
     loop {
         let next = async { (connection_limit.wait().await, listener.accept().await) };
         // Cancel-safe: dropping a permit or a pending accept loses nothing.
-        let (seat, accepted) = tokio::select! {
+        let (permit, accepted) = tokio::select! {
             () = shutdown.cancelled() => break,
             next = next => next,
         };
         while connections.try_join_next().is_some() {}
         match accepted {
             Ok((stream, source)) => {
-                let Some(place) = connection_limit.take(seat, source.ip()) else {
+                let Some(slot) = connection_limit.take(permit, source.ip()) else {
                     tracing::debug!(%source, "refused a remote connection: too many from this address");
                     continue;
                 };
-                let (routes, credentials, gate) = (routes.clone(), credentials.clone(), gate.clone());
+                let (routes, credentials, authoriser) = (routes.clone(), credentials.clone(), authoriser.clone());
                 connections.spawn(async move {
-                    if let Err(error) = serve_connection(stream, source, routes, &credentials, gate).await {
+                    if let Err(error) = serve_connection(stream, source, routes, &credentials, authoriser).await {
                         tracing::debug!(%source, %error, "remote connection ended early");
                     }
-                    drop(place);
+                    drop(slot);
                 });
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a remote connection");
-                sleep(BREATHER).await;
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -90,34 +90,34 @@ async fn serve_connection(
     source: SocketAddr,
     routes: Router,
     credentials: &Credentials,
-    gate: Arc<dyn Authoriser>,
+    authoriser: Arc<dyn Authoriser>,
 ) -> io::Result<()> {
     // Keep a second handle so that we can drain the socket. Closing it with unread bytes resets the
     // connection and discards the last data sent: the TLS alert that explains a rejected
     // certificate, or the response to an oversized body (RFC 9112 §9.6).
-    let kept = stream.as_fd().try_clone_to_owned()?;
-    let served = shake_and_serve(stream, source, routes, credentials, gate).await;
+    let duplicate = stream.as_fd().try_clone_to_owned()?;
+    let served = handshake_and_serve(stream, source, routes, credentials, authoriser).await;
     if served.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
         return served;
     }
-    let kept = std::net::TcpStream::from(kept);
+    let duplicate = std::net::TcpStream::from(duplicate);
     // The peer may already have closed.
-    let _ = kept.shutdown(Shutdown::Write);
-    let mut kept = TcpStream::from_std(kept)?;
-    let _ = timeout(LINGER, tokio::io::copy(&mut kept, &mut tokio::io::sink())).await;
+    let _ = duplicate.shutdown(Shutdown::Write);
+    let mut duplicate = TcpStream::from_std(duplicate)?;
+    let _ = timeout(LINGER, tokio::io::copy(&mut duplicate, &mut tokio::io::sink())).await;
     served
 }
 
-async fn shake_and_serve(
+async fn handshake_and_serve(
     stream: TcpStream,
     source: SocketAddr,
     routes: Router,
     credentials: &Credentials,
-    gate: Arc<dyn Authoriser>,
+    authoriser: Arc<dyn Authoriser>,
 ) -> io::Result<()> {
-    let shaken = timeout(HANDSHAKE_DEADLINE, handshake::accept(stream, credentials)).await;
-    let (stream, certificate) = shaken.map_err(|_| too_slow("handshake"))??;
-    let routes = for_peer(routes, RequestOrigin::Remote { source, certificate: certificate.map(Arc::new), gate });
+    let result = timeout(HANDSHAKE_DEADLINE, handshake::accept(stream, credentials)).await;
+    let (stream, certificate) = result.map_err(|_| timed_out("handshake"))??;
+    let routes = for_peer(routes, RequestOrigin::Remote { source, certificate: certificate.map(Arc::new), authoriser });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(READ_DEADLINE)
@@ -125,10 +125,10 @@ async fn shake_and_serve(
         .max_buf_size(MAX_HEAD_BYTES)
         .max_headers(MAX_HEAD_LINES)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-    timeout(CONNECTION_DEADLINE, connection).await.map_err(|_| too_slow("request"))?.map_err(io::Error::other)
+    timeout(CONNECTION_DEADLINE, connection).await.map_err(|_| timed_out("request"))?.map_err(io::Error::other)
 }
 
-fn too_slow(what: &str) -> io::Error {
+fn timed_out(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("the {what} timed out"))
 }
 

@@ -3,7 +3,7 @@
 use super::{
     Admin, AdminListener, MAX_REQUEST_BYTES, READ_DEADLINE,
     access::RequestOrigin,
-    for_text,
+    time_for_bytes,
     routes::{Api, for_peer},
     switchover_deadline,
 };
@@ -28,12 +28,12 @@ const MAX_CONNECTIONS: usize = 32;
 /// A connection carries one request. The slowest waits for another change, transfers its body and
 /// then moves every VIP group.
 pub(super) const CONNECTION_DEADLINE: Duration =
-    switchover_deadline(MAX_VIPS).saturating_add(Duration::from_secs(30)).saturating_add(for_text(MAX_REQUEST_BYTES));
+    switchover_deadline(MAX_VIPS).saturating_add(Duration::from_secs(30)).saturating_add(time_for_bytes(MAX_REQUEST_BYTES));
 /// Grace period for open connections at shutdown.
-pub(super) const DRAIN: Duration = Duration::from_millis(500);
+pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Pause after a failed accept. The process is probably out of file descriptors, so an immediate
 /// retry would fail too.
-pub(super) const BREATHER: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves until `shutdown`, then gives running requests half a second to finish and removes the
 /// socket. Changes in progress continue in their own tasks.
@@ -43,11 +43,11 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
     let mut connections = JoinSet::new();
     loop {
         let next = async {
-            let place = connection_limit.clone().acquire_owned().await.expect("the semaphore is never closed");
-            (place, listener.accept().await)
+            let permit = connection_limit.clone().acquire_owned().await.expect("the semaphore is never closed");
+            (permit, listener.accept().await)
         };
         // Cancel-safe: dropping a permit or a pending accept loses nothing.
-        let (place, accepted) = tokio::select! {
+        let (permit, accepted) = tokio::select! {
             () = shutdown.cancelled() => break,
             next = next => next,
         };
@@ -57,12 +57,12 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
                 let routes = routes.clone();
                 connections.spawn(async move {
                     serve_connection(stream, routes).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept an admin connection");
-                sleep(BREATHER).await;
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -72,7 +72,7 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
 
 /// Gives open connections a grace period, then aborts them.
 pub(super) async fn drain(mut connections: JoinSet<()>) {
-    if timeout(DRAIN, async { while connections.join_next().await.is_some() {} }).await.is_err() {
+    if timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} }).await.is_err() {
         connections.shutdown().await;
     }
 }

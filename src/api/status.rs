@@ -57,12 +57,12 @@ pub struct Status {
 
 impl Status {
     /// The status of an agent that is in no cluster.
-    pub fn outside(this: NodeName) -> Self {
+    pub fn not_in_cluster(this: NodeName) -> Self {
         Self::without_member(this, &AdminError::NotInCluster)
     }
 
     /// The status of an agent whose member is not running.
-    pub fn without_member(this: NodeName, why: &AdminError) -> Self {
+    pub fn without_member(this: NodeName, reason: &AdminError) -> Self {
         Self {
             cluster: None,
             this,
@@ -74,16 +74,16 @@ impl Status {
             foreign: Vec::new(),
             health: Health::Unknown,
             conditions: Vec::new(),
-            problems: vec![why.to_string()],
+            problems: vec![reason.to_string()],
             notes: Vec::new(),
-            not_started: match why {
-                AdminError::NotStarted(why) => Some(why.clone()),
+            not_started: match reason {
+                AdminError::NotStarted(reason) => Some(reason.clone()),
                 _ => None,
             },
             guard_version: None,
             no_fence: None,
         }
-        .with_no_member(why)
+        .with_no_member(reason)
     }
 }
 
@@ -205,7 +205,7 @@ pub struct VipStatus {
     pub moved_off: Vec<NodeName>,
     /// Directors with reduced fitness for this group.
     #[serde(default)]
-    pub less_fit: Vec<LessFitDirector>,
+    pub less_fit: Vec<DegradedDirector>,
     /// Real servers that have the VIP on `lo`, with ARP suppressed.
     pub in_place: Vec<NodeName>,
     /// Real servers that should have the VIP on `lo` but do not.
@@ -217,7 +217,7 @@ pub struct VipStatus {
 
 /// A director with reduced fitness for a VIP group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LessFitDirector {
+pub struct DegradedDirector {
     pub node: NodeName,
     /// Fitness out of 1000. 1 means last resort; 0 means never.
     pub fitness: u16,
@@ -236,7 +236,7 @@ mod health;
 pub use health::Health;
 mod services;
 pub use services::{
-    LocalView, ObservationStatus, Pool, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VipProbeState, VipProbeStatus,
+    LocalView, ObservationStatus, Rotation, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VipProbeState, VipProbeStatus,
     VoteStatus,
 };
 

@@ -23,7 +23,7 @@ pub struct SwitchoverRequest {
 
 /// The result of a switchover.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct SwitchoverAnswer {
+pub struct SwitchoverResponse {
     /// In the order in which they happened.
     pub moves: Vec<MovedGroup>,
 }
@@ -65,7 +65,7 @@ pub struct MovedConnections {
 /// Query parameter of `GET /v1/next-holder`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WhichGroup {
+pub struct GroupQuery {
     pub group: VipName,
 }
 
@@ -93,7 +93,7 @@ pub struct NodeMaintenanceRequest {
 
 /// The result of starting or ending node maintenance.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct NodeMaintenanceAnswer {
+pub struct NodeMaintenanceResponse {
     pub node: NodeName,
     pub on: bool,
     /// The VIP groups that were moved away.

@@ -56,14 +56,14 @@ pub struct Problem {
 
 impl Verification {
     /// Combines the nodes' results. A node that did not respond is a problem itself.
-    pub fn of(nodes: impl IntoIterator<Item = (NodeName, Result<Examined, String>)>, asker: &NodeName) -> Self {
-        let (mut looked, mut not_asked) = (BTreeMap::new(), BTreeMap::new());
+    pub fn merge(nodes: impl IntoIterator<Item = (NodeName, Result<Examined, String>)>, requester: &NodeName) -> Self {
+        let (mut looked, mut skipped) = (BTreeMap::new(), BTreeMap::new());
         let mut found = BTreeMap::<Finding, BTreeSet<NodeName>>::new();
         for (node, examined) in nodes {
             match examined {
                 Ok(Examined { checks, findings, left_out }) => {
                     looked.insert(node.clone(), checks);
-                    not_asked.extend((left_out > 0).then(|| (node.clone(), left_out)));
+                    skipped.extend((left_out > 0).then(|| (node.clone(), left_out)));
                     for finding in findings {
                         found.entry(finding).or_default().insert(node.clone());
                     }
@@ -75,11 +75,11 @@ impl Verification {
                     found
                         .entry(Finding::new(&node, format!("the agent does not respond: {why}"), fix))
                         .or_default()
-                        .insert(asker.clone());
+                        .insert(requester.clone());
                 }
             }
         }
         let problems = found.into_iter().map(|(finding, seen_by)| Problem { finding, seen_by }).collect();
-        Self { looked, problems, left_out: not_asked, unprobed: BTreeMap::new() }
+        Self { looked, problems, left_out: skipped, unprobed: BTreeMap::new() }
     }
 }

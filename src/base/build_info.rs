@@ -4,7 +4,7 @@ use std::{hint::black_box, sync::OnceLock};
 
 /// `LVS_AGENT_VERSION` at build time, or else the version in `Cargo.toml`.
 const VERSION: &str = match option_env!("LVS_AGENT_VERSION") {
-    Some(told) => told,
+    Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),
 };
 

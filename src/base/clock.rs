@@ -95,7 +95,7 @@ impl QuickClocks {
         Self { clock, read }
     }
 
-    pub fn look(&mut self) -> BothClocks {
+    pub fn now(&mut self) -> BothClocks {
         let boot = self.clock.now();
         let since = boot - self.read.boot;
         if since >= UNIX_STANDS {

@@ -12,11 +12,11 @@ mod tests {
 
     #[derive(Debug, thiserror::Error)]
     #[error("cannot read a.toml")]
-    struct Unread(#[source] io::Error);
+    struct ReadError(#[source] io::Error);
 
     #[test]
     fn causes_follow_the_error() {
-        let error = Unread(io::Error::other("no such disk"));
+        let error = ReadError(io::Error::other("no such disk"));
         assert_eq!(with_sources(&error), "cannot read a.toml: no such disk");
     }
 }

@@ -9,5 +9,5 @@ pub mod host;
 pub mod io;
 pub mod per_source;
 pub mod rate_limit;
-pub mod rest;
+pub mod debounce;
 pub mod text;

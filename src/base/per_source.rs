@@ -9,31 +9,31 @@ use std::{
 #[derive(Clone, Debug)]
 pub struct PerSource<K> {
     counts: Arc<Mutex<BTreeMap<K, usize>>>,
-    most: usize,
+    limit: usize,
 }
 
 /// One unit of a source's quota, released on drop.
 #[derive(Debug)]
-pub struct Share<K: Ord> {
+pub struct SourcePermit<K: Ord> {
     counts: Arc<Mutex<BTreeMap<K, usize>>>,
     source: K,
 }
 
 impl<K: Ord + Copy> PerSource<K> {
     /// Allows each source `limit` permits at a time.
-    pub fn new(most: usize) -> Self {
-        Self { counts: Arc::default(), most }
+    pub fn new(limit: usize) -> Self {
+        Self { counts: Arc::default(), limit }
     }
 
     /// Takes a permit, unless the source is at its limit.
-    pub fn take(&self, source: K) -> Option<Share<K>> {
+    pub fn try_acquire(&self, source: K) -> Option<SourcePermit<K>> {
         let mut counts = lock(&self.counts);
         let count = counts.get(&source).copied().unwrap_or_default();
-        if count >= self.most {
+        if count >= self.limit {
             return None;
         }
         counts.insert(source, count + 1);
-        Some(Share { counts: self.counts.clone(), source })
+        Some(SourcePermit { counts: self.counts.clone(), source })
     }
 
     /// The number of sources that hold a permit.
@@ -43,7 +43,7 @@ impl<K: Ord + Copy> PerSource<K> {
     }
 }
 
-impl<K: Ord> Drop for Share<K> {
+impl<K: Ord> Drop for SourcePermit<K> {
     fn drop(&mut self) {
         let mut counts = lock(&self.counts);
         match counts.get_mut(&self.source) {
@@ -64,13 +64,13 @@ mod tests {
     #[test]
     fn permits_are_limited_and_released_on_drop() {
         let per_source = PerSource::new(2);
-        let first = per_source.take(1);
-        let second = per_source.take(1);
-        assert!(first.is_some() && second.is_some() && per_source.take(1).is_none());
-        let other = per_source.take(2);
+        let first = per_source.try_acquire(1);
+        let second = per_source.try_acquire(1);
+        assert!(first.is_some() && second.is_some() && per_source.try_acquire(1).is_none());
+        let other = per_source.try_acquire(2);
         assert!(other.is_some());
         drop(first);
-        assert!(per_source.take(1).is_some());
+        assert!(per_source.try_acquire(1).is_some());
         drop((second, other));
         assert_eq!(per_source.sources(), 0);
     }

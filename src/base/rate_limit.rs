@@ -6,9 +6,9 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 /// Failures allowed in a burst, enough for a typo or a retrying script.
 const BURST: u32 = 10;
 /// After the burst, one more failure is allowed per interval.
-const FORGIVEN_EVERY: Duration = Duration::from_secs(3);
+const LEAK_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of tracked sources. Those with the fewest failures are evicted first.
-const SOURCES: usize = 1024;
+const MAX_SOURCES: usize = 1024;
 
 /// A leaky bucket that gains one per failure and loses one every [`LEAK_INTERVAL`]. The time at
 /// which it will be empty is its whole state.
@@ -18,9 +18,9 @@ struct Bucket {
 }
 
 impl Bucket {
-    fn wait(self, now: BootInstant) -> Option<Duration> {
-        let room = FORGIVEN_EVERY * (BURST - 1);
-        let full_until = self.empty_at.saturating_since(now).saturating_sub(room);
+    fn retry_after(self, now: BootInstant) -> Option<Duration> {
+        let capacity = LEAK_INTERVAL * (BURST - 1);
+        let full_until = self.empty_at.saturating_since(now).saturating_sub(capacity);
         (!full_until.is_zero()).then_some(full_until)
     }
 }
@@ -33,28 +33,28 @@ pub struct RateLimit {
 
 impl RateLimit {
     /// The time for which this source is blocked, if it is.
-    pub fn wait(&self, source: IpAddr, now: BootInstant) -> Option<Duration> {
-        self.sources.get(&source).and_then(|bucket| bucket.wait(now))
+    pub fn retry_after(&self, source: IpAddr, now: BootInstant) -> Option<Duration> {
+        self.sources.get(&source).and_then(|bucket| bucket.retry_after(now))
     }
 
     /// Records a failure. Returns false if the source was already blocked, in which case the
     /// failure should not be logged.
-    pub fn failed(&mut self, source: IpAddr, now: BootInstant) -> bool {
-        self.make_room(now);
+    pub fn record_failure(&mut self, source: IpAddr, now: BootInstant) -> bool {
+        self.evict(now);
         let bucket = self.sources.entry(source).or_insert(Bucket { empty_at: now });
-        let heard = bucket.wait(now).is_none();
-        if heard {
-            bucket.empty_at = bucket.empty_at.max(now) + FORGIVEN_EVERY;
+        let allowed = bucket.retry_after(now).is_none();
+        if allowed {
+            bucket.empty_at = bucket.empty_at.max(now) + LEAK_INTERVAL;
         }
-        heard
+        allowed
     }
 
-    fn make_room(&mut self, now: BootInstant) {
-        if self.sources.len() < SOURCES {
+    fn evict(&mut self, now: BootInstant) {
+        if self.sources.len() < MAX_SOURCES {
             return;
         }
         self.sources.retain(|_, bucket| bucket.empty_at > now);
-        while self.sources.len() >= SOURCES {
+        while self.sources.len() >= MAX_SOURCES {
             let least = self.sources.iter().min_by_key(|(_, bucket)| bucket.empty_at).map(|(source, _)| *source);
             least.and_then(|least| self.sources.remove(&least));
         }
@@ -74,29 +74,29 @@ mod tests {
         let mut limit = RateLimit::default();
         let (bad, good) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         for n in 0..BURST {
-            assert_eq!(limit.wait(bad, at(100)), None, "failure {n}");
-            assert!(limit.failed(bad, at(100)));
+            assert_eq!(limit.retry_after(bad, at(100)), None, "failure {n}");
+            assert!(limit.record_failure(bad, at(100)));
         }
-        assert_eq!(limit.wait(bad, at(100)), Some(FORGIVEN_EVERY));
-        assert!(!limit.failed(bad, at(100)), "further failures are not logged");
-        assert_eq!(limit.wait(good, at(100)), None);
-        assert_eq!(limit.wait(bad, at(103)), None);
-        assert!(limit.failed(bad, at(103)));
-        assert_eq!(limit.wait(bad, at(103)), Some(FORGIVEN_EVERY), "one failure leaked, one was added");
-        assert_eq!(limit.wait(bad, at(103 + 3 * u64::from(BURST))), None);
+        assert_eq!(limit.retry_after(bad, at(100)), Some(LEAK_INTERVAL));
+        assert!(!limit.record_failure(bad, at(100)), "further failures are not logged");
+        assert_eq!(limit.retry_after(good, at(100)), None);
+        assert_eq!(limit.retry_after(bad, at(103)), None);
+        assert!(limit.record_failure(bad, at(103)));
+        assert_eq!(limit.retry_after(bad, at(103)), Some(LEAK_INTERVAL), "one failure leaked, one was added");
+        assert_eq!(limit.retry_after(bad, at(103 + 3 * u64::from(BURST))), None);
     }
 
     #[test]
     fn many_sources_use_bounded_memory() {
         let mut limit = RateLimit::default();
-        let stubborn = IpAddr::from([192, 0, 2, 1]);
+        let persistent = IpAddr::from([192, 0, 2, 1]);
         for _ in 0..BURST {
-            limit.failed(stubborn, at(1));
+            limit.record_failure(persistent, at(1));
         }
         for n in 0..10_000_u32 {
-            limit.failed(IpAddr::from((0x0a00_0000 + n).to_be_bytes()), at(2));
+            limit.record_failure(IpAddr::from((0x0a00_0000 + n).to_be_bytes()), at(2));
         }
-        assert!(limit.sources.len() <= SOURCES);
-        assert!(limit.wait(stubborn, at(2)).is_some(), "the worst source is not evicted first");
+        assert!(limit.sources.len() <= MAX_SOURCES);
+        assert!(limit.retry_after(persistent, at(2)).is_some(), "the worst source is not evicted first");
     }
 }

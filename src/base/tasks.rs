@@ -31,18 +31,18 @@ pub struct TaskFault {
 }
 
 /// A type that a task may return.
-pub trait TaskEnd: Send + 'static {
+pub trait TaskOutput: Send + 'static {
     /// Describes the exit for a [`TaskFault`].
     fn why(self) -> String;
 }
 
-impl TaskEnd for () {
+impl TaskOutput for () {
     fn why(self) -> String {
         "returned without an error".to_owned()
     }
 }
 
-impl<E: std::error::Error + Send + 'static> TaskEnd for Result<(), E> {
+impl<E: std::error::Error + Send + 'static> TaskOutput for Result<(), E> {
     fn why(self) -> String {
         match self {
             Ok(()) => ().why(),
@@ -73,7 +73,7 @@ impl Default for Tasks {
 
 impl Tasks {
     /// Spawns `task`. Exiting before `until` is cancelled is a fault, whatever the task returns.
-    pub fn spawn<O: TaskEnd>(
+    pub fn spawn<O: TaskOutput>(
         &self,
         name: &'static str,
         until: &CancellationToken,
@@ -84,7 +84,7 @@ impl Tasks {
         // None of the task's state is used after a panic.
         let guarded = AssertUnwindSafe(task).catch_unwind();
         self.tracker.spawn(async move {
-            let why = guarded.await.map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskEnd::why);
+            let why = guarded.await.map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskOutput::why);
             group.ended(name, why, until.is_cancelled());
         })
     }
@@ -151,13 +151,13 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 }
 
 /// Runs `work` and also returns its CPU time, excluding waits and other tasks.
-pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
+pub async fn with_cpu_time<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let mut work = pin!(work);
     let mut cost_us = 0;
     let done = poll_fn(|context| {
-        let begun = thread_cpu_us();
+        let start = thread_cpu_us();
         let polled = work.as_mut().poll(context);
-        cost_us += thread_cpu_us().saturating_sub(begun);
+        cost_us += thread_cpu_us().saturating_sub(start);
         polled
     })
     .await;
@@ -165,9 +165,9 @@ pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
 }
 
 /// Calls `work` and also returns its CPU time.
-pub fn cost_of<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let begun = thread_cpu_us();
-    (work(), Duration::from_micros(thread_cpu_us().saturating_sub(begun)))
+pub fn cpu_time_of<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let start = thread_cpu_us();
+    (work(), Duration::from_micros(thread_cpu_us().saturating_sub(start)))
 }
 
 /// Sleeps until `due`, or forever if it is `None`. Cancel-safe.
@@ -180,13 +180,13 @@ pub async fn sleep_until_some(due: Option<Instant>) {
 
 /// Sends `value` only if it differs from the current one, so that receivers are not woken
 /// needlessly. Returns true if it was sent.
-pub fn send_news<T: PartialEq>(to: &watch::Sender<T>, value: T) -> bool {
+pub fn send_if_changed<T: PartialEq>(to: &watch::Sender<T>, value: T) -> bool {
     to.send_if_modified(|current| {
-        let is_news = *current != value;
-        if is_news {
+        let changed = *current != value;
+        if changed {
             *current = value;
         }
-        is_news
+        changed
     })
 }
 
@@ -196,7 +196,7 @@ mod tests {
     use std::io;
     use tokio::{sync::oneshot, task::yield_now};
 
-    async fn fault_of<O: TaskEnd>(task: impl Future<Output = O> + Send + 'static) -> String {
+    async fn fault_of<O: TaskOutput>(task: impl Future<Output = O> + Send + 'static) -> String {
         let (tasks, until) = (Tasks::default(), CancellationToken::new());
         assert_eq!(tasks.fault(), None);
         tasks.spawn("judge", &until, task);
@@ -229,8 +229,8 @@ mod tests {
     async fn exit_after_cancellation_is_no_fault() {
         let (tasks, until) = (Tasks::default(), CancellationToken::new());
         for name in ["gossip", "reconcile"] {
-            let told = until.clone();
-            tasks.spawn(name, &until, async move { told.cancelled().await });
+            let token = until.clone();
+            tasks.spawn(name, &until, async move { token.cancelled().await });
         }
         assert_eq!(tasks.running(), "gossip, reconcile");
         until.cancel();
@@ -248,14 +248,14 @@ mod tests {
     async fn cpu_time_excludes_other_tasks() {
         const BUSY_US: u64 = 20_000;
         let busy = async {
-            let begun = thread_cpu_us();
-            while thread_cpu_us() < begun + BUSY_US {}
+            let start = thread_cpu_us();
+            while thread_cpu_us() < start + BUSY_US {}
         };
         let waits = async {
             yield_now().await;
             "done"
         };
-        let ((done, waiting), ((), working)) = tokio::join!(with_cost(waits), with_cost(busy));
+        let ((done, waiting), ((), working)) = tokio::join!(with_cpu_time(waits), with_cpu_time(busy));
         let busy = Duration::from_micros(BUSY_US);
         assert!(done == "done" && waiting < busy && working >= busy, "{waiting:?} {working:?}");
     }
@@ -263,8 +263,8 @@ mod tests {
     #[test]
     fn equal_value_is_not_sent() {
         let (sender, receiver) = watch::channel(1);
-        assert!(!send_news(&sender, 1) && !receiver.has_changed().unwrap());
-        assert!(send_news(&sender, 2) && receiver.has_changed().unwrap());
+        assert!(!send_if_changed(&sender, 1) && !receiver.has_changed().unwrap());
+        assert!(send_if_changed(&sender, 2) && receiver.has_changed().unwrap());
     }
 
     #[tokio::test]

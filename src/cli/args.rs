@@ -44,7 +44,7 @@ use servers::{CHECK_HELP, DISABLE_HELP, DRAIN_HELP, ENABLE_HELP, EXPLAIN_HELP, W
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 /// Help heading of the global options, which follow each command's own.
-const WHICH_AGENT: &str = "Global options";
+const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Cluster agent for Linux Virtual Server (IPVS) load balancers.
 ///
@@ -54,10 +54,10 @@ const WHICH_AGENT: &str = "Global options";
 #[command(name = "lvs-agent", version = build_info::version(), after_help = EXIT_CODES, max_term_width = 100)]
 pub struct Args {
     /// Path of agent.toml [default: /etc/lvs-agent/agent.toml].
-    #[arg(long, global = true, env = "LVS_AGENT_CONFIG", hide_env_values = true, value_name = "PATH", help_heading = WHICH_AGENT)]
+    #[arg(long, global = true, env = "LVS_AGENT_CONFIG", hide_env_values = true, value_name = "PATH", help_heading = GLOBAL_OPTIONS)]
     pub config: Option<PathBuf>,
     /// Path of the agent's socket [default: `socket` in agent.toml].
-    #[arg(long, global = true, env = "LVS_AGENT_SOCKET", hide_env_values = true, value_name = "PATH", help_heading = WHICH_AGENT)]
+    #[arg(long, global = true, env = "LVS_AGENT_SOCKET", hide_env_values = true, value_name = "PATH", help_heading = GLOBAL_OPTIONS)]
     pub socket: Option<PathBuf>,
     #[command(flatten)]
     pub remote: RemoteArgs,
@@ -67,7 +67,7 @@ pub struct Args {
 
 /// Options for connecting to a remote agent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
-#[command(next_help_heading = WHICH_AGENT)]
+#[command(next_help_heading = GLOBAL_OPTIONS)]
 pub struct RemoteArgs {
     /// Connect to a remote agent at its `[api] listen` address.
     #[arg(long, global = true, env = "LVS_AGENT_SERVER", hide_env_values = true, value_name = "HOST:PORT", value_parser = server)]
@@ -231,18 +231,18 @@ impl Args {
 
     /// Returns the arguments with which the guard starts the child `process`.
     pub fn for_child(&self, process: &str, log: &LogArgs) -> Vec<OsString> {
-        let mut words: Vec<OsString> = vec![process.into()];
-        words.extend(["--config".into(), self.config_path().into_os_string()]);
+        let mut argv: Vec<OsString> = vec![process.into()];
+        argv.extend(["--config".into(), self.config_path().into_os_string()]);
         if let Some(socket) = &self.socket {
-            words.extend(["--socket".into(), socket.clone().into_os_string()]);
+            argv.extend(["--socket".into(), socket.clone().into_os_string()]);
         }
         if let Some(filter) = &log.log {
-            words.extend(["--log".into(), filter.into()]);
+            argv.extend(["--log".into(), filter.into()]);
         }
         if log.log_format == LogFormat::Json {
-            words.extend(["--log-format".into(), "json".into()]);
+            argv.extend(["--log-format".into(), "json".into()]);
         }
-        words
+        argv
     }
 }
 

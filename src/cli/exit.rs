@@ -24,7 +24,7 @@ pub enum Exit {
     /// `plan --exit-code`: there are changes.
     Changes = 10,
     /// `drain --wait`: connections remained at the timeout.
-    Connected = 11,
+    ConnectionsRemain = 11,
 }
 
 impl From<Exit> for ExitCode {
@@ -51,11 +51,11 @@ impl CommandFailure {
 impl From<ClientError> for CommandFailure {
     fn from(error: ClientError) -> Self {
         let exit = match &error {
-            ClientError::NotReachable { .. } | ClientError::NotAllowed(_) | ClientError::ServerNotReachable { .. } => {
+            ClientError::NotReachable { .. } | ClientError::PermissionDenied(_) | ClientError::ServerNotReachable { .. } => {
                 Exit::NotReachable
             }
             ClientError::NotTrusted { .. } => Exit::Refused,
-            ClientError::NoAnswer(_) => Exit::NoQuorum,
+            ClientError::Timeout(_) => Exit::NoQuorum,
             ClientError::Protocol(_) => Exit::Failed,
             ClientError::Refused { code, .. } => match *code {
                 400 | 413 | 422 | UNCONFIRMED => Exit::Invalid,
@@ -85,7 +85,7 @@ impl From<LoadError> for CommandFailure {
     fn from(error: LoadError) -> Self {
         match error {
             LoadError::Invalid(problems) => problems.into(),
-            LoadError::Missing { .. } | LoadError::SaysNothing { .. } | LoadError::Read { .. } => {
+            LoadError::Missing { .. } | LoadError::Unconfigured { .. } | LoadError::Read { .. } => {
                 Self::new(Exit::Invalid, with_sources(&error))
             }
         }
@@ -103,12 +103,12 @@ mod tests {
         let refused =
             |code| ClientError::Refused { code, body: ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] } };
         let not_found = io::Error::from(io::ErrorKind::NotFound);
-        let ends = [
+        let cases = [
             (ClientError::NotReachable { socket: "/s".into(), source: not_found }, 3),
-            (ClientError::NotAllowed("/s".into()), 3),
+            (ClientError::PermissionDenied("/s".into()), 3),
             (ClientError::ServerNotReachable { server: "d1:1".to_owned(), source: io::ErrorKind::TimedOut.into() }, 3),
-            (ClientError::NotTrusted { server: "d1:1".to_owned(), why: String::new() }, 5),
-            (ClientError::NoAnswer(Duration::from_secs(1)), 4),
+            (ClientError::NotTrusted { server: "d1:1".to_owned(), reason: String::new() }, 5),
+            (ClientError::Timeout(Duration::from_secs(1)), 4),
             (ClientError::Protocol(String::new()), 1),
             (refused(400), 2),
             (refused(401), 5),
@@ -123,11 +123,11 @@ mod tests {
             (refused(503), 4),
             (refused(504), 4),
         ];
-        for (error, code) in ends {
-            let said = error.to_string();
-            assert_eq!(CommandFailure::from(error).exit as u8, code, "{said}");
+        for (error, code) in cases {
+            let message = error.to_string();
+            assert_eq!(CommandFailure::from(error).exit as u8, code, "{message}");
         }
         assert_eq!(CommandFailure::from(refused(422)).lines, ["no", "why"]);
-        assert_eq!([Exit::Ok as u8, Exit::Changes as u8, Exit::Connected as u8], [0, 10, 11]);
+        assert_eq!([Exit::Ok as u8, Exit::Changes as u8, Exit::ConnectionsRemain as u8], [0, 10, 11]);
     }
 }

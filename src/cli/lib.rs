@@ -15,10 +15,10 @@ pub use commands::run;
 pub use exit::{CommandFailure, Exit};
 
 /// Prints the help or a usage error, and returns the exit code.
-pub fn wrong_usage(error: &clap::Error) -> std::process::ExitCode {
+pub fn usage_error(error: &clap::Error) -> std::process::ExitCode {
     let parsed = <Args as clap::CommandFactory>::command().ignore_errors(true).try_get_matches();
     if error.use_stderr() && parsed.is_ok_and(|parsed| parsed.subcommand_name() == Some("health")) {
-        return commands::health::wrong_usage(error);
+        return commands::health::usage_error(error);
     }
     // clap echoes arguments unescaped, including terminal control characters.
     if error.use_stderr() && std::env::args_os().any(|arg| arg.to_string_lossy().contains(is_unsafe)) {
@@ -30,6 +30,6 @@ pub fn wrong_usage(error: &clap::Error) -> std::process::ExitCode {
 
 /// Prints a failure on stderr and returns its exit code.
 pub fn fail(failure: &CommandFailure) -> std::process::ExitCode {
-    terminal::complain(failure);
+    terminal::print_failure(failure);
     failure.exit.into()
 }

@@ -68,7 +68,7 @@ fn write_out(text: &str) -> Result<(), CommandFailure> {
 
 /// Completes when the reader of stdout closes its end, as after `| head -1`. Never completes if
 /// stdout is a file. Cancel-safe.
-pub(super) async fn reader_is_gone() {
+pub(super) async fn stdout_closed() {
     let watched = stdout().as_fd().try_clone_to_owned().and_then(|out| {
         // SAFETY: an `OwnedFd` keeps the same descriptor open for as long as it lives.
         Ok(unsafe { AsyncFd::register_with_interest(out, Interest::ERROR) }?)
@@ -89,20 +89,20 @@ pub(super) fn warn(lines: &str) {
 }
 
 /// Prints a command's failure on stderr.
-pub(super) fn complain(failure: &CommandFailure) {
+pub(super) fn print_failure(failure: &CommandFailure) {
     warn(&format!("lvs-agent: {}\n", failure.lines.join("\n")));
 }
 
 /// Prompts for confirmation. Without a terminal, fails with a message that ends in `hint`.
-pub(super) fn confirm(question: &str, otherwise: &str) -> Result<bool, CommandFailure> {
+pub(super) fn confirm(question: &str, hint: &str) -> Result<bool, CommandFailure> {
     if !stdin().is_terminal() {
-        return Err(CommandFailure::new(Exit::Invalid, format!("no terminal to prompt on: {otherwise}")));
+        return Err(CommandFailure::new(Exit::Invalid, format!("no terminal to prompt on: {hint}")));
     }
     let mut err = stderr();
-    let asked = write!(err, "{} [y/N] ", printable(question, false)).and_then(|()| err.flush());
+    let prompted = write!(err, "{} [y/N] ", printable(question, false)).and_then(|()| err.flush());
     let mut answer = String::new();
     // Bound the read: the reply is one word.
-    asked
+    prompted
         .and_then(|()| stdin().lock().take(80).read_line(&mut answer))
         .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot prompt for confirmation: {error}")))?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
@@ -110,14 +110,14 @@ pub(super) fn confirm(question: &str, otherwise: &str) -> Result<bool, CommandFa
 
 /// Prints the steps of a long operation with elapsed times, if stderr is a terminal.
 pub(super) struct Progress {
-    begun: Instant,
+    started: Instant,
     shown: bool,
     last: String,
 }
 
 impl Progress {
     pub(super) fn begin() -> Self {
-        Self { begun: Instant::now(), shown: stderr().is_terminal(), last: String::new() }
+        Self { started: Instant::now(), shown: stderr().is_terminal(), last: String::new() }
     }
 
     pub(super) fn is_shown(&self) -> bool {
@@ -125,17 +125,17 @@ impl Progress {
     }
 
     /// Prints a step unless it repeats the previous one.
-    pub(super) fn step(&mut self, what: &str) {
-        if self.last != what {
-            self.again(what);
-            what.clone_into(&mut self.last);
+    pub(super) fn step(&mut self, message: &str) {
+        if self.last != message {
+            self.repeat(message);
+            message.clone_into(&mut self.last);
         }
     }
 
     /// Prints a step even if it repeats the previous one.
-    pub(super) fn again(&self, what: &str) {
+    pub(super) fn repeat(&self, message: &str) {
         if self.shown {
-            warn(&format!("[{:6.1} s] {what}\n", self.begun.elapsed().as_secs_f64()));
+            warn(&format!("[{:6.1} s] {message}\n", self.started.elapsed().as_secs_f64()));
         }
     }
 }

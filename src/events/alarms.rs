@@ -20,12 +20,12 @@ impl Alarms {
     /// Replaces the current conditions and returns the changes among the critical ones.
     pub fn update(&mut self, conditions: Vec<Condition>) -> Vec<AlarmChange> {
         let critical = conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
-        let former = std::mem::replace(&mut self.0, critical.map(|condition| (condition.key(), condition)).collect());
+        let previous = std::mem::replace(&mut self.0, critical.map(|condition| (condition.key(), condition)).collect());
         let only_in = |these: &BTreeMap<ConditionKey, Condition>, others: &BTreeMap<ConditionKey, Condition>, kind| {
             let only = these.iter().filter(|(key, _)| !others.contains_key(key));
             only.map(|(_, condition)| AlarmChange { kind, condition: condition.clone() }).collect::<Vec<_>>()
         };
-        [only_in(&former, &self.0, EventKind::ConditionCleared), only_in(&self.0, &former, EventKind::ConditionRaised)].concat()
+        [only_in(&previous, &self.0, EventKind::ConditionCleared), only_in(&self.0, &previous, EventKind::ConditionRaised)].concat()
     }
 }
 
@@ -39,8 +39,8 @@ impl AlarmChange {
             EventKind::ConditionRaised => format!("critical: {condition}"),
             _ => format!("resolved: {}", condition.message),
         };
-        let place = condition.node.as_ref().map_or("", NodeName::as_str);
-        let id = format!("{node}-{unix_ms}-{kind}-{}-{}-{place}", condition.code, condition.subject);
+        let node_name = condition.node.as_ref().map_or("", NodeName::as_str);
+        let id = format!("{node}-{unix_ms}-{kind}-{}-{}-{node_name}", condition.code, condition.subject);
         Event::new(id, unix_ms, node, *kind, &subject, &text)
     }
 }

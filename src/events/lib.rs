@@ -16,11 +16,11 @@ mod notifier;
 mod record;
 
 pub use alarms::Alarms;
-pub use io::record_file::{EventLog, forget};
-pub use merge::{EventHistory, Unheard};
-pub use moves_task::{MoveSources, MoveTeller, Troubles, run as tell_moves};
-pub use news::News;
-pub use notifier::{HandedOver, Notifier};
+pub use io::record_file::{EventLog, delete_event_log};
+pub use merge::{EventHistory, MissingNode};
+pub use moves_task::{MoveSources, MoveNotifier, NotifyErrors, run as tell_moves};
+pub use news::SeenEvents;
+pub use notifier::{ProgressByReceiver, Notifier};
 
 use serde::{Deserialize, Serialize};
 

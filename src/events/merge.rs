@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 /// Matching observations by different nodes within this window are one event. Nodes detect an
 /// unreachable peer at slightly different times.
-pub const WITNESSED_WITHIN_MS: u64 = 5000;
+pub const MERGE_WINDOW_MS: u64 = 5000;
 
 /// A node's events, or the reason why it did not respond.
 type NodeEvents = (NodeName, Result<Vec<Event>, String>);
 
 /// A node whose events are missing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Unheard {
+pub struct MissingNode {
     pub node: NodeName,
     pub why: String,
 }
@@ -24,24 +24,24 @@ pub struct EventHistory {
     /// In time order.
     pub events: Vec<Event>,
     /// Members whose events are missing.
-    pub unheard: Vec<Unheard>,
+    pub unheard: Vec<MissingNode>,
     /// Set if a node's response was truncated: the history before this time is incomplete.
     pub partial_before_unix_ms: Option<u64>,
 }
 
 impl EventHistory {
     /// Merges the responses. `limit` is the number of events requested from each node.
-    pub fn of(answers: impl IntoIterator<Item = NodeEvents>, most: u32) -> Self {
+    pub fn merge_responses(responses: impl IntoIterator<Item = NodeEvents>, limit: u32) -> Self {
         let (mut all, mut history) = (Vec::new(), Self::default());
-        for (node, answer) in answers {
-            match answer {
+        for (node, response) in responses {
+            match response {
                 Ok(events) => {
-                    let is_full = u32::try_from(events.len()).is_ok_and(|count| count >= most);
+                    let is_full = u32::try_from(events.len()).is_ok_and(|count| count >= limit);
                     let oldest = events.first().filter(|_| is_full).map(|event| event.unix_ms);
                     history.partial_before_unix_ms = history.partial_before_unix_ms.max(oldest);
                     all.extend(events);
                 }
-                Err(why) => history.unheard.push(Unheard { node, why }),
+                Err(why) => history.unheard.push(MissingNode { node, why }),
             }
         }
         history.events = merge(all);
@@ -50,10 +50,10 @@ impl EventHistory {
 }
 
 /// Returns true if two events are separate observations of the same occurrence.
-pub fn is_same_sight(one: &Event, other: &Event) -> bool {
-    one.kind.is_witnessed()
+pub fn is_same_observation(one: &Event, other: &Event) -> bool {
+    one.kind.is_observed_independently()
         && (one.kind, &one.subject) == (other.kind, &other.subject)
-        && one.unix_ms.abs_diff(other.unix_ms) <= WITNESSED_WITHIN_MS
+        && one.unix_ms.abs_diff(other.unix_ms) <= MERGE_WINDOW_MS
 }
 
 /// Sorts events by time and removes duplicates.
@@ -61,25 +61,25 @@ fn merge(events: impl IntoIterator<Item = Event>) -> Vec<Event> {
     let mut all: Vec<Event> = events.into_iter().collect();
     // Events of one log entry share a timestamp, so break ties by ID.
     all.sort_by(|a, b| (a.unix_ms, &a.id).cmp(&(b.unix_ms, &b.id)));
-    let mut told: Vec<Event> = Vec::with_capacity(all.len());
+    let mut merged: Vec<Event> = Vec::with_capacity(all.len());
     let (mut known, mut witnessed) = (BTreeMap::<String, usize>::new(), BTreeMap::<(EventKind, String), usize>::new());
     for event in all {
-        let about = (event.kind, event.subject.clone());
+        let key = (event.kind, event.subject.clone());
         let same = match known.get(&event.id) {
             Some(at) => Some(*at),
-            None if event.kind.is_witnessed() => witnessed.get(&about).filter(|at| is_same_sight(&told[**at], &event)).copied(),
+            None if event.kind.is_observed_independently() => witnessed.get(&key).filter(|at| is_same_observation(&merged[**at], &event)).copied(),
             None => None,
         };
         match same {
-            Some(at) => told[at].seen_by.extend(event.seen_by),
+            Some(at) => merged[at].seen_by.extend(event.seen_by),
             None => {
-                known.insert(event.id.clone(), told.len());
-                witnessed.extend(event.kind.is_witnessed().then_some((about, told.len())));
-                told.push(event);
+                known.insert(event.id.clone(), merged.len());
+                witnessed.extend(event.kind.is_observed_independently().then_some((key, merged.len())));
+                merged.push(event);
             }
         }
     }
-    told
+    merged
 }
 
 #[cfg(test)]
@@ -105,9 +105,9 @@ mod tests {
     fn observations_merge_only_within_the_window() {
         let silent = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeSilent);
         let heard = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeHeard);
-        let told = merge([silent("r1", 300), silent("d2", 100), heard("d2", 400), silent("r2", 5100), silent("d2", 9000)]);
-        assert_eq!(ids(&told), ["d2/100", "d2/400", "d2/9000"]);
-        let seen_by: Vec<&str> = told[0].seen_by.iter().map(NodeName::as_str).collect();
+        let merged = merge([silent("r1", 300), silent("d2", 100), heard("d2", 400), silent("r2", 5100), silent("d2", 9000)]);
+        assert_eq!(ids(&merged), ["d2/100", "d2/400", "d2/9000"]);
+        let seen_by: Vec<&str> = merged[0].seen_by.iter().map(NodeName::as_str).collect();
         assert_eq!(seen_by, ["d2", "r1", "r2"]);
     }
 
@@ -115,14 +115,14 @@ mod tests {
     fn missing_nodes_and_truncation_are_reported() {
         let down = |n: u64| event(&n.to_string(), n, "d1", EventKind::ServerDown);
         let name = |node: &str| node.parse::<NodeName>().unwrap();
-        let answers = [
+        let responses = [
             (name("d1"), Ok(vec![down(7), down(8)])),
             (name("d2"), Ok(vec![down(3)])),
             (name("r1"), Err("no answer".to_owned())),
         ];
-        let history = EventHistory::of(answers, 2);
+        let history = EventHistory::merge_responses(responses, 2);
         assert_eq!(ids(&history.events), ["3", "7", "8"]);
-        assert_eq!(history.unheard, [Unheard { node: name("r1"), why: "no answer".to_owned() }]);
+        assert_eq!(history.unheard, [MissingNode { node: name("r1"), why: "no answer".to_owned() }]);
         assert_eq!(history.partial_before_unix_ms, Some(7));
     }
 }

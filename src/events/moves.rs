@@ -1,14 +1,14 @@
 //! Tracks this node's state for each VIP group, and decides which change to send to a receiver
 //! next. Pure.
 
-use lvs_model::{GroupMove, Holding, MoveState, MoveSubject, Obstacles, Ownership, SyncName, VipGroup, VipName};
+use lvs_model::{GroupMove, Holding, MoveState, MoveSubject, HoldBlockers, Ownership, SyncName, VipGroup, VipName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// keepalived's default priority, reported for leases, which have none.
-const PRIORITY: u8 = 100;
+const DEFAULT_PRIORITY: u8 = 100;
 
 /// The last state sent to one receiver, per group.
-pub type Told = BTreeMap<MoveSubject, GroupMove>;
+pub type LastSent = BTreeMap<MoveSubject, GroupMove>;
 
 /// This node's state for each VIP group and sync group.
 ///
@@ -19,7 +19,7 @@ pub struct MoveStates {
     groups: BTreeMap<MoveSubject, (u64, GroupMove)>,
     changes: u64,
     /// The members of each sync group. `None` until the configuration is known.
-    together: Option<BTreeMap<SyncName, BTreeSet<VipName>>>,
+    sync_groups: Option<BTreeMap<SyncName, BTreeSet<VipName>>>,
     /// True once the guard has reported its state, or never will.
     is_known: bool,
     is_last: bool,
@@ -27,63 +27,63 @@ pub struct MoveStates {
 
 impl MoveStates {
     /// Updates the states from the guard's report and the configured VIP groups.
-    pub fn are(&mut self, ownership: &Ownership, obstacles: &Obstacles, rules: &BTreeMap<VipName, VipGroup>) {
+    pub fn update(&mut self, ownership: &Ownership, obstacles: &HoldBlockers, rules: &BTreeMap<VipName, VipGroup>) {
         self.is_known = true;
         self.groups.retain(|subject, _| match subject {
             MoveSubject::Vip(vip) => ownership.contains_key(vip),
             MoveSubject::Sync(_) => true,
         });
         for (vip, holding) in ownership {
-            self.is(state_of(vip, holding, obstacles.contains_key(vip)));
+            self.set(state_of(vip, holding, obstacles.contains_key(vip)));
         }
         // The guard reports to a new worker before that worker has loaded the configuration.
         if ownership.keys().all(|vip| rules.contains_key(vip)) {
-            self.move_together(rules);
+            self.update_sync_groups(rules);
         }
     }
 
-    fn is(&mut self, now: GroupMove) {
+    fn set(&mut self, now: GroupMove) {
         if self.groups.get(&now.subject).is_none_or(|(_, before)| !before.is_same(&now)) {
             self.changes += 1;
             self.groups.insert(now.subject.clone(), (self.changes, now));
         }
     }
 
-    fn move_together(&mut self, rules: &BTreeMap<VipName, VipGroup>) {
-        let mut together = BTreeMap::<SyncName, BTreeSet<VipName>>::new();
+    fn update_sync_groups(&mut self, rules: &BTreeMap<VipName, VipGroup>) {
+        let mut sync_groups = BTreeMap::<SyncName, BTreeSet<VipName>>::new();
         for group in rules.values() {
             if let Some(sync) = group.vrrp.as_ref().and_then(|instance| instance.sync.clone()) {
-                together.entry(sync).or_default().insert(group.name.clone());
+                sync_groups.entry(sync).or_default().insert(group.name.clone());
             }
         }
-        let mut there = BTreeSet::new();
-        for (sync, vips) in &together {
-            let of_vip = |vip: &VipName| self.groups.get(&MoveSubject::Vip(vip.clone())).map(|(_, now)| now);
-            let members: Vec<&GroupMove> = vips.iter().filter_map(of_vip).collect();
+        let mut present = BTreeSet::new();
+        for (sync, vips) in &sync_groups {
+            let member_state = |vip: &VipName| self.groups.get(&MoveSubject::Vip(vip.clone())).map(|(_, now)| now);
+            let members: Vec<&GroupMove> = vips.iter().filter_map(member_state).collect();
             if members.is_empty() {
                 continue;
             }
-            there.insert(sync.clone());
-            let (is_whole, now) = (members.len() == vips.len(), state_together(sync, vips.len(), &members));
+            present.insert(sync.clone());
+            let (is_complete, now) = (members.len() == vips.len(), sync_group_state(sync, vips.len(), &members));
             // Otherwise the guard is about to report or release the remaining members.
-            if is_whole || !self.groups.contains_key(&now.subject) {
-                self.is(now);
+            if is_complete || !self.groups.contains_key(&now.subject) {
+                self.set(now);
             }
         }
         self.groups.retain(|subject, _| match subject {
             MoveSubject::Vip(_) => true,
-            MoveSubject::Sync(sync) => there.contains(sync),
+            MoveSubject::Sync(sync) => present.contains(sync),
         });
-        self.together = Some(together);
+        self.sync_groups = Some(sync_groups);
     }
 
     /// Ends updates because the worker is stopping. `permanent` means that the agent is stopping or
     /// the node has left, so all groups are released.
-    pub fn end(&mut self, for_good: bool) {
+    pub fn end(&mut self, permanent: bool) {
         self.is_last = true;
-        if for_good {
+        if permanent {
             self.is_known = true;
-            self.together = Some(BTreeMap::new());
+            self.sync_groups = Some(BTreeMap::new());
             self.groups.clear();
         }
     }
@@ -95,73 +95,73 @@ impl MoveStates {
 
     /// Returns the next change for a receiver that was `last_sent` these states. `vips` filters the
     /// groups; if it is empty, all match.
-    pub fn next(&self, told: &Told, vips: &BTreeSet<VipName>) -> Option<GroupMove> {
+    pub fn next(&self, last_sent: &LastSent, vips: &BTreeSet<VipName>) -> Option<GroupMove> {
         if !self.is_known {
             return None;
         }
         let is_named = |vip: &VipName| vips.is_empty() || vips.iter().any(|named| named.matches(vip));
-        let is_gone = |former: &&GroupMove| {
-            let may_be = match &former.subject {
+        let is_gone = |previous: &&GroupMove| {
+            let is_relevant = match &previous.subject {
                 MoveSubject::Vip(vip) => is_named(vip),
                 // Its members are no longer known, but the receiver was notified about it.
-                MoveSubject::Sync(_) => self.together.is_some(),
+                MoveSubject::Sync(_) => self.sync_groups.is_some(),
             };
-            may_be && !self.groups.contains_key(&former.subject)
+            is_relevant && !self.groups.contains_key(&previous.subject)
         };
-        if let Some(gone) = told.values().find(is_gone) {
+        if let Some(gone) = last_sent.values().find(is_gone) {
             return Some(GroupMove { state: MoveState::Stop, since_unix_ms: 0, ..gone.clone() });
         }
-        let is_meant = |subject: &MoveSubject| match subject {
+        let is_selected = |subject: &MoveSubject| match subject {
             MoveSubject::Vip(vip) => is_named(vip),
-            MoveSubject::Sync(sync) => self.together.iter().filter_map(|together| together.get(sync)).flatten().any(is_named),
+            MoveSubject::Sync(sync) => self.sync_groups.iter().filter_map(|sync_groups| sync_groups.get(sync)).flatten().any(is_named),
         };
-        let is_news =
-            |now: &GroupMove| is_meant(&now.subject) && told.get(&now.subject).is_none_or(|former| !former.is_same(now));
-        let (_, now) = self.groups.values().filter(|(_, now)| is_news(now)).min_by_key(|(change, _)| *change)?;
-        let former = told.get(&now.subject);
-        match (former, now.state) {
+        let is_changed =
+            |now: &GroupMove| is_selected(&now.subject) && last_sent.get(&now.subject).is_none_or(|previous| !previous.is_same(now));
+        let (_, now) = self.groups.values().filter(|(_, now)| is_changed(now)).min_by_key(|(change, _)| *change)?;
+        let previous = last_sent.get(&now.subject);
+        match (previous, now.state) {
             // The group was released and taken again in the meantime.
-            (Some(former), MoveState::Master)
-                if former.state == MoveState::Master && former.since_unix_ms != now.since_unix_ms =>
+            (Some(previous), MoveState::Master)
+                if previous.state == MoveState::Master && previous.since_unix_ms != now.since_unix_ms =>
             {
-                Some(GroupMove { state: MoveState::Backup, since_unix_ms: 0, ..former.clone() })
+                Some(GroupMove { state: MoveState::Backup, since_unix_ms: 0, ..previous.clone() })
             }
-            (Some(former), MoveState::Master) if former.state == MoveState::Master && former.rivals != now.rivals => {
+            (Some(previous), MoveState::Master) if previous.state == MoveState::Master && previous.rivals != now.rivals => {
                 Some(GroupMove { state: MoveState::MasterRxLowerPri, ..now.clone() })
             }
             (_, MoveState::Master | MoveState::MasterRxLowerPri) => Some(now.clone()),
             (_, MoveState::Backup | MoveState::Fault | MoveState::Stop) => {
-                Some(GroupMove { epoch: former.and_then(|former| former.epoch), ..now.clone() })
+                Some(GroupMove { epoch: previous.and_then(|previous| previous.epoch), ..now.clone() })
             }
         }
     }
 }
 
 /// Records that `change` was sent to a receiver.
-pub fn note(told: &mut Told, what: GroupMove) {
-    match what.state {
-        MoveState::Stop => drop(told.remove(&what.subject)),
+pub fn record_sent(last_sent: &mut LastSent, change: GroupMove) {
+    match change.state {
+        MoveState::Stop => drop(last_sent.remove(&change.subject)),
         MoveState::MasterRxLowerPri => {
-            drop(told.insert(what.subject.clone(), GroupMove { state: MoveState::Master, ..what }));
+            drop(last_sent.insert(change.subject.clone(), GroupMove { state: MoveState::Master, ..change }));
         }
-        MoveState::Master | MoveState::Backup | MoveState::Fault => drop(told.insert(what.subject.clone(), what)),
+        MoveState::Master | MoveState::Backup | MoveState::Fault => drop(last_sent.insert(change.subject.clone(), change)),
     }
 }
 
-fn state_of(vip: &VipName, holding: &Holding, is_barred: bool) -> GroupMove {
+fn state_of(vip: &VipName, holding: &Holding, is_blocked: bool) -> GroupMove {
     let rivals = if let Holding::Master { rivals, .. } = holding { *rivals } else { 0 };
     let (state, priority, epoch, since_unix_ms) = match *holding {
-        Holding::Held { epoch, since_unix_ms } => (MoveState::Master, PRIORITY, Some(epoch), since_unix_ms),
-        Holding::Fallback { since_unix_ms } => (MoveState::Master, PRIORITY, None, since_unix_ms),
+        Holding::Held { epoch, since_unix_ms } => (MoveState::Master, DEFAULT_PRIORITY, Some(epoch), since_unix_ms),
+        Holding::Fallback { since_unix_ms } => (MoveState::Master, DEFAULT_PRIORITY, None, since_unix_ms),
         Holding::Master { since_unix_ms, priority, .. } => (MoveState::Master, priority, None, since_unix_ms),
-        Holding::Backup { priority, .. } => (if is_barred { MoveState::Fault } else { MoveState::Backup }, priority, None, 0),
-        Holding::NotHeld => (if is_barred { MoveState::Fault } else { MoveState::Backup }, PRIORITY, None, 0),
+        Holding::Backup { priority, .. } => (if is_blocked { MoveState::Fault } else { MoveState::Backup }, priority, None, 0),
+        Holding::NotHeld => (if is_blocked { MoveState::Fault } else { MoveState::Backup }, DEFAULT_PRIORITY, None, 0),
     };
     GroupMove { subject: MoveSubject::Vip(vip.clone()), state, priority, epoch, since_unix_ms, rivals }
 }
 
 /// Returns the state of a sync group with `count` members. It is MASTER once all of them are.
-fn state_together(sync: &SyncName, count: usize, members: &[&GroupMove]) -> GroupMove {
+fn sync_group_state(sync: &SyncName, count: usize, members: &[&GroupMove]) -> GroupMove {
     let since = members.iter().filter(|member| member.state == MoveState::Master).map(|member| member.since_unix_ms);
     let (state, since_unix_ms) = if since.clone().count() == count {
         (MoveState::Master, since.max().unwrap_or_default())
@@ -182,28 +182,28 @@ mod tests {
 
     struct Listener {
         states: MoveStates,
-        told: Told,
+        last_sent: LastSent,
         vips: BTreeSet<VipName>,
         rules: BTreeMap<VipName, VipGroup>,
     }
 
     impl Listener {
         fn new() -> Self {
-            Self { states: MoveStates::default(), told: Told::new(), vips: BTreeSet::new(), rules: BTreeMap::new() }
+            Self { states: MoveStates::default(), last_sent: LastSent::new(), vips: BTreeSet::new(), rules: BTreeMap::new() }
         }
 
-        fn are(&mut self, groups: &[(&str, Holding)], barred: &[&str]) {
+        fn update(&mut self, groups: &[(&str, Holding)], blocked: &[&str]) {
             let ownership = groups.iter().map(|(vip, holding)| (vip.parse().unwrap(), *holding)).collect();
-            let obstacles = barred.iter().map(|vip| (vip.parse().unwrap(), "no carrier".to_owned())).collect();
-            self.states.are(&ownership, &obstacles, &self.rules);
+            let obstacles = blocked.iter().map(|vip| (vip.parse().unwrap(), "no carrier".to_owned())).collect();
+            self.states.update(&ownership, &obstacles, &self.rules);
         }
 
         /// Returns all pending lines, each with the epoch that a script would get.
-        fn hears(&mut self) -> Vec<String> {
+        fn drain(&mut self) -> Vec<String> {
             let mut lines = Vec::new();
-            while let Some(next) = self.states.next(&self.told, &self.vips) {
+            while let Some(next) = self.states.next(&self.last_sent, &self.vips) {
                 lines.push(format!("{next} {}", next.epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string())));
-                note(&mut self.told, next);
+                record_sent(&mut self.last_sent, next);
             }
             lines
         }
@@ -212,102 +212,102 @@ mod tests {
     #[test]
     fn each_change_is_sent_once_in_keepalived_format() {
         let mut listener = Listener::new();
-        listener.are(&[("web", Holding::NotHeld)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" BACKUP 100 -"]);
-        listener.are(&[("web", HELD)], &[]);
-        listener.are(&[("web", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"]);
-        assert_eq!(listener.hears(), [""; 0]);
-        listener.are(&[("web", Holding::NotHeld)], &["web"]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" FAULT 100 5"], "it keeps the last epoch");
-        listener.are(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" BACKUP 140 5"]);
-        listener.are(&[("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals: 0 })], &[]);
-        listener.are(&[("web", Holding::Master { priority: 40, since_unix_ms: 7, rivals: 0 })], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 140 -"], "a priority change is not sent");
-        let beside = |rivals| [("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals })];
+        listener.update(&[("web", Holding::NotHeld)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" BACKUP 100 -"]);
+        listener.update(&[("web", HELD)], &[]);
+        listener.update(&[("web", HELD)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 100 5"]);
+        assert_eq!(listener.drain(), [""; 0]);
+        listener.update(&[("web", Holding::NotHeld)], &["web"]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" FAULT 100 5"], "it keeps the last epoch");
+        listener.update(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" BACKUP 140 5"]);
+        listener.update(&[("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals: 0 })], &[]);
+        listener.update(&[("web", Holding::Master { priority: 40, since_unix_ms: 7, rivals: 0 })], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 140 -"], "a priority change is not sent");
+        let with_rivals = |rivals| [("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals })];
         for rivals in [1, 3] {
-            listener.are(&beside(rivals), &[]);
-            let next = listener.states.next(&listener.told, &listener.vips).unwrap();
+            listener.update(&with_rivals(rivals), &[]);
+            let next = listener.states.next(&listener.last_sent, &listener.vips).unwrap();
             assert_eq!(next.args(), ["INSTANCE", "web", "MASTER", "140"], "a script claims the address again");
-            assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER_RX_LOWER_PRI 140 -"]);
+            assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER_RX_LOWER_PRI 140 -"]);
         }
-        listener.are(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" BACKUP 140 -"]);
-        listener.are(&beside(3), &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 140 -"]);
+        listener.update(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" BACKUP 140 -"]);
+        listener.update(&with_rivals(3), &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 140 -"]);
     }
 
     #[test]
     fn slow_receiver_gets_current_state_and_releases() {
         let mut listener = Listener::new();
-        listener.are(&[("a", HELD), ("b", Holding::NotHeld), ("c", Holding::NotHeld)], &[]);
-        listener.hears();
-        listener.are(&[("a", Holding::NotHeld), ("b", Holding::NotHeld), ("c", HELD)], &[]);
-        listener.are(&[("a", Holding::NotHeld), ("b", HELD), ("c", HELD)], &[]);
+        listener.update(&[("a", HELD), ("b", Holding::NotHeld), ("c", Holding::NotHeld)], &[]);
+        listener.drain();
+        listener.update(&[("a", Holding::NotHeld), ("b", Holding::NotHeld), ("c", HELD)], &[]);
+        listener.update(&[("a", Holding::NotHeld), ("b", HELD), ("c", HELD)], &[]);
         let again = Holding::Held { epoch: 7, since_unix_ms: 2000 };
-        listener.are(&[("a", again), ("b", Holding::NotHeld), ("c", HELD)], &[]);
+        listener.update(&[("a", again), ("b", Holding::NotHeld), ("c", HELD)], &[]);
         let expected = ["INSTANCE \"c\" MASTER 100 5", "INSTANCE \"a\" BACKUP 100 5", "INSTANCE \"a\" MASTER 100 7"];
-        assert_eq!(listener.hears(), expected, "in order of change, without the unchanged b");
+        assert_eq!(listener.drain(), expected, "in order of change, without the unchanged b");
     }
 
     #[test]
     fn lease_after_fallback_is_sent_with_its_epoch() {
         let mut listener = Listener::new();
-        listener.are(&[("web", Holding::Fallback { since_unix_ms: 1000 })], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 -"]);
-        listener.are(&[("web", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "it was never released");
-        assert_eq!(listener.hears(), [""; 0]);
+        listener.update(&[("web", Holding::Fallback { since_unix_ms: 1000 })], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 100 -"]);
+        listener.update(&[("web", HELD)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 100 5"], "it was never released");
+        assert_eq!(listener.drain(), [""; 0]);
     }
 
     #[test]
     fn stop_is_sent_on_removal_but_not_worker_restart() {
         let mut listener = Listener::new();
         listener.vips = ["web".parse().unwrap()].into();
-        listener.are(&[("db", HELD), ("web", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "other groups are filtered out");
-        listener.are(&[("db", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" STOP 100 5"]);
-        listener.are(&[("web", HELD)], &[]);
-        listener.hears();
+        listener.update(&[("db", HELD), ("web", HELD)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 100 5"], "other groups are filtered out");
+        listener.update(&[("db", HELD)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"web\" STOP 100 5"]);
+        listener.update(&[("web", HELD)], &[]);
+        listener.drain();
         listener.states.end(false);
-        assert_eq!(listener.hears(), [""; 0]);
-        let mut successor = Listener { told: listener.told.clone(), ..Listener::new() };
-        assert_eq!(successor.hears(), [""; 0], "the guard has not reported to the new worker yet");
-        successor.are(&[("web", HELD)], &[]);
-        assert_eq!(successor.hears(), [""; 0], "nothing has changed meanwhile");
+        assert_eq!(listener.drain(), [""; 0]);
+        let mut successor = Listener { last_sent: listener.last_sent.clone(), ..Listener::new() };
+        assert_eq!(successor.drain(), [""; 0], "the guard has not reported to the new worker yet");
+        successor.update(&[("web", HELD)], &[]);
+        assert_eq!(successor.drain(), [""; 0], "nothing has changed meanwhile");
         listener.states.end(true);
-        assert_eq!((listener.hears(), listener.told.len()), (vec!["INSTANCE \"web\" STOP 100 5".to_owned()], 0));
+        assert_eq!((listener.drain(), listener.last_sent.len()), (vec!["INSTANCE \"web\" STOP 100 5".to_owned()], 0));
     }
 
     #[test]
     fn sync_group_changes_once_all_members_have() {
         let sync = Some("gateway".parse().unwrap());
-        let together =
+        let sync_groups =
             |group| VipGroup { vrrp: Some(VrrpInstance { sync: sync.clone(), ..VrrpInstance::new(51) }), ..vip(group, 1) };
         let mut listener = Listener::new();
-        listener.rules = ["in", "out"].map(|group| (name(group), together(group))).into();
+        listener.rules = ["in", "out"].map(|group| (name(group), sync_groups(group))).into();
         let backup = Holding::Backup { priority: 150, master: None };
         let master = |since_unix_ms| Holding::Master { priority: 150, since_unix_ms, rivals: 0 };
-        listener.are(&[("in", backup), ("out", backup)], &[]);
-        let told = ["INSTANCE \"in\" BACKUP 150 -", "INSTANCE \"out\" BACKUP 150 -", "GROUP \"gateway\" BACKUP 0 -"];
-        assert_eq!(listener.hears(), told);
-        listener.are(&[("in", master(7)), ("out", backup)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"in\" MASTER 150 -"]);
-        listener.are(&[("in", master(7)), ("out", master(8))], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"out\" MASTER 150 -", "GROUP \"gateway\" MASTER 0 -"]);
+        listener.update(&[("in", backup), ("out", backup)], &[]);
+        let last_sent = ["INSTANCE \"in\" BACKUP 150 -", "INSTANCE \"out\" BACKUP 150 -", "GROUP \"gateway\" BACKUP 0 -"];
+        assert_eq!(listener.drain(), last_sent);
+        listener.update(&[("in", master(7)), ("out", backup)], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"in\" MASTER 150 -"]);
+        listener.update(&[("in", master(7)), ("out", master(8))], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"out\" MASTER 150 -", "GROUP \"gateway\" MASTER 0 -"]);
         // A new worker has not loaded the configuration yet, and another listener filters these
         // groups out.
-        let mut successor = Listener { told: listener.told.clone(), ..Listener::new() };
-        successor.are(&[("in", master(7)), ("out", master(8))], &[]);
-        assert_eq!(successor.hears(), [""; 0]);
+        let mut successor = Listener { last_sent: listener.last_sent.clone(), ..Listener::new() };
+        successor.update(&[("in", master(7)), ("out", master(8))], &[]);
+        assert_eq!(successor.drain(), [""; 0]);
         let vips = ["web".parse().unwrap()].into();
-        assert_eq!(Listener { states: listener.states.clone(), vips, ..Listener::new() }.hears(), [""; 0]);
+        assert_eq!(Listener { states: listener.states.clone(), vips, ..Listener::new() }.drain(), [""; 0]);
         // The node is withdrawn: the guard releases the groups one at a time.
-        listener.are(&[("out", master(8))], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"in\" STOP 150 -"]);
-        listener.are(&[], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"out\" STOP 150 -", "GROUP \"gateway\" STOP 0 -"]);
+        listener.update(&[("out", master(8))], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"in\" STOP 150 -"]);
+        listener.update(&[], &[]);
+        assert_eq!(listener.drain(), ["INSTANCE \"out\" STOP 150 -", "GROUP \"gateway\" STOP 0 -"]);
     }
 }

@@ -3,11 +3,11 @@
 
 use super::{
     io::fifo::Fifo,
-    moves::{MoveStates, Told, note},
+    moves::{MoveStates, LastSent, record_sent},
 };
 use lvs_base::{errors::with_sources, io::durable};
-use lvs_health::io::script::ScriptRunner;
-use lvs_model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, Obstacles, Ownership, ScriptName, VipName, state::ClusterState};
+use lvs_health::io::script_client::ScriptRunner;
+use lvs_model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, HoldBlockers, Ownership, ScriptName, VipName, state::ClusterState};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,26 +23,26 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// Poll interval for a FIFO without a reader.
-const LOOK: Duration = Duration::from_secs(1);
+const FIFO_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Initial delay before rerunning a failed script. It doubles after each failure.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A script that still fails after this time is not retried.
 const GIVE_UP: Duration = Duration::from_secs(600);
 /// Time allowed for final notifications when the agent stops, as in keepalived.
-const LAST_WORDS: Duration = Duration::from_millis(900);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(900);
 /// Larger than the saved state of the maximum number of groups.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Failing scripts and FIFOs, with their errors.
-pub type Troubles = BTreeMap<String, String>;
+pub type NotifyErrors = BTreeMap<String, String>;
 
 /// The inputs of the task.
 pub struct MoveSources {
     /// The groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
     /// The groups that it cannot take, with reasons.
-    pub obstacles: watch::Receiver<Obstacles>,
+    pub obstacles: watch::Receiver<HoldBlockers>,
     /// The replicated state, which defines the sync groups.
     pub state: watch::Receiver<Arc<ClusterState>>,
     /// Whether the node is out of service.
@@ -53,16 +53,16 @@ pub struct MoveSources {
 }
 
 /// Sends changes to scripts and FIFOs.
-pub struct MoveTeller {
+pub struct MoveNotifier {
     pub scripts: ScriptRunner,
     /// A runtime directory that records the last state sent to each script, until reboot.
     pub directory: PathBuf,
     /// Publishes delivery errors for `status`.
-    pub troubles: watch::Sender<Troubles>,
+    pub errors: watch::Sender<NotifyErrors>,
 }
 
 /// Sends changes until `shutdown`, then briefly sends the final ones.
-pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, teller: MoveTeller, shutdown: CancellationToken) {
+pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, notifier: MoveNotifier, shutdown: CancellationToken) {
     if targets.is_empty() {
         return shutdown.cancelled().await;
     }
@@ -72,41 +72,41 @@ pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, teller: MoveTel
         // Cancel-safe: nothing is sent afterwards.
         tokio::select! {
             () = shutdown.cancelled() => {}
-            () = look(sources, &states) => {}
+            () = watch_guard(sources, &states) => {}
         }
-        let for_good = ending.is_cancelled();
-        states.send_modify(|states| states.end(for_good));
+        let permanent = ending.is_cancelled();
+        states.send_modify(|states| states.end(permanent));
         // On a worker restart, the next worker sends the rest. Do not delay it: Raft waits for this
         // worker's tasks.
-        if for_good {
-            sleep(LAST_WORDS).await;
+        if permanent {
+            sleep(SHUTDOWN_GRACE).await;
         }
     };
-    let (teller, seen) = (&teller, &seen);
-    let telling = targets.iter().map(|MoveTarget { receiver, vips }| async move {
+    let (notifier, seen) = (&notifier, &seen);
+    let sending = targets.iter().map(|MoveTarget { receiver, vips }| async move {
         match receiver {
-            MoveReceiver::Script(script, limit) => teller.by_script((script, *limit), vips, seen.clone()).await,
-            MoveReceiver::Fifo(path) => teller.by_fifo(path, vips, seen.clone()).await,
+            MoveReceiver::Script(script, limit) => notifier.notify_script((script, *limit), vips, seen.clone()).await,
+            MoveReceiver::Fifo(path) => notifier.notify_fifo(path, vips, seen.clone()).await,
         }
     });
     // A running script finishes by itself. Its outcome is unknown, so the state is resent after a
     // restart.
     tokio::select! {
         () = watching => {}
-        _ = join_all(telling) => {}
+        _ = join_all(sending) => {}
     }
 }
 
 /// Updates `states` from the guard's reports, starting with the first.
-async fn look(sources: MoveSources, states: &watch::Sender<MoveStates>) {
+async fn watch_guard(sources: MoveSources, states: &watch::Sender<MoveStates>) {
     let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, .. } = sources;
-    let mut has_spoken = false;
+    let mut has_report = false;
     loop {
         // Watches keep unseen values, so all arms are cancel-safe.
         let changed = tokio::select! {
             changed = ownership.changed() => changed,
             changed = withdrawn.changed() => changed,
-            changed = state.changed(), if has_spoken => changed,
+            changed = state.changed(), if has_report => changed,
         };
         if changed.is_err() {
             // The guard is gone, so the worker is about to stop.
@@ -118,57 +118,57 @@ async fn look(sources: MoveSources, states: &watch::Sender<MoveStates>) {
             // The guard takes a moment to release the VIPs. Report them as held until then.
             held.retain(|_, holding| holding.is_held());
         }
-        has_spoken = true;
+        has_report = true;
         let cluster = state.borrow_and_update().clone();
-        states.send_modify(|states| states.are(&held, &obstacles.borrow(), &cluster.rules.vips));
+        states.send_modify(|states| states.update(&held, &obstacles.borrow(), &cluster.rules.vips));
     }
 }
 
 /// A change for which a script failed.
-struct Refused {
-    what: GroupMove,
+struct FailedChange {
+    change: GroupMove,
     since: Instant,
     /// Time of the next attempt.
     next: Instant,
     /// The current backoff.
-    pause: Duration,
+    backoff: Duration,
 }
 
 /// A script's failed changes, per group. Each has its own backoff, so that none delays another.
 #[derive(Default)]
-struct Retries(BTreeMap<MoveSubject, Refused>);
+struct Retries(BTreeMap<MoveSubject, FailedChange>);
 
 impl Retries {
     /// Returns the retry that is due first.
-    fn first(&self) -> Option<&Refused> {
-        self.0.values().min_by_key(|refused| refused.next)
+    fn first(&self) -> Option<&FailedChange> {
+        self.0.values().min_by_key(|failed| failed.next)
     }
 
     /// Records the result of running the script for `change`.
-    fn note(&mut self, what: &GroupMove, is_taken: bool, now: Instant) {
-        let before = self.0.remove(&what.subject).filter(|refused| refused.what == *what);
-        let (since, pause) = before.map_or((now, FIRST_PAUSE), |refused| (refused.since, (refused.pause * 2).min(LONGEST_PAUSE)));
-        if !is_taken && now - since < GIVE_UP {
-            self.0.insert(what.subject.clone(), Refused { what: what.clone(), since, next: now + pause, pause });
+    fn record(&mut self, change: &GroupMove, succeeded: bool, now: Instant) {
+        let before = self.0.remove(&change.subject).filter(|failed| failed.change == *change);
+        let (since, backoff) = before.map_or((now, FIRST_BACKOFF), |failed| (failed.since, (failed.backoff * 2).min(MAX_BACKOFF)));
+        if !succeeded && now - since < GIVE_UP {
+            self.0.insert(change.subject.clone(), FailedChange { change: change.clone(), since, next: now + backoff, backoff });
         }
     }
 
     /// Returns the state to save for the next worker. The outcome of a failed or `in_flight` change
     /// is unknown, so it is saved as a value that matches no real state, which makes the next
     /// worker resend the current one.
-    fn noted(&self, told: &Told, under_way: Option<&GroupMove>) -> Told {
-        let mut noted = told.clone();
-        let unsure = self.0.values().map(|refused| &refused.what).chain(under_way);
-        noted.extend(unsure.map(|what| {
-            let nothing_known = GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..what.clone() };
-            (what.subject.clone(), nothing_known)
+    fn to_save(&self, last_sent: &LastSent, in_flight: Option<&GroupMove>) -> LastSent {
+        let mut to_save = last_sent.clone();
+        let unsure = self.0.values().map(|failed| &failed.change).chain(in_flight);
+        to_save.extend(unsure.map(|change| {
+            let unknown = GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..change.clone() };
+            (change.subject.clone(), unknown)
         }));
-        noted
+        to_save
     }
 }
 
-impl MoveTeller {
-    async fn by_script(
+impl MoveNotifier {
+    async fn notify_script(
         &self,
         (script, limit): (&ScriptName, Duration),
         vips: &BTreeSet<VipName>,
@@ -176,22 +176,22 @@ impl MoveTeller {
     ) {
         let file = self.directory.join(format!("moves-{script}.json"));
         let name = format!("script {script}");
-        let mut told = load(&file);
-        let mut refused = Retries::default();
+        let mut last_sent = load(&file);
+        let mut failed = Retries::default();
         loop {
             let (next, is_last) = {
                 let states = states.borrow_and_update();
-                (states.next(&told, vips), states.is_last())
+                (states.next(&last_sent, vips), states.is_last())
             };
-            let what = match next {
+            let change = match next {
                 Some(next) => next,
                 None if is_last => return,
                 None => {
-                    let again = async {
-                        match refused.first() {
-                            Some(Refused { what, next, .. }) => {
+                    let retry = async {
+                        match failed.first() {
+                            Some(FailedChange { change, next, .. }) => {
                                 sleep_until(*next).await;
-                                what.clone()
+                                change.clone()
                             }
                             None => std::future::pending().await,
                         }
@@ -202,60 +202,60 @@ impl MoveTeller {
                             Ok(()) => continue,
                             Err(_) => return,
                         },
-                        again = again => again,
+                        retry = retry => retry,
                     }
                 }
             };
-            save(&file, refused.noted(&told, Some(&what))).await;
-            let result = self.scripts.tell_move(script, &what, limit).await;
-            refused.note(&what, result.is_ok(), Instant::now());
+            save(&file, failed.to_save(&last_sent, Some(&change))).await;
+            let result = self.scripts.notify_move(script, &change, limit).await;
+            failed.record(&change, result.is_ok(), Instant::now());
             if let Err(why) = &result {
-                self.say(&name, Some(format!("failed for `{what}`: {why}")));
-            } else if refused.0.is_empty() {
-                self.say(&name, None);
+                self.set_error(&name, Some(format!("failed for `{change}`: {why}")));
+            } else if failed.0.is_empty() {
+                self.set_error(&name, None);
             }
-            note(&mut told, what);
-            save(&file, refused.noted(&told, None)).await;
+            record_sent(&mut last_sent, change);
+            save(&file, failed.to_save(&last_sent, None)).await;
         }
     }
 
-    async fn by_fifo(&self, path: &Path, vips: &BTreeSet<VipName>, mut states: watch::Receiver<MoveStates>) {
+    async fn notify_fifo(&self, path: &Path, vips: &BTreeSet<VipName>, mut states: watch::Receiver<MoveStates>) {
         let name = path.display().to_string();
         loop {
             let opened = Fifo::open(path);
-            self.say(&name, opened.as_ref().err().map(|error| format!("cannot be written: {}", with_sources(error))));
+            self.set_error(&name, opened.as_ref().err().map(|error| format!("cannot be written: {}", with_sources(error))));
             let Ok(Some(fifo)) = opened else {
                 if states.borrow().is_last() {
                     return;
                 }
                 // Cancel-safe: both arms only trigger another attempt.
                 tokio::select! {
-                    () = sleep(LOOK) => {}
+                    () = sleep(FIFO_POLL_INTERVAL) => {}
                     _ = states.changed() => {}
                 }
                 continue;
             };
             // A new reader gets the current state of every group.
-            let mut told = Told::new();
+            let mut last_sent = LastSent::new();
             loop {
                 let (next, is_last) = {
                     let states = states.borrow_and_update();
-                    (states.next(&told, vips), states.is_last())
+                    (states.next(&last_sent, vips), states.is_last())
                 };
-                let goes_on = match next {
+                let is_open = match next {
                     Some(next) => {
                         let written = fifo.write(&next.to_string()).await.is_ok();
-                        note(&mut told, next);
+                        record_sent(&mut last_sent, next);
                         written
                     }
                     None if is_last => return,
                     // Both arms are cancel-safe.
                     None => tokio::select! {
                         changed = states.changed() => changed.is_ok(),
-                        () = fifo.left() => false,
+                        () = fifo.closed() => false,
                     },
                 };
-                if !goes_on {
+                if !is_open {
                     break;
                 }
             }
@@ -263,16 +263,16 @@ impl MoveTeller {
     }
 
     /// Sets or clears a receiver's error, and logs any change.
-    fn say(&self, receiver: &str, trouble: Option<String>) {
-        self.troubles.send_if_modified(|troubles| {
-            let before = match &trouble {
-                Some(trouble) => troubles.insert(receiver.to_owned(), trouble.clone()),
-                None => troubles.remove(receiver),
+    fn set_error(&self, receiver: &str, problem: Option<String>) {
+        self.errors.send_if_modified(|errors| {
+            let before = match &problem {
+                Some(problem) => errors.insert(receiver.to_owned(), problem.clone()),
+                None => errors.remove(receiver),
             };
-            if before == trouble {
+            if before == problem {
                 return false;
             }
-            match &trouble {
+            match &problem {
                 Some(why) => tracing::warn!(receiver, why, "cannot send a VIP state change"),
                 None => tracing::info!(receiver, "sending VIP state changes works again"),
             }
@@ -281,18 +281,18 @@ impl MoveTeller {
     }
 }
 
-fn load(file: &Path) -> Told {
+fn load(file: &Path) -> LastSent {
     let read = durable::read(file, MAX_FILE_BYTES).unwrap_or_else(|error| {
         tracing::warn!(error = %with_sources(&error), "cannot read the VIP states last sent to a script");
         None
     });
-    let told: Vec<GroupMove> = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
-    told.into_iter().map(|what| (what.subject.clone(), what)).collect()
+    let last_sent: Vec<GroupMove> = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    last_sent.into_iter().map(|change| (change.subject.clone(), change)).collect()
 }
 
-async fn save(file: &Path, told: Told) {
-    let told: Vec<GroupMove> = told.into_values().collect();
-    let (path, text) = (file.to_owned(), serde_json::to_vec(&told).expect("a move is always serialisable"));
+async fn save(file: &Path, last_sent: LastSent) {
+    let last_sent: Vec<GroupMove> = last_sent.into_values().collect();
+    let (path, text) = (file.to_owned(), serde_json::to_vec(&last_sent).expect("a move is always serialisable"));
     if let Ok(Err(error)) = spawn_blocking(move || durable::write(&path, &text)).await {
         tracing::warn!(error = %with_sources(&error), "cannot save the VIP states sent to a script; it may get them again after a restart");
     }
@@ -305,7 +305,7 @@ mod tests {
 
     #[test]
     fn failed_groups_back_off_independently() {
-        let of = |vip: &str| GroupMove {
+        let change_for = |vip: &str| GroupMove {
             subject: MoveSubject::Vip(vip.parse().unwrap()),
             state: MoveState::Backup,
             priority: 100,
@@ -313,21 +313,21 @@ mod tests {
             since_unix_ms: 0,
             rivals: 0,
         };
-        let (mut refused, begun) = (Retries::default(), Instant::now());
-        refused.note(&of("a"), false, begun);
-        refused.note(&of("b"), false, begun + Duration::from_millis(1));
+        let (mut failed, started) = (Retries::default(), Instant::now());
+        failed.record(&change_for("a"), false, started);
+        failed.record(&change_for("b"), false, started + Duration::from_millis(1));
         let mut turns = Vec::new();
         for _ in 0..5 {
-            let Some(Refused { what, next, pause, .. }) = refused.first() else { panic!("no retry is pending") };
-            let (what, next) = (what.clone(), *next);
-            turns.push((what.args()[1].clone(), pause.as_secs()));
-            refused.note(&what, false, next);
+            let Some(FailedChange { change, next, backoff, .. }) = failed.first() else { panic!("no retry is pending") };
+            let (change, next) = (change.clone(), *next);
+            turns.push((change.args()[1].clone(), backoff.as_secs()));
+            failed.record(&change, false, next);
         }
-        assert_eq!(turns, [("a", 1), ("b", 1), ("a", 2), ("b", 2), ("a", 4)].map(|(vip, pause)| (vip.to_owned(), pause)));
-        refused.note(&of("a"), true, begun);
-        assert!(refused.first().is_some_and(|refused| refused.what == of("b")));
-        refused.note(&of("b"), false, begun + GIVE_UP * 2);
-        assert!(refused.first().is_none());
+        assert_eq!(turns, [("a", 1), ("b", 1), ("a", 2), ("b", 2), ("a", 4)].map(|(vip, backoff)| (vip.to_owned(), backoff)));
+        failed.record(&change_for("a"), true, started);
+        assert!(failed.first().is_some_and(|failed| failed.change == change_for("b")));
+        failed.record(&change_for("b"), false, started + GIVE_UP * 2);
+        assert!(failed.first().is_none());
     }
 
     #[test]
@@ -335,12 +335,12 @@ mod tests {
         let vip: VipName = "web".parse().unwrap();
         let (state, epoch) = (MoveState::Master, Some(5));
         let subject = MoveSubject::Vip(vip.clone());
-        let under_way = GroupMove { subject, state, priority: 100, epoch, since_unix_ms: 1000, rivals: 0 };
-        let noted = Retries::default().noted(&Told::new(), Some(&under_way));
+        let in_flight = GroupMove { subject, state, priority: 100, epoch, since_unix_ms: 1000, rivals: 0 };
+        let to_save = Retries::default().to_save(&LastSent::new(), Some(&in_flight));
         let next = |ownership: Ownership| {
             let mut states = MoveStates::default();
-            states.are(&ownership, &Obstacles::new(), &BTreeMap::new());
-            states.next(&noted, &BTreeSet::new()).map(|next| (next.state, next.epoch))
+            states.update(&ownership, &HoldBlockers::new(), &BTreeMap::new());
+            states.next(&to_save, &BTreeSet::new()).map(|next| (next.state, next.epoch))
         };
         assert_eq!(next([(vip.clone(), Holding::NotHeld)].into()), Some((MoveState::Backup, epoch)));
         assert_eq!(next([(vip, Holding::Held { epoch: 5, since_unix_ms: 1000 })].into()), Some((MoveState::Master, epoch)));

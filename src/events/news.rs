@@ -1,41 +1,41 @@
 //! Filters already seen events out of repeated, overlapping queries. Pure.
 
-use super::merge::is_same_sight;
+use super::merge::is_same_observation;
 use lvs_model::Event;
 use std::collections::BTreeMap;
 
 /// Maximum events remembered: more than can occur while one is still arriving late.
-const MOST: usize = 20_000;
+const MAX_REMEMBERED: usize = 20_000;
 
 /// The events seen so far.
 #[derive(Debug, Default)]
-pub struct News {
+pub struct SeenEvents {
     /// Keyed by arrival order.
     known: BTreeMap<u64, Event>,
     ids: BTreeMap<String, u64>,
     count: u64,
 }
 
-impl News {
+impl SeenEvents {
     /// Returns the events not seen before, and remembers them.
-    pub fn of(&mut self, events: &[Event]) -> Vec<Event> {
-        let news: Vec<Event> = events.iter().filter(|event| !self.knows(event)).cloned().collect();
-        for event in &news {
+    pub fn filter_new(&mut self, events: &[Event]) -> Vec<Event> {
+        let fresh: Vec<Event> = events.iter().filter(|event| !self.contains(event)).cloned().collect();
+        for event in &fresh {
             self.count += 1;
             self.ids.insert(event.id.clone(), self.count);
             self.known.insert(self.count, event.clone());
         }
-        while self.known.len() > MOST {
+        while self.known.len() > MAX_REMEMBERED {
             let forgotten = self.known.pop_first();
             forgotten.map(|(_, event)| self.ids.remove(&event.id));
         }
-        news
+        fresh
     }
 
     /// An occurrence that several nodes observe counts as seen once any of their events has been.
-    fn knows(&self, event: &Event) -> bool {
+    fn contains(&self, event: &Event) -> bool {
         self.ids.contains_key(&event.id)
-            || event.kind.is_witnessed() && self.known.values().rev().any(|known| is_same_sight(known, event))
+            || event.kind.is_observed_independently() && self.known.values().rev().any(|known| is_same_observation(known, event))
     }
 }
 
@@ -50,23 +50,23 @@ mod tests {
 
     #[test]
     fn events_and_shared_observations_are_new_once() {
-        let mut news = News::default();
+        let mut fresh = SeenEvents::default();
         let (down, silent) = (event("1", 1000, EventKind::ServerDown), event("2", 3000, EventKind::NodeSilent));
-        assert_eq!(news.of(&[down.clone(), silent.clone()]), [down.clone(), silent.clone()]);
+        assert_eq!(fresh.filter_new(&[down.clone(), silent.clone()]), [down.clone(), silent.clone()]);
         // Another node's clock is behind, and its event arrives later.
         let seen_before = event("3", 2000, EventKind::NodeSilent);
-        assert_eq!(news.of(&[down, seen_before]), []);
+        assert_eq!(fresh.filter_new(&[down, seen_before]), []);
         let again = event("4", 9000, EventKind::NodeSilent);
-        assert_eq!(news.of(&[silent, again.clone()]), [again]);
+        assert_eq!(fresh.filter_new(&[silent, again.clone()]), [again]);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut news = News::default();
+        let mut fresh = SeenEvents::default();
         for n in 0..3_u64 {
             let events: Vec<Event> = (0..10_000).map(|m| event(&format!("{n}/{m}"), n, EventKind::ServerDown)).collect();
-            assert_eq!(news.of(&events).len(), 10_000);
+            assert_eq!(fresh.filter_new(&events).len(), 10_000);
         }
-        assert_eq!((news.known.len(), news.ids.len()), (MOST, MOST));
+        assert_eq!((fresh.known.len(), fresh.ids.len()), (MAX_REMEMBERED, MAX_REMEMBERED));
     }
 }

@@ -7,7 +7,7 @@
 //! Earlier releases identify a webhook by its URL and do not recognise the digest that later ones
 //! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
-use super::{merge::WITNESSED_WITHIN_MS, news::News};
+use super::{merge::MERGE_WINDOW_MS, news::SeenEvents};
 use lvs_model::{Event, NodeName, notify::public_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub struct Progress {
 }
 
 /// A node's progress for each of its receivers, by [`lvs_model::NotifyTarget::key`].
-pub type HandedOver = BTreeMap<String, Progress>;
+pub type ProgressByReceiver = BTreeMap<String, Progress>;
 
 /// This node's state for one receiver.
 #[derive(Debug)]
@@ -33,8 +33,8 @@ pub struct Notifier {
     begin_unix_ms: u64,
     /// The other nodes that have this receiver, as of their last response.
     others: BTreeMap<NodeName, Peer>,
-    tells: bool,
-    news: News,
+    is_sending: bool,
+    seen: SeenEvents,
 }
 
 /// The role of another node that has the same receiver.
@@ -49,34 +49,34 @@ enum Peer {
 impl Notifier {
     /// Creates the state. Events up to `begin_unix_ms` count as delivered.
     pub fn new(me: NodeName, key: String, begin_unix_ms: u64) -> Self {
-        Self { me, key, begin_unix_ms, others: BTreeMap::new(), tells: false, news: News::default() }
+        Self { me, key, begin_unix_ms, others: BTreeMap::new(), is_sending: false, seen: SeenEvents::default() }
     }
 
     /// Returns the progress to report to other nodes. `done_unix_ms` is this node's own.
     pub fn progress(&self, done_unix_ms: u64) -> Progress {
-        Progress { done_unix_ms: done_unix_ms.max(self.begin_unix_ms), tells: self.tells }
+        Progress { done_unix_ms: done_unix_ms.max(self.begin_unix_ms), tells: self.is_sending }
     }
 
     /// Whether this node sends to the receiver, as of the last call of [`Self::due`].
     pub fn is_sender(&self) -> bool {
-        self.tells
+        self.is_sending
     }
 
     /// Returns the start time for event queries. It looks back one merge window, so that late
     /// observations merge with an event that was already delivered.
     pub fn query_from_unix_ms(&self) -> u64 {
-        self.begin_unix_ms.saturating_sub(WITNESSED_WITHIN_MS)
+        self.begin_unix_ms.saturating_sub(MERGE_WINDOW_MS)
     }
 
     /// Returns the events to deliver now, given the progress `reported` by the nodes that responded
     /// and the `live` nodes.
-    pub fn due(&mut self, events: &[Event], said: &BTreeMap<NodeName, HandedOver>, live: &BTreeSet<NodeName>) -> Vec<Event> {
-        let told_before = self.tells;
-        let mut come = 0;
-        for (node, handed_over) in said.iter().filter(|(node, _)| **node != self.me) {
-            match handed_over.iter().find(|(key, _)| public_key((*key).clone()) == self.key) {
+    pub fn due(&mut self, events: &[Event], reported: &BTreeMap<NodeName, ProgressByReceiver>, live: &BTreeSet<NodeName>) -> Vec<Event> {
+        let was_sending = self.is_sending;
+        let mut furthest = 0;
+        for (node, progress_by_receiver) in reported.iter().filter(|(node, _)| **node != self.me) {
+            match progress_by_receiver.iter().find(|(key, _)| public_key((*key).clone()) == self.key) {
                 Some((key, Progress { done_unix_ms, tells })) => {
-                    come = come.max(*done_unix_ms);
+                    furthest = furthest.max(*done_unix_ms);
                     let aware = if *tells { Peer::Sender } else { Peer::Standby };
                     self.others.insert(node.clone(), if *key == self.key { aware } else { Peer::Unaware });
                 }
@@ -85,21 +85,21 @@ impl Notifier {
         }
         // A reachable node that did not respond this time keeps its role.
         let mut rivals = self.others.iter().filter(|(node, _)| live.contains(*node));
-        self.tells = !rivals.any(|(node, peer)| match peer {
+        self.is_sending = !rivals.any(|(node, peer)| match peer {
             Peer::Unaware => true,
             // After a partition, both nodes may be senders. The first by name wins.
-            Peer::Sender => !told_before || *node < self.me,
-            Peer::Standby => !told_before && *node < self.me,
+            Peer::Sender => !was_sending || *node < self.me,
+            Peer::Standby => !was_sending && *node < self.me,
         });
         // While this node is the sender, the others only echo its progress.
-        if !(told_before && self.tells) {
-            self.begin_unix_ms = self.begin_unix_ms.max(come);
+        if !(was_sending && self.is_sending) {
+            self.begin_unix_ms = self.begin_unix_ms.max(furthest);
         }
-        if !self.tells {
+        if !self.is_sending {
             return Vec::new();
         }
         let after: Vec<Event> = events.iter().filter(|event| event.unix_ms > self.begin_unix_ms).cloned().collect();
-        self.news.of(&after)
+        self.seen.filter_new(&after)
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
     }
 
     /// Builds responses: for each node with the receiver, its progress and whether it sends.
-    fn said(nodes: &[(&str, Option<(u64, bool)>)]) -> BTreeMap<NodeName, HandedOver> {
+    fn reported(nodes: &[(&str, Option<(u64, bool)>)]) -> BTreeMap<NodeName, ProgressByReceiver> {
         let progress = |(done_unix_ms, tells): &(u64, bool)| Progress { done_unix_ms: *done_unix_ms, tells: *tells };
         let of = |at: &Option<(u64, bool)>| at.iter().map(|at| ("script page".to_owned(), progress(at))).collect();
         nodes.iter().map(|(node, at)| (name(node), of(at))).collect()
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn sole_sender_delivers_each_event_once() {
         let (mut d2, all) = (notifier("d2"), live(&["d1", "d2"]));
-        let others = said(&[("d1", None), ("d2", Some((10, false)))]);
+        let others = reported(&[("d1", None), ("d2", Some((10, false)))]);
         assert_eq!(d2.due(&[event(9), event(10), event(12)], &others, &all), [event(12)]);
         assert_eq!(d2.due(&[event(11), event(12), event(13)], &others, &all), [event(11), event(13)]);
     }
@@ -140,23 +140,23 @@ mod tests {
         let (mut d1, mut d2) = (notifier("d1"), notifier("d2"));
         let (both, alone) = (live(&["d1", "d2"]), live(&["d2"]));
         let all = [event(11), event(12)];
-        assert_eq!(d2.due(&all, &said(&[("d1", Some((11, true)))]), &both), []);
+        assert_eq!(d2.due(&all, &reported(&[("d1", Some((11, true)))]), &both), []);
         // d1 has just died: it does not respond, but still counts as live.
-        assert_eq!(d2.due(&all, &said(&[]), &both), []);
-        assert_eq!(d2.due(&all, &said(&[]), &alone), [event(12)]);
+        assert_eq!(d2.due(&all, &reported(&[]), &both), []);
+        assert_eq!(d2.due(&all, &reported(&[]), &alone), [event(12)]);
         assert_eq!(d2.progress(12), Progress { done_unix_ms: 12, tells: true });
-        assert_eq!(d1.due(&all, &said(&[("d2", Some((12, true)))]), &both), []);
+        assert_eq!(d1.due(&all, &reported(&[("d2", Some((12, true)))]), &both), []);
         assert_eq!(d1.progress(0), Progress { done_unix_ms: 12, tells: false });
-        assert_eq!(d2.due(&[event(12), event(13)], &said(&[("d1", Some((12, false)))]), &both), [event(13)]);
+        assert_eq!(d2.due(&[event(12), event(13)], &reported(&[("d1", Some((12, false)))]), &both), [event(13)]);
     }
 
     #[test]
     fn first_by_name_wins_between_two_senders() {
         let (mut d1, mut d2, both) = (notifier("d1"), notifier("d2"), live(&["d1", "d2"]));
-        assert_eq!(d1.due(&[event(11)], &said(&[]), &live(&["d1"])), [event(11)]);
-        assert_eq!(d2.due(&[event(11)], &said(&[]), &live(&["d2"])), [event(11)]);
-        assert_eq!(d1.due(&[event(12)], &said(&[("d2", Some((11, true)))]), &both), [event(12)]);
-        assert_eq!(d2.due(&[event(12)], &said(&[("d1", Some((11, true)))]), &both), []);
+        assert_eq!(d1.due(&[event(11)], &reported(&[]), &live(&["d1"])), [event(11)]);
+        assert_eq!(d2.due(&[event(11)], &reported(&[]), &live(&["d2"])), [event(11)]);
+        assert_eq!(d1.due(&[event(12)], &reported(&[("d2", Some((11, true)))]), &both), [event(12)]);
+        assert_eq!(d2.due(&[event(12)], &reported(&[("d1", Some((11, true)))]), &both), []);
     }
 
     #[test]
@@ -166,20 +166,20 @@ mod tests {
         let old = [(name("d2"), [(url, Progress { done_unix_ms: 11, tells: false })].into())].into();
         let events = [event(11), event(12)];
         assert_eq!(d1.due(&events, &old, &live(&["d1", "d2"])), []);
-        assert_eq!(d1.due(&events, &said(&[]), &live(&["d1"])), [event(12)]);
+        assert_eq!(d1.due(&events, &reported(&[]), &live(&["d1"])), [event(12)]);
     }
 
     #[test]
     fn node_without_the_receiver_loses_its_role() {
         let (mut d2, both) = (notifier("d2"), live(&["d1", "d2"]));
-        assert_eq!(d2.due(&[event(12)], &said(&[("d1", Some((11, true)))]), &both), []);
-        assert_eq!(d2.due(&[event(12)], &said(&[("d1", None)]), &both), [event(12)]);
+        assert_eq!(d2.due(&[event(12)], &reported(&[("d1", Some((11, true)))]), &both), []);
+        assert_eq!(d2.due(&[event(12)], &reported(&[("d1", None)]), &both), [event(12)]);
     }
 
     #[test]
     fn echoed_progress_does_not_skip_late_events() {
         let (mut d1, both) = (notifier("d1"), live(&["d1", "d2"]));
-        assert_eq!(d1.due(&[event(12)], &said(&[("d2", Some((10, false)))]), &both), [event(12)]);
-        assert_eq!(d1.due(&[event(11), event(12)], &said(&[("d2", Some((12, false)))]), &both), [event(11)]);
+        assert_eq!(d1.due(&[event(12)], &reported(&[("d2", Some((10, false)))]), &both), [event(12)]);
+        assert_eq!(d1.due(&[event(11), event(12)], &reported(&[("d2", Some((12, false)))]), &both), [event(11)]);
     }
 }

@@ -23,12 +23,12 @@ pub enum Write {
     /// Append the line to the newer half.
     Append(String),
     /// Rename the newer half to the older one, and start a new file with the line.
-    Turn(String),
+    Rotate(String),
 }
 
 impl Record {
     /// Creates a record from the halves read from disk.
-    pub fn of(older: Vec<Event>, newer: Vec<Event>) -> Self {
+    pub fn from_halves(older: Vec<Event>, newer: Vec<Event>) -> Self {
         let newer_bytes = newer.iter().map(|event| line(event).len()).sum();
         let ids = older.iter().chain(&newer).map(|event| event.id.clone()).collect();
         Self { older, newer, newer_bytes, ids }
@@ -37,30 +37,30 @@ impl Record {
     /// Adds an event and returns the write to perform. Returns `None` for a duplicate or an event
     /// that was already discarded: each start replays the latest log entries.
     pub fn add(&mut self, event: Event) -> Option<Write> {
-        let is_forgotten = self.older.first().is_some_and(|oldest| event.unix_ms < oldest.unix_ms);
-        if is_forgotten || !self.ids.insert(event.id.clone()) {
+        let is_discarded = self.older.first().is_some_and(|oldest| event.unix_ms < oldest.unix_ms);
+        if is_discarded || !self.ids.insert(event.id.clone()) {
             return None;
         }
         let line = line(&event);
-        let turns = !self.newer.is_empty() && self.newer_bytes + line.len() > HALF_BYTES;
-        if turns {
-            for forgotten in std::mem::replace(&mut self.older, std::mem::take(&mut self.newer)) {
-                self.ids.remove(&forgotten.id);
+        let rotations = !self.newer.is_empty() && self.newer_bytes + line.len() > HALF_BYTES;
+        if rotations {
+            for discarded in std::mem::replace(&mut self.older, std::mem::take(&mut self.newer)) {
+                self.ids.remove(&discarded.id);
             }
             self.newer_bytes = 0;
         }
         self.newer_bytes += line.len();
         self.newer.push(event);
-        Some(if turns { Write::Turn(line) } else { Write::Append(line) })
+        Some(if rotations { Write::Rotate(line) } else { Write::Append(line) })
     }
 
     /// Returns the matching events in time order.
     pub fn since(&self, query: EventQuery) -> Vec<Event> {
-        let meant = self.older.iter().chain(&self.newer).filter(|event| event.unix_ms >= query.since_unix_ms);
-        let mut meant: Vec<&Event> = meant.collect();
-        meant.sort_by_key(|event| event.unix_ms);
+        let matching = self.older.iter().chain(&self.newer).filter(|event| event.unix_ms >= query.since_unix_ms);
+        let mut matching: Vec<&Event> = matching.collect();
+        matching.sort_by_key(|event| event.unix_ms);
         let most = usize::try_from(query.most).unwrap_or(usize::MAX);
-        meant[meant.len().saturating_sub(most)..].iter().map(|event| (*event).clone()).collect()
+        matching[matching.len().saturating_sub(most)..].iter().map(|event| (*event).clone()).collect()
     }
 }
 
@@ -97,19 +97,19 @@ mod tests {
     #[test]
     fn size_is_bounded_and_discarded_events_stay_out() {
         let mut record = Record::default();
-        let turns: Vec<u64> = (1..20_000).filter(|n| matches!(record.add(event(*n)), Some(Write::Turn(_)))).collect();
-        assert!(turns.len() > 2, "{turns:?}");
+        let rotations: Vec<u64> = (1..20_000).filter(|n| matches!(record.add(event(*n)), Some(Write::Rotate(_)))).collect();
+        assert!(rotations.len() > 2, "{rotations:?}");
         let kept = record.since(ALL);
         let bytes: usize = kept.iter().map(|event| line(event).len()).sum();
         assert!(bytes > HALF_BYTES && bytes <= 2 * HALF_BYTES);
         assert_eq!(record.ids.len(), kept.len());
-        assert_eq!(kept.first(), Some(&event(turns[turns.len() - 2])));
+        assert_eq!(kept.first(), Some(&event(rotations[rotations.len() - 2])));
         assert_eq!((record.add(event(1)), record.add(event(19_999))), (None, None));
     }
 
     #[test]
     fn loaded_record_rejects_known_events() {
-        let mut record = Record::of(vec![event(5)], vec![event(6)]);
+        let mut record = Record::from_halves(vec![event(5)], vec![event(6)]);
         assert_eq!((record.add(event(6)), record.add(event(4))), (None, None));
         assert!(record.add(event(7)).is_some());
         assert_eq!(record.since(ALL), [event(5), event(6), event(7)]);

@@ -4,7 +4,7 @@ use super::{
     in_path::{InPath, ServerInPath},
     schedule,
 };
-use lvs_model::{shared::Shared, Check, NodeName, VipName, Weight, state::{ClusterState, Target}, verdict::{Finding, ObserverReports, TargetObservers, asked_by, check_address}};
+use lvs_model::{shared::Shared, Check, NodeName, VipName, Weight, state::{ClusterState, Target}, verdict::{HealthState, ObserverReports, TargetObservers, single_check_fingerprint, check_address}};
 use lvs_dataplane::reconcile::VipsReady;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ pub struct Assignment {
     pub check: Shared<Check>,
     /// This node's zero-based position among the observers, sorted by name.
     pub position: usize,
-    pub of: usize,
+    pub observer_count: usize,
     /// The member that the server runs on.
     pub node: Option<NodeName>,
     /// The in-path check that follows a passing probe.
@@ -49,11 +49,11 @@ pub struct TargetCheck {
 
 impl Assignment {
     /// Iterates over all checks of the target.
-    pub fn each(of: &Shared<Self>) -> impl Iterator<Item = &Shared<Self>> {
+    pub fn all_checks(of: &Shared<Self>) -> impl Iterator<Item = &Shared<Self>> {
         std::iter::once(of).chain(&of.further)
     }
     pub(super) fn phase(&self, period: Duration) -> Duration {
-        schedule::phase(self.fingerprint, period, self.position, self.of)
+        schedule::phase(self.fingerprint, period, self.position, self.observer_count)
     }
 }
 
@@ -74,9 +74,9 @@ pub struct HealthInputs {
     /// See [`peer_alarms`].
     pub peer_alarms: BTreeMap<Target, BTreeSet<Alarm>>,
     /// Members that were reachable and no longer are.
-    pub silent: BTreeSet<NodeName>,
+    pub unreachable: BTreeSet<NodeName>,
     /// The VIP readiness that each node's agent reports.
-    pub in_place: Arc<BTreeMap<NodeName, VipsReady>>,
+    pub vips_ready: Arc<BTreeMap<NodeName, VipsReady>>,
     /// Pairs of VIP group and holder.
     pub held: BTreeSet<(VipName, NodeName)>,
 }
@@ -84,7 +84,7 @@ pub struct HealthInputs {
 impl HealthInputs {
     /// Looks up the assignment of a check. `None` if it is no longer assigned.
     pub(super) fn assigned(&self, check: &TargetCheck) -> Option<&Shared<Assignment>> {
-        Assignment::each(self.assignments.get(&check.target)?).nth(check.nth)
+        Assignment::all_checks(self.assignments.get(&check.target)?).nth(check.nth)
     }
 }
 
@@ -102,13 +102,13 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
             let node = state.node_of(server).map(|node| node.name.clone());
             let mut each = service.checks_of(server).map(|check| Assignment {
                 address: check_address(service, server, check),
-                fingerprint: asked_by(service, server, check),
+                fingerprint: single_check_fingerprint(service, server, check),
                 check: checks.entry(ptr::from_ref(check)).or_insert_with(|| check.clone().into()).clone(),
                 position,
-                of: chosen.names.len(),
+                observer_count: chosen.names.len(),
                 node: node.clone(),
-                in_path: InPath::of(me, state, service, server, check).map(|asked| {
-                    (server.address, in_paths.entry(asked).or_insert_with_key(|asked| asked.clone().into()).clone())
+                in_path: InPath::for_server(me, state, service, server, check).map(|in_path| {
+                    (server.address, in_paths.entry(in_path).or_insert_with_key(|in_path| in_path.clone().into()).clone())
                 }),
                 weight: server.weight,
                 further: Vec::new(),
@@ -116,18 +116,18 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
             let (first, further) = (each.next()?, each.map(Shared::from).collect::<Vec<_>>());
             // With a single check, a weight change must not restart the observer.
             let weight = if further.is_empty() { Weight(0) } else { server.weight };
-            Some((target, Assignment { fingerprint: chosen.asked, weight, further, ..first }.into()))
+            Some((target, Assignment { fingerprint: chosen.fingerprint, weight, further, ..first }.into()))
         })
         .collect()
 }
 
 /// The alarms of other live observers for this node's targets. Observations of an outdated address
 /// or check are ignored.
-pub fn peer_alarms(me: &NodeName, heard: &ObserverReports<'_>, assignments: &Assignments) -> BTreeMap<Target, BTreeSet<Alarm>> {
+pub fn peer_alarms(me: &NodeName, reports: &ObserverReports<'_>, assignments: &Assignments) -> BTreeMap<Target, BTreeSet<Alarm>> {
     let mut alarms: BTreeMap<Target, BTreeSet<Alarm>> = BTreeMap::new();
-    for (observer, report) in heard.iter().filter(|(observer, report)| **observer != me && report.live) {
+    for (observer, report) in reports.iter().filter(|(observer, report)| **observer != me && report.live) {
         for (target, observation) in report.observations {
-            let bad = matches!(observation.seen, Finding::Suspect | Finding::Down);
+            let bad = matches!(observation.state, HealthState::Suspect | HealthState::Down);
             let Some(assignment) = assignments.get(target).filter(|_| bad) else { continue };
             if assignment.fingerprint == observation.fingerprint {
                 let alarm = Alarm { observer: (*observer).clone(), since_unix_ms: observation.since_unix_ms };
@@ -141,7 +141,7 @@ pub fn peer_alarms(me: &NodeName, heard: &ObserverReports<'_>, assignments: &Ass
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service, state::fixture, verdict::{Observation, ObserverReport, Witnesses, observers_of_targets}};
+    use lvs_model::{CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service, state::fixture, verdict::{Observation, ObserverReport, ObserverPool, observers_of_targets}};
 
     fn node(text: &str) -> NodeName {
         text.parse().unwrap()
@@ -174,7 +174,7 @@ mod tests {
         let service = Service {
             when_down: lvs_model::WhenDown::default(),
             name: "web".parse().unwrap(),
-            check: Some(Check { port: Some(8080), timeout: second, fall: 3, ..Check::of(CheckKind::Tcp) }),
+            check: Some(Check { port: Some(8080), timeout: second, fall: 3, ..Check::new(CheckKind::Tcp) }),
             servers: servers.into_iter().map(|server| (server.name.clone(), server)).collect(),
             ..fixture::service(&mut fixture::web()).clone()
         };
@@ -182,8 +182,8 @@ mod tests {
         state
     }
 
-    fn everybody(state: &ClusterState) -> Witnesses {
-        Witnesses { live: state.nodes.keys().cloned().collect(), ..Witnesses::default() }
+    fn all_live(state: &ClusterState) -> ObserverPool {
+        ObserverPool { live: state.nodes.keys().cloned().collect(), ..ObserverPool::default() }
     }
 
     fn target(server: &str) -> Target {
@@ -192,8 +192,8 @@ mod tests {
 
     fn assigned(me: &str) -> Vec<String> {
         let state = state();
-        let observers = observers_of_targets(&state, &everybody(&state));
-        let line = |(target, a): (Target, Shared<Assignment>)| format!("{target} at {}: {} of {}", a.address, a.position, a.of);
+        let observers = observers_of_targets(&state, &all_live(&state));
+        let line = |(target, a): (Target, Shared<Assignment>)| format!("{target} at {}: {} of {}", a.address, a.position, a.observer_count);
         assignments(&node(me), &state, &observers).into_iter().map(line).collect()
     }
 
@@ -208,14 +208,14 @@ mod tests {
     #[test]
     fn identical_in_path_checks_are_shared() {
         let mut state = fixture::cluster();
-        let asked = |state: &ClusterState| {
-            let all = assignments(&node("d1"), state, &observers_of_targets(state, &everybody(state)));
+        let in_path = |state: &ClusterState| {
+            let all = assignments(&node("d1"), state, &observers_of_targets(state, &all_live(state)));
             ["r1", "r2"].map(|server| all[&fixture::target("http", server)].in_path.clone().unwrap())
         };
-        let [(_, r1), (_, r2)] = asked(&state);
+        let [(_, r1), (_, r2)] = in_path(&state);
         assert_ne!(r1, r2, "each server has its own agent");
         ["r1", "r2"].into_iter().for_each(|server| fixture::server_of(&mut state.rules, server).agentless = true);
-        let [(r1, of_r1), (r2, of_r2)] = asked(&state);
+        let [(r1, of_r1), (r2, of_r2)] = in_path(&state);
         assert!(r1 != r2 && of_r1.is_same(&of_r2));
     }
 
@@ -223,19 +223,19 @@ mod tests {
     fn alarms_need_a_live_peer_and_the_current_check() {
         let (me, other) = (node("d1"), node("d2"));
         let state = state();
-        let mine = assignments(&me, &state, &observers_of_targets(&state, &everybody(&state)));
+        let mine = assignments(&me, &state, &observers_of_targets(&state, &all_live(&state)));
         let fingerprint = mine[&target("r1")].fingerprint;
-        let alarms = |who: &NodeName, live, seen, fingerprint| {
-            let observation = Observation { seen, reason: "".into(), weight: None, since_unix_ms: 7, fingerprint };
+        let alarms = |who: &NodeName, live, health, fingerprint| {
+            let observation = Observation { state: health, reason: "".into(), weight: None, since_unix_ms: 7, fingerprint };
             let observations = [(target("r1"), observation)].into();
-            let heard = [(who, ObserverReport { live, observations: &observations, found_up: None })].into();
-            peer_alarms(&me, &heard, &mine).into_values().flatten().count()
+            let reports = [(who, ObserverReport { live, observations: &observations, up_bitmap: None })].into();
+            peer_alarms(&me, &reports, &mine).into_values().flatten().count()
         };
-        assert_eq!(alarms(&other, true, Finding::Suspect, fingerprint), 1);
-        assert_eq!(alarms(&other, true, Finding::Down, fingerprint), 1);
-        assert_eq!(alarms(&other, true, Finding::Up, fingerprint), 0);
-        assert_eq!(alarms(&other, false, Finding::Down, fingerprint), 0);
-        assert_eq!(alarms(&other, true, Finding::Down, fingerprint + 1), 0);
-        assert_eq!(alarms(&me, true, Finding::Down, fingerprint), 0);
+        assert_eq!(alarms(&other, true, HealthState::Suspect, fingerprint), 1);
+        assert_eq!(alarms(&other, true, HealthState::Down, fingerprint), 1);
+        assert_eq!(alarms(&other, true, HealthState::Up, fingerprint), 0);
+        assert_eq!(alarms(&other, false, HealthState::Down, fingerprint), 0);
+        assert_eq!(alarms(&other, true, HealthState::Down, fingerprint + 1), 0);
+        assert_eq!(alarms(&me, true, HealthState::Down, fingerprint), 0);
     }
 }

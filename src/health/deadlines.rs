@@ -14,16 +14,16 @@ use std::{
 pub(super) struct Deadlines(BinaryHeap<Reverse<(BootInstant, TargetCheck)>>);
 
 impl Deadlines {
-    pub(super) fn of(all: impl Iterator<Item = (BootInstant, TargetCheck)>) -> Self {
+    pub(super) fn new(all: impl Iterator<Item = (BootInstant, TargetCheck)>) -> Self {
         Self(all.map(Reverse).collect())
     }
 
-    pub(super) fn add(&mut self, at: BootInstant, asked: TargetCheck) {
-        self.0.push(Reverse((at, asked)));
+    pub(super) fn add(&mut self, at: BootInstant, check: TargetCheck) {
+        self.0.push(Reverse((at, check)));
     }
 
     /// Returns true if most entries are superseded, given the number of observers.
-    pub(super) fn are_mostly_former(&self, observers: usize) -> bool {
+    pub(super) fn is_mostly_stale(&self, observers: usize) -> bool {
         self.0.len() > 2 * observers
     }
 
@@ -33,9 +33,9 @@ impl Deadlines {
     }
 
     /// Pops the earliest deadline if it has expired.
-    pub(super) fn take_due(&mut self, now: BootInstant) -> Option<TargetCheck> {
-        let Reverse((_, asked)) = PeekMut::pop(self.0.peek_mut().filter(|next| next.0.0 <= now)?);
-        Some(asked)
+    pub(super) fn pop_due(&mut self, now: BootInstant) -> Option<TargetCheck> {
+        let Reverse((_, check)) = PeekMut::pop(self.0.peek_mut().filter(|next| next.0.0 <= now)?);
+        Some(check)
     }
 }
 
@@ -48,11 +48,11 @@ mod tests {
     #[test]
     fn expired_deadlines_are_popped_in_order() {
         let at = |second| BootInstant::from_boot(Duration::from_secs(second));
-        let asked = |server| TargetCheck { target: target("http", server), nth: 0 };
-        let mut deadlines = Deadlines::of([(at(3), asked("r1")), (at(2), asked("r2"))].into_iter());
-        deadlines.add(at(1), asked("r3"));
-        assert_eq!([1, 2].map(|observers| deadlines.are_mostly_former(observers)), [true, false]);
-        assert_eq!(from_fn(|| deadlines.take_due(at(2))).collect::<Vec<_>>(), [asked("r3"), asked("r2")]);
+        let check = |server| TargetCheck { target: target("http", server), nth: 0 };
+        let mut deadlines = Deadlines::new([(at(3), check("r1")), (at(2), check("r2"))].into_iter());
+        deadlines.add(at(1), check("r3"));
+        assert_eq!([1, 2].map(|observers| deadlines.is_mostly_stale(observers)), [true, false]);
+        assert_eq!(from_fn(|| deadlines.pop_due(at(2))).collect::<Vec<_>>(), [check("r3"), check("r2")]);
         assert_eq!(deadlines.next(), Some(at(3)));
     }
 }

@@ -1,8 +1,8 @@
 //! Property test from probe results to the vote count. While fewer than half of the able observers
 //! lie, lag or are cut off, the verdict matches the server's real history.
 
-use super::hysteresis::{Grade, Hysteresis};
-use lvs_model::{state::Verdict, verdict::{Ballot, Finding, Observation, VoteOutcome, decide}};
+use super::hysteresis::{ProbeOutcome, Hysteresis};
+use lvs_model::{state::Verdict, verdict::{Ballot, HealthState, Observation, VoteOutcome, decide}};
 use proptest::prelude::*;
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ const FALL: u8 = 2;
 const RISE: u8 = 2;
 /// Rounds until all honest observers agree. They probe in sequence, so the last one is a round
 /// behind.
-const TURNS_TO_KNOW: usize = 3;
+const ROUNDS_TO_AGREE: usize = 3;
 
 /// A faulty observer's behaviour.
 #[derive(Clone, Copy, Debug)]
@@ -28,22 +28,22 @@ fn fault() -> impl Strategy<Value = Fault> {
 }
 
 /// An observer's health state after each round, given whether the server was up in each.
-fn findings(history: &[bool], delay: usize) -> Vec<Option<Finding>> {
+fn health_states(history: &[bool], delay: usize) -> Vec<Option<HealthState>> {
     let mut state = Hysteresis::default();
-    let seen = |turn: usize| if history[turn.saturating_sub(delay)] { Grade::Passed } else { Grade::Failed };
+    let seen = |turn: usize| if history[turn.saturating_sub(delay)] { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
     let step = |turn| {
         state = state.after(seen(turn), FALL, RISE);
-        state.seen()
+        state.health_state()
     };
     (0..history.len()).map(step).collect()
 }
 
 fn ballot() -> Ballot<'static> {
-    Ballot { is_own: false, observer: "o".parse().unwrap(), fresh: true, observation: None }
+    Ballot { is_self_report: false, observer: "o".parse().unwrap(), reachable: true, observation: None }
 }
 
-fn observation(seen: Finding) -> Cow<'static, Observation> {
-    Cow::Owned(Observation { seen, reason: "".into(), weight: None, since_unix_ms: 0, fingerprint: 0 })
+fn observation(seen: HealthState) -> Cow<'static, Observation> {
+    Cow::Owned(Observation { state: seen, reason: "".into(), weight: None, since_unix_ms: 0, fingerprint: 0 })
 }
 
 fn is_set(bits: u64, turn: usize) -> bool {
@@ -58,29 +58,29 @@ proptest! {
         unable in 0_usize..6,
     ) {
         let history: Vec<bool> = stretches.iter().enumerate().flat_map(|(n, turns)| vec![n % 2 == 0; *turns]).collect();
-        let honest = [findings(&history, 0), findings(&history, 1)];
-        let asking = 2 * faults.len() + 1;
-        let mut ballots = vec![ballot(); asking];
-        ballots.resize(asking + unable, Ballot { observation: Some(observation(Finding::Unable)), ..ballot() });
+        let honest = [health_states(&history, 0), health_states(&history, 1)];
+        let able = 2 * faults.len() + 1;
+        let mut ballots = vec![ballot(); able];
+        ballots.resize(able + unable, Ballot { observation: Some(observation(HealthState::Unable)), ..ballot() });
         let mut verdict = None;
         for turn in 0..history.len() {
-            for (n, ballot) in ballots.iter_mut().enumerate().take(asking) {
+            for (n, ballot) in ballots.iter_mut().enumerate().take(able) {
                 let found = honest[n % 2][turn];
                 let seen = match faults.get(n) {
-                    Some(Fault::Lies(bits)) => Some(if is_set(*bits, turn) { Finding::Up } else { Finding::Down }),
+                    Some(Fault::Lies(bits)) => Some(if is_set(*bits, turn) { HealthState::Up } else { HealthState::Down }),
                     Some(Fault::IsLate(turns)) => turn.checked_sub(*turns).and_then(|then| honest[0][then]),
                     Some(Fault::IsCutOff(_)) | None => found,
                 };
-                ballot.fresh = !matches!(faults.get(n), Some(Fault::IsCutOff(bits)) if is_set(*bits, turn));
+                ballot.reachable = !matches!(faults.get(n), Some(Fault::IsCutOff(bits)) if is_set(*bits, turn));
                 ballot.observation = seen.map(observation);
             }
             if let VoteOutcome::Decided(decided) = decide(&ballots) {
                 verdict = Some(decided);
             }
-            let lately = &history[turn.saturating_sub(TURNS_TO_KNOW)..=turn];
+            let recent = &history[turn.saturating_sub(ROUNDS_TO_AGREE)..=turn];
             let is_up = verdict.map(|verdict| verdict == Verdict::Up);
-            prop_assert!(is_up.is_none_or(|is_up| lately.contains(&is_up)), "round {turn}: verdict {verdict:?}, recent history {lately:?}");
-            prop_assert!(is_up.is_some() || turn < TURNS_TO_KNOW);
+            prop_assert!(is_up.is_none_or(|is_up| recent.contains(&is_up)), "round {turn}: verdict {verdict:?}, recent history {recent:?}");
+            prop_assert!(is_up.is_some() || turn < ROUNDS_TO_AGREE);
         }
     }
 }

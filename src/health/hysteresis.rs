@@ -1,15 +1,15 @@
 //! Hysteresis: a target goes down after `fall` consecutive failures, and up again after `rise`
 //! consecutive successes.
 
-use lvs_model::verdict::Finding;
+use lvs_model::verdict::HealthState;
 
 /// The result of one probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Grade {
+pub enum ProbeOutcome {
     Passed,
     Failed,
     /// This node lacked a resource such as descriptors or ports. Says nothing about the server.
-    NotAsked,
+    Skipped,
     /// This node cannot probe until an operator fixes something on it. The observer withdraws its
     /// vote.
     Unable,
@@ -48,38 +48,38 @@ impl Hysteresis {
     /// The state after one more probe. Initially one success is enough for up, so that a starting
     /// cluster does not wait for `rise`.
     #[must_use]
-    pub fn after(self, grade: Grade, fall: u8, rise: u8) -> Self {
-        match (self, grade) {
-            (unchanged, Grade::NotAsked) => unchanged,
-            (_, Grade::Unable) => Hysteresis::Unable,
+    pub fn after(self, outcome: ProbeOutcome, fall: u8, rise: u8) -> Self {
+        match (self, outcome) {
+            (unchanged, ProbeOutcome::Skipped) => unchanged,
+            (_, ProbeOutcome::Unable) => Hysteresis::Unable,
             (
                 Hysteresis::Unknown | Hysteresis::Unable | Hysteresis::Doubtful(_) | Hysteresis::Up | Hysteresis::Suspect(_),
-                Grade::Passed,
+                ProbeOutcome::Passed,
             ) => Hysteresis::Up,
-            (Hysteresis::Unknown | Hysteresis::Unable, Grade::Failed) => fallen(1, fall, Hysteresis::Doubtful),
-            (Hysteresis::Doubtful(failed), Grade::Failed) => fallen(failed.saturating_add(1), fall, Hysteresis::Doubtful),
-            (Hysteresis::Up, Grade::Failed) => fallen(1, fall, Hysteresis::Suspect),
-            (Hysteresis::Suspect(failed), Grade::Failed) => fallen(failed.saturating_add(1), fall, Hysteresis::Suspect),
-            (Hysteresis::Down(passed), Grade::Passed) if passed.saturating_add(1) >= rise => Hysteresis::Up,
-            (Hysteresis::Down(passed), Grade::Passed) => Hysteresis::Down(passed.saturating_add(1)),
-            (Hysteresis::Down(_), Grade::Failed) => Hysteresis::Down(0),
+            (Hysteresis::Unknown | Hysteresis::Unable, ProbeOutcome::Failed) => after_failure(1, fall, Hysteresis::Doubtful),
+            (Hysteresis::Doubtful(failed), ProbeOutcome::Failed) => after_failure(failed.saturating_add(1), fall, Hysteresis::Doubtful),
+            (Hysteresis::Up, ProbeOutcome::Failed) => after_failure(1, fall, Hysteresis::Suspect),
+            (Hysteresis::Suspect(failed), ProbeOutcome::Failed) => after_failure(failed.saturating_add(1), fall, Hysteresis::Suspect),
+            (Hysteresis::Down(passed), ProbeOutcome::Passed) if passed.saturating_add(1) >= rise => Hysteresis::Up,
+            (Hysteresis::Down(passed), ProbeOutcome::Passed) => Hysteresis::Down(passed.saturating_add(1)),
+            (Hysteresis::Down(_), ProbeOutcome::Failed) => Hysteresis::Down(0),
         }
     }
 
     /// The state to publish, or `None` if there is no result yet.
-    pub const fn seen(self) -> Option<Finding> {
+    pub const fn health_state(self) -> Option<HealthState> {
         match self {
             Hysteresis::Unknown | Hysteresis::Doubtful(_) => None,
-            Hysteresis::Up => Some(Finding::Up),
-            Hysteresis::Suspect(_) => Some(Finding::Suspect),
-            Hysteresis::Down(_) => Some(Finding::Down),
-            Hysteresis::Unable => Some(Finding::Unable),
+            Hysteresis::Up => Some(HealthState::Up),
+            Hysteresis::Suspect(_) => Some(HealthState::Suspect),
+            Hysteresis::Down(_) => Some(HealthState::Down),
+            Hysteresis::Unable => Some(HealthState::Unable),
         }
     }
 
     /// Returns true while a failure awaits confirmation. The next probe then follows after `retry`
     /// instead of waiting for its slot.
-    pub const fn in_a_hurry(self) -> bool {
+    pub const fn is_confirming(self) -> bool {
         match self {
             Hysteresis::Doubtful(_) | Hysteresis::Suspect(_) => true,
             Hysteresis::Unknown | Hysteresis::Up | Hysteresis::Down(_) | Hysteresis::Unable => false,
@@ -87,7 +87,7 @@ impl Hysteresis {
     }
 }
 
-fn fallen(failed: u8, fall: u8, not_yet: fn(u8) -> Hysteresis) -> Hysteresis {
+fn after_failure(failed: u8, fall: u8, not_yet: fn(u8) -> Hysteresis) -> Hysteresis {
     if failed >= fall { Hysteresis::Down(0) } else { not_yet(failed) }
 }
 
@@ -97,22 +97,22 @@ mod tests {
     use proptest::prelude::*;
 
     /// One letter per probe: `+` passed, `-` failed, `x` unable, `.` skipped.
-    fn grade(letter: char) -> Grade {
+    fn outcome(letter: char) -> ProbeOutcome {
         match letter {
-            '+' => Grade::Passed,
-            '-' => Grade::Failed,
-            'x' => Grade::Unable,
-            _ => Grade::NotAsked,
+            '+' => ProbeOutcome::Passed,
+            '-' => ProbeOutcome::Failed,
+            'x' => ProbeOutcome::Unable,
+            _ => ProbeOutcome::Skipped,
         }
     }
 
     fn after(probes: &str, fall: u8, rise: u8) -> Hysteresis {
-        probes.chars().fold(Hysteresis::default(), |state, letter| state.after(grade(letter), fall, rise))
+        probes.chars().fold(Hysteresis::default(), |state, letter| state.after(outcome(letter), fall, rise))
     }
 
     #[test]
     fn probe_sequences_give_expected_states() {
-        use Finding::{Down, Suspect, Unable, Up};
+        use HealthState::{Down, Suspect, Unable, Up};
         for (probes, fall, rise, seen) in [
             ("", 3, 2, None),
             (".", 3, 2, None),
@@ -138,29 +138,29 @@ mod tests {
             ("x--", 3, 2, None),
             ("+x---", 3, 2, Some(Down)),
         ] {
-            assert_eq!(after(probes, fall, rise).seen(), seen, "{probes}");
+            assert_eq!(after(probes, fall, rise).health_state(), seen, "{probes}");
         }
     }
 
     /// Reference model that rescans the whole sequence: the last completed run decides. Probes
     /// before an `x` do not count.
-    fn twin(probes: &str, fall: usize, rise: usize) -> Option<Finding> {
-        let asked: Vec<char> = probes.rsplit('x').next().unwrap_or("").chars().filter(|letter| *letter != '.').collect();
-        if probes.contains('x') && asked.is_empty() {
-            return Some(Finding::Unable);
+    fn reference_model(probes: &str, fall: usize, rise: usize) -> Option<HealthState> {
+        let results: Vec<char> = probes.rsplit('x').next().unwrap_or("").chars().filter(|letter| *letter != '.').collect();
+        if probes.contains('x') && results.is_empty() {
+            return Some(HealthState::Unable);
         }
-        let mut says = None;
-        for end in 1..=asked.len() {
-            let row = asked[..end].iter().rev().take_while(|letter| **letter == asked[end - 1]).count();
-            let enough = if says.is_none() { 1 } else { rise };
-            says = match asked[end - 1] {
-                '-' if row >= fall => Some(Finding::Down),
-                '+' if row >= enough || says != Some(Finding::Down) => Some(Finding::Up),
-                '-' if matches!(says, Some(Finding::Up | Finding::Suspect)) => Some(Finding::Suspect),
-                _ => says,
+        let mut state = None;
+        for end in 1..=results.len() {
+            let run = results[..end].iter().rev().take_while(|letter| **letter == results[end - 1]).count();
+            let enough = if state.is_none() { 1 } else { rise };
+            state = match results[end - 1] {
+                '-' if run >= fall => Some(HealthState::Down),
+                '+' if run >= enough || state != Some(HealthState::Down) => Some(HealthState::Up),
+                '-' if matches!(state, Some(HealthState::Up | HealthState::Suspect)) => Some(HealthState::Suspect),
+                _ => state,
             };
         }
-        says
+        state
     }
 
     proptest! {
@@ -169,7 +169,7 @@ mod tests {
             probes in prop::collection::vec(0_usize..4, 0..21), fall in 1_u8..5, rise in 1_u8..5,
         ) {
             let probes: String = probes.into_iter().map(|letter| ['+', '.', 'x', '-'][letter]).collect();
-            prop_assert_eq!(after(&probes, fall, rise).seen(), twin(&probes, fall.into(), rise.into()), "{}", probes);
+            prop_assert_eq!(after(&probes, fall, rise).health_state(), reference_model(&probes, fall.into(), rise.into()), "{}", probes);
         }
     }
 }

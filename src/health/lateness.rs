@@ -5,9 +5,9 @@ use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
 /// A probe that starts this long after its deadline is late.
-const LATE: Duration = Duration::from_millis(200);
+const LATE_THRESHOLD: Duration = Duration::from_millis(200);
 /// The node runs late once this many of the last 16 seconds had late probes, until none has.
-const MANY: u32 = 4;
+const MIN_LATE_SECONDS: u32 = 4;
 
 /// One bit for each of the last 16 seconds, set if a probe started late in it. Counting seconds
 /// keeps one short pause from counting once per server.
@@ -22,12 +22,12 @@ pub struct Lateness {
 impl Lateness {
     /// Records that probes start now, `after` the earliest was due. Returns true if the node runs
     /// late.
-    pub fn started(&mut self, after: Duration, now: BootInstant) -> bool {
+    pub fn record_start(&mut self, after: Duration, now: BootInstant) -> bool {
         let second = now.since_boot().as_secs();
-        let passed = u32::try_from(second.saturating_sub(self.second)).unwrap_or(u32::MAX);
-        self.late = self.late.checked_shl(passed).unwrap_or(0) | u16::from(after >= LATE);
+        let elapsed = u32::try_from(second.saturating_sub(self.second)).unwrap_or(u32::MAX);
+        self.late = self.late.checked_shl(elapsed).unwrap_or(0) | u16::from(after >= LATE_THRESHOLD);
         self.second = second;
-        self.runs_late = if self.runs_late { self.late != 0 } else { self.late.count_ones() >= MANY };
+        self.runs_late = if self.runs_late { self.late != 0 } else { self.late.count_ones() >= MIN_LATE_SECONDS };
         self.runs_late
     }
 }
@@ -38,11 +38,11 @@ mod tests {
 
     /// Feeds starts (`+` on time, `-` late) at the given rate. The result has `L` wherever the node
     /// runs late.
-    fn runs(starts: &str, a_second: u64) -> String {
+    fn runs(starts: &str, per_second: u64) -> String {
         let mut lateness = Lateness::default();
         let started = |(number, letter): (u64, char)| {
-            let now = BootInstant::from_boot(Duration::from_secs(100 + number / a_second));
-            lateness.started(Duration::from_millis(if letter == '-' { 200 } else { 199 }), now)
+            let now = BootInstant::from_boot(Duration::from_secs(100 + number / per_second));
+            lateness.record_start(Duration::from_millis(if letter == '-' { 200 } else { 199 }), now)
         };
         (0..).zip(starts.chars()).map(started).map(|late| if late { 'L' } else { '.' }).collect()
     }

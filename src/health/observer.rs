@@ -2,10 +2,10 @@
 
 use super::{
     assign::Assignment,
-    hysteresis::{Grade, Hysteresis},
+    hysteresis::{ProbeOutcome, Hysteresis},
     schedule,
 };
-use lvs_model::{shared::Shared, CheckKind, Weight, verdict::{Cause, Finding, Observation, Reason}};
+use lvs_model::{shared::Shared, CheckKind, Weight, verdict::{Cause, HealthState, Observation, Reason}};
 use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
@@ -14,14 +14,14 @@ use std::{
 
 /// A failure that took at least this long includes its duration, since the delay may be the
 /// problem.
-const LATE: Duration = Duration::from_millis(100);
+const SLOW_FAILURE: Duration = Duration::from_millis(100);
 
 /// The result of a probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
-    pub grade: Grade,
+    pub outcome: ProbeOutcome,
     /// The result without figures that vary between probes: `200`, `connection refused`.
-    pub what: Reason,
+    pub reason: Reason,
     /// The weight reported for the server. `None` means the configured weight.
     pub weight: Option<Weight>,
     pub took: Duration,
@@ -29,13 +29,13 @@ pub struct ProbeResult {
 
 impl ProbeResult {
     /// The result with its duration: `200 in 1 ms`, `status 503, expected 200-299 (after 812 ms)`.
-    pub fn reason(&self) -> Reason {
+    pub fn timed_reason(&self) -> Reason {
         // A timeout already states its duration.
-        let is_late = self.took >= LATE && !self.what.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
-        match self.grade {
-            Grade::Failed if is_late => Cause::FailedAfter(self.what.clone(), self.took.as_millis()).into(),
-            Grade::Passed => Cause::PassedIn(self.what.clone(), self.took.as_millis().max(1)).into(),
-            Grade::Failed | Grade::NotAsked | Grade::Unable => self.what.clone(),
+        let is_late = self.took >= SLOW_FAILURE && !self.reason.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
+        match self.outcome {
+            ProbeOutcome::Failed if is_late => Cause::FailedAfter(self.reason.clone(), self.took.as_millis()).into(),
+            ProbeOutcome::Passed => Cause::PassedIn(self.reason.clone(), self.took.as_millis().max(1)).into(),
+            ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable => self.reason.clone(),
         }
     }
 }
@@ -47,11 +47,11 @@ pub enum ObserverEvent {
     Due,
     /// A probe of another target with the same check is starting, and serves this one too.
     Shared,
-    Answered(ProbeResult),
+    Finished(ProbeResult),
     /// Another observer finds the target suspect or down.
     Alarm,
     /// The agent on the server's node has become unreachable.
-    NodeSilent,
+    NodeUnreachable,
     /// The file that the check reads may have changed.
     FileChanged,
 }
@@ -61,7 +61,7 @@ pub enum ObserverEvent {
 pub enum ObserverEffect {
     /// Start one probe, and report its result with [`ObserverEvent::Finished`].
     Probe {
-        patience: Duration,
+        timeout: Duration,
         /// If true, discard the results of the probes in flight.
         replaces: bool,
     },
@@ -76,20 +76,20 @@ enum ProbePhase {
     },
     Probing {
         /// An alarm arrived after the last probe started, so that probe may predate the failure.
-        again: bool,
+        repeat: bool,
         /// A second probe is in flight, started by an alarm while the first was slow.
-        two: bool,
+        overlapping: bool,
     },
 }
 
 /// The parts of the last published observation needed to detect a change.
 #[derive(Clone, Copy, Debug)]
-struct Told {
-    seen: Finding,
+struct Published {
+    state: HealthState,
     weight: Option<Weight>,
     since_unix_ms: u64,
     /// Hash of the probe's reason.
-    what: u64,
+    reason_hash: u64,
 }
 
 /// Schedules the probes of one check of one target, and applies [`Hysteresis`] to their results.
@@ -109,18 +109,18 @@ pub struct Observer {
     hysteresis: Hysteresis,
     phase: ProbePhase,
     /// Start of the last probe; initially the creation time.
-    last: BootInstant,
+    last_start: BootInstant,
     /// The last probe was triggered by the server's node becoming unreachable, so one failure is
     /// enough for down.
-    is_node_silent: bool,
-    told: Option<Told>,
+    is_node_unreachable: bool,
+    published: Option<Published>,
 }
 
 impl Observer {
     /// Creates an observer whose first probe is due immediately.
     pub fn new(assignment: Shared<Assignment>, now: BothClocks) -> Self {
         let phase = ProbePhase::Waiting { until: now.boot };
-        Self { assignment, hysteresis: Hysteresis::default(), phase, last: now.boot, is_node_silent: false, told: None }
+        Self { assignment, hysteresis: Hysteresis::default(), phase, last_start: now.boot, is_node_unreachable: false, published: None }
     }
 
     pub fn assignment(&self) -> &Shared<Assignment> {
@@ -138,82 +138,82 @@ impl Observer {
     /// Changes the interval or position and keeps the state. A different address or check type
     /// needs a new observer.
     pub fn reassign(&mut self, assignment: Shared<Assignment>, now: BothClocks) {
-        let begun = self.told.is_some() || self.hysteresis != Hysteresis::Unknown;
+        let begun = self.published.is_some() || self.hysteresis != Hysteresis::Unknown;
         self.assignment = assignment;
         // The first probe stays due immediately, whatever the position.
         if let ProbePhase::Waiting { .. } = self.phase
             && begun
         {
-            self.phase = ProbePhase::Waiting { until: self.next(now, false) };
+            self.phase = ProbePhase::Waiting { until: self.next_probe_time(now, false) };
         }
     }
 
     /// Handles one event and returns its effects.
     pub fn step(&mut self, event: ObserverEvent, now: BothClocks) -> Vec<ObserverEffect> {
         match (event, self.phase) {
-            (ObserverEvent::Due, ProbePhase::Waiting { until }) if until <= now.boot => self.probe(false, now),
-            (ObserverEvent::Shared, ProbePhase::Waiting { .. }) => self.probe(false, now),
+            (ObserverEvent::Due, ProbePhase::Waiting { until }) if until <= now.boot => self.start_probe(false, now),
+            (ObserverEvent::Shared, ProbePhase::Waiting { .. }) => self.start_probe(false, now),
             // Only relevant while the target is up. If just the agent has stopped, the probe
             // passes.
-            (ObserverEvent::NodeSilent, _) if matches!(self.hysteresis, Hysteresis::Up | Hysteresis::Suspect(_)) => {
-                self.is_node_silent = true;
-                self.probe(false, now);
-                vec![ObserverEffect::Probe { patience: schedule::hasty(self.assignment.check.timeout), replaces: true }]
+            (ObserverEvent::NodeUnreachable, _) if matches!(self.hysteresis, Hysteresis::Up | Hysteresis::Suspect(_)) => {
+                self.is_node_unreachable = true;
+                self.start_probe(false, now);
+                vec![ObserverEffect::Probe { timeout: schedule::short_timeout(self.assignment.check.timeout), replaces: true }]
             }
-            (ObserverEvent::Answered(answer), ProbePhase::Probing { again, two }) => {
+            (ObserverEvent::Finished(result), ProbePhase::Probing { repeat, overlapping }) => {
                 let Assignment { check, .. } = &*self.assignment;
-                let fall = if std::mem::take(&mut self.is_node_silent) { 1 } else { check.fall };
-                self.hysteresis = self.hysteresis.after(answer.grade, fall, check.rise);
-                self.phase = match two {
-                    true => ProbePhase::Probing { again, two: false },
-                    false => ProbePhase::Waiting { until: self.next(now, again) },
+                let fall = if std::mem::take(&mut self.is_node_unreachable) { 1 } else { check.fall };
+                self.hysteresis = self.hysteresis.after(result.outcome, fall, check.rise);
+                self.phase = match overlapping {
+                    true => ProbePhase::Probing { repeat, overlapping: false },
+                    false => ProbePhase::Waiting { until: self.next_probe_time(now, repeat) },
                 };
-                self.tell(&answer, now).map(ObserverEffect::Publish).into_iter().collect()
+                self.publish_if_changed(&result, now).map(ObserverEffect::Publish).into_iter().collect()
             }
             // Each probe of a silent server takes the whole timeout, so start the second without
             // waiting.
-            (ObserverEvent::Alarm, ProbePhase::Probing { two: false, .. }) if self.can_be_alarmed() && self.may_hurry(now) => {
-                self.probe(true, now)
+            (ObserverEvent::Alarm, ProbePhase::Probing { overlapping: false, .. }) if self.reacts_to_alarms() && self.may_probe_early(now) => {
+                self.start_probe(true, now)
             }
-            (ObserverEvent::Alarm, ProbePhase::Probing { two, .. }) => {
-                self.phase = ProbePhase::Probing { again: self.can_be_alarmed(), two };
+            (ObserverEvent::Alarm, ProbePhase::Probing { overlapping, .. }) => {
+                self.phase = ProbePhase::Probing { repeat: self.reacts_to_alarms(), overlapping };
                 Vec::new()
             }
-            (ObserverEvent::Alarm, ProbePhase::Waiting { until }) if self.can_be_alarmed() => {
-                self.phase = ProbePhase::Waiting { until: until.min(self.next(now, true)) };
+            (ObserverEvent::Alarm, ProbePhase::Waiting { until }) if self.reacts_to_alarms() => {
+                self.phase = ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
             (ObserverEvent::FileChanged, ProbePhase::Waiting { until }) => {
-                self.phase = ProbePhase::Waiting { until: until.min(self.next(now, true)) };
+                self.phase = ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
-            (ObserverEvent::FileChanged, ProbePhase::Probing { two, .. }) => {
-                self.phase = ProbePhase::Probing { again: true, two };
+            (ObserverEvent::FileChanged, ProbePhase::Probing { overlapping, .. }) => {
+                self.phase = ProbePhase::Probing { repeat: true, overlapping };
                 Vec::new()
             }
             // Not due yet, no probe in flight, or the target is already down here.
             (
                 ObserverEvent::Due
                 | ObserverEvent::Shared
-                | ObserverEvent::Answered(_)
+                | ObserverEvent::Finished(_)
                 | ObserverEvent::Alarm
-                | ObserverEvent::NodeSilent,
+                | ObserverEvent::NodeUnreachable,
                 ProbePhase::Waiting { .. } | ProbePhase::Probing { .. },
             ) => Vec::new(),
         }
     }
 
-    fn probe(&mut self, two: bool, now: BothClocks) -> Vec<ObserverEffect> {
-        (self.phase, self.last) = (ProbePhase::Probing { again: false, two }, now.boot);
-        vec![ObserverEffect::Probe { patience: self.assignment.check.timeout, replaces: false }]
+    fn start_probe(&mut self, overlapping: bool, now: BothClocks) -> Vec<ObserverEffect> {
+        (self.phase, self.last_start) = (ProbePhase::Probing { repeat: false, overlapping }, now.boot);
+        vec![ObserverEffect::Probe { timeout: self.assignment.check.timeout, replaces: false }]
     }
 
     /// Rate limits the probes that alarms trigger.
-    fn may_hurry(&self, now: BothClocks) -> bool {
-        self.last + schedule::hurry(self.assignment.check.interval) <= now.boot
+    fn may_probe_early(&self, now: BothClocks) -> bool {
+        self.last_start + schedule::retry_delay(self.assignment.check.interval) <= now.boot
     }
 
-    fn can_be_alarmed(&self) -> bool {
+    fn reacts_to_alarms(&self) -> bool {
         match self.hysteresis {
             Hysteresis::Unknown | Hysteresis::Doubtful(_) | Hysteresis::Up | Hysteresis::Suspect(_) => true,
             Hysteresis::Down(_) | Hysteresis::Unable => false,
@@ -222,42 +222,42 @@ impl Observer {
 
     /// The time of the next probe. Even with `soon` there is a minimum gap, so that many alarms do
     /// not cause many probes.
-    fn next(&self, now: BothClocks, soon: bool) -> BootInstant {
+    fn next_probe_time(&self, now: BothClocks, soon: bool) -> BootInstant {
         let Assignment { check, .. } = &*self.assignment;
-        let hurry = schedule::hurry(check.interval);
+        let min_gap = schedule::retry_delay(check.interval);
         // Re-reading a file is free, and its interval may be long.
         let is_file = matches!(check.kind, CheckKind::File { .. });
         let is_rising = is_file && matches!(self.hysteresis, Hysteresis::Down(1..));
-        let next = if self.hysteresis.in_a_hurry() || is_rising {
-            self.last + check.retry.unwrap_or(hurry)
+        let next = if self.hysteresis.is_confirming() || is_rising {
+            self.last_start + check.retry.unwrap_or(min_gap)
         } else if soon {
-            self.last + hurry
+            self.last_start + min_gap
         } else {
             // While the target is not up, every observer probes in every interval, so that many
             // observers do not slow down its recovery.
-            let is_spared = self.hysteresis == Hysteresis::Up && !is_file;
-            let period = if is_spared { schedule::period(check.interval, self.assignment.of) } else { check.interval };
-            schedule::next_turn(self.last, now, check.interval, period, self.assignment.phase(period))
+            let shares_slots = self.hysteresis == Hysteresis::Up && !is_file;
+            let period = if shares_slots { schedule::period(check.interval, self.assignment.observer_count) } else { check.interval };
+            schedule::next_slot(self.last_start, now, check.interval, period, self.assignment.phase(period))
         };
         next.max(now.boot)
     }
 
-    fn tell(&mut self, answer: &ProbeResult, now: BothClocks) -> Option<Observation> {
-        let seen = self.hysteresis.seen()?;
-        let what = BuildHasherDefault::<DefaultHasher>::default().hash_one(&answer.what);
-        let since_unix_ms = match self.told {
-            Some(told) if told.seen == seen && (told.what == what || answer.grade == Grade::NotAsked) => return None,
-            Some(told) if told.seen == seen => told.since_unix_ms,
+    fn publish_if_changed(&mut self, result: &ProbeResult, now: BothClocks) -> Option<Observation> {
+        let seen = self.hysteresis.health_state()?;
+        let what = BuildHasherDefault::<DefaultHasher>::default().hash_one(&result.reason);
+        let since_unix_ms = match self.published {
+            Some(published) if published.state == seen && (published.reason_hash == what || result.outcome == ProbeOutcome::Skipped) => return None,
+            Some(published) if published.state == seen => published.since_unix_ms,
             Some(_) | None => unix_ms(now.unix),
         };
         let fingerprint = self.assignment.fingerprint;
         // A failed probe reports no weight, so the last one stays while the server is suspect.
-        let weight = match (answer.grade, self.told) {
-            (Grade::Passed, _) | (_, None) => answer.weight,
-            (Grade::Failed | Grade::NotAsked | Grade::Unable, Some(told)) => told.weight,
+        let weight = match (result.outcome, self.published) {
+            (ProbeOutcome::Passed, _) | (_, None) => result.weight,
+            (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable, Some(published)) => published.weight,
         };
-        self.told = Some(Told { seen, weight, since_unix_ms, what });
-        Some(Observation { seen, reason: answer.reason(), weight, since_unix_ms, fingerprint })
+        self.published = Some(Published { state: seen, weight, since_unix_ms, reason_hash: what });
+        Some(Observation { state: seen, reason: result.timed_reason(), weight, since_unix_ms, fingerprint })
     }
 }
 

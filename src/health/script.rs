@@ -1,7 +1,7 @@
 //! The messages between the worker and the script runner, and the mapping from a script's exit to a
 //! probe result.
 
-use super::hysteresis::Grade;
+use super::hysteresis::ProbeOutcome;
 use lvs_model::{Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight, check::{MAX_ARGS, is_script_arg}};
 use lvs_model::verdict::{Cause, Reason};
 use serde::{Deserialize, Serialize};
@@ -15,10 +15,10 @@ pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 pub const MAX_LINE_CHARS: usize = 120;
 
 /// The reason given when agent.toml has no `[scripts]`.
-pub const OFF: &str = "script checks are disabled on this node: add [scripts] to agent.toml";
+pub const SCRIPTS_DISABLED: &str = "script checks are disabled on this node: add [scripts] to agent.toml";
 /// The reason given after the runner has exited. The guard cannot restart it, having dropped the
 /// necessary privileges.
-pub const GONE: &str = "the script runner has exited: restart the agent";
+pub const RUNNER_EXITED: &str = "the script runner has exited: restart the agent";
 
 /// Identifies a run. The runner outlives workers, so the ID includes the worker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct RunId {
 
 /// A request to run a script once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ScriptRun {
+pub struct ScriptRequest {
     /// Echoed in the report.
     pub id: RunId,
     pub script: ScriptName,
@@ -92,10 +92,10 @@ impl ScriptSubject {
     }
 }
 
-impl ScriptRun {
+impl ScriptRequest {
     /// Returns true if the request is within the limits of a cluster file. The runner validates
     /// this itself because it has privileges that the worker lacks.
-    pub fn is_proper(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         self.args.len() <= MAX_ARGS && self.args.iter().all(|arg| is_script_arg(arg)) && self.timeout <= MAX_TIMEOUT
     }
 }
@@ -124,22 +124,22 @@ pub struct ScriptReport {
 
 /// Converts a script's exit to a probe result. The output of a passing script is dropped, since it
 /// may differ on every run.
-pub fn judged(ended: ScriptEnd, line: &str, timeout: Duration) -> (Grade, Reason) {
+pub fn evaluate_exit(ended: ScriptEnd, line: &str, timeout: Duration) -> (ProbeOutcome, Reason) {
     let detail = if line.is_empty() { String::new() } else { format!(": {line}") };
     let (grade, cause) = match ended {
-        ScriptEnd::Exited(0) => (Grade::Passed, Cause::Passed("exit 0".to_owned())),
-        ScriptEnd::Exited(code) => (Grade::Failed, Cause::BadResponse(format!("exit {code}{detail}"))),
-        ScriptEnd::Killed(signal) => (Grade::Failed, Cause::BadResponse(format!("killed by signal {signal}{detail}"))),
-        ScriptEnd::TimedOut => (Grade::Failed, Cause::Timeout { after_ms: timeout.as_millis(), detail }),
-        ScriptEnd::NotNow(why) => (Grade::NotAsked, Cause::Skipped(why)),
-        ScriptEnd::Unable(why) => (Grade::Unable, Cause::Text(why)),
+        ScriptEnd::Exited(0) => (ProbeOutcome::Passed, Cause::Passed("exit 0".to_owned())),
+        ScriptEnd::Exited(code) => (ProbeOutcome::Failed, Cause::BadResponse(format!("exit {code}{detail}"))),
+        ScriptEnd::Killed(signal) => (ProbeOutcome::Failed, Cause::BadResponse(format!("killed by signal {signal}{detail}"))),
+        ScriptEnd::TimedOut => (ProbeOutcome::Failed, Cause::Timeout { after_ms: timeout.as_millis(), detail }),
+        ScriptEnd::NotNow(why) => (ProbeOutcome::Skipped, Cause::Skipped(why)),
+        ScriptEnd::Unable(why) => (ProbeOutcome::Unable, Cause::Text(why)),
     };
     (grade, cause.into())
 }
 
 /// The weight encoded in an exit code, as with keepalived's `misc_dynamic`: codes 2 to 255 mean
 /// weights 0 to 253.
-pub fn told_weight(ended: &ScriptEnd) -> Option<Weight> {
+pub fn exit_weight(ended: &ScriptEnd) -> Option<Weight> {
     let ScriptEnd::Exited(code @ 2..=255) = ended else { return None };
     u16::try_from(code - 2).ok().map(Weight)
 }
@@ -155,7 +155,7 @@ impl FirstLine {
     /// A UTF-8 character has at most four bytes.
     const MAX_BYTES: usize = 4 * MAX_LINE_CHARS;
 
-    pub fn take(&mut self, bytes: &[u8]) {
+    pub fn feed(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             if self.complete {
                 return;
@@ -186,7 +186,7 @@ mod tests {
 
     fn line(pieces: &[&[u8]]) -> String {
         let mut line = FirstLine::default();
-        pieces.iter().for_each(|piece| line.take(piece));
+        pieces.iter().for_each(|piece| line.feed(piece));
         line.text()
     }
 
@@ -204,7 +204,7 @@ mod tests {
         #[test]
         fn output_is_bounded_and_sanitised(pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20)) {
             let mut line = FirstLine::default();
-            pieces.iter().for_each(|piece| line.take(piece));
+            pieces.iter().for_each(|piece| line.feed(piece));
             prop_assert!(line.bytes.len() <= FirstLine::MAX_BYTES);
             prop_assert!(!line.text().chars().any(char::is_control));
         }
@@ -213,30 +213,30 @@ mod tests {
     #[test]
     fn exit_decides_and_first_line_explains() {
         let timeout = Duration::from_millis(500);
-        let judged = |ended, line: &str| judged(ended, line, timeout);
+        let evaluate_exit = |ended, line: &str| evaluate_exit(ended, line, timeout);
         for (ended, line, grade, what) in [
-            (ScriptEnd::Exited(0), "12 queries", Grade::Passed, "exit 0"),
-            (ScriptEnd::Exited(2), "no replication", Grade::Failed, "exit 2: no replication"),
-            (ScriptEnd::Exited(1), "", Grade::Failed, "exit 1"),
-            (ScriptEnd::Killed(11), "", Grade::Failed, "killed by signal 11"),
-            (ScriptEnd::TimedOut, "waiting", Grade::Failed, "timeout after 500 ms: waiting"),
-            (ScriptEnd::NotNow("too many".to_owned()), "", Grade::NotAsked, "probe skipped: too many"),
-            (ScriptEnd::Unable(OFF.to_owned()), "", Grade::Unable, OFF),
+            (ScriptEnd::Exited(0), "12 queries", ProbeOutcome::Passed, "exit 0"),
+            (ScriptEnd::Exited(2), "no replication", ProbeOutcome::Failed, "exit 2: no replication"),
+            (ScriptEnd::Exited(1), "", ProbeOutcome::Failed, "exit 1"),
+            (ScriptEnd::Killed(11), "", ProbeOutcome::Failed, "killed by signal 11"),
+            (ScriptEnd::TimedOut, "waiting", ProbeOutcome::Failed, "timeout after 500 ms: waiting"),
+            (ScriptEnd::NotNow("too many".to_owned()), "", ProbeOutcome::Skipped, "probe skipped: too many"),
+            (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), "", ProbeOutcome::Unable, SCRIPTS_DISABLED),
         ] {
-            let (judged_grade, reason) = judged(ended, line);
+            let (judged_grade, reason) = evaluate_exit(ended, line);
             assert_eq!((judged_grade, reason.to_string()), (grade, what.to_owned()));
         }
     }
 
     #[test]
     fn exit_codes_from_2_are_weights() {
-        let told = [0, 1, 2, 12, 255, 256, -1].map(|code| told_weight(&ScriptEnd::Exited(code)).map(|weight| weight.0));
-        assert_eq!(told, [None, None, Some(0), Some(10), Some(253), None, None]);
-        assert_eq!(told_weight(&ScriptEnd::Killed(9)), None);
+        let weights = [0, 1, 2, 12, 255, 256, -1].map(|code| exit_weight(&ScriptEnd::Exited(code)).map(|weight| weight.0));
+        assert_eq!(weights, [None, None, Some(0), Some(10), Some(253), None, None]);
+        assert_eq!(exit_weight(&ScriptEnd::Killed(9)), None);
     }
 
-    fn order(args: Vec<String>, timeout: Duration) -> ScriptRun {
-        ScriptRun {
+    fn request(args: Vec<String>, timeout: Duration) -> ScriptRequest {
+        ScriptRequest {
             id: RunId { life: u64::MAX, number: u64::MAX },
             script: "x".repeat(63).parse().unwrap(),
             args,
@@ -252,12 +252,12 @@ mod tests {
     #[test]
     fn largest_messages_fit_and_invalid_ones_are_refused() {
         let arg = "a".repeat(256);
-        let longest = order(vec![arg.clone(); MAX_ARGS], MAX_TIMEOUT);
-        assert!(longest.is_proper() && codec::encode(&longest, MAX_RUN_BYTES).is_ok());
+        let longest = request(vec![arg.clone(); MAX_ARGS], MAX_TIMEOUT);
+        assert!(longest.is_valid() && codec::encode(&longest, MAX_RUN_BYTES).is_ok());
         let text = "\u{10ffff}".repeat(9999);
         let event = Event::new("1".repeat(99), u64::MAX, &"d".repeat(63).parse().unwrap(), EventKind::ServerDown, &text, &text);
-        let telling = ScriptRun { args: Vec::new(), subject: ScriptSubject::Event(event), ..longest.clone() };
-        assert!(telling.is_proper() && codec::encode(&telling, MAX_RUN_BYTES).is_ok());
+        let notification = ScriptRequest { args: Vec::new(), subject: ScriptSubject::Event(event), ..longest.clone() };
+        assert!(notification.is_valid() && codec::encode(&notification, MAX_RUN_BYTES).is_ok());
         let second = Duration::from_secs(1);
         for (args, timeout) in [
             (vec![arg.clone(); MAX_ARGS + 1], second),
@@ -265,7 +265,7 @@ mod tests {
             (vec!["a\0b".to_owned()], second),
             (Vec::new(), MAX_TIMEOUT * 2),
         ] {
-            assert!(!order(args, timeout).is_proper());
+            assert!(!request(args, timeout).is_valid());
         }
         let report =
             ScriptReport { id: longest.id, ended: ScriptEnd::Exited(i32::MIN), line: "\u{10ffff}".repeat(MAX_LINE_CHARS) };

@@ -5,14 +5,14 @@ use super::assign::{Assignment, TargetCheck};
 /// The checks that share a fingerprint with another one, sorted by fingerprint. Most checks are not
 /// included.
 #[derive(Debug, Default)]
-pub(super) struct ProbeSharers(Box<[(u32, TargetCheck)]>);
+pub(super) struct SharedProbes(Box<[(u32, TargetCheck)]>);
 
-impl ProbeSharers {
+impl SharedProbes {
     /// Indexes all checks of this node.
-    pub(super) fn among<'a>(checks: impl Iterator<Item = (&'a TargetCheck, &'a Assignment)>) -> Self {
+    pub(super) fn new<'a>(checks: impl Iterator<Item = (&'a TargetCheck, &'a Assignment)>) -> Self {
         // Scripts get the target in their environment and files may be per server, so neither is
         // shared.
-        let exchanges = checks.filter(|(_, assignment)| assignment.check.kind.is_exchange());
+        let exchanges = checks.filter(|(_, assignment)| assignment.check.kind.uses_network());
         let mut all: Vec<(u32, &TargetCheck)> = exchanges.map(|(asked, assignment)| (assignment.fingerprint, asked)).collect();
         all.sort_unstable();
         let alike = all.chunk_by(|one, next| one.0 == next.0).filter(|alike| alike.len() > 1).flatten();
@@ -39,7 +39,7 @@ impl ProbeSharers {
 fn is_same(one: &Assignment, other: &Assignment) -> bool {
     let how = |assignment: &Assignment| {
         let check = &assignment.check;
-        (assignment.address, check.interval, check.timeout, check.retry, check.kind.is_exchange())
+        (assignment.address, check.interval, check.timeout, check.retry, check.kind.uses_network())
     };
     how(one) == how(other)
 }
@@ -55,9 +55,9 @@ mod tests {
     }
 
     fn asked(kind: CheckKind) -> Assignment {
-        let (address, check) = ("10.0.0.1:80".parse().unwrap(), Check::of(kind).into());
+        let (address, check) = ("10.0.0.1:80".parse().unwrap(), Check::new(kind).into());
         let (weight, further) = (Weight(1), Vec::new());
-        Assignment { address, fingerprint: 1, check, position: 0, of: 3, node: None, in_path: None, weight, further }
+        Assignment { address, fingerprint: 1, check, position: 0, observer_count: 3, node: None, in_path: None, weight, further }
     }
 
     #[test]
@@ -77,10 +77,10 @@ mod tests {
             (&tcp, &elsewhere, false),
             (&file, &file, false),
         ] {
-            let sharers = ProbeSharers::among([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
-            let others = sharers.others(&web, one, |asked| (*asked == shop).then_some(other));
+            let shared_probes = SharedProbes::new([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
+            let others = shared_probes.others(&web, one, |asked| (*asked == shop).then_some(other));
             assert_eq!(others, if shared { vec![shop.clone()] } else { Vec::new() }, "{other:?}");
-            assert!(sharers.0.iter().all(|(_, asked)| *asked != mail), "a unique check is not indexed");
+            assert!(shared_probes.0.iter().all(|(_, asked)| *asked != mail), "a unique check is not indexed");
         }
     }
 }

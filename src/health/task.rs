@@ -5,7 +5,7 @@ use super::{
     Assignment, HealthInputs,
     assign::TargetCheck,
     deadlines::Deadlines,
-    hysteresis::Grade,
+    hysteresis::ProbeOutcome,
     in_path::ServerInPath,
     io::{
         file_watch::FileWatch,
@@ -15,11 +15,11 @@ use super::{
     lateness::Lateness,
     observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
     reasons::Reasons,
-    several::FoundByCheck,
-    sharing::ProbeSharers,
+    combine::CheckResults,
+    sharing::SharedProbes,
 };
-use lvs_base::{rest::rest, clock::{BootInstant, BothClocks, Clock, QuickClocks}, tasks::send_news};
-use lvs_model::{shared::Shared, CheckKind, NodeName, check::file_of, tables::fill, state::Target, verdict::{Finding, Observation}};
+use lvs_base::{debounce::debounce_interval, clock::{BootInstant, BothClocks, Clock, QuickClocks}, tasks::send_if_changed};
+use lvs_model::{shared::Shared, CheckKind, NodeName, check::server_file_path, tables::fill, state::Target, verdict::{HealthState, Observation}};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::PathBuf,
@@ -34,10 +34,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// Maximum state changes per batch that are logged individually.
-const LOGGED: usize = 20;
+const MAX_LOGGED_CHANGES: usize = 20;
 /// Extra debounce intervals when only the reason text changed. Every recovering server has such a
 /// change before it is up.
-const WORDS_REST: u32 = 10;
+const REASON_DEBOUNCE_FACTOR: u32 = 10;
 
 /// Observes the targets that `inputs` assigns, until `shutdown` or until the sender of `inputs` is
 /// dropped.
@@ -52,13 +52,13 @@ pub async fn run<P: Prober>(
     clock: Arc<dyn Clock>,
     shutdown: CancellationToken,
 ) {
-    let (mut health, mut lateness) = (Health::new(prober, out, clock), Lateness::default());
+    let (mut health, mut lateness) = (HealthTask::new(prober, out, clock), Lateness::default());
     let first = inputs.borrow_and_update().clone();
-    health.take_inputs(first);
+    health.set_inputs(first);
     let mut timer = pin!(sleep(Duration::ZERO));
     let mut set_for = None;
     loop {
-        let next = health.due.next().into_iter().chain(health.tells_at).min();
+        let next = health.due.next().into_iter().chain(health.publish_at).min();
         // Most results leave the next deadline unchanged.
         if let Some(at) = next.filter(|_| next != set_for) {
             timer.as_mut().reset(Instant::now() + (at - health.now.boot));
@@ -72,194 +72,194 @@ pub async fn run<P: Prober>(
                     return;
                 }
                 let current = inputs.borrow_and_update().clone();
-                health.take_inputs(current);
+                health.set_inputs(current);
             }
-            answers = health.probes.ended() => health.take_answers(answers),
-            changed = health.files.changed() => health.take_changed_files(&changed),
+            results = health.probes.next_results() => health.on_results(results),
+            changed = health.files.changed() => health.on_files_changed(&changed),
             () = timer.as_mut(), if next.is_some() => {
                 set_for = None;
-                health.look_at_clocks();
+                health.read_clocks();
             }
         }
         if let Some(late_by) = health.wake_due() {
-            send_news(&runs_late, lateness.started(late_by, health.now.boot));
+            send_if_changed(&runs_late, lateness.record_start(late_by, health.now.boot));
         }
         health.start_probes();
         health.publish();
     }
 }
 
-struct Watched {
+struct ObserverEntry {
     /// Results of probes with a lower number are stale, including those of a previous observer.
-    first: u64,
+    first_valid_probe: u64,
     observer: Observer,
 }
 
 /// A probe that an observer has requested.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct WantedProbe {
-    patience: Duration,
+struct ProbeRequest {
+    timeout: Duration,
     replaces: bool,
 }
 
-struct Health<P> {
+struct HealthTask<P> {
     out: watch::Sender<Arc<BTreeMap<Target, Observation>>>,
     clocks: QuickClocks,
     /// The time of the last event.
     now: BothClocks,
     inputs: HealthInputs,
     /// An observer for each check of each target.
-    watched: BTreeMap<TargetCheck, Watched>,
-    sharers: ProbeSharers,
+    observers: BTreeMap<TargetCheck, ObserverEntry>,
+    shared_probes: SharedProbes,
     /// The probes to start.
-    wanted: BTreeMap<TargetCheck, WantedProbe>,
+    wanted: BTreeMap<TargetCheck, ProbeRequest>,
     due: Deadlines,
     probes: ProbeQueue<P>,
     /// The files that `file` checks read.
     files: FileWatch,
-    by_check: FoundByCheck,
+    by_check: CheckResults,
     reasons: Reasons,
     /// Shared with the last published value until something changes.
     observations: Arc<BTreeMap<Target, Observation>>,
     /// Number of observations at the last publication.
     filled: usize,
     /// When to publish next. `None` if nothing has changed.
-    tells_at: Option<BootInstant>,
+    publish_at: Option<BootInstant>,
     /// End of the current debounce interval.
-    rests_until: BootInstant,
+    debounce_until: BootInstant,
     /// State changes since the last publication.
-    findings: usize,
-    numbers: u64,
+    state_changes: usize,
+    last_probe_number: u64,
 }
 
-impl<P: Prober> Health<P> {
+impl<P: Prober> HealthTask<P> {
     fn new(prober: P, out: watch::Sender<Arc<BTreeMap<Target, Observation>>>, clock: Arc<dyn Clock>) -> Self {
         let mut clocks = QuickClocks::new(clock);
         Self {
             out,
-            now: clocks.look(),
+            now: clocks.now(),
             clocks,
             inputs: HealthInputs::default(),
-            watched: BTreeMap::new(),
-            sharers: ProbeSharers::default(),
+            observers: BTreeMap::new(),
+            shared_probes: SharedProbes::default(),
             wanted: BTreeMap::new(),
             due: Deadlines::default(),
             probes: ProbeQueue::new(prober),
             files: FileWatch::default(),
-            by_check: FoundByCheck::default(),
+            by_check: CheckResults::default(),
             reasons: Reasons::default(),
             observations: Arc::default(),
             filled: 0,
-            tells_at: None,
-            rests_until: BootInstant::default(),
-            findings: 0,
-            numbers: 0,
+            publish_at: None,
+            debounce_until: BootInstant::default(),
+            state_changes: 0,
+            last_probe_number: 0,
         }
     }
 
     /// Reads the clocks once per event.
-    fn look_at_clocks(&mut self) {
-        self.now = self.clocks.look();
+    fn read_clocks(&mut self) {
+        self.now = self.clocks.now();
     }
 
     /// Applies new inputs. Observers of removed targets stop, those with a new fingerprint restart,
     /// and the rest keep their state.
-    fn take_inputs(&mut self, inputs: HealthInputs) {
-        self.look_at_clocks();
-        let former = std::mem::replace(&mut self.inputs, inputs.clone());
-        if !Arc::ptr_eq(&former.assignments, &inputs.assignments) {
-            self.take_assignments(&former, &inputs);
+    fn set_inputs(&mut self, inputs: HealthInputs) {
+        self.read_clocks();
+        let previous = std::mem::replace(&mut self.inputs, inputs.clone());
+        if !Arc::ptr_eq(&previous.assignments, &inputs.assignments) {
+            self.set_assignments(&previous, &inputs);
             self.watch_files();
         }
         let none = BTreeSet::new();
         for (target, alarms) in &inputs.peer_alarms {
-            if !alarms.is_subset(former.peer_alarms.get(target).unwrap_or(&none)) {
+            if !alarms.is_subset(previous.peer_alarms.get(target).unwrap_or(&none)) {
                 self.step_each(target, &ObserverEvent::Alarm);
             }
         }
-        let fallen: BTreeSet<&NodeName> = inputs.silent.difference(&former.silent).collect();
-        if !fallen.is_empty() {
-            let on_them = inputs.assignments.iter().filter(|(_, on)| on.node.as_ref().is_some_and(|node| fallen.contains(node)));
-            on_them.for_each(|(target, _)| self.step_each(target, &ObserverEvent::NodeSilent));
+        let newly_unreachable: BTreeSet<&NodeName> = inputs.unreachable.difference(&previous.unreachable).collect();
+        if !newly_unreachable.is_empty() {
+            let on_them = inputs.assignments.iter().filter(|(_, on)| on.node.as_ref().is_some_and(|node| newly_unreachable.contains(node)));
+            on_them.for_each(|(target, _)| self.step_each(target, &ObserverEvent::NodeUnreachable));
         }
     }
 
-    fn take_assignments(&mut self, former: &HealthInputs, inputs: &HealthInputs) {
-        let is_gone = |(asked, watched): &(&TargetCheck, &Watched)| {
-            inputs.assigned(asked).is_none_or(|now| now.fingerprint != watched.observer.assignment().fingerprint)
+    fn set_assignments(&mut self, previous: &HealthInputs, inputs: &HealthInputs) {
+        let is_gone = |(check_key, watched): &(&TargetCheck, &ObserverEntry)| {
+            inputs.assigned(check_key).is_none_or(|now| now.fingerprint != watched.observer.assignment().fingerprint)
         };
-        let gone: Vec<TargetCheck> = self.watched.iter().filter(is_gone).map(|(asked, _)| asked.clone()).collect();
-        gone.iter().for_each(|asked| self.stop(asked));
-        let changed = inputs.assignments.iter().filter(|(target, now)| former.assignments.get(*target) != Some(*now));
+        let gone: Vec<TargetCheck> = self.observers.iter().filter(is_gone).map(|(check_key, _)| check_key.clone()).collect();
+        gone.iter().for_each(|check_key| self.stop(check_key));
+        let changed = inputs.assignments.iter().filter(|(target, now)| previous.assignments.get(*target) != Some(*now));
         for (target, assignment) in changed {
-            for (nth, check) in Assignment::each(assignment).enumerate() {
+            for (nth, check) in Assignment::all_checks(assignment).enumerate() {
                 self.assign(TargetCheck { target: target.clone(), nth }, check.clone());
             }
             // The configured weight may have changed.
-            self.by_check.told(target, assignment).into_iter().for_each(|told| self.tell(target, told));
+            self.by_check.combined(target, assignment).into_iter().for_each(|combined| self.record(target, combined));
         }
-        fill(&mut self.watched);
-        self.list_deadlines();
-        self.sharers = ProbeSharers::among(self.watched.iter().map(|(asked, watched)| (asked, &**watched.observer.assignment())));
+        fill(&mut self.observers);
+        self.rebuild_deadlines();
+        self.shared_probes = SharedProbes::new(self.observers.iter().map(|(check_key, watched)| (check_key, &**watched.observer.assignment())));
     }
 
     /// Rebuilds the deadline queue without superseded entries.
-    fn list_deadlines(&mut self) {
-        self.due = Deadlines::of(self.watched.iter().filter_map(|(asked, it)| Some((it.observer.deadline()?, asked.clone()))));
+    fn rebuild_deadlines(&mut self) {
+        self.due = Deadlines::new(self.observers.iter().filter_map(|(check_key, it)| Some((it.observer.deadline()?, check_key.clone()))));
     }
 
     fn watch_files(&mut self) {
         let mut files = BTreeMap::<PathBuf, BTreeSet<Target>>::new();
         for (target, assignment) in self.inputs.assignments.iter() {
-            for assigned in Assignment::each(assignment) {
+            for assigned in Assignment::all_checks(assignment) {
                 if let CheckKind::File { path } = &assigned.check.kind {
-                    files.entry(file_of(path, &target.server)).or_default().insert(target.clone());
+                    files.entry(server_file_path(path, &target.server)).or_default().insert(target.clone());
                 }
             }
         }
         self.files.set(files);
     }
 
-    fn stop(&mut self, asked: &TargetCheck) {
-        self.watched.remove(asked);
-        self.by_check.forget(asked);
-        if self.observations.contains_key(&asked.target) {
-            Arc::make_mut(&mut self.observations).remove(&asked.target);
-            self.tell_at(self.rests_until);
+    fn stop(&mut self, check_key: &TargetCheck) {
+        self.observers.remove(check_key);
+        self.by_check.forget(check_key);
+        if self.observations.contains_key(&check_key.target) {
+            Arc::make_mut(&mut self.observations).remove(&check_key.target);
+            self.schedule_publish(self.debounce_until);
         }
     }
 
-    fn assign(&mut self, asked: TargetCheck, assignment: Shared<Assignment>) {
-        match self.watched.entry(asked) {
+    fn assign(&mut self, check_key: TargetCheck, assignment: Shared<Assignment>) {
+        match self.observers.entry(check_key) {
             Entry::Occupied(known) => known.into_mut().observer.reassign(assignment, self.now),
             Entry::Vacant(new) => {
-                new.insert(Watched { first: self.numbers + 1, observer: Observer::new(assignment, self.now) });
+                new.insert(ObserverEntry { first_valid_probe: self.last_probe_number + 1, observer: Observer::new(assignment, self.now) });
             }
         }
     }
 
     /// Sends an event to all observers of a target.
     fn step_each(&mut self, target: &Target, event: &ObserverEvent) {
-        let checks = self.inputs.assignments.get(target).map_or(0, |assignment| Assignment::each(assignment).count());
+        let checks = self.inputs.assignments.get(target).map_or(0, |assignment| Assignment::all_checks(assignment).count());
         (0..checks).for_each(|nth| self.step(&TargetCheck { target: target.clone(), nth }, event.clone()));
     }
 
-    fn step(&mut self, asked: &TargetCheck, event: ObserverEvent) {
-        let Some(Watched { observer, .. }) = self.watched.get_mut(asked) else { return };
+    fn step(&mut self, check_key: &TargetCheck, event: ObserverEvent) {
+        let Some(ObserverEntry { observer, .. }) = self.observers.get_mut(check_key) else { return };
         let before = observer.deadline();
         let effects = observer.step(event, self.now);
         if let Some(at) = observer.deadline().filter(|at| Some(*at) != before) {
-            self.due.add(at, asked.clone());
+            self.due.add(at, check_key.clone());
         }
         for effect in effects {
             match effect {
-                ObserverEffect::Probe { patience, replaces } => {
-                    self.wanted.insert(asked.clone(), WantedProbe { patience, replaces });
+                ObserverEffect::Probe { timeout, replaces } => {
+                    self.wanted.insert(check_key.clone(), ProbeRequest { timeout, replaces });
                 }
                 ObserverEffect::Publish(found) => {
-                    let assignment = self.inputs.assignments.get(&asked.target);
-                    let told = assignment.and_then(|assignment| self.by_check.take(asked, found, assignment));
-                    told.into_iter().for_each(|told| self.tell(&asked.target, told));
+                    let assignment = self.inputs.assignments.get(&check_key.target);
+                    let combined = assignment.and_then(|assignment| self.by_check.record(check_key, found, assignment));
+                    combined.into_iter().for_each(|combined| self.record(&check_key.target, combined));
                 }
             }
         }
@@ -269,12 +269,12 @@ impl<P: Prober> Health<P> {
     /// was due.
     fn wake_due(&mut self) -> Option<Duration> {
         let now = self.now.boot;
-        if self.due.are_mostly_former(self.watched.len()) {
-            self.list_deadlines();
+        if self.due.is_mostly_stale(self.observers.len()) {
+            self.rebuild_deadlines();
         }
         let late_by = self.due.next().filter(|at| *at <= now).map(|at| now - at);
-        while let Some(asked) = self.due.take_due(now) {
-            self.step(&asked, ObserverEvent::Due);
+        while let Some(check_key) = self.due.pop_due(now) {
+            self.step(&check_key, ObserverEvent::Due);
         }
         late_by
     }
@@ -282,109 +282,109 @@ impl<P: Prober> Health<P> {
     /// Starts the requested probes, one for each group of identical checks. Members of a group that
     /// are not due yet join in, which aligns their slots from then on.
     fn start_probes(&mut self) {
-        while let Some((asked, wanted)) = self.wanted.pop_first() {
-            let Some(watched) = self.watched.get(&asked) else { continue };
+        while let Some((check_key, wanted)) = self.wanted.pop_first() {
+            let Some(watched) = self.observers.get(&check_key) else { continue };
             let mut assignment = watched.observer.assignment().clone();
-            let others = self.sharers.others(&asked, &assignment, |other| Some(self.watched.get(other)?.observer.assignment()));
+            let others = self.shared_probes.others(&check_key, &assignment, |other| Some(self.observers.get(other)?.observer.assignment()));
             // An unreachable node only concerns targets that were up, and those are already in
             // `wanted`.
             if !wanted.replaces {
                 others.iter().for_each(|other| self.step(other, ObserverEvent::Shared));
             }
-            let mut together: Vec<ProbedTarget> = self.probed(asked, wanted).into_iter().collect();
+            let mut together: Vec<ProbedTarget> = self.number_probe(check_key, wanted).into_iter().collect();
             for other in others {
                 if self.wanted.get(&other) == Some(&wanted) {
                     self.wanted.remove(&other);
-                    together.extend(self.probed(other, wanted));
+                    together.extend(self.number_probe(other, wanted));
                 }
             }
             // Writing would unshare the check, so do it only for the rare shortened timeout.
-            if assignment.check.timeout != wanted.patience {
-                assignment.check.timeout = wanted.patience;
+            if assignment.check.timeout != wanted.timeout {
+                assignment.check.timeout = wanted.timeout;
             }
             self.probes.add(assignment, together);
         }
     }
 
     /// Assigns a probe number. Returns `None` if this node no longer runs the check.
-    fn probed(&mut self, asked: TargetCheck, wanted: WantedProbe) -> Option<ProbedTarget> {
-        let watched = self.watched.get_mut(&asked)?;
-        self.numbers += 1;
+    fn number_probe(&mut self, check_key: TargetCheck, wanted: ProbeRequest) -> Option<ProbedTarget> {
+        let watched = self.observers.get_mut(&check_key)?;
+        self.last_probe_number += 1;
         if wanted.replaces {
-            watched.first = self.numbers;
+            watched.first_valid_probe = self.last_probe_number;
         }
         let in_path = watched.observer.assignment().in_path.clone();
-        let in_path = in_path.filter(|(_, in_path)| in_path.is_open(&self.inputs.in_place, &self.inputs.held));
-        Some(ProbedTarget { asked, number: self.numbers, in_path })
+        let in_path = in_path.filter(|(_, in_path)| in_path.can_run(&self.inputs.vips_ready, &self.inputs.held));
+        Some(ProbedTarget { check: check_key, number: self.last_probe_number, in_path })
     }
 
-    fn take_changed_files(&mut self, of: &BTreeSet<Target>) {
-        self.look_at_clocks();
+    fn on_files_changed(&mut self, of: &BTreeSet<Target>) {
+        self.read_clocks();
         of.iter().for_each(|target| self.step_each(target, &ObserverEvent::FileChanged));
     }
 
-    fn take_answers(&mut self, answers: Vec<(ProbedTarget, ProbeResult)>) {
-        self.look_at_clocks();
-        answers.into_iter().for_each(|(probed, answer)| self.take_answer(probed, answer));
+    fn on_results(&mut self, results: Vec<(ProbedTarget, ProbeResult)>) {
+        self.read_clocks();
+        results.into_iter().for_each(|(probed, result)| self.on_result(probed, result));
     }
 
-    fn take_answer(&mut self, probed: ProbedTarget, mut answer: ProbeResult) {
-        let Some(watched) = self.watched.get(&probed.asked).filter(|watched| watched.first <= probed.number) else { return };
+    fn on_result(&mut self, probed: ProbedTarget, mut result: ProbeResult) {
+        let Some(watched) = self.observers.get(&probed.check).filter(|watched| watched.first_valid_probe <= probed.number) else { return };
         // A failure means nothing if the in-path check changed or the VIP was removed during the
         // probe.
-        let still_asked = |asked: &ServerInPath| {
-            watched.observer.assignment().in_path.as_ref() == Some(asked)
-                && asked.1.is_open(&self.inputs.in_place, &self.inputs.held)
+        let still_applies = |check_key: &ServerInPath| {
+            watched.observer.assignment().in_path.as_ref() == Some(check_key)
+                && check_key.1.can_run(&self.inputs.vips_ready, &self.inputs.held)
         };
-        if answer.grade == Grade::Failed && !probed.in_path.as_ref().is_none_or(still_asked) {
-            answer.grade = Grade::NotAsked;
+        if result.outcome == ProbeOutcome::Failed && !probed.in_path.as_ref().is_none_or(still_applies) {
+            result.outcome = ProbeOutcome::Skipped;
         }
-        self.step(&probed.asked, ObserverEvent::Answered(answer));
+        self.step(&probed.check, ObserverEvent::Finished(result));
     }
 
-    fn tell(&mut self, target: &Target, mut observation: Observation) {
+    fn record(&mut self, target: &Target, mut observation: Observation) {
         observation.reason = self.reasons.share(observation.reason);
         if self.observations.get(target) == Some(&observation) {
             return;
         }
-        let former = Arc::make_mut(&mut self.observations).insert(target.clone(), observation.clone());
-        let by = |told: &Observation| (told.seen, told.weight, told.fingerprint);
-        let are_words = former.as_ref().is_some_and(|former| by(former) == by(&observation));
-        self.tell_at(self.rests_until + rest(self.observations.len()) * if are_words { WORDS_REST } else { 0 });
-        let from = former.map(|observation| observation.seen);
-        let Observation { seen: to, reason: why, .. } = observation;
-        self.findings += usize::from(from != Some(to));
+        let previous = Arc::make_mut(&mut self.observations).insert(target.clone(), observation.clone());
+        let by = |combined: &Observation| (combined.state, combined.weight, combined.fingerprint);
+        let only_reason_changed = previous.as_ref().is_some_and(|previous| by(previous) == by(&observation));
+        self.schedule_publish(self.debounce_until + debounce_interval(self.observations.len()) * if only_reason_changed { REASON_DEBOUNCE_FACTOR } else { 0 });
+        let from = previous.map(|observation| observation.state);
+        let Observation { state: to, reason: why, .. } = observation;
+        self.state_changes += usize::from(from != Some(to));
         match to {
-            _ if from == Some(to) || self.findings > LOGGED => {}
-            Finding::Unable => {
+            _ if from == Some(to) || self.state_changes > MAX_LOGGED_CHANGES => {}
+            HealthState::Unable => {
                 tracing::warn!(service = %target.service, real_server = %target.server, why = why.to_string(), "cannot run a health check on this node");
             }
-            Finding::Up | Finding::Suspect | Finding::Down | Finding::Late => {
+            HealthState::Up | HealthState::Suspect | HealthState::Down | HealthState::Late => {
                 tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.to_string(), "health check state changed");
             }
         }
     }
 
-    fn tell_at(&mut self, at: BootInstant) {
-        self.tells_at = Some(self.tells_at.map_or(at, |before| before.min(at)));
+    fn schedule_publish(&mut self, at: BootInstant) {
+        self.publish_at = Some(self.publish_at.map_or(at, |before| before.min(at)));
     }
 
     fn publish(&mut self) {
         let now = self.now.boot;
-        if self.tells_at.is_none_or(|at| now < at) {
+        if self.publish_at.is_none_or(|at| now < at) {
             return;
         }
-        let unlogged = std::mem::take(&mut self.findings).saturating_sub(LOGGED);
+        let unlogged = std::mem::take(&mut self.state_changes).saturating_sub(MAX_LOGGED_CHANGES);
         if unlogged > 0 {
             tracing::info!(servers = unlogged, "health check state changed for more servers");
         }
-        self.tells_at = None;
+        self.publish_at = None;
         if self.observations.len() > self.filled {
             fill(Arc::make_mut(&mut self.observations));
         }
         self.filled = self.observations.len();
         // Receivers rescan all observations on every update.
-        self.rests_until = now + rest(self.observations.len());
+        self.debounce_until = now + debounce_interval(self.observations.len());
         self.out.send_replace(self.observations.clone());
     }
 }

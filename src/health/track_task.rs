@@ -1,8 +1,8 @@
 //! Polls each of this node's tracks at its interval and publishes their states.
 
 use super::{
-    io::{script::ScriptRunner, track::Looker},
-    track::{TrackFinding, TrackFindings, Tracker},
+    io::{script_client::ScriptRunner, track::TrackPoller},
+    track::{TrackState, TrackStates, Tracker},
 };
 use lvs_model::Track;
 use futures_util::future::join_all;
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 pub async fn run(
     tracks: Arc<Vec<Track>>,
     scripts: ScriptRunner,
-    out: watch::Sender<Arc<TrackFindings>>,
+    out: watch::Sender<Arc<TrackStates>>,
     shutdown: CancellationToken,
 ) {
     let followed = tracks.iter().map(|track| follow(track, scripts.clone(), &out));
@@ -29,29 +29,29 @@ pub async fn run(
     }
 }
 
-async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<TrackFindings>>) {
-    let (mut looker, mut tracker) = (Looker::new(scripts), Tracker::new(track.clone()));
+async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<TrackStates>>) {
+    let (mut poller, mut tracker) = (TrackPoller::new(scripts), Tracker::new(track.clone()));
     let mut due = interval(track.interval);
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         due.tick().await;
-        tracker.step(looker.look(track).await);
-        let Some(finding) = tracker.finding() else { continue };
-        out.send_if_modified(|findings| {
-            let before = findings.get(&track.name);
-            if before == Some(&finding) {
+        tracker.step(poller.poll(track).await);
+        let Some(state) = tracker.state() else { continue };
+        out.send_if_modified(|states| {
+            let before = states.get(&track.name);
+            if before == Some(&state) {
                 return false;
             }
-            match (&finding, before) {
-                (TrackFinding::Fails { why, .. }, _) => tracing::warn!(track = %track.name, why, "track fails"),
-                (TrackFinding::Passes { .. }, Some(TrackFinding::Fails { .. })) => {
+            match (&state, before) {
+                (TrackState::Fails { why, .. }, _) => tracing::warn!(track = %track.name, why, "track fails"),
+                (TrackState::Passes { .. }, Some(TrackState::Fails { .. })) => {
                     tracing::info!(track = %track.name, "track passes again");
                 }
-                (TrackFinding::Passes { .. }, None) => tracing::info!(track = %track.name, "track passes"),
+                (TrackState::Passes { .. }, None) => tracing::info!(track = %track.name, "track passes"),
                 // Only the number changed.
-                (TrackFinding::Passes { .. }, Some(TrackFinding::Passes { .. })) => {}
+                (TrackState::Passes { .. }, Some(TrackState::Passes { .. })) => {}
             }
-            Arc::make_mut(findings).insert(track.name.clone(), finding.clone());
+            Arc::make_mut(states).insert(track.name.clone(), state.clone());
             true
         });
     }
@@ -80,16 +80,16 @@ mod tests {
             reverse: false,
             vips,
         };
-        let (out, mut findings) = watch::channel(Arc::default());
+        let (out, mut states) = watch::channel(Arc::default());
         let shutdown = CancellationToken::new();
         let task = tokio::spawn(run(Arc::new(vec![track.clone()]), ScriptRunner::off(), out, shutdown.clone()));
-        let passes = |findings: &Arc<TrackFindings>| findings.get(&track.name) == Some(&TrackFinding::Passes { adds: 0 });
-        tokio::time::timeout(limit, findings.wait_for(passes)).await.unwrap().unwrap();
+        let passes = |states: &Arc<TrackStates>| states.get(&track.name) == Some(&TrackState::Passes { priority_delta: 0 });
+        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
         std::fs::write(&path, "").unwrap();
-        let fails = TrackFinding::Fails { cost: Some(5), adds: -5, why: format!("{} exists", path.display()) };
-        tokio::time::timeout(limit, findings.wait_for(|found| found.get(&track.name) == Some(&fails))).await.unwrap().unwrap();
+        let fails = TrackState::Fails { cost: Some(5), priority_delta: -5, why: format!("{} exists", path.display()) };
+        tokio::time::timeout(limit, states.wait_for(|found| found.get(&track.name) == Some(&fails))).await.unwrap().unwrap();
         std::fs::remove_file(&path).unwrap();
-        tokio::time::timeout(limit, findings.wait_for(passes)).await.unwrap().unwrap();
+        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
         shutdown.cancel();
         task.await.unwrap();
     }

@@ -13,7 +13,7 @@ pub const MAX_ADDRESS_SET_BYTES: usize = 900;
 const IPV6: u8 = 16;
 
 pub fn to_bytes(addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
-    let (mut bytes, mut former) = (Vec::new(), [0_u8; 16]);
+    let (mut bytes, mut previous) = (Vec::new(), [0_u8; 16]);
     for address in addresses {
         let mut octets = [0; 16];
         let (family, length) = match address {
@@ -26,10 +26,10 @@ pub fn to_bytes(addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
                 (IPV6, 16)
             }
         };
-        let shared = octets[..length].iter().zip(&former).take_while(|(octet, former)| octet == former).count();
+        let shared = octets[..length].iter().zip(&previous).take_while(|(octet, previous)| octet == previous).count();
         bytes.push(family + u8::try_from(shared).expect("an address has at most 16 bytes"));
         bytes.extend_from_slice(&octets[shared..length]);
-        former = octets;
+        previous = octets;
     }
     bytes
 }

@@ -16,7 +16,7 @@ use super::{
     duration::DurationText,
     level::is_default,
     name::{ScriptName, ServerName},
-    prefix::{host_prefix, is_one_network},
+    prefix::{host_prefix, is_same_network},
 };
 use dns::DnsCheck;
 use http::HttpCheck;
@@ -72,7 +72,7 @@ pub enum CheckKind {
 pub const SERVER_IN_PATH: &str = "{server}";
 
 /// Expands the path of a [`CheckKind::File`] check for one server.
-pub fn file_of(path: &str, server: &ServerName) -> PathBuf {
+pub fn server_file_path(path: &str, server: &ServerName) -> PathBuf {
     path.replace(SERVER_IN_PATH, server.as_str()).into()
 }
 
@@ -132,7 +132,7 @@ impl CheckKind {
     }
 
     /// True if a probe involves a network round trip to the server.
-    pub const fn is_exchange(&self) -> bool {
+    pub const fn uses_network(&self) -> bool {
         !matches!(self, CheckKind::Script { .. } | CheckKind::File { .. })
     }
 
@@ -157,7 +157,7 @@ impl CheckKind {
     }
 
     /// True if the result can carry a weight for the server.
-    pub const fn tells_weight(&self) -> bool {
+    pub const fn reports_weight(&self) -> bool {
         match self {
             CheckKind::Script { dynamic_weight, .. } => *dynamic_weight,
             CheckKind::File { .. } => true,
@@ -228,8 +228,8 @@ pub struct ProbeAddress {
 }
 
 impl ProbeAddress {
-    pub fn admits(&self, address: IpAddr) -> bool {
-        is_one_network(self.address, address, self.prefix)
+    pub fn matches(&self, address: IpAddr) -> bool {
+        is_same_network(self.address, address, self.prefix)
     }
 
     /// True for a host address, false for a network.
@@ -276,7 +276,7 @@ pub struct Check {
 
 impl Check {
     /// A check with default timing and thresholds.
-    pub fn of(kind: CheckKind) -> Self {
+    pub fn new(kind: CheckKind) -> Self {
         let (interval, timeout) = (Duration::from_secs(1), Duration::from_millis(500));
         let (connect, source) = (BTreeMap::new(), ProbeSource::default());
         Self {
@@ -295,12 +295,12 @@ impl Check {
     }
 
     /// A label such as `check 2 (http)`. `nth` counts from 0.
-    pub fn called(&self, nth: usize) -> String {
+    pub fn label(&self, nth: usize) -> String {
         format!("check {} ({})", nth + 1, self.kind.keys().0)
     }
 
     /// The keys for the probe's target and source, in cluster file syntax. `port` comes first.
-    pub fn way(&self) -> CheckKeys {
+    pub fn connection_keys(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
         if let Some(port) = self.port {
             keys.literal("port", port);
@@ -310,14 +310,14 @@ impl Check {
                 self.connect.iter().map(|(server, address)| format!("{} = \"{address}\"", quoted(server.as_str()))).collect();
             keys.literal("connect_address", format_args!("{{ {} }}", each.join(", ")));
         }
-        self.source.tell(&mut keys);
+        self.source.append_keys(&mut keys);
         keys
     }
 }
 
 impl ProbeSource {
     /// Appends these settings in cluster file syntax.
-    pub fn tell(&self, keys: &mut CheckKeys) {
+    pub fn append_keys(&self, keys: &mut CheckKeys) {
         let Self { bind, interface, mark, leaves_out_vip, proxy_protocol } = self;
         keys.optional("bind", bind.map(|bind| bind.to_string()).as_deref());
         keys.optional("interface", interface.as_deref());
@@ -337,7 +337,7 @@ impl fmt::Display for Check {
         let Check { kind, port: _, connect: _, source: _, interval, timeout, retry, fall, rise, witnesses, outlasts_interval: _ } =
             self;
         let (interval, timeout) = (DurationText(*interval), DurationText(*timeout));
-        write!(f, "{kind}{} every {interval}, timeout {timeout}", self.way())?;
+        write!(f, "{kind}{} every {interval}, timeout {timeout}", self.connection_keys())?;
         if let Some(retry) = retry {
             write!(f, ", retry {}", DurationText(*retry))?;
         }
@@ -347,7 +347,7 @@ impl fmt::Display for Check {
 }
 
 /// Describes a list of checks in one line; `None` if it is empty.
-pub fn in_one_line<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Option<String> {
+pub fn describe_checks<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Option<String> {
     let each: Vec<String> = checks.into_iter().map(ToString::to_string).collect();
     (!each.is_empty()).then(|| each.join("; and "))
 }

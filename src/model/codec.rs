@@ -34,22 +34,22 @@ pub enum CodecError {
     #[error("message cannot be compressed or decompressed")]
     Compression(#[source] io::Error),
     #[error("{0} trailing bytes after the message")]
-    LeftOver(usize),
+    TrailingBytes(usize),
 }
 
 /// Encodes `value` at level 1, which every build can read, in at most `limit` bytes.
 pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
-    encode_by(value, &Schema::of_messages(), limit)
+    encode_with_schema(value, &Schema::for_messages(), limit)
 }
 
 /// Encodes `value` for builds of `level`, in at most `limit` bytes.
 pub fn encode_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
-    encode_by(value, &Schema::at(level), limit)
+    encode_with_schema(value, &Schema::at(level), limit)
 }
 
-fn encode_by<T: Serialize>(value: &T, schema: &Schema, limit: usize) -> Result<Vec<u8>, CodecError> {
+fn encode_with_schema<T: Serialize>(value: &T, schema: &Schema, limit: usize) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
-    write_by(value, schema, &mut bytes)?;
+    write_with_schema(value, schema, &mut bytes)?;
     if bytes.len() > limit {
         return Err(CodecError::TooLong { bytes: bytes.len(), limit });
     }
@@ -58,10 +58,10 @@ fn encode_by<T: Serialize>(value: &T, schema: &Schema, limit: usize) -> Result<V
 
 /// Writes the bytes of [`encode_at`] without holding them in memory.
 pub fn write_at<T: Serialize>(value: &T, level: Level, out: &mut dyn io::Write) -> Result<(), CodecError> {
-    write_by(value, &Schema::at(level), out)
+    write_with_schema(value, &Schema::at(level), out)
 }
 
-fn write_by<T: Serialize>(value: &T, schema: &Schema, mut out: &mut dyn io::Write) -> Result<(), CodecError> {
+fn write_with_schema<T: Serialize>(value: &T, schema: &Schema, mut out: &mut dyn io::Write) -> Result<(), CodecError> {
     let written = bincode::serde::encode_into_std_write(Writer(value, schema), &mut out, bincode::config::standard());
     written.map(drop).map_err(|error| match schema.refused() {
         Some(added) => CodecError::NeedsLevel { key: added.key, needed: added.level, level: schema.level },
@@ -72,23 +72,23 @@ fn write_by<T: Serialize>(value: &T, schema: &Schema, mut out: &mut dyn io::Writ
 /// Batches values into lists of bounded size, which [`decode`] reads as `Vec`s. Each value is
 /// encoded once, when pushed. Buffers are reused.
 #[derive(Debug)]
-pub struct Lists<T> {
+pub struct ListBatcher<T> {
     limit: usize,
     /// Encoded values, concatenated.
     values: Vec<u8>,
     /// End offset of each value.
     ends: Vec<usize>,
     list: Vec<u8>,
-    of: PhantomData<fn(T)>,
+    marker: PhantomData<fn(T)>,
 }
 
-impl<T: Serialize> Lists<T> {
+impl<T: Serialize> ListBatcher<T> {
     /// Bytes reserved for a list's length prefix. Lists are split before the count outgrows it.
     const COUNT_BYTES: usize = 3;
 
     /// `limit` is the maximum size of each list in bytes.
     pub fn new(limit: usize) -> Self {
-        Self { limit, values: Vec::new(), ends: Vec::new(), list: Vec::new(), of: PhantomData }
+        Self { limit, values: Vec::new(), ends: Vec::new(), list: Vec::new(), marker: PhantomData }
     }
 
     pub fn push(&mut self, value: &T) -> Result<(), CodecError> {
@@ -143,7 +143,7 @@ pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) 
     let (value, used) = decode_bounded(bytes, &Schema::at(level)).map_err(CodecError::Decode)?;
     match bytes.len() - used {
         0 => Ok(value),
-        rest => Err(CodecError::LeftOver(rest)),
+        rest => Err(CodecError::TrailingBytes(rest)),
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
     proptest! {
         #[test]
         fn lists_keep_order_and_are_minimal(values in proptest::collection::vec("[a-z]{0,60}", 0..400)) {
-            let mut lists = Lists::new(100);
+            let mut lists = ListBatcher::new(100);
             for _ in 0..2 {
                 values.iter().for_each(|value| lists.push(value).unwrap());
                 let mut found: Vec<Vec<String>> = Vec::new();
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn oversized_value_is_rejected_and_others_remain() {
-        let mut lists = Lists::new(20);
+        let mut lists = ListBatcher::new(20);
         lists.push(&"one".to_owned()).unwrap();
         assert!(matches!(lists.push(&"x".repeat(17)), Err(CodecError::TooLong { bytes: 21, limit: 20 })));
         lists.push(&"two".to_owned()).unwrap();
@@ -236,7 +236,7 @@ mod tests {
     fn trailing_bytes_are_rejected() {
         let mut bytes = encode(&7_u32, 10).unwrap();
         bytes.push(0);
-        assert!(matches!(decode::<u32>(&bytes, 10), Err(CodecError::LeftOver(1))));
+        assert!(matches!(decode::<u32>(&bytes, 10), Err(CodecError::TrailingBytes(1))));
     }
 
     #[test]

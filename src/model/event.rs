@@ -83,17 +83,17 @@ kinds! {
 
 impl EventKind {
     /// True if several nodes observe the event independently.
-    pub const fn is_witnessed(self) -> bool {
+    pub const fn is_observed_independently(self) -> bool {
         matches!(self, Self::NodeSilent | Self::NodeHeard | Self::ConditionRaised | Self::ConditionCleared)
     }
 
     /// True if every release knows this kind. Later kinds are sent to other nodes only by name, in
     /// JSON.
-    pub fn is_of_first_level(self) -> bool {
+    pub fn is_in_first_level(self) -> bool {
         self <= Self::LeaderElected
     }
 
-    pub fn is_of_server(self) -> bool {
+    pub fn is_server_event(self) -> bool {
         self.family() == "server"
     }
 
@@ -133,7 +133,7 @@ impl Event {
     /// Creates an event, replacing control characters and truncating long text.
     pub fn new(id: String, unix_ms: u64, node: &NodeName, kind: EventKind, subject: &str, text: &str) -> Self {
         let line = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_TEXT_CHARS).collect();
-        let seen_by = if kind.is_witnessed() { [node.clone()].into() } else { BTreeSet::new() };
+        let seen_by = if kind.is_observed_independently() { [node.clone()].into() } else { BTreeSet::new() };
         Self { id, unix_ms, node: node.clone(), kind, subject: line(subject), text: line(text), seen_by, epoch: None }
     }
 }
@@ -143,7 +143,7 @@ impl Event {
 pub struct KindSelector(BTreeSet<EventKind>);
 
 impl KindSelector {
-    pub fn is_meant(&self, kind: EventKind) -> bool {
+    pub fn matches(&self, kind: EventKind) -> bool {
         self.0.contains(&kind)
     }
 }
@@ -151,12 +151,12 @@ impl KindSelector {
 impl FromStr for KindSelector {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let meant = EventKind::ALL
+        let selected = EventKind::ALL
             .iter()
             .copied()
             .filter(|kind| [kind.text(), kind.family()].iter().any(|name| name.eq_ignore_ascii_case(text)));
-        let meant: BTreeSet<EventKind> = meant.collect();
-        if meant.is_empty() {
+        let selected: BTreeSet<EventKind> = selected.collect();
+        if selected.is_empty() {
             let all: Vec<&str> = EventKind::ALL.iter().map(|kind| kind.text()).collect();
             return Err(format!(
                 "unknown event kind `{}`: use one of {}, or a family such as `server`",
@@ -164,7 +164,7 @@ impl FromStr for KindSelector {
                 all.join(", ")
             ));
         }
-        Ok(Self(meant))
+        Ok(Self(selected))
     }
 }
 
@@ -182,10 +182,10 @@ mod tests {
     #[test]
     fn selector_accepts_kinds_and_families() {
         let server: KindSelector = "server".parse().unwrap();
-        assert!(server.is_meant(EventKind::ServerDown) && server.is_meant(EventKind::ServerMaintained));
-        assert!(!server.is_meant(EventKind::VipTaken));
+        assert!(server.matches(EventKind::ServerDown) && server.matches(EventKind::ServerMaintained));
+        assert!(!server.matches(EventKind::VipTaken));
         let down: KindSelector = "server-down".parse().unwrap();
-        assert!(down.is_meant(EventKind::ServerDown) && !down.is_meant(EventKind::ServerUp));
+        assert!(down.matches(EventKind::ServerDown) && !down.matches(EventKind::ServerUp));
         assert!("serv".parse::<KindSelector>().unwrap_err().contains("server-down, server-up"));
     }
 

@@ -11,7 +11,7 @@ pub struct Fitness(pub u16);
 
 impl Fitness {
     /// Fully healthy.
-    pub const WELL: Fitness = Fitness(1000);
+    pub const FULL: Fitness = Fitness(1000);
     /// Holds the group only if no other director is fitter.
     pub const LAST_RESORT: Fitness = Fitness(1);
     /// Never holds the group.
@@ -21,21 +21,21 @@ impl Fitness {
     /// still holds the group when all are equally degraded.
     pub fn share(part: usize, whole: usize) -> Self {
         let thousandths =
-            (part.saturating_mul(usize::from(Self::WELL.0))).checked_div(whole).unwrap_or(usize::from(Self::WELL.0));
-        Self(u16::try_from(thousandths).unwrap_or(u16::MAX)).clamp(Self::LAST_RESORT, Self::WELL)
+            (part.saturating_mul(usize::from(Self::FULL.0))).checked_div(whole).unwrap_or(usize::from(Self::FULL.0));
+        Self(u16::try_from(thousandths).unwrap_or(u16::MAX)).clamp(Self::LAST_RESORT, Self::FULL)
     }
 }
 
 /// A fitness below [`Fitness::FULL`], with its cause.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LessFit {
+pub struct Degraded {
     pub fitness: Fitness,
     /// The reasons, in one line.
-    pub why: String,
+    pub reason: String,
 }
 
 /// The groups for which a director is degraded.
-pub type LessFitGroups = BTreeMap<VipName, LessFit>;
+pub type DegradedGroups = BTreeMap<VipName, Degraded>;
 
 impl fmt::Display for Fitness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -51,6 +51,6 @@ mod tests {
     fn share_is_proportional_and_never_zero() {
         let shares = [(0, 3), (1, 3), (3, 3), (5, 3), (0, 0), (1, 1_000_000)].map(|(part, whole)| Fitness::share(part, whole));
         assert_eq!(shares.map(|share| share.0), [1, 333, 1000, 1000, 1000, 1]);
-        assert!(Fitness::NONE < Fitness::LAST_RESORT && Fitness::LAST_RESORT < Fitness::WELL);
+        assert!(Fitness::NONE < Fitness::LAST_RESORT && Fitness::LAST_RESORT < Fitness::FULL);
     }
 }

@@ -28,13 +28,13 @@ impl ForwardMethod {
     }
 
     /// True if the destination address and port are rewritten.
-    pub const fn translates(self) -> bool {
+    pub const fn is_nat(self) -> bool {
         matches!(self, ForwardMethod::Nat | ForwardMethod::SourceNat)
     }
 
     /// True if packets for `vip` can be forwarded to `address`. Only tunnels can mix address
     /// families.
-    pub const fn leads(self, vip: &IpAddr, address: &IpAddr) -> bool {
+    pub const fn can_forward(self, vip: &IpAddr, address: &IpAddr) -> bool {
         match self {
             ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => vip.is_ipv4() == address.is_ipv4(),
             ForwardMethod::Tun(_) => true,

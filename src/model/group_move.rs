@@ -44,7 +44,7 @@ pub enum MoveSubject {
 
 impl MoveSubject {
     /// keepalived's keyword for the subject, and its name.
-    fn words(&self) -> (&'static str, &str) {
+    fn keyword_and_name(&self) -> (&'static str, &str) {
         match self {
             MoveSubject::Vip(vip) => ("INSTANCE", vip.as_str()),
             MoveSubject::Sync(sync) => ("GROUP", sync.as_str()),
@@ -81,7 +81,7 @@ impl GroupMove {
     /// The arguments that keepalived passes to a `notify` script. `MASTER_RX_LOWER_PRI`, which has
     /// a separate script in keepalived, is reported as `MASTER` again.
     pub fn args(&self) -> [String; 4] {
-        let (kind, name) = self.subject.words();
+        let (kind, name) = self.subject.keyword_and_name();
         let state = if self.state == MoveState::MasterRxLowerPri { MoveState::Master } else { self.state };
         [kind.to_owned(), name.to_owned(), state.to_string(), self.priority.to_string()]
     }
@@ -90,7 +90,7 @@ impl GroupMove {
 /// A line of keepalived's `vrrp_notify_fifo`, without the newline.
 impl fmt::Display for GroupMove {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, name) = self.subject.words();
+        let (kind, name) = self.subject.keyword_and_name();
         write!(f, "{kind} \"{name}\" {} {}", self.state, self.priority)
     }
 }

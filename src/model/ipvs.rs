@@ -68,7 +68,7 @@ impl fmt::Display for ConnectionSync {
 
 impl IpvsSettings {
     /// The effective values on a director.
-    pub fn of(&self, node: Option<&NodeName>) -> IpvsValues {
+    pub fn for_node(&self, node: Option<&NodeName>) -> IpvsValues {
         let own = node.and_then(|node| self.nodes.get(node)).into_iter().flatten();
         self.all.iter().chain(own).map(|(name, value)| (name.clone(), value.clone())).collect()
     }
@@ -87,7 +87,7 @@ mod tests {
             nodes: [(d1.clone(), values(&[("conntrack", "1")]))].into(),
             sync: None,
         };
-        assert_eq!(settings.of(Some(&d1)), values(&[("conntrack", "1"), ("sloppy_tcp", "1")]));
-        assert_eq!(settings.of(None), settings.all);
+        assert_eq!(settings.for_node(Some(&d1)), values(&[("conntrack", "1"), ("sloppy_tcp", "1")]));
+        assert_eq!(settings.for_node(None), settings.all);
     }
 }

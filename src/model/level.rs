@@ -26,7 +26,7 @@ impl Level {
     }
 
     /// The inverse of [`Level::format`]; `None` if this build does not support that version.
-    pub fn of_format(version: u16, first: u16) -> Option<Self> {
+    pub fn from_format(version: u16, first: u16) -> Option<Self> {
         Some(Self(version.checked_sub(first)?.checked_add(1)?)).filter(|level| level.is_supported())
     }
 }

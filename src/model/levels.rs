@@ -74,11 +74,11 @@ struct Container {
 }
 
 impl Container {
-    fn of(name: &'static str) -> Self {
+    fn named(name: &'static str) -> Self {
         Self { name, variant: None }
     }
 
-    fn is(self, text: &str) -> bool {
+    fn matches(self, text: &str) -> bool {
         match self.variant {
             None => text == self.name,
             Some(variant) => text.split_once("::") == Some((self.name, variant)),
@@ -103,7 +103,7 @@ impl Schema {
     /// The schema for messages, which use the layout of level 1. Capitals are allowed because names
     /// come from the replicated state, which contains capitals only once every node can decode
     /// them.
-    pub(super) fn of_messages() -> Self {
+    pub(super) fn for_messages() -> Self {
         Self { allows_capitals: true, ..Self::at(Level::FIRST) }
     }
 
@@ -113,7 +113,7 @@ impl Schema {
     }
 
     fn find(&self, container: Container, name: &str) -> Option<Addition> {
-        self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.is(text))).copied()
+        self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.matches(text))).copied()
     }
 
     /// Checks that a field or variant may be used at this level. Returns true if it is an addition.
@@ -135,9 +135,9 @@ impl Schema {
     }
 
     /// Records the fields or variants of the type being decoded, for the layout test.
-    fn note(&self, _container: Container, _names: &'static [&'static str]) {
+    fn record_layout(&self, _container: Container, _names: &'static [&'static str]) {
         #[cfg(any(test, feature = "testing"))]
-        layout::note(_container, _names);
+        layout::record_layout(_container, _names);
     }
 }
 

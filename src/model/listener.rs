@@ -174,12 +174,12 @@ mod tests {
 
     #[test]
     fn listener_display_and_first_port() {
-        for (listener, said, first) in [
+        for (listener, expected, first) in [
             (Listener::Ports(Protocol::Tcp, Ports::one(80)), "tcp port 80", Some(80)),
             (Listener::Ports(Protocol::Sctp, Ports::all()), "sctp all ports", None),
             (Listener::Mark(8), "mark 8", None),
         ] {
-            assert_eq!((listener.to_string().as_str(), listener.first_port()), (said, first));
+            assert_eq!((listener.to_string().as_str(), listener.first_port()), (expected, first));
         }
     }
 }

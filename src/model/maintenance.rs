@@ -59,10 +59,10 @@ impl Maintenance {
     /// Applies a change. Repeating an override keeps its original timestamp.
     pub fn change(&mut self, change: MaintenanceChange, unix_s: u64) {
         match change {
-            MaintenanceChange::Drain => say(&mut self.halt, Halt::Drained, unix_s),
-            MaintenanceChange::Disable => say(&mut self.halt, Halt::Disabled, unix_s),
+            MaintenanceChange::Drain => set_if_changed(&mut self.halt, Halt::Drained, unix_s),
+            MaintenanceChange::Disable => set_if_changed(&mut self.halt, Halt::Disabled, unix_s),
             MaintenanceChange::Enable => self.halt = None,
-            MaintenanceChange::Weight(weight) => say(&mut self.weight, weight, unix_s),
+            MaintenanceChange::Weight(weight) => set_if_changed(&mut self.weight, weight, unix_s),
             MaintenanceChange::ResetWeight => self.weight = None,
         }
     }
@@ -72,9 +72,9 @@ impl Maintenance {
     }
 }
 
-fn say<T: PartialEq>(said: &mut Option<Since<T>>, value: T, unix_s: u64) {
-    if said.as_ref().is_none_or(|said| said.value != value) {
-        *said = Some(Since { value, unix_s });
+fn set_if_changed<T: PartialEq>(current: &mut Option<Since<T>>, value: T, unix_s: u64) {
+    if current.as_ref().is_none_or(|current| current.value != value) {
+        *current = Some(Since { value, unix_s });
     }
 }
 
@@ -114,9 +114,9 @@ impl ServerSelector {
         }
     }
 
-    pub fn is_meant(&self, service: &ServiceName, name: &ServerName, address: IpAddr) -> bool {
-        self.service.as_ref().is_none_or(|meant| meant.matches(service))
-            && (self.server.name.as_ref().is_some_and(|meant| meant.matches(name)) || self.server.address == Some(address))
+    pub fn matches(&self, service: &ServiceName, name: &ServerName, address: IpAddr) -> bool {
+        self.service.as_ref().is_none_or(|selected| selected.matches(service))
+            && (self.server.name.as_ref().is_some_and(|selected| selected.matches(name)) || self.server.address == Some(address))
     }
 }
 
@@ -164,17 +164,17 @@ mod tests {
 
     #[test]
     fn repeat_keeps_timestamp_and_enable_keeps_weight() {
-        let mut said = Maintenance::default();
-        said.change(MaintenanceChange::Drain, 1);
-        said.change(MaintenanceChange::Drain, 2);
-        said.change(MaintenanceChange::Weight(Weight(5)), 3);
-        assert_eq!(said.halt, Some(Since { value: Halt::Drained, unix_s: 1 }));
-        said.change(MaintenanceChange::Disable, 4);
-        assert_eq!(said.halt, Some(Since { value: Halt::Disabled, unix_s: 4 }));
-        said.change(MaintenanceChange::Enable, 5);
-        assert_eq!(said, Maintenance { halt: None, weight: Some(Since { value: Weight(5), unix_s: 3 }) });
-        said.change(MaintenanceChange::ResetWeight, 6);
-        assert!(said.is_empty());
+        let mut current = Maintenance::default();
+        current.change(MaintenanceChange::Drain, 1);
+        current.change(MaintenanceChange::Drain, 2);
+        current.change(MaintenanceChange::Weight(Weight(5)), 3);
+        assert_eq!(current.halt, Some(Since { value: Halt::Drained, unix_s: 1 }));
+        current.change(MaintenanceChange::Disable, 4);
+        assert_eq!(current.halt, Some(Since { value: Halt::Disabled, unix_s: 4 }));
+        current.change(MaintenanceChange::Enable, 5);
+        assert_eq!(current, Maintenance { halt: None, weight: Some(Since { value: Weight(5), unix_s: 3 }) });
+        current.change(MaintenanceChange::ResetWeight, 6);
+        assert!(current.is_empty());
     }
 
     #[test]
@@ -182,13 +182,13 @@ mod tests {
         let (http, mail, r1): (ServiceName, ServiceName, ServerName) =
             ("http".parse().unwrap(), "mail".parse().unwrap(), "r1".parse().unwrap());
         let address = IpAddr::from([10, 0, 0, 21]);
-        let meant = |text: &str| {
+        let selected = |text: &str| {
             let selector: ServerSelector = text.parse().unwrap();
             assert_eq!(selector.to_string(), text);
-            [&http, &mail].map(|service| selector.is_meant(service, &r1, address))
+            [&http, &mail].map(|service| selector.matches(service, &r1, address))
         };
         assert_eq!(
-            [meant("r1"), meant("10.0.0.21"), meant("http/r1"), meant("r2")],
+            [selected("r1"), selected("10.0.0.21"), selected("http/r1"), selected("r2")],
             [[true; 2], [true; 2], [true, false], [false; 2]]
         );
         assert!("http/".parse::<ServerSelector>().is_err() && "fd00::21".parse::<ServerSelector>().is_ok());

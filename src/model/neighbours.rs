@@ -1,20 +1,20 @@
 //! A node's report on its LANs: its MAC addresses, and which hosts it and its gateways resolve each
 //! VIP to.
 
-use super::{mac::Mac, network::is_name, prefix::IpPrefix};
+use super::{mac::Mac, network::is_interface_name, prefix::IpPrefix};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
 
 /// Maximum interfaces in gossip.
-const MOST_LANS: usize = 12;
+const MAX_LANS: usize = 12;
 /// Maximum networks per interface and address family in gossip.
-const MOST_NETWORKS: usize = 4;
+const MAX_NETWORKS: usize = 4;
 /// Maximum VIPs in each of `answers` and `stale` in gossip.
-const MOST_VIPS: usize = 64;
+const MAX_VIPS: usize = 64;
 /// Maximum MAC addresses listed per VIP.
-const MOST_ANSWERS: usize = 8;
+const MAX_ANSWERS: usize = 8;
 
 /// An interface as its neighbours see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,19 +37,19 @@ pub struct NeighbourReport {
 
 impl NeighbourReport {
     /// Truncates the report to the gossip limits.
-    pub fn told(&self) -> Self {
-        let few = |networks: &BTreeSet<IpPrefix>| -> BTreeSet<IpPrefix> {
+    pub fn for_gossip(&self) -> Self {
+        let truncate = |networks: &BTreeSet<IpPrefix>| -> BTreeSet<IpPrefix> {
             let of =
-                |is_ipv4: bool| networks.iter().filter(move |network| network.address.is_ipv4() == is_ipv4).take(MOST_NETWORKS);
+                |is_ipv4: bool| networks.iter().filter(move |network| network.address.is_ipv4() == is_ipv4).take(MAX_NETWORKS);
             of(true).chain(of(false)).copied().collect()
         };
-        let lan = |lan: &Lan| Lan { mac: lan.mac, networks: few(&lan.networks) };
-        let lans = self.lans.iter().filter(|(name, _)| is_name(name)).take(MOST_LANS);
-        let answers = self.answers.iter().take(MOST_VIPS);
+        let lan = |lan: &Lan| Lan { mac: lan.mac, networks: truncate(&lan.networks) };
+        let lans = self.lans.iter().filter(|(name, _)| is_interface_name(name)).take(MAX_LANS);
+        let answers = self.answers.iter().take(MAX_VIPS);
         Self {
             lans: lans.map(|(name, of)| (name.clone(), lan(of))).collect(),
-            answers: answers.map(|(vip, macs)| (*vip, macs.iter().take(MOST_ANSWERS).copied().collect())).collect(),
-            stale: self.stale.iter().take(MOST_VIPS).map(|(vip, gateway)| (*vip, *gateway)).collect(),
+            answers: answers.map(|(vip, macs)| (*vip, macs.iter().take(MAX_ANSWERS).copied().collect())).collect(),
+            stale: self.stale.iter().take(MAX_VIPS).map(|(vip, gateway)| (*vip, *gateway)).collect(),
         }
     }
 }
@@ -71,9 +71,9 @@ mod tests {
             answers: (0..100).map(|n| (number(n), macs.clone())).collect(),
             stale: (0..100).map(|n| (number(n), number(254))).collect(),
         };
-        let told = all.told();
-        assert_eq!((told.lans.len(), told.answers.len(), told.stale.len()), (MOST_LANS, MOST_VIPS, MOST_VIPS));
-        assert!(!told.lans.contains_key("eth\n") && told.lans.values().all(|lan| lan.networks.len() == 2 * MOST_NETWORKS));
-        assert!(told.answers.values().all(|macs| macs.len() == MOST_ANSWERS) && told.told() == told);
+        let told = all.for_gossip();
+        assert_eq!((told.lans.len(), told.answers.len(), told.stale.len()), (MAX_LANS, MAX_VIPS, MAX_VIPS));
+        assert!(!told.lans.contains_key("eth\n") && told.lans.values().all(|lan| lan.networks.len() == 2 * MAX_NETWORKS));
+        assert!(told.answers.values().all(|macs| macs.len() == MAX_ANSWERS) && told.for_gossip() == told);
     }
 }

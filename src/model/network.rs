@@ -13,7 +13,7 @@ const MAX_INTERFACES: usize = 20;
 /// Maximum addresses in gossip.
 const MAX_ADDRESSES: usize = 12;
 /// Maximum `[interfaces]` entries in gossip.
-const MAX_CALLED: usize = 8;
+const MAX_INTERFACE_ALIASES: usize = 8;
 /// Maximum VRF interfaces in gossip.
 const MAX_IN_VRF: usize = 8;
 /// Maximum missing modules in gossip.
@@ -65,7 +65,7 @@ pub struct NodeNetwork {
 impl NodeNetwork {
     /// Maps an interface in the cluster file to its local name. `only` is true if the cluster file
     /// names no other interface.
-    pub fn places<'a>(&'a self, interface: &'a str, only: bool) -> &'a str {
+    pub fn local_interface<'a>(&'a self, interface: &'a str, only: bool) -> &'a str {
         let default = self.vips_on.as_ref().filter(|_| only);
         self.called.get(interface).or(default).map_or(interface, String::as_str)
     }
@@ -77,43 +77,43 @@ impl NodeNetwork {
 
     /// True if the node is known to have no matching source address.
     pub fn lacks_address(&self, wanted: &ProbeAddress) -> bool {
-        !self.more_addresses && !self.addresses.iter().any(|address| wanted.admits(*address))
+        !self.more_addresses && !self.addresses.iter().any(|address| wanted.matches(*address))
     }
 
     /// Truncates the data to the gossip limits.
-    pub fn told(&self) -> Self {
-        let known: BTreeSet<String> = self.interfaces.iter().filter(|name| is_name(name)).take(MAX_INTERFACES).cloned().collect();
+    pub fn for_gossip(&self) -> Self {
+        let known: BTreeSet<String> = self.interfaces.iter().filter(|name| is_interface_name(name)).take(MAX_INTERFACES).cloned().collect();
         Self {
             // An omitted interface may be the one that the configuration refers to.
-            more: self.more || known.len() < self.interfaces.len() || self.called.len() > MAX_CALLED,
+            more: self.more || known.len() < self.interfaces.len() || self.called.len() > MAX_INTERFACE_ALIASES,
             in_vrf: self.in_vrf.intersection(&known).take(MAX_IN_VRF).cloned().collect(),
             interfaces: known,
             addresses: self.addresses.iter().take(MAX_ADDRESSES).copied().collect(),
             more_addresses: self.more_addresses || self.addresses.len() > MAX_ADDRESSES,
             vips_on: self.vips_on.clone(),
             mtu: self.mtu,
-            called: self.called.iter().take(MAX_CALLED).map(|(name, here)| (name.clone(), here.clone())).collect(),
-            missing_modules: self.missing_modules.iter().filter(|name| is_name(name)).take(MAX_MODULES).cloned().collect(),
+            called: self.called.iter().take(MAX_INTERFACE_ALIASES).map(|(name, here)| (name.clone(), here.clone())).collect(),
+            missing_modules: self.missing_modules.iter().filter(|name| is_interface_name(name)).take(MAX_MODULES).cloned().collect(),
             ipvs_sysctls: self.ipvs_sysctls.clone(),
             off_network: self.off_network,
         }
     }
 
     /// Validates received gossip: it must be within the limits and contain only printable names.
-    pub fn may_be_told(&self) -> bool {
+    pub fn is_valid_gossip(&self) -> bool {
         let configured = self.called.iter().flat_map(|(name, here)| [name, here]).chain(&self.vips_on);
         self.interfaces.len() <= MAX_INTERFACES
             && self.addresses.len() <= MAX_ADDRESSES
-            && self.called.len() <= MAX_CALLED
+            && self.called.len() <= MAX_INTERFACE_ALIASES
             && self.in_vrf.is_subset(&self.interfaces)
             && self.missing_modules.len() <= MAX_MODULES
-            && self.interfaces.iter().chain(configured).chain(&self.missing_modules).all(|name| is_name(name))
+            && self.interfaces.iter().chain(configured).chain(&self.missing_modules).all(|name| is_interface_name(name))
     }
 }
 
 /// True if Linux accepts the name (`dev_valid_name` in net/core/dev.c) and it is printable. Longer
 /// alternative names are not gossiped.
-pub(super) fn is_name(name: &str) -> bool {
+pub(super) fn is_interface_name(name: &str) -> bool {
     let shown = |c: char| !c.is_whitespace() && !c.is_control() && c != '/' && c != ':';
     (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(shown)
 }
@@ -122,47 +122,47 @@ pub(super) fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn having(interfaces: &[&str]) -> NodeNetwork {
+    fn with_interfaces(interfaces: &[&str]) -> NodeNetwork {
         NodeNetwork { interfaces: interfaces.iter().map(|name| (*name).to_owned()).collect(), ..NodeNetwork::default() }
     }
 
     #[test]
     fn interface_is_missing_only_if_list_is_complete() {
-        let network = having(&["eth0", "lo"]);
+        let network = with_interfaces(&["eth0", "lo"]);
         assert!(network.lacks("eth9") && !network.lacks("eth0"));
         assert!(!NodeNetwork { more: true, ..network }.lacks("eth9"));
     }
 
     #[test]
     fn agent_config_overrides_cluster_interface() {
-        assert_eq!(having(&[]).places("eth0", true), "eth0");
-        let mut network = NodeNetwork { vips_on: Some("ens3".to_owned()), ..having(&[]) };
-        assert_eq!((network.places("eth0", true), network.places("eth0", false)), ("ens3", "eth0"));
+        assert_eq!(with_interfaces(&[]).local_interface("eth0", true), "eth0");
+        let mut network = NodeNetwork { vips_on: Some("ens3".to_owned()), ..with_interfaces(&[]) };
+        assert_eq!((network.local_interface("eth0", true), network.local_interface("eth0", false)), ("ens3", "eth0"));
         network.called = [("eth0".to_owned(), "ens4".to_owned())].into();
-        assert_eq!((network.places("eth0", true), network.places("eth1", true)), ("ens4", "ens3"));
+        assert_eq!((network.local_interface("eth0", true), network.local_interface("eth1", true)), ("ens4", "ens3"));
     }
 
     #[test]
     fn gossiped_network_is_bounded_and_flagged() {
-        let few = having(&["eth0", "lo"]);
-        assert_eq!(few.told(), few);
+        let few = with_interfaces(&["eth0", "lo"]);
+        assert_eq!(few.for_gossip(), few);
         let many: Vec<String> = (0..100).map(|n| format!("\"\"\"\"\"\"\"\"\"\"\"{n:04}")).collect();
-        let mut many = having(&many.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut many = with_interfaces(&many.iter().map(String::as_str).collect::<Vec<_>>());
         many.addresses =
             (0..100).map(|n| IpAddr::from([0x2001, 0xdb8, 0xffff, 0xffff, 0xffff, 0xffff, 0xffff, 0x8000 + n])).collect();
         many.called = many.interfaces.iter().map(|name| (name.clone(), name.clone())).collect();
         many.vips_on = many.interfaces.first().cloned();
-        let told = many.told();
-        assert!(told.more && told.more_addresses && told.may_be_told() && !many.may_be_told());
+        let told = many.for_gossip();
+        assert!(told.more && told.more_addresses && told.is_valid_gossip() && !many.is_valid_gossip());
         assert!(serde_json::to_string(&told).unwrap().len() < 2048);
     }
 
     #[test]
     fn unprintable_names_are_not_gossiped() {
         for odd in ["eth\u{1b}[2J", "a b", "", "a-name-that-is-an-alternative-one"] {
-            let network = having(&["eth0", odd]);
-            assert!(!network.may_be_told());
-            assert_eq!((network.told().interfaces, network.told().more), (having(&["eth0"]).interfaces, true));
+            let network = with_interfaces(&["eth0", odd]);
+            assert!(!network.is_valid_gossip());
+            assert_eq!((network.for_gossip().interfaces, network.for_gossip().more), (with_interfaces(&["eth0"]).interfaces, true));
         }
     }
 }

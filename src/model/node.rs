@@ -98,8 +98,8 @@ impl Roles {
 
 impl fmt::Display for Roles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words: Vec<String> = self.iter().map(|role| role.to_string()).collect();
-        f.pad(&words.join(", "))
+        let names: Vec<String> = self.iter().map(|role| role.to_string()).collect();
+        f.pad(&names.join(", "))
     }
 }
 

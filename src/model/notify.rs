@@ -32,7 +32,7 @@ impl NotifyTarget {
     }
 
     pub fn wants(&self, kind: EventKind) -> bool {
-        self.kinds.is_empty() || self.kinds.iter().any(|selector| selector.is_meant(kind))
+        self.kinds.is_empty() || self.kinds.iter().any(|selector| selector.matches(kind))
     }
 }
 

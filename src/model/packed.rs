@@ -9,7 +9,7 @@ use std::io::{self, Read};
 /// servers.
 pub const MAX_PLAIN_BYTES: usize = 192 << 20;
 /// Shorter values are not compressed.
-const WORTH_BYTES: usize = 4 << 10;
+const COMPRESSION_THRESHOLD: usize = 4 << 10;
 /// zstd's fastest non-negative level. It shrinks names and addresses to a tenth; higher levels take
 /// three times as long for little gain.
 const ZSTD_LEVEL: i32 = 1;
@@ -35,7 +35,7 @@ pub fn pack<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError
 /// As [`pack`], and [`CodecError::NeedsLevel`].
 pub fn pack_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
     let plain = codec::encode_at(value, level, MAX_PLAIN_BYTES)?;
-    let (kind, body) = if plain.len() < WORTH_BYTES {
+    let (kind, body) = if plain.len() < COMPRESSION_THRESHOLD {
         (PLAIN, plain)
     } else {
         (COMPRESSED, zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(CodecError::Compression)?)

@@ -48,7 +48,7 @@ impl Default for PathFaults {
 impl PathFaults {
     /// True if a director that cannot reach `missing` of `servers` is itself at fault. A single
     /// server out of several never counts, regardless of `share`.
-    pub fn are_its_own(self, missing: usize, servers: usize) -> bool {
+    pub fn is_director_fault(self, missing: usize, servers: usize) -> bool {
         missing > 0 && (missing == servers || missing > 1 && missing * 100 >= servers * usize::from(self.share))
     }
 }
@@ -74,9 +74,9 @@ pub struct PoolQuorum {
 impl PoolQuorum {
     /// Applies the hysteresis to the weight in rotation. A fully healthy pool always regains the
     /// quorum, provided that its total weight reaches it.
-    pub fn is_lost(self, was_lost: bool, in_traffic: u64, whole: u64) -> bool {
+    pub fn is_lost(self, was_lost: bool, active_weight: u64, total_weight: u64) -> bool {
         let (quorum, hysteresis) = (u64::from(self.weight), u64::from(self.hysteresis));
-        if was_lost { in_traffic < (quorum + hysteresis).min(whole.max(quorum)) } else { in_traffic + hysteresis < quorum }
+        if was_lost { active_weight < (quorum + hysteresis).min(total_weight.max(quorum)) } else { active_weight + hysteresis < quorum }
     }
 }
 
@@ -90,7 +90,7 @@ impl fmt::Display for PoolQuorum {
 
 impl WhenDown {
     /// The number of servers that stay in rotation in a pool of `servers`.
-    pub fn floor_of(&self, servers: usize) -> usize {
+    pub fn min_active(&self, servers: usize) -> usize {
         match self.floor {
             Some(Floor::Servers(floor)) => servers.min(floor.into()),
             Some(Floor::Percent(share)) => (servers * usize::from(share)).div_ceil(100),
@@ -100,8 +100,8 @@ impl WhenDown {
 
     /// True if the sorry server replaces the whole pool when the quorum is lost. Servers that
     /// `floor` keeps in rotation continue to serve.
-    pub fn gives_way_below_quorum(&self, servers: usize) -> bool {
-        self.quorum.is_some() && self.sorry_server.is_some() && self.floor_of(servers) == 0
+    pub fn uses_sorry_server_below_quorum(&self, servers: usize) -> bool {
+        self.quorum.is_some() && self.sorry_server.is_some() && self.min_active(servers) == 0
     }
 }
 
@@ -129,19 +129,19 @@ mod tests {
 
     #[test]
     fn floor_defaults_to_one_server() {
-        let floor = |floor| WhenDown { floor, ..WhenDown::default() }.floor_of(10);
+        let floor = |floor| WhenDown { floor, ..WhenDown::default() }.min_active(10);
         assert_eq!([None, Some(Floor::Servers(3)), Some(Floor::Servers(30)), Some(Floor::Percent(25))].map(floor), [1, 3, 10, 3]);
-        assert_eq!(WhenDown::default().floor_of(0), 0);
+        assert_eq!(WhenDown::default().min_active(0), 0);
     }
 
     #[test]
     fn director_is_at_fault_above_the_share() {
-        let are_its_own = |share| {
+        let is_director_fault = |share| {
             [(0, 0), (0, 4), (1, 1), (1, 2), (2, 5), (2, 4), (3, 5), (4, 5), (5, 5)]
-                .map(|(missing, servers)| PathFaults { share, ..PathFaults::default() }.are_its_own(missing, servers))
+                .map(|(missing, servers)| PathFaults { share, ..PathFaults::default() }.is_director_fault(missing, servers))
         };
-        assert_eq!(are_its_own(50), [false, false, true, false, false, true, true, true, true]);
-        assert_eq!(are_its_own(1), [false, false, true, false, true, true, true, true, true]);
-        assert_eq!(are_its_own(100), [false, false, true, false, false, false, false, false, true]);
+        assert_eq!(is_director_fault(50), [false, false, true, false, false, true, true, true, true]);
+        assert_eq!(is_director_fault(1), [false, false, true, false, true, true, true, true, true]);
+        assert_eq!(is_director_fault(100), [false, false, true, false, false, false, false, false, true]);
     }
 }

@@ -32,11 +32,11 @@ impl fmt::Display for Preference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { prefer, only, preempt_after } = self;
         if !prefer.is_empty() {
-            write!(f, ", prefer {}", listed(prefer.iter()))?;
+            write!(f, ", prefer {}", join_names(prefer.iter()))?;
         }
         preempt_after.iter().try_for_each(|delay| write!(f, ", preempt after {}", DurationText(*delay)))?;
         if !only.is_empty() {
-            write!(f, ", only on {}", listed(only.iter()))?;
+            write!(f, ", only on {}", join_names(only.iter()))?;
         }
         Ok(())
     }
@@ -50,6 +50,6 @@ pub struct Rebalance {
     pub after: Option<Duration>,
 }
 
-fn listed<'a>(names: impl Iterator<Item = &'a NodeName>) -> String {
+fn join_names<'a>(names: impl Iterator<Item = &'a NodeName>) -> String {
     names.map(NodeName::as_str).collect::<Vec<_>>().join(", ")
 }

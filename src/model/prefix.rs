@@ -13,7 +13,7 @@ pub const fn host_prefix(address: &IpAddr) -> u8 {
 }
 
 /// True if two addresses share their first `prefix` bits.
-pub fn is_one_network(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
+pub fn is_same_network(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix),
         (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix),
@@ -30,12 +30,12 @@ pub struct IpPrefix {
 
 impl IpPrefix {
     /// The network of `address`; `None` if `length` is too long for its family.
-    pub fn of(address: IpAddr, length: u8) -> Option<Self> {
-        (length <= host_prefix(&address)).then(|| Self { address: first_of(address, length), length })
+    pub fn new(address: IpAddr, length: u8) -> Option<Self> {
+        (length <= host_prefix(&address)).then(|| Self { address: network_address(address, length), length })
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
-        is_one_network(self.address, address, self.length)
+        is_same_network(self.address, address, self.length)
     }
 }
 
@@ -59,7 +59,7 @@ impl FromStr for IpPrefix {
         if length > host_prefix(&address) {
             return Err(wrong());
         }
-        let first = first_of(address, length);
+        let first = network_address(address, length);
         if first != address {
             return Err(format!("{text} has host bits set: write {first}/{length}"));
         }
@@ -67,7 +67,7 @@ impl FromStr for IpPrefix {
     }
 }
 
-fn first_of(address: IpAddr, length: u8) -> IpAddr {
+fn network_address(address: IpAddr, length: u8) -> IpAddr {
     let length = u32::from(length);
     match address {
         IpAddr::V4(address) => {
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn prefix_contains_its_addresses() {
-        let network = |address: &str, length| IpPrefix::of(address.parse().unwrap(), length);
+        let network = |address: &str, length| IpPrefix::new(address.parse().unwrap(), length);
         let has = |network: Option<IpPrefix>, address: &str| network.unwrap().contains(address.parse().unwrap());
         assert_eq!(network("10.0.1.7", 23).unwrap().to_string(), "10.0.0.0/23");
         assert_eq!(network("2001:db8::7", 64).unwrap().to_string(), "2001:db8::/64");

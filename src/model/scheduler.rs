@@ -85,7 +85,7 @@ impl Scheduler {
     /// True if the scheduler picks a server regardless of weight and then rejects the client if
     /// that weight is 0 (`ip_vs_sh_reassign`, `ip_vs_mh_get` and `ip_vs_dh_schedule` in the
     /// kernel).
-    pub const fn refuses_for_weight_0(&self, flags: SchedulerFlags) -> bool {
+    pub const fn rejects_clients_at_weight_zero(&self, flags: SchedulerFlags) -> bool {
         /// `IP_VS_SVC_F_SCHED_SH_FALLBACK`, `IP_VS_SVC_F_SCHED_MH_FALLBACK`
         const FALLBACK: u8 = 1;
         match self {
@@ -101,7 +101,7 @@ impl Scheduler {
     }
 
     /// Parses a name as the kernel reports it.
-    pub fn of_kernel(name: &str) -> Option<Self> {
+    pub fn from_kernel_name(name: &str) -> Option<Self> {
         let known = Scheduler::ALL.into_iter().find(|scheduler| scheduler.kernel_name() == name);
         known.or_else(|| is_module_name(name).then(|| Scheduler::Other(name.into())))
     }
@@ -120,8 +120,8 @@ impl FromStr for Scheduler {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Scheduler::ALL.into_iter().find(|scheduler| scheduler.kernel_name() == text);
-        let of_module = || Scheduler::of_kernel(text.strip_prefix("ip_vs_")?);
-        known.or_else(of_module).ok_or_else(|| {
+        let from_module = || Scheduler::from_kernel_name(text.strip_prefix("ip_vs_")?);
+        known.or_else(from_module).ok_or_else(|| {
             let known: Vec<&str> = Scheduler::ALL.iter().map(Scheduler::kernel_name).collect();
             let text: String = text.chars().take(80).collect();
             format!(
@@ -155,7 +155,7 @@ fn is_module_name(name: &str) -> bool {
 pub struct SchedulerFlags(u8);
 
 /// Flag names of `sh` and `mh`.
-const NAMED: [&str; 2] = ["fallback", "port"];
+const HASH_FLAG_NAMES: [&str; 2] = ["fallback", "port"];
 
 impl SchedulerFlags {
     /// Keeps the lowest three bits.
@@ -172,7 +172,7 @@ impl SchedulerFlags {
     ///
     /// # Errors
     /// The scheduler has no such flag.
-    pub fn one(text: &str, scheduler: &Scheduler) -> Result<Self, String> {
+    pub fn parse_flag(text: &str, scheduler: &Scheduler) -> Result<Self, String> {
         let numbered = ["flag-1", "flag-2", "flag-3"].iter().position(|flag| *flag == text);
         let named = || Self::names(scheduler).iter().position(|flag| flag == text);
         match numbered.or_else(named) {
@@ -187,7 +187,7 @@ impl SchedulerFlags {
     }
 
     /// The flag names that ipvsadm prints for this scheduler.
-    pub fn texts(self, scheduler: &Scheduler) -> Vec<String> {
+    pub fn to_names(self, scheduler: &Scheduler) -> Vec<String> {
         let names = Self::names(scheduler);
         let text = |bit: usize| names.get(bit).cloned().unwrap_or_else(|| format!("flag-{}", bit + 1));
         (0..3).filter(|bit| self.0 & (1 << bit) != 0).map(text).collect()
@@ -195,7 +195,7 @@ impl SchedulerFlags {
 
     fn names(scheduler: &Scheduler) -> Vec<String> {
         match scheduler {
-            Scheduler::Sh | Scheduler::Mh => NAMED.iter().map(|name| format!("{scheduler}-{name}")).collect(),
+            Scheduler::Sh | Scheduler::Mh => HASH_FLAG_NAMES.iter().map(|name| format!("{scheduler}-{name}")).collect(),
             _ => Vec::new(),
         }
     }
@@ -251,7 +251,7 @@ impl PersistenceEngine {
     }
 
     /// Parses a name as the kernel reports it.
-    pub fn of_kernel(name: &str) -> Option<Self> {
+    pub fn from_kernel_name(name: &str) -> Option<Self> {
         is_module_name(name).then(|| Self(name.into()))
     }
 }
@@ -266,7 +266,7 @@ impl FromStr for PersistenceEngine {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let name = if text == "sip" { Some(text) } else { text.strip_prefix("ip_vs_pe_") };
-        name.and_then(Self::of_kernel).ok_or_else(|| {
+        name.and_then(Self::from_kernel_name).ok_or_else(|| {
             let text: String = text.chars().take(80).collect();
             format!(
                 "`{text}` is not a persistence engine: use sip (for a newer engine, give its module name: `ip_vs_pe_NAME`)"
@@ -294,10 +294,10 @@ mod tests {
 
     #[test]
     fn schedulers_round_trip() {
-        let other = Scheduler::of_kernel("maglev2").unwrap();
+        let other = Scheduler::from_kernel_name("maglev2").unwrap();
         for scheduler in Scheduler::ALL.into_iter().chain([other.clone()]) {
             assert_eq!(scheduler.to_string().parse(), Ok(scheduler.clone()));
-            assert_eq!(Scheduler::of_kernel(scheduler.kernel_name()), Some(scheduler));
+            assert_eq!(Scheduler::from_kernel_name(scheduler.kernel_name()), Some(scheduler));
         }
         assert_eq!((other.to_string().as_str(), other.kernel_name()), ("ip_vs_maglev2", "maglev2"));
         for bad in ["wlcc", "ip_vs_", "ip_vs_a-name-of-17-byt", "ip_vs_RR", ""] {
@@ -308,13 +308,13 @@ mod tests {
 
     #[test]
     fn flag_names_match_ipvsadm() {
-        let flag = |text| SchedulerFlags::one(text, &Scheduler::Sh);
+        let flag = |text| SchedulerFlags::parse_flag(text, &Scheduler::Sh);
         let both = flag("sh-fallback").unwrap() | flag("flag-3").unwrap();
-        assert_eq!((both.bits(), both.texts(&Scheduler::Sh)), (5, vec!["sh-fallback".to_owned(), "flag-3".to_owned()]));
-        assert_eq!(both.texts(&Scheduler::Mh), ["mh-fallback", "flag-3"]);
-        assert_eq!(both.texts(&Scheduler::Rr), ["flag-1", "flag-3"]);
+        assert_eq!((both.bits(), both.to_names(&Scheduler::Sh)), (5, vec!["sh-fallback".to_owned(), "flag-3".to_owned()]));
+        assert_eq!(both.to_names(&Scheduler::Mh), ["mh-fallback", "flag-3"]);
+        assert_eq!(both.to_names(&Scheduler::Rr), ["flag-1", "flag-3"]);
         assert!(flag("mh-port").unwrap_err().contains("use sh-fallback, sh-port, or by number flag-1"));
-        assert!(SchedulerFlags::one("sh-port", &Scheduler::Wlc).unwrap_err().ends_with("use flag-1, flag-2, flag-3"));
+        assert!(SchedulerFlags::parse_flag("sh-port", &Scheduler::Wlc).unwrap_err().ends_with("use flag-1, flag-2, flag-3"));
     }
 
     #[test]

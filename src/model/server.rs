@@ -49,8 +49,8 @@ impl RealServer {
         }
     }
 
-    pub const fn is_reached_for(&self, vip: &IpAddr) -> bool {
-        self.forward.leads(vip, &self.address)
+    pub const fn can_serve(&self, vip: &IpAddr) -> bool {
+        self.forward.can_forward(vip, &self.address)
     }
 }
 

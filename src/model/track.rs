@@ -33,7 +33,7 @@ impl Track {
         self.weight.map(|weight| if self.reverse { -i64::from(weight) } else { weight.into() })
     }
 
-    pub fn concerns(&self, group: &VipName) -> bool {
+    pub fn applies_to(&self, group: &VipName) -> bool {
         self.vips.is_empty() || self.vips.iter().any(|named| named.matches(group))
     }
 }

@@ -1,34 +1,34 @@
 //! Counts the votes of a real server's observers and decides the cluster's verdict on it.
 
-mod in_short;
+mod compact;
 mod changes;
 mod damping;
 mod fingerprint;
-mod found_up;
+mod up_bitmap;
 mod leaderless;
 mod lost_observers;
-mod numberings;
+mod target_indexes;
 mod observers;
 mod reason;
 mod summary;
 mod target_observers;
 mod weights;
 
-pub use changes::{HeardVerdicts, ballots, dated, heard_verdicts, still_asked, verdict_changes};
+pub use changes::{LocalVerdicts, ballots, with_start_times, local_verdicts, drop_stale_changes, verdict_changes};
 pub use damping::Damping;
-pub use fingerprint::{asked, asked_by, asked_if_checked, check_address, check_fingerprint, stable_hash};
-pub use found_up::{BLOCK_BITS, FoundUp, Numbering};
-pub use in_short::in_short;
+pub use fingerprint::{server_fingerprint, single_check_fingerprint, fingerprint_or_zero, check_address, check_fingerprint, stable_hash};
+pub use up_bitmap::{BLOCK_BITS, UpBitmap, TargetIndex};
+pub use compact::compact;
 pub use leaderless::Leaderless;
 pub use lost_observers::LostObservers;
-pub use numberings::Numberings;
-pub use observers::{Observed, observers, others_suffice};
-pub use reason::{Cause, CertificateEnd, Notes, Reason};
+pub use target_indexes::TargetIndexes;
+pub use observers::{ObserverCriteria, observers, others_suffice};
+pub use reason::{Cause, CertificateExpiry, Notes, Reason};
 pub use summary::{current_down_reason, summary};
 pub use target_observers::{
-    ChosenObservers, KnownObservers, TargetObservers, Witnesses, most_observers, observers_of_targets, replaced, tries_on,
+    ChosenObservers, ObserverCache, TargetObservers, ObserverPool, max_observers, observers_of_targets, replaced_observers, is_replaced,
 };
-pub use weights::{ToldWeight, ToldWeights, told_weights};
+pub use weights::{DynamicWeight, DynamicWeights, dynamic_weights};
 
 use crate::{NodeName, Weight, state::{Target, Verdict}};
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 /// One observer's view of a target's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Finding {
+pub enum HealthState {
     /// `rise` probes in a row passed, and none has failed since.
     Up,
     /// Still up, but the last probe failed. The other observers probe immediately.
@@ -56,7 +56,7 @@ pub enum Finding {
 /// alive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observation {
-    pub seen: Finding,
+    pub state: HealthState,
     /// The result of the last probe: `200 in 1 ms`, `connection refused`.
     pub reason: Reason,
     /// The weight reported by the last passing probe. `None` means the configured weight.
@@ -78,7 +78,7 @@ pub struct ObserverReport<'a> {
     pub observations: &'a BTreeMap<Target, Observation>,
     /// Healthy targets in compact form, with their index if this node knows it. `None` if the node
     /// sends only full observations.
-    pub found_up: Option<(Option<&'a Numbering>, &'a FoundUp)>,
+    pub up_bitmap: Option<(Option<&'a TargetIndex>, &'a UpBitmap)>,
 }
 
 /// The reason shown for a result that was gossiped as a single bit.
@@ -86,23 +86,23 @@ const PASSED: &str = "passed";
 
 impl<'a> ObserverReport<'a> {
     /// The node's observation of a target, if it was made with the check that has this fingerprint.
-    pub fn found(&self, target: &Target, asked: u32) -> Option<Cow<'a, Observation>> {
-        if let Some(said) = self.observations.get(target) {
-            return (said.fingerprint == asked).then_some(Cow::Borrowed(said));
+    pub fn observation(&self, target: &Target, fingerprint: u32) -> Option<Cow<'a, Observation>> {
+        if let Some(observed) = self.observations.get(target) {
+            return (observed.fingerprint == fingerprint).then_some(Cow::Borrowed(observed));
         }
-        let (numbering, found_up) = self.found_up?;
-        let up = || Observation { seen: Finding::Up, reason: PASSED.into(), weight: None, since_unix_ms: 0, fingerprint: asked };
-        found_up.has(numbering?, target, asked).then(|| Cow::Owned(up()))
+        let (index, found_up) = self.up_bitmap?;
+        let up = || Observation { state: HealthState::Up, reason: PASSED.into(), weight: None, since_unix_ms: 0, fingerprint };
+        found_up.contains(index?, target, fingerprint).then(|| Cow::Owned(up()))
     }
 
     /// Whether the node is reachable and has finished a probe of any server.
     fn has_results(&self) -> bool {
-        self.live && (!self.observations.is_empty() || self.found_up.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
+        self.live && (!self.observations.is_empty() || self.up_bitmap.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
     }
 
     /// False if the node's bitmap uses an unknown index. Only its failures are readable then.
-    pub fn is_understood(&self) -> bool {
-        self.found_up.is_none_or(|(numbering, found_up)| numbering.is_some() || found_up.blocks.is_empty())
+    pub fn is_readable(&self) -> bool {
+        self.up_bitmap.is_none_or(|(index, found_up)| index.is_some() || found_up.blocks.is_empty())
     }
 }
 
@@ -114,24 +114,24 @@ pub type ObserverReports<'a> = BTreeMap<&'a NodeName, ObserverReport<'a>>;
 pub struct Ballot<'a> {
     /// True for the server's own agent, whose "down" is decisive by itself. For a process check,
     /// which only that agent can run, its "up" is also required.
-    pub is_own: bool,
+    pub is_self_report: bool,
     pub observer: NodeName,
     /// True if the node is alive. An unreachable observer has no vote.
-    pub fresh: bool,
+    pub reachable: bool,
     /// `None` until the observer has a first result for the current check.
     pub observation: Option<Cow<'a, Observation>>,
 }
 
 /// Returns true if most of the other reachable, readable observers find the target up. `Suspect`
 /// counts as not up here: the first observer to notice a real failure is not at fault.
-pub fn others_find_up(me: &NodeName, heard: &ObserverReports<'_>, target: &Target, asked: u32) -> bool {
-    let others = heard.iter().filter(|(name, report)| **name != me && report.live && report.is_understood());
+pub fn others_find_up(me: &NodeName, reports: &ObserverReports<'_>, target: &Target, fingerprint: u32) -> bool {
+    let others = reports.iter().filter(|(name, report)| **name != me && report.live && report.is_readable());
     let (mut up, mut not_up) = (0, 0);
-    for observation in others.filter_map(|(_, report)| report.found(target, asked)) {
-        match observation.seen {
-            Finding::Up => up += 1,
-            Finding::Suspect | Finding::Down => not_up += 1,
-            Finding::Unable | Finding::Late => {}
+    for observation in others.filter_map(|(_, report)| report.observation(target, fingerprint)) {
+        match observation.state {
+            HealthState::Up => up += 1,
+            HealthState::Suspect | HealthState::Down => not_up += 1,
+            HealthState::Unable | HealthState::Late => {}
         }
     }
     up > not_up
@@ -156,9 +156,9 @@ pub enum VoteOutcome {
 pub fn decide(ballots: &[Ballot<'_>]) -> VoteOutcome {
     let majority = ballots.iter().filter(|ballot| ballot.counts()).count() / 2 + 1;
     let votes = |verdict: Verdict| ballots.iter().filter(|ballot| ballot.counts() && ballot.vote() == Some(verdict)).count();
-    let is_admitted = ballots.iter().any(|ballot| ballot.is_own && ballot.vote() == Some(Verdict::Down));
-    let is_confirmed = ballots.iter().all(|ballot| !ballot.is_own || ballot.vote() == Some(Verdict::Up));
-    if is_admitted || votes(Verdict::Down) >= majority {
+    let self_reported_down = ballots.iter().any(|ballot| ballot.is_self_report && ballot.vote() == Some(Verdict::Down));
+    let is_confirmed = ballots.iter().all(|ballot| !ballot.is_self_report || ballot.vote() == Some(Verdict::Up));
+    if self_reported_down || votes(Verdict::Down) >= majority {
         VoteOutcome::Decided(Verdict::Down)
     } else if is_confirmed && votes(Verdict::Up) >= majority {
         VoteOutcome::Decided(Verdict::Up)
@@ -172,18 +172,18 @@ impl Ballot<'_> {
     /// that cannot run the check do not. An unreachable observer always counts, since its last
     /// report may have been "no route" just before it was cut off.
     pub fn counts(&self) -> bool {
-        let cannot_ask = self.fresh && self.observation.as_ref().is_some_and(|said| said.seen == Finding::Unable);
-        !self.is_own && !cannot_ask
+        let is_unable = self.reachable && self.observation.as_ref().is_some_and(|observed| observed.state == HealthState::Unable);
+        !self.is_self_report && !is_unable
     }
 
     /// The verdict voted for. `None` if the observer is unreachable, unable, late or has no result
     /// yet.
     pub fn vote(&self) -> Option<Verdict> {
-        let observation = self.observation.as_ref().filter(|_| self.fresh)?;
-        match observation.seen {
-            Finding::Up | Finding::Suspect => Some(Verdict::Up),
-            Finding::Down => Some(Verdict::Down),
-            Finding::Unable | Finding::Late => None,
+        let observation = self.observation.as_ref().filter(|_| self.reachable)?;
+        match observation.state {
+            HealthState::Up | HealthState::Suspect => Some(Verdict::Up),
+            HealthState::Down => Some(Verdict::Down),
+            HealthState::Unable | HealthState::Late => None,
         }
     }
 }

@@ -47,16 +47,16 @@ impl VipGroup {
     }
 
     /// Each address with its interface.
-    pub fn places(&self) -> impl Iterator<Item = (&str, IpAddr)> {
+    pub fn placements(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.addresses.iter().map(|address| (self.interface_of(*address), *address))
     }
 
     pub fn addresses_on(&self, interface: &str) -> impl Iterator<Item = IpAddr> {
-        self.places().filter(move |(on, _)| *on == interface).map(|(_, address)| address)
+        self.placements().filter(move |(on, _)| *on == interface).map(|(_, address)| address)
     }
 
     pub fn interfaces(&self) -> BTreeSet<&str> {
-        self.places().map(|(interface, _)| interface).collect()
+        self.placements().map(|(interface, _)| interface).collect()
     }
 
     /// The virtual MAC for addresses of the advertised family on the group's default interface;
@@ -65,22 +65,22 @@ impl VipGroup {
         let instance = self.vrrp.as_ref().filter(|instance| instance.virtual_mac)?;
         let is_elsewhere = |address: &IpAddr| self.elsewhere.contains_key(address);
         let advertised = self.addresses.iter().find(|address| instance.advertises(address, is_elsewhere(address)))?;
-        let has_it = |address: &IpAddr| !is_elsewhere(address) && address.is_ipv4() == advertised.is_ipv4();
-        self.addresses.iter().any(has_it).then(|| instance.mac(advertised.is_ipv4()))
+        let uses_virtual_mac = |address: &IpAddr| !is_elsewhere(address) && address.is_ipv4() == advertised.is_ipv4();
+        self.addresses.iter().any(uses_virtual_mac).then(|| instance.mac(advertised.is_ipv4()))
     }
 
     /// Returns a copy with interface names mapped by `rename`.
-    pub fn with_interfaces(&self, called: impl Fn(&str) -> String) -> Self {
-        let elsewhere = self.elsewhere.iter().map(|(address, interface)| (*address, called(interface))).collect();
-        let mut group = Self { interface: called(&self.interface), elsewhere, ..self.clone() };
-        let route = |route: VipRoute| VipRoute { interface: route.interface.as_deref().map(&called), ..route };
+    pub fn with_interfaces(&self, rename: impl Fn(&str) -> String) -> Self {
+        let elsewhere = self.elsewhere.iter().map(|(address, interface)| (*address, rename(interface))).collect();
+        let mut group = Self { interface: rename(&self.interface), elsewhere, ..self.clone() };
+        let route = |route: VipRoute| VipRoute { interface: route.interface.as_deref().map(&rename), ..route };
         group.routing.routes = std::mem::take(&mut group.routing.routes).into_iter().map(route).collect();
         group
     }
 }
 
 /// Formats an address, with its interface if that is not the group's default.
-pub fn placed(address: &IpAddr, elsewhere: &BTreeMap<IpAddr, String>) -> String {
+pub fn describe_address(address: &IpAddr, elsewhere: &BTreeMap<IpAddr, String>) -> String {
     match elsewhere.get(address) {
         Some(interface) => format!("{address} on {interface}"),
         None => address.to_string(),
@@ -216,4 +216,4 @@ pub type Ownership = BTreeMap<VipName, Holding>;
 
 /// A one-line reason for each VIP group that this node cannot acquire. Absent groups are held or
 /// can be acquired.
-pub type Obstacles = BTreeMap<VipName, String>;
+pub type HoldBlockers = BTreeMap<VipName, String>;

@@ -39,13 +39,13 @@ pub struct GroupProbes {
     /// One bit for each service of that list, in base64.
     pub passing: String,
     /// How much of the group still works, while a service fails.
-    pub working: Working,
+    pub working: WorkingShare,
 }
 
 /// The share of a group's probes that pass. It is coarse, so that directors which fail alike tie.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Working {
+pub enum WorkingShare {
     Nothing,
     /// Less than half.
     Few,
@@ -193,7 +193,7 @@ pub struct Suspicion {
     /// The service.
     pub service: ServiceName,
     /// How much of the group still worked.
-    pub working: Working,
+    pub working: WorkingShare,
     /// The director lowers its fitness. A holder does not if the others have failed as badly.
     pub yields: bool,
     /// It got the group back while suspected, and has failed again.
@@ -204,9 +204,9 @@ impl Suspicion {
     /// The director's fitness while it yields.
     pub fn fitness(&self) -> Fitness {
         let base = match self.working {
-            Working::Nothing => 100,
-            Working::Few => 200,
-            Working::Most => 300,
+            WorkingShare::Nothing => 100,
+            WorkingShare::Few => 200,
+            WorkingShare::Most => 300,
         };
         // After a switchover, the former holder takes a group back only if the fitness has fallen.
         Fitness(base - u16::from(self.failed_retest))

@@ -40,7 +40,7 @@ pub struct VipRule {
 impl VipRoute {
     /// Default metric of an IPv6 route, to beat the usual 1024. IPv4 needs none, since a newer
     /// route precedes others with the same metric.
-    pub const FIRST_OF_IPV6: u32 = 1;
+    pub const DEFAULT_IPV6_METRIC: u32 = 1;
 }
 
 impl fmt::Display for VipRoute {

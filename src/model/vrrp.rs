@@ -16,11 +16,11 @@ use std::{
 };
 
 /// Default priority of a group's first director. Each further one gets [`PRIORITY_STEP`] less.
-const FIRST: u8 = 150;
-const STEP: u8 = 10;
+const FIRST_PRIORITY: u8 = 150;
+const PRIORITY_STEP: u8 = 10;
 /// A degraded director's priority stays below this, so a healthy one takes over regardless of the
 /// configured priorities.
-const LESS_FIT: u8 = 50;
+const DEGRADED_PRIORITY_LIMIT: u8 = 50;
 /// The priority of the address owner (RFC 9568 §5.2.4), which is MASTER whenever it participates.
 pub const OWNER: u8 = 255;
 
@@ -104,7 +104,7 @@ impl VrrpInstance {
         }
     }
 
-    /// True if `address` is advertised. `is_elsewhere` means that it is not on the group's main
+    /// True if `address` is advertised. `is_held_elsewhere` means that it is not on the group's main
     /// interface.
     pub fn advertises(&self, address: &IpAddr, is_elsewhere: bool) -> bool {
         self.excluded.as_ref().map_or(!is_elsewhere, |excluded| !excluded.contains(address))
@@ -122,14 +122,14 @@ impl VrrpInstance {
 
     /// The priority of `me`. `directors` is in default rank order, best first.
     pub fn priority_of(&self, me: &NodeName, directors: &[&NodeName]) -> VrrpPriority {
-        let of = |(place, director): (usize, &&NodeName)| {
-            let by_place = FIRST.saturating_sub(STEP.saturating_mul(u8::try_from(place).unwrap_or(u8::MAX))).max(STEP);
-            (*director == me, self.priorities.get(*director).copied().unwrap_or(by_place))
+        let of = |(rank, director): (usize, &&NodeName)| {
+            let by_rank = FIRST_PRIORITY.saturating_sub(PRIORITY_STEP.saturating_mul(u8::try_from(rank).unwrap_or(u8::MAX))).max(PRIORITY_STEP);
+            (*director == me, self.priorities.get(*director).copied().unwrap_or(by_rank))
         };
         let all: Vec<(bool, u8)> = directors.iter().enumerate().map(of).collect();
         let well = all.iter().find(|(is_me, _)| *is_me).map_or(1, |(_, priority)| *priority);
         let lowest = all.iter().map(|(_, priority)| *priority).min().unwrap_or(1);
-        VrrpPriority { well, less_fit: lowest.min(LESS_FIT).saturating_sub(1).max(1) }
+        VrrpPriority { well, less_fit: lowest.min(DEGRADED_PRIORITY_LIMIT).saturating_sub(1).max(1) }
     }
 }
 
@@ -155,11 +155,11 @@ impl VrrpPriority {
     }
 
     /// The effective priority at a given fitness.
-    pub fn at(self, fitness: Fitness) -> u8 {
-        if fitness >= Fitness::WELL || self.is_owner() {
+    pub fn effective(self, fitness: Fitness) -> u8 {
+        if fitness >= Fitness::FULL || self.is_owner() {
             return self.well;
         }
-        let share = u32::from(self.less_fit) * u32::from(fitness.0) / u32::from(Fitness::WELL.0);
+        let share = u32::from(self.less_fit) * u32::from(fitness.0) / u32::from(Fitness::FULL.0);
         // Tracks may already have lowered the priority below that.
         u8::try_from(share).unwrap_or(self.less_fit).min(self.well).max(1)
     }
@@ -251,19 +251,19 @@ mod tests {
     #[test]
     fn degraded_priority_is_below_any_healthy_one() {
         let d1 = priority(&instance(&[]), "d1");
-        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.at(Fitness(fitness))), [130, 48, 24, 1]);
+        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))), [130, 48, 24, 1]);
         let d1 = priority(&instance(&[("d2", 3), ("d1", 254)]), "d1");
-        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.at(Fitness(fitness))), [254, 1, 1, 1]);
+        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))), [254, 1, 1, 1]);
     }
 
     #[test]
     fn tracks_adjust_priority_except_for_owner() {
         let d2 = priority(&instance(&[]), "d2");
         assert_eq!([-10, 0, 30, -500, 500, i64::MIN].map(|added| d2.with_tracks(added).well), [140, 150, 180, 1, 254, 1]);
-        assert_eq!(d2.with_tracks(-140).at(Fitness(999)), 10, "degraded priority must not exceed the healthy one");
+        assert_eq!(d2.with_tracks(-140).effective(Fitness(999)), 10, "degraded priority must not exceed the healthy one");
         let owner = priority(&instance(&[("d1", 255)]), "d1");
         assert!(owner.is_owner() && !d2.is_owner());
-        assert_eq!((owner.with_tracks(-10), owner.at(Fitness(1))), (owner, 255));
+        assert_eq!((owner.with_tracks(-10), owner.effective(Fitness(1))), (owner, 255));
     }
 
     #[test]

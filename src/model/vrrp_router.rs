@@ -3,7 +3,7 @@
 mod advertisement;
 mod settings;
 
-pub use advertisement::{Advertisement, Authentication, OWNER, Password, RESIGNS, VrrpVersion};
+pub use advertisement::{Advertisement, Authentication, OWNER, Password, RESIGN_PRIORITY, VrrpVersion};
 pub use settings::{RouterSettings, SettingsError};
 
 use crate::{VipGroup, VrrpInstance, VrrpProtocol};
@@ -21,7 +21,7 @@ pub fn router_settings(instance: &VrrpInstance, addresses: Vec<IpAddr>) -> Resul
 pub fn version(protocol: &VrrpProtocol) -> VrrpVersion {
     match protocol {
         VrrpProtocol::V2 { password: None } => VrrpVersion::V2(Authentication::None),
-        VrrpProtocol::V2 { password: Some(text) } => VrrpVersion::V2(Authentication::SimpleText(Password::of_text(text))),
+        VrrpProtocol::V2 { password: Some(text) } => VrrpVersion::V2(Authentication::SimpleText(Password::from_text(text))),
         VrrpProtocol::V3 { .. } => VrrpVersion::V3,
     }
 }

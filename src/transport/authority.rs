@@ -8,7 +8,7 @@
 //! other programs.
 
 use super::{
-    certificate::{self, Certificate, IDENTITY_SAN, NODE_SAN, access_word, role_words},
+    certificate::{self, Certificate, IDENTITY_SAN, NODE_SAN, access_ou, roles_ou},
     node_key::NodeKey,
 };
 use lvs_model::{Access, Fingerprint, IdentityName, NodeId, NodeName, PublicKey, Roles};
@@ -66,14 +66,14 @@ pub struct NodeSubject<'a> {
 
 impl Authority {
     /// Generates a CA for a cluster. `now` is Unix time.
-    pub fn make(cluster_id: &str, now: Duration) -> Self {
+    pub fn generate(cluster_id: &str, now: Duration) -> Self {
         let key = NodeKey::generate();
         let mut params = params(now, AUTHORITY_LIFETIME);
         params.distinguished_name.push(DnType::CommonName, format!("lvs-agent CA {}", key.public()));
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&*signing(&key)).expect("the certificate parameters are valid");
+        let certificate = params.self_signed(&*rcgen_key(&key)).expect("the certificate parameters are valid");
         Self { certificate: certificate.der().to_vec(), key }
     }
 
@@ -83,7 +83,7 @@ impl Authority {
     /// [`AuthorityError::Unusable`] if the certificate is not a CA or the key does not match it.
     pub fn from_parts(certificate: &[u8], pkcs8: &[u8]) -> Result<Self, AuthorityError> {
         let unusable = |why: &dyn fmt::Display| AuthorityError::Unusable(why.to_string());
-        let x509 = certificate::read(certificate).map_err(|error| unusable(&error))?;
+        let x509 = certificate::parse_x509(certificate).map_err(|error| unusable(&error))?;
         let key = NodeKey::from_pkcs8(pkcs8).map_err(|error| unusable(&error))?;
         if !certificate::is_authority(&x509) {
             return Err(unusable(&"not a CA certificate"));
@@ -118,7 +118,7 @@ impl Authority {
         let key = requested_key(csr)?;
         let mut params = params(now, NODE_LIFETIME);
         params.distinguished_name.push(DnType::CommonName, subject.name.as_str());
-        params.distinguished_name.push(DnType::OrganizationalUnitName, role_words(subject.roles));
+        params.distinguished_name.push(DnType::OrganizationalUnitName, roles_ou(subject.roles));
         params.distinguished_name.push(DnType::OrganizationName, subject.cluster_id);
         params.distinguished_name.push(DnType::CustomDnType(SERIAL_NUMBER.to_vec()), subject.id.0.to_string());
         params.subject_alt_names = vec![dns(NODE_SAN)];
@@ -130,7 +130,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`AuthorityError`] if the resulting certificate cannot be parsed.
-    pub fn make_identity(
+    pub fn issue_identity(
         &self,
         cluster_id: &str,
         name: &IdentityName,
@@ -141,7 +141,7 @@ impl Authority {
         let key = NodeKey::generate();
         let mut params = params(now, lifetime);
         params.distinguished_name.push(DnType::CommonName, name.as_str());
-        params.distinguished_name.push(DnType::OrganizationalUnitName, access_word(access));
+        params.distinguished_name.push(DnType::OrganizationalUnitName, access_ou(access));
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
         params.subject_alt_names = vec![dns(IDENTITY_SAN)];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -154,7 +154,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let unusable = |error: &dyn fmt::Display| AuthorityError::Unusable(error.to_string());
-        let pair = signing(&self.key);
+        let pair = rcgen_key(&self.key);
         let issuer =
             Issuer::from_ca_cert_der(&CertificateDer::from(self.certificate.as_slice()), &*pair).map_err(|e| unusable(&e))?;
         let signed = params.signed_by(&SubjectKey(key), &issuer).map_err(|error| unusable(&error))?;
@@ -172,7 +172,7 @@ impl fmt::Debug for Authority {
 pub fn request(key: &NodeKey) -> Vec<u8> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    params.serialize_request(&*signing(key)).expect("an empty request is valid").der().to_vec()
+    params.serialize_request(&*rcgen_key(key)).expect("an empty request is valid").der().to_vec()
 }
 
 /// Verifies a request's self-signature and returns its public key.
@@ -189,9 +189,9 @@ pub fn requested_key(csr: &[u8]) -> Result<PublicKey, AuthorityError> {
         return Err(refused("not PKCS#10"));
     };
     let info = &request.certification_request_info;
-    let ours = [&info.subject_pki.algorithm, &request.signature_algorithm].iter().all(|used| used.algorithm == OID_SIG_ED25519);
+    let is_ed25519 = [&info.subject_pki.algorithm, &request.signature_algorithm].iter().all(|used| used.algorithm == OID_SIG_ED25519);
     let key: Result<[u8; 32], _> = info.subject_pki.subject_public_key.data.as_ref().try_into();
-    let (true, Ok(key)) = (ours, key) else { return Err(refused("not an Ed25519 key")) };
+    let (true, Ok(key)) = (is_ed25519, key) else { return Err(refused("not an Ed25519 key")) };
     // Verify the bytes as received, not a re-encoding.
     UnparsedPublicKey::new(&ED25519, key)
         .verify(info.raw, &request.signature_value.data)
@@ -213,7 +213,7 @@ impl PublicKeyData for SubjectKey {
 }
 
 /// Converts the key to rcgen's type, zeroed on drop.
-fn signing(key: &NodeKey) -> Zeroizing<KeyPair> {
+fn rcgen_key(key: &NodeKey) -> Zeroizing<KeyPair> {
     let der = PrivatePkcs8KeyDer::from(key.pkcs8());
     Zeroizing::new(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).expect("ring has already parsed this key"))
 }

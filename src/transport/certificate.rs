@@ -86,12 +86,12 @@ impl Certificate {
     /// # Errors
     /// [`BadCertificate`] if it is not in the format described at the top of this module.
     pub fn parse(der: &[u8]) -> Result<Self, BadCertificate> {
-        let x509 = read(der)?;
-        let marks = OwnSans::of(&x509)?;
+        let x509 = parse_x509(der)?;
+        let marks = MarkerSans::from_certificate(&x509)?;
         Ok(Self {
             fingerprint: fingerprint(der),
             subject: subject(&x509, marks)?,
-            cluster_id: if marks == OwnSans::default() { None } else { Some(cluster_id(&x509)?) },
+            cluster_id: if marks == MarkerSans::default() { None } else { Some(cluster_id(&x509)?) },
             key: key(&x509),
             not_before_unix_s: u64::try_from(x509.validity().not_before.timestamp()).unwrap_or(0),
             not_after_unix_s: u64::try_from(x509.validity().not_after.timestamp()).unwrap_or(0),
@@ -101,18 +101,18 @@ impl Certificate {
 }
 
 /// The OU of a node with these roles.
-pub(super) fn role_words(roles: &Roles) -> String {
-    let words: Vec<String> = roles.iter().map(|role| format!("{PREFIX}{role}")).collect();
-    words.join(" ")
+pub(super) fn roles_ou(roles: &Roles) -> String {
+    let parse_ous: Vec<String> = roles.iter().map(|role| format!("{PREFIX}{role}")).collect();
+    parse_ous.join(" ")
 }
 
 /// The OU of a remote identity.
-pub(super) fn access_word(access: Access) -> String {
+pub(super) fn access_ou(access: Access) -> String {
     format!("{PREFIX}{access}")
 }
 
 /// Parses exactly one X.509 certificate, rejecting trailing data.
-pub(super) fn read(der: &[u8]) -> Result<X509Certificate<'_>, BadCertificate> {
+pub(super) fn parse_x509(der: &[u8]) -> Result<X509Certificate<'_>, BadCertificate> {
     let unreadable = |why: &str| BadCertificate::Unreadable(why.to_owned());
     if der.len() > MAX_CERTIFICATE_BYTES {
         return Err(BadCertificate::Unreadable(format!("{} bytes exceed the limit of {MAX_CERTIFICATE_BYTES}", der.len())));
@@ -138,13 +138,13 @@ pub(super) fn key(x509: &X509Certificate<'_>) -> Option<PublicKey> {
 
 /// Marker SANs of the built-in CA that are present in a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-struct OwnSans {
+struct MarkerSans {
     node: bool,
     identity: bool,
 }
 
-impl OwnSans {
-    fn of(x509: &X509Certificate<'_>) -> Result<Self, BadCertificate> {
+impl MarkerSans {
+    fn from_certificate(x509: &X509Certificate<'_>) -> Result<Self, BadCertificate> {
         let names =
             x509.subject_alternative_name().map_err(|_| BadCertificate::Unreadable("malformed subject alternative names".to_owned()))?;
         let names = names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
@@ -153,8 +153,8 @@ impl OwnSans {
     }
 }
 
-fn subject(x509: &X509Certificate<'_>, marks: OwnSans) -> Result<Subject, BadCertificate> {
-    let (roles, accesses) = words(x509)?;
+fn subject(x509: &X509Certificate<'_>, marks: MarkerSans) -> Result<Subject, BadCertificate> {
+    let (roles, accesses) = parse_ous(x509)?;
     let subject = match (Roles::new(roles), accesses.as_slice()) {
         (Some(roles), []) => {
             let id = if marks.node { Some(node_id(x509)?) } else { None };
@@ -162,21 +162,21 @@ fn subject(x509: &X509Certificate<'_>, marks: OwnSans) -> Result<Subject, BadCer
         }
         (None, [access]) => Subject::Identity { name: name(x509)?, access: *access },
         (None, []) => {
-            return Err(wrong("its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only"));
+            return Err(bad_subject("its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only"));
         }
-        _ => return Err(wrong("its OU specifies more than one of node, lvs-admin and lvs-read-only")),
+        _ => return Err(bad_subject("its OU specifies more than one of node, lvs-admin and lvs-read-only")),
     };
     let matches = match subject {
         Subject::Node { .. } => !marks.identity,
         Subject::Identity { .. } => !marks.node,
     };
-    if matches { Ok(subject) } else { Err(wrong("its OU and its alternative name contradict each other")) }
+    if matches { Ok(subject) } else { Err(bad_subject("its OU and its alternative name contradict each other")) }
 }
 
 /// Extracts roles and access levels from the subject's OUs.
-fn words(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>), BadCertificate> {
+fn parse_ous(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>), BadCertificate> {
     let (mut roles, mut accesses) = (BTreeSet::new(), BTreeSet::new());
-    for unit in texts(x509, OID_X509_ORGANIZATIONAL_UNIT) {
+    for unit in field_values(x509, OID_X509_ORGANIZATIONAL_UNIT) {
         // Ignore OUs that cannot be decoded.
         for word in unit.unwrap_or_default().split_ascii_whitespace() {
             let Some(word) = word.strip_prefix(PREFIX) else { continue };
@@ -184,14 +184,14 @@ fn words(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>), Ba
             match (word.parse::<Role>(), access) {
                 (Ok(role), _) => _ = roles.insert(role),
                 (Err(_), Some(access)) => _ = accesses.insert(access),
-                (Err(_), None) => return Err(BadCertificate::Subject(unknown(word))),
+                (Err(_), None) => return Err(BadCertificate::Subject(unknown_ou_message(word))),
             }
         }
     }
     Ok((roles, accesses.into_iter().collect()))
 }
 
-fn unknown(word: &str) -> String {
+fn unknown_ou_message(word: &str) -> String {
     let word: String = word.chars().take(40).collect();
     format!("its OU contains `{PREFIX}{}`, which is neither a role nor an access level", word.escape_default())
 }
@@ -200,47 +200,47 @@ fn name<T: FromStr>(x509: &X509Certificate<'_>) -> Result<T, BadCertificate>
 where
     T::Err: ToString,
 {
-    only(x509, OID_X509_COMMON_NAME, "CN")?
+    single_field(x509, OID_X509_COMMON_NAME, "CN")?
         .parse()
         .map_err(|bad: T::Err| BadCertificate::Subject(format!("CN: {}", bad.to_string())))
 }
 
 fn node_id(x509: &X509Certificate<'_>) -> Result<NodeId, BadCertificate> {
-    let text = only(x509, OID_X509_SERIALNUMBER, "serialNumber")?;
+    let text = single_field(x509, OID_X509_SERIALNUMBER, "serialNumber")?;
     let number = text.parse().ok().filter(|number: &u64| number.to_string() == text);
-    number.map(NodeId).ok_or_else(|| wrong("serialNumber is not a node ID"))
+    number.map(NodeId).ok_or_else(|| bad_subject("serialNumber is not a node ID"))
 }
 
 fn cluster_id(x509: &X509Certificate<'_>) -> Result<String, BadCertificate> {
-    let text = only(x509, OID_X509_ORGANIZATION_NAME, "O")?;
+    let text = single_field(x509, OID_X509_ORGANIZATION_NAME, "O")?;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if text.is_empty() || text.len() > MAX_CLUSTER_ID_BYTES || !text.bytes().all(legal) {
-        return Err(wrong("O is not a cluster ID"));
+        return Err(bad_subject("O is not a cluster ID"));
     }
     Ok(text.to_owned())
 }
 
 /// Returns the value of a subject field that must occur exactly once.
-fn only<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>, called: &str) -> Result<&'a str, BadCertificate> {
-    let mut found = texts(x509, field);
+fn single_field<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>, label: &str) -> Result<&'a str, BadCertificate> {
+    let mut found = field_values(x509, field);
     match (found.next(), found.next()) {
         (Some(Some(text)), None) => Ok(text),
         (Some(None), None) => {
-            Err(wrong(&format!("its {called} has an unsupported string type: use UTF8String or PrintableString")))
+            Err(bad_subject(&format!("its {label} has an unsupported string type: use UTF8String or PrintableString")))
         }
-        (None, _) => Err(wrong(&format!("its subject has no {called}"))),
-        (Some(_), Some(_)) => Err(wrong(&format!("its subject has more than one {called}"))),
+        (None, _) => Err(bad_subject(&format!("its subject has no {label}"))),
+        (Some(_), Some(_)) => Err(bad_subject(&format!("its subject has more than one {label}"))),
     }
 }
 
-fn texts<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>) -> impl Iterator<Item = Option<&'a str>> {
+fn field_values<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>) -> impl Iterator<Item = Option<&'a str>> {
     x509.subject()
         .iter_attributes()
         .filter(move |attribute| *attribute.attr_type() == field)
         .map(|attribute| attribute.as_str().ok())
 }
 
-fn wrong(why: &str) -> BadCertificate {
+fn bad_subject(why: &str) -> BadCertificate {
     BadCertificate::Subject(why.to_owned())
 }
 

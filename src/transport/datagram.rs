@@ -22,22 +22,22 @@ mod cipher;
 mod fixed;
 mod header;
 mod peer;
-mod refusal;
+mod rejection;
 mod session_key;
 mod size;
 mod window;
 
 pub use header::{Header, Kind};
-pub use refusal::{Rejected, Rejections, Unsent};
+pub use rejection::{Rejected, Rejections, SendError};
 pub use size::{ENVELOPE_BYTES, HEADER_BYTES, MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, VERSION};
 
 use super::node_key::{NodeKey, Purpose, SIGNATURE_BYTES, Signature, verify};
 use lvs_base::clock::BootInstant;
 use lvs_model::{KeyId, NodeId, PublicKey, Secret, state::security::KeyRing};
-use cipher::{Cipher, End};
+use cipher::{Cipher, Endpoint};
 use header::{Fields, Form, cluster_tag};
-use peer::{Pair, Peer, Place, Session};
-use refusal::Refusals;
+use peer::{PairCiphers, Peer, CanonicalAddr, Session};
+use rejection::RejectionLog;
 use session_key::SessionKey;
 use size::{PUBLIC_BYTES, TAG_BYTES};
 use std::{
@@ -49,9 +49,9 @@ use std::{
 
 /// Encrypts and decrypts one kind of datagram for one session of a node. Clones share state.
 ///
-/// Nothing is sent or accepted until [`Seal::update`] supplies keys and members.
+/// Nothing is sent or accepted until [`DatagramCipher::update`] supplies keys and members.
 #[derive(Clone)]
-pub struct Seal {
+pub struct DatagramCipher {
     shared: Arc<Mutex<Inner>>,
 }
 
@@ -64,7 +64,7 @@ pub enum Opened<'a> {
         body: &'a [u8],
     },
     /// A datagram to send back to the source address.
-    Answer(Vec<u8>),
+    Reply(Vec<u8>),
     Nothing,
 }
 
@@ -79,19 +79,19 @@ struct Inner {
     node_key: Arc<NodeKey>,
     ring: KeyRing,
     peers: BTreeMap<NodeId, Peer>,
-    places: BTreeMap<Place, NodeId>,
-    refusals: Refusals,
-    unsent: u64,
+    ids_by_address: BTreeMap<CanonicalAddr, NodeId>,
+    rejection_log: RejectionLog,
+    send_failures: u64,
 }
 
-impl Seal {
+impl DatagramCipher {
     /// `session` must be higher than at every earlier start of this process (see `next_session`).
     /// That keeps nonces unique and makes peers treat this session as the current one.
     pub fn new(kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
-        Self::with(SessionKey::generate(), kind, cluster_id, me, session, node_key)
+        Self::with_session_key(SessionKey::generate(), kind, cluster_id, me, session, node_key)
     }
 
-    fn with(session_key: SessionKey, kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
+    fn with_session_key(session_key: SessionKey, kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
         let inner = Inner {
             kind,
             cluster_id: cluster_id.to_owned(),
@@ -104,9 +104,9 @@ impl Seal {
             node_key,
             ring: KeyRing::default(),
             peers: BTreeMap::new(),
-            places: BTreeMap::new(),
-            refusals: Refusals::default(),
-            unsent: 0,
+            ids_by_address: BTreeMap::new(),
+            rejection_log: RejectionLog::default(),
+            send_failures: 0,
         };
         Self { shared: Arc::new(Mutex::new(inner)) }
     }
@@ -122,11 +122,11 @@ impl Seal {
     /// Encrypts `body` for the member at `to`.
     ///
     /// # Errors
-    /// [`Unsent`], which is also counted.
-    pub fn seal(&self, to: SocketAddr, body: &[u8]) -> Result<Vec<u8>, Unsent> {
+    /// [`SendError`], which is also counted.
+    pub fn seal(&self, to: SocketAddr, body: &[u8]) -> Result<Vec<u8>, SendError> {
         let mut inner = self.inner();
         let sealed = inner.seal_for(to, body);
-        inner.unsent = inner.unsent.saturating_add(u64::from(sealed.is_err()));
+        inner.send_failures = inner.send_failures.saturating_add(u64::from(sealed.is_err()));
         sealed
     }
 
@@ -136,11 +136,11 @@ impl Seal {
     /// The reason for dropping it, which is also counted.
     pub fn open<'a>(&self, from: SocketAddr, bytes: &'a mut [u8], now: BootInstant) -> Result<Opened<'a>, Rejected> {
         let mut inner = self.inner();
-        let opened = inner.open(from, bytes, now);
-        if let Err(why) = &opened {
-            inner.refusals.count(*why);
+        let decrypt = inner.open(from, bytes, now);
+        if let Err(why) = &decrypt {
+            inner.rejection_log.count(*why);
         }
-        opened
+        decrypt
     }
 
     /// A member's latest known session: 0 before its first datagram, `None` if it is not a peer.
@@ -148,20 +148,20 @@ impl Seal {
         self.inner().peers.get(&member).map(Peer::session)
     }
 
-    /// Counts of datagrams rejected by [`Seal::open`].
+    /// Counts of datagrams rejected by [`DatagramCipher::open`].
     pub fn rejections(&self) -> Rejections {
-        self.inner().refusals.counts
+        self.inner().rejection_log.counts
     }
 
-    /// Number of messages rejected by [`Seal::seal`].
-    pub fn unsent(&self) -> u64 {
-        self.inner().unsent
+    /// Number of messages rejected by [`DatagramCipher::seal`].
+    pub fn send_failures(&self) -> u64 {
+        self.inner().send_failures
     }
 
     /// Returns the rejection count for this reason if it should be logged now, which is at most
     /// once a minute per reason.
-    pub fn line_due(&self, why: Rejected, now: BootInstant) -> Option<u64> {
-        self.inner().refusals.line_due(why, now)
+    pub fn log_due(&self, why: Rejected, now: BootInstant) -> Option<u64> {
+        self.inner().rejection_log.log_due(why, now)
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -169,7 +169,7 @@ impl Seal {
     }
 }
 
-impl fmt::Debug for Seal {
+impl fmt::Debug for DatagramCipher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inner = self.inner();
         f.debug_struct("Seal").field("kind", &inner.kind).field("me", &inner.me).field("session", &inner.session).finish()
@@ -180,7 +180,7 @@ impl Inner {
     fn set_ring(&mut self, ring: &KeyRing) {
         if self.ring != *ring {
             self.ring = ring.clone();
-            self.peers.values_mut().for_each(Peer::forget_ciphers);
+            self.peers.values_mut().for_each(Peer::clear_ciphers);
         }
     }
 
@@ -188,24 +188,24 @@ impl Inner {
         let mut before = std::mem::take(&mut self.peers);
         let me = self.me;
         for (id, (addr, key)) in members.iter().filter(|(id, _)| **id != me) {
-            let place = Place::from(*addr);
+            let place = CanonicalAddr::from(*addr);
             let known = before.remove(id).filter(|peer| peer.key == *key);
             let mut peer = known.unwrap_or_else(|| Peer::new(place, *key));
-            peer.place = place;
+            peer.addr = place;
             self.peers.insert(*id, peer);
         }
-        self.places = self.peers.iter().map(|(id, peer)| (peer.place, *id)).collect();
+        self.ids_by_address = self.peers.iter().map(|(id, peer)| (peer.addr, *id)).collect();
     }
 
-    fn seal_for(&mut self, to: SocketAddr, body: &[u8]) -> Result<Vec<u8>, Unsent> {
+    fn seal_for(&mut self, to: SocketAddr, body: &[u8]) -> Result<Vec<u8>, SendError> {
         if body.len() > MAX_BODY_BYTES {
-            return Err(Unsent::TooLong(body.len()));
+            return Err(SendError::TooLong(body.len()));
         }
-        let id = *self.places.get(&Place::from(to)).ok_or(Unsent::NotAMember(to))?;
-        let peer = self.peers.get_mut(&id).ok_or(Unsent::NotAMember(to))?;
+        let id = *self.ids_by_address.get(&CanonicalAddr::from(to)).ok_or(SendError::NotAMember(to))?;
+        let peer = self.peers.get_mut(&id).ok_or(SendError::NotAMember(to))?;
         let form = peer.form();
-        peer.said(body, form);
-        self.envelope(form, id, body).ok_or(Unsent::NoKey)
+        peer.record_sent(body, form);
+        self.envelope(form, id, body).ok_or(SendError::NoKey)
     }
 
     /// Returns `None` if there is no primary key.
@@ -222,16 +222,16 @@ impl Inner {
         bytes.extend_from_slice(body);
         match form {
             Form::Paired => {
-                let own = End { node: self.me, session: self.session, public: self.session_key.public() };
+                let own = Endpoint { node: self.me, session: self.session, public: self.session_key.public() };
                 let session = peer.session.as_mut()?;
-                let pair = pair(session, (key, secret), (&self.cluster_id, self.kind), (own, to));
-                pair.to_it.seal(to, &header, HEADER_BYTES, &mut bytes);
+                let pair_ciphers = pair_ciphers(session, (key, secret), (&self.cluster_id, self.kind), (own, to));
+                pair_ciphers.outbound.seal(to, &header, HEADER_BYTES, &mut bytes);
             }
             Form::Signed | Form::Notice => {
                 bytes.extend_from_slice(&self.session_key.public());
-                let signature = self.node_key.sign(Purpose::Datagram, &signed(to, &bytes));
+                let signature = self.node_key.sign(Purpose::Datagram, &signed_bytes(to, &bytes));
                 bytes.extend_from_slice(&signature.0);
-                let cipher = Cipher::for_all(secret, &self.cluster_id, self.kind, self.me, self.session);
+                let cipher = Cipher::for_sender(secret, &self.cluster_id, self.kind, self.me, self.session);
                 cipher.seal(to, &header, HEADER_BYTES, &mut bytes);
             }
         }
@@ -243,34 +243,34 @@ impl Inner {
         let header = fields.header;
         let sender = header.sender;
         let peer = self.peers.get_mut(&sender).ok_or(Rejected::Sender(sender))?;
-        if peer.place != Place::from(from) {
+        if peer.addr != CanonicalAddr::from(from) {
             return Err(Rejected::Address(sender));
         }
         if !self.ring.keys.contains_key(&fields.key) {
             return Err(Rejected::Key(fields.key));
         }
-        peer.may_be_new(&header)?;
+        peer.check_replay(&header)?;
         let latest = peer.is_latest(&header);
         match fields.form {
             // This session lacks the pair key, so decryption is pointless.
             Form::Paired if (header.session, header.to_session) != (peer.session(), self.session) => {
-                self.notify(sender, latest, now)
+                self.build_notice(sender, latest, now)
             }
             Form::Paired => {
                 self.open_paired(&fields, bytes)?;
                 Ok(body(&fields, bytes))
             }
             Form::Signed | Form::Notice => {
-                self.prove(&fields, bytes)?;
+                self.open_signed(&fields, bytes)?;
                 let is_notice = fields.form == Form::Notice;
                 // Session 0 means that the sender does not know this session yet. A notice for an
                 // earlier session is a replay.
                 match header.to_session {
-                    0 if is_notice => Ok(self.say_again(sender)),
-                    to if to == self.session && is_notice => Ok(self.say_again(sender)),
+                    0 if is_notice => Ok(self.retransmit(sender)),
+                    to if to == self.session && is_notice => Ok(self.retransmit(sender)),
                     to if to == self.session => Ok(body(&fields, bytes)),
                     // Never answer a notice with a notice, or two nodes could loop forever.
-                    _ => self.notify(sender, latest && !is_notice, now),
+                    _ => self.build_notice(sender, latest && !is_notice, now),
                 }
             }
         }
@@ -281,59 +281,59 @@ impl Inner {
     /// Replays trigger a notice only if they are newer than everything received since, and notices
     /// are rate limited. The notice goes to the member's registered address, and names the member's
     /// session only if that is authenticated.
-    fn notify(&mut self, member: NodeId, worth_it: bool, now: BootInstant) -> Result<Opened<'static>, Rejected> {
-        let may_notify = worth_it && self.peers.get_mut(&member).is_some_and(|peer| peer.may_notify(now));
+    fn build_notice(&mut self, member: NodeId, should_notify: bool, now: BootInstant) -> Result<Opened<'static>, Rejected> {
+        let may_notify = should_notify && self.peers.get_mut(&member).is_some_and(|peer| peer.may_notify(now));
         let notice = may_notify.then(|| self.envelope(Form::Notice, member, &[]));
-        notice.map(|notice| notice.map_or(Opened::Nothing, Opened::Answer)).ok_or(Rejected::NotForThisStart(member))
+        notice.map(|notice| notice.map_or(Opened::Nothing, Opened::Reply)).ok_or(Rejected::WrongSession(member))
     }
 
     /// Retransmits the message that a member missed, after it has sent a notice.
-    fn say_again(&mut self, member: NodeId) -> Opened<'static> {
-        let missed = self.peers.get_mut(&member).and_then(|peer| peer.missed()).map(<[u8]>::to_vec);
-        missed.and_then(|missed| self.envelope(Form::Signed, member, &missed)).map_or(Opened::Nothing, Opened::Answer)
+    fn retransmit(&mut self, member: NodeId) -> Opened<'static> {
+        let missed = self.peers.get_mut(&member).and_then(|peer| peer.take_retransmission()).map(<[u8]>::to_vec);
+        missed.and_then(|missed| self.envelope(Form::Signed, member, &missed)).map_or(Opened::Nothing, Opened::Reply)
     }
 
     /// Decrypts a paired datagram between the two current sessions.
     fn open_paired(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
         let Header { sender, sequence, .. } = fields.header;
-        let own = End { node: self.me, session: self.session, public: self.session_key.public() };
+        let own = Endpoint { node: self.me, session: self.session, public: self.session_key.public() };
         let session = self.peers.get_mut(&sender).and_then(|peer| peer.session.as_mut()).ok_or(Rejected::Sender(sender))?;
         let secret = self.ring.keys.get(&fields.key).ok_or(Rejected::Key(fields.key))?;
-        let pair = pair(session, (fields.key, secret), (&self.cluster_id, self.kind), (own, sender));
-        opened(&pair.from_it, self.me, &fields.header, bytes)?;
-        session.heard(sequence, true);
+        let pair_ciphers = pair_ciphers(session, (fields.key, secret), (&self.cluster_id, self.kind), (own, sender));
+        decrypt(&pair_ciphers.inbound, self.me, &fields.header, bytes)?;
+        session.record_received(sequence, true);
         Ok(())
     }
 
     /// Decrypts and verifies a signed datagram, and records the sender's session.
-    fn prove(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
+    fn open_signed(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
         let Header { sender, session, sequence, to_session } = fields.header;
         let peer = self.peers.get_mut(&sender).ok_or(Rejected::Sender(sender))?;
         let secret = self.ring.keys.get(&fields.key).ok_or(Rejected::Key(fields.key))?;
-        let cipher = Cipher::for_all(secret, &self.cluster_id, self.kind, sender, session);
-        opened(&cipher, self.me, &fields.header, bytes)?;
-        let public = signed_key(&peer.key, self.me, bytes, usize::from(fields.length)).ok_or(Rejected::Signature(sender))?;
+        let cipher = Cipher::for_sender(secret, &self.cluster_id, self.kind, sender, session);
+        decrypt(&cipher, self.me, &fields.header, bytes)?;
+        let public = verified_session_key(&peer.key, self.me, bytes, usize::from(fields.length)).ok_or(Rejected::Signature(sender))?;
         if session > peer.session() {
             let shared = self.session_key.agree(public).ok_or(Rejected::SessionKey(sender))?;
             peer.session = Some(Session::new(session, public, shared));
         }
         let present = peer.session.as_mut().expect("the session was just verified");
-        present.heard(sequence, to_session == self.session);
+        present.record_received(sequence, to_session == self.session);
         Ok(())
     }
 }
 
 /// The ciphers between the local session and a peer's session, under one ring key.
-fn pair<'a>(
+fn pair_ciphers<'a>(
     session: &'a mut Session,
     (key, secret): (KeyId, &Secret),
     (cluster_id, kind): (&str, Kind),
-    (own, node): (End, NodeId),
-) -> &'a Pair {
-    let other = End { node, session: session.number, public: session.public };
+    (own, node): (Endpoint, NodeId),
+) -> &'a PairCiphers {
+    let other = Endpoint { node, session: session.number, public: session.public };
     session.ciphers(key, |shared| {
         let [to_it, from_it] = Cipher::for_pair(secret, shared, cluster_id, kind, [own, other]);
-        Pair { to_it, from_it }
+        PairCiphers { outbound: to_it, inbound: from_it }
     })
 }
 
@@ -341,23 +341,23 @@ fn body<'a>(fields: &Fields, bytes: &'a [u8]) -> Opened<'a> {
     Opened::Body { header: fields.header, body: &bytes[HEADER_BYTES..][..usize::from(fields.length)] }
 }
 
-fn opened(cipher: &Cipher, to: NodeId, header: &Header, bytes: &mut [u8]) -> Result<(), Rejected> {
+fn decrypt(cipher: &Cipher, to: NodeId, header: &Header, bytes: &mut [u8]) -> Result<(), Rejected> {
     let (aad, sealed) = bytes.split_at_mut(HEADER_BYTES);
     cipher.open(to, header, aad, sealed).map_err(|_| Rejected::Forged(header.sender))
 }
 
 /// The signed bytes: receiver, header, body and session key. The receiver is included because two
 /// nodes that start in the same millisecond have the same session number.
-fn signed(to: NodeId, said: &[u8]) -> Vec<u8> {
-    [&to.0.to_be_bytes(), said].concat()
+fn signed_bytes(to: NodeId, content: &[u8]) -> Vec<u8> {
+    [&to.0.to_be_bytes(), content].concat()
 }
 
 /// Returns the session key of a decrypted datagram if its signature verifies against `key`.
-fn signed_key(key: &PublicKey, to: NodeId, bytes: &[u8], length: usize) -> Option<[u8; PUBLIC_BYTES]> {
-    let (said, rest) = bytes.split_at(HEADER_BYTES + length + PUBLIC_BYTES);
+fn verified_session_key(key: &PublicKey, to: NodeId, bytes: &[u8], length: usize) -> Option<[u8; PUBLIC_BYTES]> {
+    let (content, rest) = bytes.split_at(HEADER_BYTES + length + PUBLIC_BYTES);
     let signature = Signature(rest[..SIGNATURE_BYTES].to_vec());
     debug_assert_eq!(rest.len(), SIGNATURE_BYTES + TAG_BYTES);
-    verify(key, Purpose::Datagram, &signed(to, said), &signature).then(|| said.last_chunk().copied()).flatten()
+    verify(key, Purpose::Datagram, &signed_bytes(to, content), &signature).then(|| content.last_chunk().copied()).flatten()
 }
 
 #[cfg(test)]

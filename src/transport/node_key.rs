@@ -18,7 +18,7 @@ pub enum Purpose {
     /// A datagram between agents.
     Datagram,
     /// The node state published in gossip.
-    Word,
+    NodeState,
     /// A join request, signed with the node key.
     Join,
     /// A join request, signed with the token's key.
@@ -32,13 +32,13 @@ impl Purpose {
     const fn prefix(self) -> &'static [u8] {
         match self {
             Purpose::Datagram => b"lvs-agent datagram 3\0",
-            Purpose::Word => b"lvs-agent word 1\0",
+            Purpose::NodeState => b"lvs-agent word 1\0",
             Purpose::Join => b"lvs-agent join 1\0",
             Purpose::Token => b"lvs-agent token 1\0",
         }
     }
 
-    fn of(self, message: &[u8]) -> Vec<u8> {
+    fn prefixed(self, message: &[u8]) -> Vec<u8> {
         [self.prefix(), message].concat()
     }
 }
@@ -94,12 +94,12 @@ pub(super) fn public_of(pair: &Ed25519KeyPair) -> PublicKey {
 
 /// Signs with any key pair, such as a token's.
 pub(super) fn sign_with(pair: &Ed25519KeyPair, purpose: Purpose, message: &[u8]) -> Signature {
-    Signature(pair.sign(&purpose.of(message)).as_ref().to_vec())
+    Signature(pair.sign(&purpose.prefixed(message)).as_ref().to_vec())
 }
 
 /// Returns true if `signature` is valid for this key, purpose and message.
 pub fn verify(key: &PublicKey, purpose: Purpose, message: &[u8], signature: &Signature) -> bool {
-    UnparsedPublicKey::new(&ED25519, key.0).verify(&purpose.of(message), &signature.0).is_ok()
+    UnparsedPublicKey::new(&ED25519, key.0).verify(&purpose.prefixed(message), &signature.0).is_ok()
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ALL: [Purpose; 4] = [Purpose::Datagram, Purpose::Word, Purpose::Join, Purpose::Token];
+    const ALL: [Purpose; 4] = [Purpose::Datagram, Purpose::NodeState, Purpose::Join, Purpose::Token];
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
@@ -129,7 +129,7 @@ mod tests {
         #[test]
         fn random_bytes_are_neither_signature_nor_key(bytes: Vec<u8>) {
             let key = NodeKey::generate();
-            prop_assert!(!verify(&key.public(), Purpose::Word, b"word", &Signature(bytes.clone())));
+            prop_assert!(!verify(&key.public(), Purpose::NodeState, b"word", &Signature(bytes.clone())));
             prop_assert!(NodeKey::from_pkcs8(&bytes).is_err());
         }
     }

@@ -37,7 +37,7 @@ use zeroize::Zeroizing;
 pub const MAX_CERTIFICATES: usize = 16;
 
 /// A certificate chain, leaf first, with its private key.
-pub struct Presented {
+pub struct TlsIdentity {
     /// DER, leaf first. The built-in CA's certificate comes last, for nodes that join with a token.
     pub chain: Vec<Vec<u8>>,
     /// PKCS#8. External certificates may also use PKCS#1 (RSA) or SEC1 (ECDSA).
@@ -57,7 +57,7 @@ pub enum Trust {
 /// A replaceable certificate and trust list. Clones share state.
 #[derive(Clone)]
 pub struct Credentials {
-    present: Arc<RwLock<Arc<Material>>>,
+    current: Arc<RwLock<Arc<Material>>>,
 }
 
 /// One immutable version of the credentials.
@@ -73,38 +73,38 @@ impl Credentials {
     /// # Errors
     /// The leaf has an invalid subject or does not match the key, *ring* cannot sign with the key,
     /// or a trusted certificate is not a CA.
-    pub fn new(presented: Option<Presented>, trust: Trust) -> Result<Self, TlsError> {
-        Ok(Self { present: Arc::new(RwLock::new(Arc::new(Material::new(presented, trust)?))) })
+    pub fn new(presented: Option<TlsIdentity>, trust: Trust) -> Result<Self, TlsError> {
+        Ok(Self { current: Arc::new(RwLock::new(Arc::new(Material::new(presented, trust)?))) })
     }
 
     /// Takes effect with the next handshake.
     ///
     /// # Errors
     /// As [`Credentials::new`]. The old credentials stay in use.
-    pub fn replace(&self, presented: Option<Presented>, trust: Trust) -> Result<(), TlsError> {
+    pub fn replace(&self, presented: Option<TlsIdentity>, trust: Trust) -> Result<(), TlsError> {
         let material = Arc::new(Material::new(presented, trust)?);
-        *self.present.write().unwrap_or_else(PoisonError::into_inner) = material;
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = material;
         Ok(())
     }
 
     /// The server configuration. It admits clients without a certificate; the RPC server decides
     /// what they may request.
     pub fn server(&self) -> Arc<ServerConfig> {
-        self.server_noting(&Arc::default())
+        self.server_recording(&Arc::default())
     }
 
     /// The client configuration.
     pub fn client(&self) -> Arc<ClientConfig> {
-        self.client_noting(&Arc::default())
+        self.client_recording(&Arc::default())
     }
 
     /// Like [`Credentials::server`], for one handshake. Records the client's leaf certificate.
-    pub(super) fn server_noting(&self, seen: &Arc<PeerLeaf>) -> Arc<ServerConfig> {
+    pub(super) fn server_recording(&self, peer_leaf: &Arc<PeerLeaf>) -> Arc<ServerConfig> {
         let material = self.material();
         let mut config = ServerConfig::builder_with_provider(material.provider.clone())
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")
-            .with_client_cert_verifier(material.verifier(seen))
+            .with_client_cert_verifier(material.verifier(peer_leaf))
             .with_cert_resolver(Arc::new(material.identity.clone()));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -112,13 +112,13 @@ impl Credentials {
     }
 
     /// Like [`Credentials::client`], for one handshake. Records the server's leaf certificate.
-    pub(super) fn client_noting(&self, seen: &Arc<PeerLeaf>) -> Arc<ClientConfig> {
+    pub(super) fn client_recording(&self, peer_leaf: &Arc<PeerLeaf>) -> Arc<ClientConfig> {
         let material = self.material();
         let mut config = ClientConfig::builder_with_provider(material.provider.clone())
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(material.verifier(seen))
+            .with_custom_certificate_verifier(material.verifier(peer_leaf))
             .with_client_cert_resolver(Arc::new(material.identity.clone()));
         config.resumption = Resumption::disabled();
         // SNI is sent in cleartext and is of no use here.
@@ -127,7 +127,7 @@ impl Credentials {
     }
 
     fn material(&self) -> Arc<Material> {
-        self.present.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -142,9 +142,9 @@ impl fmt::Debug for Credentials {
 }
 
 impl Material {
-    fn new(presented: Option<Presented>, trust: Trust) -> Result<Self, TlsError> {
+    fn new(presented: Option<TlsIdentity>, trust: Trust) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let identity = FixedCertificate(presented.map(|own| certified(&own.chain, &own.key)).transpose()?.map(Arc::new));
+        let identity = FixedCertificate(presented.map(|own| certified_key(&own.chain, &own.key)).transpose()?.map(Arc::new));
         let anchors = match trust {
             Trust::Authorities(authorities) => Anchors::roots(roots(&authorities)?, &provider)?,
             Trust::Pinned(pin) => Anchors::Pinned(pin),
@@ -152,9 +152,9 @@ impl Material {
         Ok(Self { provider, identity, anchors })
     }
 
-    fn verifier(&self, seen: &Arc<PeerLeaf>) -> Arc<Verifier> {
+    fn verifier(&self, peer_leaf: &Arc<PeerLeaf>) -> Arc<Verifier> {
         let algorithms = self.provider.signature_verification_algorithms;
-        Arc::new(Verifier { anchors: self.anchors.clone(), algorithms, seen: seen.clone() })
+        Arc::new(Verifier { anchors: self.anchors.clone(), algorithms, peer_leaf: peer_leaf.clone() })
     }
 }
 
@@ -179,18 +179,18 @@ impl ResolvesClientCert for FixedCertificate {
 }
 
 /// Validates a chain and its key.
-pub(super) fn certified(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKey, TlsError> {
+pub(super) fn certified_key(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKey, TlsError> {
     let leaf = chain.first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
     let certificate = Certificate::parse(leaf).map_err(|error| TlsError(error.to_string()))?;
-    within_limit(chain)?;
+    check_count(chain)?;
     for (at, der) in chain.iter().enumerate() {
-        certificate::read(der).map_err(|error| TlsError(format!("certificate {} of the chain: {error}", at + 1)))?;
+        certificate::parse_x509(der).map_err(|error| TlsError(format!("certificate {} of the chain: {error}", at + 1)))?;
     }
     let key = signing_key(key)?;
     let chain = chain.iter().map(|der| CertificateDer::from(der.clone())).collect();
-    let certified = CertifiedKey::new(chain, key);
-    if certified.keys_match().is_err() {
-        let public = certified
+    let certified_key = CertifiedKey::new(chain, key);
+    if certified_key.keys_match().is_err() {
+        let public = certified_key
             .key
             .public_key()
             .map_or_else(String::new, |public| format!(" (public key SHA-256: {})", fingerprint(&public)));
@@ -199,7 +199,7 @@ pub(super) fn certified(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKey, T
             certificate.fingerprint
         )));
     }
-    Ok(certified)
+    Ok(certified_key)
 }
 
 /// Parses a private key in any of the three formats, without leaving a copy in memory.
@@ -219,19 +219,19 @@ pub fn verify(chain: &[Vec<u8>], authorities: &[Vec<u8>], unix_s: u64) -> Result
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
     let anchors = Anchors::roots(roots(authorities)?, &provider)?;
-    within_limit(chain)?;
+    check_count(chain)?;
     let ders: Vec<CertificateDer<'_>> = chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
     let (leaf, others) = ders.split_first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
-    Verifier { anchors, algorithms, seen: Arc::default() }.both_sides(leaf, others, unix_s)
+    Verifier { anchors, algorithms, peer_leaf: Arc::default() }.verify_node_chain(leaf, others, unix_s)
 }
 
 /// Builds a root store, checking that each certificate is a CA.
 pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> {
-    within_limit(authorities)?;
+    check_count(authorities)?;
     let mut roots = RootCertStore::empty();
     for der in authorities {
         let bad = |why: &dyn fmt::Display| TlsError(format!("trusted certificate {} cannot be used: {why}", fingerprint(der)));
-        let x509 = certificate::read(der).map_err(|error| bad(&error))?;
+        let x509 = certificate::parse_x509(der).map_err(|error| bad(&error))?;
         if !certificate::is_authority(&x509) {
             return Err(bad(&"not a CA certificate (no basicConstraints CA:TRUE)"));
         }
@@ -240,7 +240,7 @@ pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> 
     Ok(roots)
 }
 
-fn within_limit(certificates: &[Vec<u8>]) -> Result<(), TlsError> {
+fn check_count(certificates: &[Vec<u8>]) -> Result<(), TlsError> {
     match certificates.len() {
         ..=MAX_CERTIFICATES => Ok(()),
         count => Err(TlsError(format!("{count} certificates exceed the limit of {MAX_CERTIFICATES}"))),

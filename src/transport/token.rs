@@ -21,12 +21,12 @@ pub const PIN_BYTES: usize = 16;
 
 const PREFIX: &str = "lvs1_";
 const SEED_BYTES: usize = 16;
-const CHECK_BYTES: usize = 4;
-const WHOLE_BYTES: usize = SEED_BYTES + PIN_BYTES + CHECK_BYTES;
+const CHECKSUM_BYTES: usize = 4;
+const TOKEN_BYTES: usize = SEED_BYTES + PIN_BYTES + CHECKSUM_BYTES;
 /// Base32 encodes 5 bits per character.
-const LETTERS: usize = (WHOLE_BYTES * 8).div_ceil(5);
+const ENCODED_CHARS: usize = (TOKEN_BYTES * 8).div_ceil(5);
 /// Domain separator for deriving the key from the seed.
-const KEY_OF: &[u8] = b"lvs-agent join token key 1\0";
+const KEY_DOMAIN: &[u8] = b"lvs-agent join token key 1\0";
 
 /// A join token, zeroed on drop. [`JoinToken::text`] is the secret; `Debug` shows only the ID.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct JoinToken {
 pub enum BadToken {
     /// The prefix is missing.
     #[error("this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token create` on a director")]
-    NotOne,
+    NotAToken,
     /// The length or checksum is wrong.
     #[error("the join token is damaged: copy the whole token again")]
     Damaged,
@@ -47,7 +47,7 @@ pub enum BadToken {
 
 impl JoinToken {
     /// Generates a token for the cluster whose CA has this fingerprint.
-    pub fn make(authority: Fingerprint) -> Self {
+    pub fn generate(authority: Fingerprint) -> Self {
         let mut seed = Zeroizing::new([0; SEED_BYTES]);
         SystemRandom::new().fill(&mut *seed).expect("the system RNG works");
         Self { seed, pin: pin_of(&authority) }
@@ -55,12 +55,12 @@ impl JoinToken {
 
     /// The token as text. This is the secret: show it once, and only to the requester.
     pub fn text(&self) -> Zeroizing<String> {
-        let mut bytes = Zeroizing::new([0; WHOLE_BYTES]);
+        let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
         bytes[..SEED_BYTES].copy_from_slice(&*self.seed);
         bytes[SEED_BYTES..][..PIN_BYTES].copy_from_slice(&self.pin);
-        let check = check_of(&bytes);
+        let check = checksum(&bytes);
         bytes[SEED_BYTES + PIN_BYTES..].copy_from_slice(&check);
-        let mut text = Zeroizing::new(String::with_capacity(PREFIX.len() + LETTERS));
+        let mut text = Zeroizing::new(String::with_capacity(PREFIX.len() + ENCODED_CHARS));
         text.push_str(PREFIX);
         BASE32_NOPAD.encode_append(&*bytes, &mut text);
         text.make_ascii_lowercase();
@@ -94,9 +94,9 @@ impl JoinToken {
 
     /// Derives the key pair from the seed.
     fn pair(&self) -> Ed25519KeyPair {
-        let mut text = Zeroizing::new([0; KEY_OF.len() + SEED_BYTES]);
-        text[..KEY_OF.len()].copy_from_slice(KEY_OF);
-        text[KEY_OF.len()..].copy_from_slice(&*self.seed);
+        let mut text = Zeroizing::new([0; KEY_DOMAIN.len() + SEED_BYTES]);
+        text[..KEY_DOMAIN.len()].copy_from_slice(KEY_DOMAIN);
+        text[KEY_DOMAIN.len()..].copy_from_slice(&*self.seed);
         Ed25519KeyPair::from_seed_unchecked(digest(&SHA256, &*text).as_ref()).expect("an Ed25519 seed is any 32 bytes")
     }
 }
@@ -104,14 +104,14 @@ impl JoinToken {
 impl FromStr for JoinToken {
     type Err = BadToken;
     fn from_str(text: &str) -> Result<Self, BadToken> {
-        let letters = text.trim().strip_prefix(PREFIX).ok_or(BadToken::NotOne)?;
-        if letters.len() != LETTERS {
+        let letters = text.trim().strip_prefix(PREFIX).ok_or(BadToken::NotAToken)?;
+        if letters.len() != ENCODED_CHARS {
             return Err(BadToken::Damaged);
         }
         let letters = Zeroizing::new(letters.to_ascii_uppercase());
-        let mut bytes = Zeroizing::new([0; WHOLE_BYTES]);
+        let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
         match BASE32_NOPAD.decode_mut(letters.as_bytes(), &mut *bytes) {
-            Ok(WHOLE_BYTES) if bytes[SEED_BYTES + PIN_BYTES..] == check_of(&bytes) => {}
+            Ok(TOKEN_BYTES) if bytes[SEED_BYTES + PIN_BYTES..] == checksum(&bytes) => {}
             _ => return Err(BadToken::Damaged),
         }
         let mut token = Self { seed: Zeroizing::new([0; SEED_BYTES]), pin: [0; PIN_BYTES] };
@@ -131,9 +131,9 @@ fn pin_of(authority: &Fingerprint) -> [u8; PIN_BYTES] {
     authority.0[..PIN_BYTES].try_into().expect("a fingerprint is 32 bytes")
 }
 
-fn check_of(bytes: &[u8; WHOLE_BYTES]) -> [u8; CHECK_BYTES] {
+fn checksum(bytes: &[u8; TOKEN_BYTES]) -> [u8; CHECKSUM_BYTES] {
     let digest = digest(&SHA256, &bytes[..SEED_BYTES + PIN_BYTES]);
-    digest.as_ref()[..CHECK_BYTES].try_into().expect("SHA-256 is 32 bytes")
+    digest.as_ref()[..CHECKSUM_BYTES].try_into().expect("SHA-256 is 32 bytes")
 }
 
 #[cfg(test)]
@@ -155,20 +155,20 @@ mod tests {
 
     #[test]
     fn token_pins_ca_and_signs_with_stored_key() {
-        let token = JoinToken::make(Fingerprint([7; 32]));
+        let token = JoinToken::generate(Fingerprint([7; 32]));
         assert!(token.is_for(&Fingerprint([7; 32])));
         assert!(!token.is_for(&Fingerprint([8; 32])));
         let read: JoinToken = format!(" \n{}\t\n", *token.text()).parse().unwrap();
         assert_eq!((read.id(), read.pin()), (token.id(), [7; 16]));
         assert!(node_key::verify(&token.public(), Purpose::Token, b"me", &read.sign(b"me")));
-        assert!(!node_key::verify(&JoinToken::make(Fingerprint([7; 32])).public(), Purpose::Token, b"me", &read.sign(b"me")));
+        assert!(!node_key::verify(&JoinToken::generate(Fingerprint([7; 32])).public(), Purpose::Token, b"me", &read.sign(b"me")));
     }
 
     #[test]
     fn copy_errors_are_distinguished() {
-        let text = JoinToken::make(Fingerprint([7; 32])).text();
-        assert_eq!("".parse::<JoinToken>().unwrap_err(), BadToken::NotOne);
-        assert_eq!("s3cret".parse::<JoinToken>().unwrap_err(), BadToken::NotOne);
+        let text = JoinToken::generate(Fingerprint([7; 32])).text();
+        assert_eq!("".parse::<JoinToken>().unwrap_err(), BadToken::NotAToken);
+        assert_eq!("s3cret".parse::<JoinToken>().unwrap_err(), BadToken::NotAToken);
         assert_eq!(text[..text.len() - 1].parse::<JoinToken>().unwrap_err(), BadToken::Damaged);
         assert_eq!(format!("{}a", *text).parse::<JoinToken>().unwrap_err(), BadToken::Damaged);
         assert!(text.to_uppercase().replace("LVS1_", "lvs1_").parse::<JoinToken>().is_ok());
@@ -176,8 +176,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_wrong_character_is_detected(at in 0..LETTERS, letter in "[a-z2-7]") {
-            let text = JoinToken::make(Fingerprint([7; 32])).text();
+        fn one_wrong_character_is_detected(at in 0..ENCODED_CHARS, letter in "[a-z2-7]") {
+            let text = JoinToken::generate(Fingerprint([7; 32])).text();
             let mut wrong = text.clone();
             wrong.replace_range(PREFIX.len() + at..=PREFIX.len() + at, &letter);
             prop_assert_eq!(wrong.parse::<JoinToken>().is_ok(), wrong == text);

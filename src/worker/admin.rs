@@ -2,24 +2,24 @@
 //! requests go to the worker's main loop.
 
 use super::{
-    answering::answering,
+    vip_conflicts::vip_conflicts,
     maintenance,
     member::{Member, Stage},
     node_maintenance_task,
-    orders::Order,
+    requests::WorkerRequest,
     own_counters_task::ZeroCounters,
     recovery_task,
-    refusals::refused,
+    errors::proposal_error,
     security, switchover_task, verify_task,
 };
-use lvs_api::{AdminError, ApplyOutcome, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceAnswer, NodeMaintenanceRequest, NodeTable, NodeZeroed, RecoverAnswer, RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverAnswer, SwitchoverRequest, TokenMade, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawAnswer, ZeroRequest, verification::Verification};
+use lvs_api::{AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, FinishResponse, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceResponse, NodeMaintenanceRequest, NodeTable, NodeZeroed, RecoverResponse, RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverResponse, SwitchoverRequest, CreatedToken, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification};
 use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}};
 use lvs_model::{shared::Shared, config::AgentConfig, codec, IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning}};
 use lvs_events::EventHistory;
 use lvs_dataplane::kernel::listing::{IpvsState, WantedConnections};
 use lvs_transport::token::JoinToken;
 use lvs_cluster::{members::Backup, raft::{Committed, ProposeError}};
-use crate::{status::{self, conditions::node::LocalProblem, warnings::warnings}, verify::{Answer, Question}};
+use crate::{status::{self, conditions::node::LocalProblem, warnings::warnings}, verify::{MachineResponse, MachineQuery}};
 use async_trait::async_trait;
 use std::{
     collections::BTreeMap,
@@ -35,14 +35,14 @@ use zeroize::Zeroizing;
 /// The admin API's backend.
 pub struct Agent {
     config: Arc<AgentConfig>,
-    seen: Seen,
-    orders: mpsc::Sender<Order>,
+    worker: WorkerState,
+    requests: mpsc::Sender<WorkerRequest>,
     /// Start times, by condition code, of the problems that last as long as this worker.
     first_seen: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 /// The worker state that the admin API reads.
-pub struct Seen {
+pub struct WorkerState {
     /// The version of the guard that started this worker.
     pub guard_version: String,
     /// Holds the running member, if any.
@@ -55,25 +55,25 @@ pub struct Seen {
 
 impl Agent {
     /// `orders` leads to the worker's main loop.
-    pub fn new(config: Arc<AgentConfig>, seen: Seen, orders: mpsc::Sender<Order>) -> Self {
-        Self { config, seen, orders, first_seen: Mutex::default() }
+    pub fn new(config: Arc<AgentConfig>, seen: WorkerState, orders: mpsc::Sender<WorkerRequest>) -> Self {
+        Self { config, worker: seen, requests: orders, first_seen: Mutex::default() }
     }
 
     fn member(&self) -> Result<Arc<Member>, AdminError> {
-        self.seen.stage.borrow().member()
+        self.worker.stage.borrow().member()
     }
 
     /// Only directors may change the cluster, so that a compromised real server cannot.
     fn director(&self) -> Result<Arc<Member>, AdminError> {
         let member = self.member()?;
-        security::must_be_director(&member.state(), &self.config.node)?;
+        security::require_director(&member.state(), &self.config.node)?;
         Ok(member)
     }
 
-    async fn order<T>(&self, make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> Order) -> Result<T, AdminError> {
+    async fn send_request<T>(&self, make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> WorkerRequest) -> Result<T, AdminError> {
         let (reply, answer) = oneshot::channel();
         let gone = || AdminError::Internal("the agent is stopping".to_owned());
-        self.orders.send(make(reply)).await.map_err(|_| gone())?;
+        self.requests.send(make(reply)).await.map_err(|_| gone())?;
         answer.await.map_err(|_| gone())?
     }
 }
@@ -93,14 +93,14 @@ impl RulesAdmin for Agent {
             },
             Err(why) => Status::without_member(self.config.node.clone(), &why),
         };
-        let (guard, program) = (self.seen.guard_version.clone(), build_info::version().to_owned());
+        let (guard, program) = (self.worker.guard_version.clone(), build_info::version().to_owned());
         let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
-        for problem in old_guard.into_iter().chain(self.seen.withdrawn.borrow().then_some(LocalProblem::Withdrawn)) {
+        for problem in old_guard.into_iter().chain(self.worker.withdrawn.borrow().then_some(LocalProblem::Withdrawn)) {
             let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
             status.add(&problem, *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())));
         }
-        status.guard_version = Some(self.seen.guard_version.clone());
-        status.no_fence.clone_from(&self.seen.no_fence.borrow());
+        status.guard_version = Some(self.worker.guard_version.clone());
+        status.no_fence.clone_from(&self.worker.no_fence.borrow());
         status
     }
 
@@ -127,10 +127,10 @@ impl RulesAdmin for Agent {
         let (state, view) = (member.state(), member.view());
         if state.level < Level::MAX {
             // Makes `plan` reject whatever `apply` would reject.
-            codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| refused(error.into()))?;
+            codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| proposal_error(error.into()))?;
         }
         let mut found = warnings(rules, &state, &view);
-        let answering = answering(&self.config.node, rules, &state, &view, &found).await;
+        let answering = vip_conflicts(&self.config.node, rules, &state, &view, &found).await;
         found.extend(answering);
         Ok(found)
     }
@@ -142,10 +142,10 @@ impl RulesAdmin for Agent {
             // Propose only the difference, since every node receives and processes the entry.
             let edit = RulesEdit::between(&state.rules, &rules);
             let change = Command::Edit { base_revision: state.revision, edit };
-            match member.raft().propose_and_see(change, CHANGE_DEADLINE).await {
+            match member.raft().propose_and_apply(change, CHANGE_DEADLINE).await {
                 // The configuration changed meanwhile. Without a base revision, overwrite it.
                 Err(ProposeError::Refused(CommandRefusal::Stale { .. })) if base.is_none() => {}
-                made => return made.map(apply_outcome).map_err(refused),
+                committed => return committed.map(apply_outcome).map_err(proposal_error),
             }
         }
         member.change(Command::Apply { base_revision: base, rules: rules.into() }).await.map(apply_outcome)
@@ -154,23 +154,23 @@ impl RulesAdmin for Agent {
 
 #[async_trait]
 impl ServersAdmin for Agent {
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceAnswer, AdminError> {
+    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError> {
         maintenance::change(&*self.director()?, request).await
     }
 
-    async fn maintained(&self) -> Result<MaintenanceList, AdminError> {
+    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
         maintenance::list(&*self.member()?).await
     }
 }
 
 #[async_trait]
 impl VipsAdmin for Agent {
-    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError> {
+    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverResponse, AdminError> {
         switchover_task::switch_over(&*self.director()?, request).await
     }
 
     /// As with `leave`, any member may request this for itself.
-    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceAnswer, AdminError> {
+    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceResponse, AdminError> {
         let me = &self.config.node;
         let is_own = request.node.as_ref().is_none_or(|node| node == me);
         let member = if is_own { self.member()? } else { self.director()? };
@@ -184,27 +184,27 @@ impl VipsAdmin for Agent {
 
 #[async_trait]
 impl MembersAdmin for Agent {
-    async fn init(&self, level: Level) -> Result<InitAnswer, AdminError> {
-        self.order(|reply| Order::Init(level, reply)).await
+    async fn init(&self, level: Level) -> Result<InitResponse, AdminError> {
+        self.send_request(|reply| WorkerRequest::Init(level, reply)).await
     }
 
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinAnswer, AdminError> {
+    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError> {
         let token = token.map(|text| text.parse::<JoinToken>()).transpose();
         let token = token.map_err(|error| AdminError::Invalid(error.to_string()))?;
-        self.order(|reply| Order::Join { seeds, token, reply }).await
+        self.send_request(|reply| WorkerRequest::Join { seeds, token, reply }).await
     }
 
     async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
         self.member()?;
-        self.order(|reply| Order::Leave { how, reply }).await
+        self.send_request(|reply| WorkerRequest::Leave { how, reply }).await
     }
 
-    async fn withdraw(&self) -> Result<WithdrawAnswer, AdminError> {
-        self.order(|reply| Order::Withdraw { reply }).await
+    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError> {
+        self.send_request(|reply| WorkerRequest::Withdraw { reply }).await
     }
 
     async fn restart_worker(&self) -> Result<(), AdminError> {
-        self.order(Order::RestartWorker).await
+        self.send_request(WorkerRequest::RestartWorker).await
     }
 
     async fn remove_node(&self, name: NodeName) -> Result<(), AdminError> {
@@ -234,7 +234,7 @@ impl LifecycleAdmin for Agent {
         Ok(status::upgrade::status(&member.state(), &member.view()))
     }
 
-    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError> {
+    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
         let (member, status) = (self.director()?, self.upgrade_status().await?);
         let (level, changed) = (status.max_level, status.level < status.max_level);
         let blockers: Vec<&str> = status.blockers().collect();
@@ -245,10 +245,10 @@ impl LifecycleAdmin for Agent {
             member.change(Command::RaiseLevel(level)).await?;
             tracing::info!(%level, "administrator finished the upgrade");
         }
-        Ok(FinishAnswer { level, changed })
+        Ok(FinishResponse { level, changed })
     }
 
-    async fn backup(&self) -> Result<BackupAnswer, AdminError> {
+    async fn backup(&self) -> Result<BackupResponse, AdminError> {
         let member = self.member()?;
         if !member.state().is_director(&self.config.node) {
             return Err(AdminError::Refused("only directors have the cluster's keys: run this on a director".to_owned()));
@@ -256,8 +256,8 @@ impl LifecycleAdmin for Agent {
         recovery_task::backup(member.raft(), &self.config).await
     }
 
-    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {
-        self.order(|reply| Order::Recover(backup.map(Box::new), reply)).await
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
+        self.send_request(|reply| WorkerRequest::Recover(backup.map(Box::new), reply)).await
     }
 }
 
@@ -268,8 +268,8 @@ impl MachinesAdmin for Agent {
     }
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
-        let answers = self.member()?.ask_machines(node, Question::Ipvs).await?;
-        let tables = answers.into_iter().map(|(node, answer)| match answer.and_then(Answer::ipvs) {
+        let answers = self.member()?.query_machines(node, MachineQuery::Ipvs).await?;
+        let tables = answers.into_iter().map(|(node, answer)| match answer.and_then(MachineResponse::ipvs) {
             Ok(table) => NodeTable { node, table, error: None },
             Err(error) => NodeTable { node, table: None, error: Some(error) },
         });
@@ -277,8 +277,8 @@ impl MachinesAdmin for Agent {
     }
 
     async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError> {
-        let answers = self.member()?.ask_machines(node, Question::IpvsState(wanted)).await?;
-        let states = answers.into_iter().map(|(node, answer)| match answer.and_then(Answer::ipvs_state) {
+        let answers = self.member()?.query_machines(node, MachineQuery::IpvsState(wanted)).await?;
+        let states = answers.into_iter().map(|(node, answer)| match answer.and_then(MachineResponse::ipvs_state) {
             Ok(state) => NodeIpvs { node, state, error: None },
             Err(error) => NodeIpvs { node, state: IpvsState::default(), error: Some(error) },
         });
@@ -300,8 +300,8 @@ impl MachinesAdmin for Agent {
 
 #[async_trait]
 impl SecurityAdmin for Agent {
-    async fn make_token(&self, request: TokenRequest) -> Result<TokenMade, AdminError> {
-        security::make_token(&*self.director()?, &self.config.node, request).await
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError> {
+        security::create_token(&*self.director()?, &self.config.node, request).await
     }
 
     async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError> {
@@ -320,7 +320,7 @@ impl SecurityAdmin for Agent {
         security::rotate_authority(&*self.director()?, &self.config).await
     }
 
-    async fn make_identity(&self, request: IdentityRequest) -> Result<IdentityMade, AdminError> {
+    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
         security::make_identity(&*self.director()?, &self.config, request).await
     }
 

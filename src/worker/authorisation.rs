@@ -8,18 +8,18 @@ use lvs_model::{Access, state::ClusterState};
 use tokio::sync::watch;
 
 /// Authorises callers against the cluster state at the time of each request.
-pub struct Membership {
+pub struct ClusterAuthoriser {
     stage: watch::Receiver<Stage>,
 }
 
-impl Membership {
+impl ClusterAuthoriser {
     /// `stage` holds the running member, if any.
     pub fn new(stage: watch::Receiver<Stage>) -> Self {
         Self { stage }
     }
 }
 
-impl Authoriser for Membership {
+impl Authoriser for ClusterAuthoriser {
     fn access(&self, certificate: &Certificate) -> Result<RemoteAdmin, String> {
         let member = self.stage.borrow().member().map_err(|why| why.to_string())?;
         access(&member.state(), certificate, BootClock.unix_now().as_secs())

@@ -28,12 +28,12 @@ impl ConditionBoard {
         let mut conditions: Vec<Condition> =
             problems.into_iter().map(|problem| Condition::local(&problem, &self.node, now)).collect();
         self.posted.send_if_modified(|posted| {
-            let former = posted.entry(source).or_default();
-            let starts: BTreeMap<ConditionKey, u64> = former.iter().map(|old| (old.key(), old.since_unix_ms)).collect();
+            let previous = posted.entry(source).or_default();
+            let starts: BTreeMap<ConditionKey, u64> = previous.iter().map(|old| (old.key(), old.since_unix_ms)).collect();
             for condition in &mut conditions {
                 condition.since_unix_ms = starts.get(&condition.key()).copied().unwrap_or(condition.since_unix_ms);
             }
-            std::mem::replace(former, conditions) != *former
+            std::mem::replace(previous, conditions) != *previous
         });
     }
 

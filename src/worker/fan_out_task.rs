@@ -16,17 +16,17 @@ mod word;
 pub use interfaces::interface_problems;
 pub use sources::Sources;
 
-use interfaces::{below_virtual_macs, interfaces};
+use interfaces::{virtual_mac_parents, interfaces};
 
 use super::{
-    assigned::Assigned, fitness::OwnFitness, hearings::FirstRound, observers_task::SharedObservers, path_grace::PathGrace,
+    assignment_cache::AssignmentCache, fitness::FitnessTracker, sync_restarts::FirstSyncRound, observers_task::SharedObservers, path_grace::PathGrace,
     projections,
 };
-use lvs_base::{rest::rest, clock::{BootClock, BothClocks, Clock}, tasks::{send_news, sleep_until_some}};
-use lvs_model::{config::AgentConfig, LessFitGroups, NodeName, Ownership, state::security::PeerKeys, verdict::{HeardVerdicts, Leaderless, Numberings, ToldWeights, Witnesses}};
-use lvs_cluster::{gossip::{Facts, NodeState}, members::gossip_seeds};
-use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupOrder};
-use lvs_health::{HealthInputs, own_vote::OwnVote, track::TrackFindings};
+use lvs_base::{debounce::debounce_interval, clock::{BootClock, BothClocks, Clock}, tasks::{send_if_changed, sleep_until_some}};
+use lvs_model::{config::AgentConfig, DegradedGroups, NodeName, Ownership, state::security::PeerKeys, verdict::{LocalVerdicts, Leaderless, TargetIndexes, DynamicWeights, ObserverPool}};
+use lvs_cluster::{gossip::{NodeInfo, NodeState}, members::gossip_seeds};
+use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
+use lvs_health::{HealthInputs, abstention::Abstention, track::TrackStates};
 use lvs_dataplane::reconcile::{ReconcileInputs, VipsReady};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +44,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Time a director waits for its first health result before deferring to other directors. Results
 /// normally arrive within a few gossip rounds.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_RESULTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The inputs of the other tasks.
 pub struct Sinks {
@@ -53,11 +53,11 @@ pub struct Sinks {
     /// Seed addresses, for gossip.
     pub seeds: watch::Sender<BTreeSet<SocketAddr>>,
     /// Authorised peers and their keys, for gossip.
-    pub speakers: watch::Sender<Arc<PeerKeys>>,
+    pub peer_keys: watch::Sender<Arc<PeerKeys>>,
     /// This node's state, for gossip.
-    pub word: watch::Sender<Arc<NodeState>>,
+    pub node_state: watch::Sender<Arc<NodeState>>,
     /// Target indexes with which gossip decodes other nodes' bitmaps.
-    pub numberings: watch::Sender<Numberings>,
+    pub target_indexes: watch::Sender<TargetIndexes>,
     /// Check assignments, for the health task.
     pub health: watch::Sender<HealthInputs>,
     pub reconcile: watch::Sender<ReconcileInputs>,
@@ -68,91 +68,91 @@ pub struct Sinks {
 pub struct FanOut {
     pub config: Arc<AgentConfig>,
     /// Static information that this node gossips about itself.
-    pub facts: Facts,
+    pub node_info: NodeInfo,
     pub sources: Sources,
     pub sinks: Sinks,
     /// The values last sent to the guard.
-    pub told: Told,
+    pub sent: SentToGuard,
     /// Since when the kernel has been programmed without any health result being known.
     pub uninformed_since: Option<Instant>,
     /// The observers of each target.
     pub observers: SharedObservers,
-    pub assigned: Assigned,
+    pub assignments: AssignmentCache,
     /// Tracks whether a Raft leader can commit verdicts.
     pub leaderless: Leaderless,
     /// This director's fitness for each VIP group.
-    pub fitness: OwnFitness,
+    pub fitness: FitnessTracker,
     /// Covers connections that can only be learnt from sync messages.
-    pub first_round: FirstRound,
+    pub first_sync_round: FirstSyncRound,
     /// Servers that stay in rotation although only this director cannot reach them.
     pub path_grace: PathGrace,
     /// Decides when this node abstains from voting servers down.
-    pub vote: OwnVote,
+    pub abstention: Abstention,
     /// Target indexes for the bitmap of healthy servers.
-    pub numberings: Numberings,
+    pub target_indexes: TargetIndexes,
     /// `None` before the first pass.
-    pub kept: Option<Kept>,
+    pub cache: Option<Cache>,
     /// Per-server changes are debounced until this time.
-    pub rests_until: Instant,
+    pub debounce_until: Instant,
 }
 
 /// Cached projections, valid until an input changes.
-pub struct Kept {
-    groups: Arc<Vec<GroupOrder>>,
+pub struct Cache {
+    groups: Arc<Vec<GroupSpec>>,
     in_place: Arc<BTreeMap<NodeName, VipsReady>>,
-    weights: Arc<ToldWeights>,
-    heard_verdicts: Option<Arc<HeardVerdicts>>,
+    weights: Arc<DynamicWeights>,
+    local_verdicts: Option<Arc<LocalVerdicts>>,
     ready: Option<bool>,
-    less_fit: Option<LessFitGroups>,
+    degraded: Option<DegradedGroups>,
     /// Set when interfaces have appeared or disappeared.
     is_stale: bool,
 }
 
 /// Poll interval for the presence of the VIP groups' interfaces.
-const LOOK: Duration = Duration::from_millis(500);
+const INTERFACE_POLL: Duration = Duration::from_millis(500);
 
 /// The values last sent to the guard, so that only changes are sent.
 #[derive(Default)]
-pub struct Told {
-    speakers: Option<Arc<PeerKeys>>,
-    groups: Option<Vec<GroupOrder>>,
+pub struct SentToGuard {
+    peer_keys: Option<Arc<PeerKeys>>,
+    groups: Option<Vec<GroupSpec>>,
     /// The inputs from which `groups` was derived.
-    weighed: Option<(Arc<Vec<GroupOrder>>, Arc<TrackFindings>, Ownership)>,
+    groups_inputs: Option<(Arc<Vec<GroupSpec>>, Arc<TrackStates>, Ownership)>,
     ready: Option<bool>,
-    less_fit: Option<LessFitGroups>,
+    degraded: Option<DegradedGroups>,
     absent: BTreeSet<String>,
 }
 
 impl FanOut {
     /// Runs until `shutdown`, or until the sender of an input is dropped.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
-        let mut look = interval(LOOK);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll = interval(INTERFACE_POLL);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            self.pass_on().await?;
-            self.rests_until = Instant::now() + rest(self.sources.own.borrow().len());
-            let (config, seen, rests_until) = (&self.config, &self.told.absent, &self.rests_until);
-            let patience_ends = self.uninformed_since.map(|since| since + PATIENCE).filter(|end| *end > Instant::now());
-            let judged = [self.fitness.deadline(), self.path_grace.deadline(), self.vote.deadline(), self.leaderless.deadline()];
-            let judged = judged.into_iter().chain([self.numberings.deadline(), self.first_round.deadline()]);
-            let judged = judged.flatten().map(|at| Instant::now() + (at - BootClock.now()));
-            let due = patience_ends.into_iter().chain(judged).min();
+            self.propagate().await?;
+            self.debounce_until = Instant::now() + debounce_interval(self.sources.observations.borrow().len());
+            let (config, seen, debounce_until) = (&self.config, &self.sent.absent, &self.debounce_until);
+            let timeout_at = self.uninformed_since.map(|since| since + FIRST_RESULTS_TIMEOUT).filter(|end| *end > Instant::now());
+            let deadlines = [self.fitness.deadline(), self.path_grace.deadline(), self.abstention.deadline(), self.leaderless.deadline()];
+            let deadlines = deadlines.into_iter().chain([self.target_indexes.deadline(), self.first_sync_round.deadline()]);
+            let deadlines = deadlines.flatten().map(|at| Instant::now() + (at - BootClock.now()));
+            let due = timeout_at.into_iter().chain(deadlines).min();
             let Sources {
                 state,
                 raft,
                 view,
-                own,
-                own_services,
+                observations: own,
+                self_reports: own_services,
                 runs_late,
                 ownership,
-                refused,
+                blockers: refused,
                 network,
                 neighbours,
                 report,
                 tracks,
-                refilled,
+                resynced: refilled,
                 moved_off,
-                holds,
+                key_inventory: holds,
                 replica,
                 vip_probes,
                 conditions,
@@ -165,7 +165,7 @@ impl FanOut {
                     return pending().await;
                 }
                 loop {
-                    look.tick().await;
+                    poll.tick().await;
                     if interfaces(&now, config).1 != *seen {
                         return;
                     }
@@ -174,15 +174,15 @@ impl FanOut {
             // Debounced, because these change constantly when many of thousands of servers fail.
             // The reconciler receives new verdicts directly.
             let of_servers = async {
-                if *rests_until > Instant::now() {
-                    sleep_until(*rests_until).await;
+                if *debounce_until > Instant::now() {
+                    sleep_until(*debounce_until).await;
                 }
                 tokio::select! {
-                    changed = again(state) => changed,
+                    changed = peek_changed(state) => changed,
                     changed = raft.changed() => changed,
-                    changed = again(view) => changed,
-                    changed = again(own) => changed,
-                    changed = again(report) => changed,
+                    changed = peek_changed(view) => changed,
+                    changed = peek_changed(own) => changed,
+                    changed = peek_changed(report) => changed,
                 }
             };
             // All arms are cancel-safe: a watch stays marked as changed until the next pass reads
@@ -190,24 +190,24 @@ impl FanOut {
             let changed = tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 () = interfaces_change => {
-                    self.kept.iter_mut().for_each(|kept| kept.is_stale = true);
+                    self.cache.iter_mut().for_each(|kept| kept.is_stale = true);
                     Ok(())
                 }
                 changed = of_servers => changed,
-                changed = again(own_services) => changed,
+                changed = peek_changed(own_services) => changed,
                 changed = runs_late.changed() => changed,
-                changed = again(ownership) => changed,
-                changed = again(refused) => changed,
-                changed = again(network) => changed,
-                changed = again(neighbours) => changed,
+                changed = peek_changed(ownership) => changed,
+                changed = peek_changed(refused) => changed,
+                changed = peek_changed(network) => changed,
+                changed = peek_changed(neighbours) => changed,
                 changed = tracks.changed() => changed,
                 changed = refilled.changed() => changed,
-                changed = again(moved_off) => changed,
-                changed = again(holds) => changed,
-                changed = again(replica) => changed,
-                changed = again(vip_probes) => changed,
-                changed = again(conditions) => changed,
-                changed = again(withdrawn) => changed,
+                changed = peek_changed(moved_off) => changed,
+                changed = peek_changed(holds) => changed,
+                changed = peek_changed(replica) => changed,
+                changed = peek_changed(vip_probes) => changed,
+                changed = peek_changed(conditions) => changed,
+                changed = peek_changed(withdrawn) => changed,
                 () = sleep_until_some(due) => Ok(()),
             };
             if changed.is_err() {
@@ -218,90 +218,90 @@ impl FanOut {
 
     /// Updates the outputs affected by changed inputs. The reconciler comes first, since it affects
     /// traffic.
-    async fn pass_on(&mut self) -> Result<(), GuardGone> {
+    async fn propagate(&mut self) -> Result<(), GuardGone> {
         let me = &self.config.node.clone();
-        let news = self.sources.news(self.kept.is_none());
+        let changed = self.sources.changes(self.cache.is_none());
         let state = self.sources.state.borrow_and_update().clone();
         let loaded = self.sources.raft.borrow_and_update().loaded && self.sources.replica.borrow().checked;
         let view = self.sources.view.borrow_and_update().clone();
-        let own = self.sources.own.borrow_and_update().clone();
+        let own = self.sources.observations.borrow_and_update().clone();
         let ownership = self.sources.ownership.borrow_and_update().clone();
         let report = self.sources.report.borrow_and_update().clone();
-        let heard = view.observer_reports();
-        let former = self.kept.take();
-        let (in_place, weights) = match &former {
-            Some(kept) if !news.state && !news.view => (kept.in_place.clone(), kept.weights.clone()),
-            _ => (Arc::new(projections::in_place(&view)), self.observers.weights(&state, &heard).await),
+        let reports = view.observer_reports();
+        let previous = self.cache.take();
+        let (in_place, weights) = match &previous {
+            Some(kept) if !changed.state && !changed.view => (kept.in_place.clone(), kept.weights.clone()),
+            _ => (Arc::new(projections::in_place(&view)), self.observers.weights(&state, &reports).await),
         };
-        let known = former.as_ref().filter(|_| !news.state && !news.view).and_then(|kept| kept.heard_verdicts.as_ref());
-        let heard_verdicts = self.heard_verdicts(&state, &heard, known, BootClock.now()).await;
-        let (less_fit, kept_whole) = self.fit((&state, &view, &own, &in_place), &heard, &report, BootClock.now());
+        let known = previous.as_ref().filter(|_| !changed.state && !changed.view).and_then(|kept| kept.local_verdicts.as_ref());
+        let local_verdicts = self.local_verdicts(&state, &reports, known, BootClock.now()).await;
+        let (degraded, kept_whole) = self.update_fitness((&state, &view, &own, &in_place), &reports, &report, BootClock.now());
         let roles = state.nodes.get(me).map_or_else(|| self.config.roles.clone(), |node| node.roles.clone());
         let inputs = ReconcileInputs {
             loaded,
             roles: roles.clone(),
             address: self.config.address.ip(),
             state: state.clone(),
-            in_place: in_place.clone(),
+            vips_ready: in_place.clone(),
             weights: weights.clone(),
             own: own.clone(),
-            heard_verdicts: heard_verdicts.clone().unwrap_or_default(),
-            is_leaderless: heard_verdicts.is_some(),
+            local_verdicts: local_verdicts.clone().unwrap_or_default(),
+            is_leaderless: local_verdicts.is_some(),
             ownership: ownership.clone(),
             in_transit: BTreeSet::new(),
             kept_whole,
             in_grace: self.path_grace.servers(),
             sync_interface: projections::sync_interface(&state, &self.config),
-            below_virtual_macs: below_virtual_macs(&state, &self.config),
+            virtual_mac_parents: virtual_mac_parents(&state, &self.config),
             directors: director_links::director_links(&roles, &state, &view),
         };
-        send_news(&self.sinks.reconcile, inputs);
-        let groups = match &former {
-            Some(kept) if !news.state && !kept.is_stale => kept.groups.clone(),
+        send_if_changed(&self.sinks.reconcile, inputs);
+        let groups = match &previous {
+            Some(kept) if !changed.state && !kept.is_stale => kept.groups.clone(),
             _ => Arc::new(self.groups(&state)),
         };
         // A VIP must be removed before its services.
-        self.tell_groups(loaded, &groups)?;
-        if news.state {
+        self.send_groups(loaded, &groups)?;
+        if changed.state {
             // The rest is slow with many servers, so let other tasks run first.
             yield_now().await;
-            let speakers = Arc::new(projections::speakers(&state));
-            self.tell_guard_who_speaks(&speakers)?;
-            send_news(&self.sinks.speakers, speakers);
-            send_news(&self.sinks.seeds, gossip_seeds(&state, me, &self.config.seeds));
+            let speakers = Arc::new(projections::peer_keys(&state));
+            self.send_peer_keys(&speakers)?;
+            send_if_changed(&self.sinks.peer_keys, speakers);
+            send_if_changed(&self.sinks.seeds, gossip_seeds(&state, me, &self.config.seeds));
         }
-        if news.state || news.view {
-            let witnesses = Witnesses::heard(&state, &heard);
-            let observers = self.observers.of(&state, &witnesses).await;
-            let assignments = self.assigned.to(me, &state, &witnesses, &observers).clone();
-            let peer_alarms = lvs_health::peer_alarms(me, &heard, &assignments);
-            let (silent, held) = (view.silent(), projections::held(&view));
-            let inputs = HealthInputs { assignments, peer_alarms, silent, in_place: in_place.clone(), held };
-            send_news(&self.sinks.health, inputs);
-            send_news(&self.sinks.live, witnesses.live);
+        if changed.state || changed.view {
+            let witnesses = ObserverPool::from_reports(&state, &reports);
+            let observers = self.observers.get(&state, &witnesses).await;
+            let assignments = self.assignments.update(me, &state, &witnesses, &observers).clone();
+            let peer_alarms = lvs_health::peer_alarms(me, &reports, &assignments);
+            let (silent, held) = (view.unreachable(), projections::held(&view));
+            let inputs = HealthInputs { assignments, peer_alarms, unreachable: silent, vips_ready: in_place.clone(), held };
+            send_if_changed(&self.sinks.health, inputs);
+            send_if_changed(&self.sinks.live, witnesses.live);
         }
         let ready = self.readiness(&state, &view, &report);
         let now = BothClocks { boot: BootClock.now(), unix: BootClock.unix_now() };
-        let is_renumbered = self.renumber(loaded, &state, now.boot).await;
-        let news_of_word = self.judge_vote(&heard, &own, now)
+        let is_renumbered = self.reindex(loaded, &state, now.boot).await;
+        let node_state_changed = self.update_abstention(&reports, &own, now)
             || is_renumbered
-            || news.state
-            || news.word
-            || former.as_ref().is_none_or(|kept| kept.is_stale || kept.ready != ready || kept.less_fit != less_fit);
-        if news_of_word {
-            let word = self.word(&roles, &groups, (ready, &less_fit), (&own, &ownership, &report));
-            send_news(&self.sinks.word, Arc::new(word));
+            || changed.state
+            || changed.node_state
+            || previous.as_ref().is_none_or(|kept| kept.is_stale || kept.ready != ready || kept.degraded != degraded);
+        if node_state_changed {
+            let word = self.node_state(&roles, &groups, (ready, &degraded), (&own, &ownership, &report));
+            send_if_changed(&self.sinks.node_state, Arc::new(word));
         }
         if loaded {
-            self.told.standing(&self.sinks.guard, ready, less_fit.as_ref())?;
+            self.sent.send_fitness_and_readiness(&self.sinks.guard, ready, degraded.as_ref())?;
         }
-        self.kept = Some(Kept { groups, in_place, weights, heard_verdicts, ready, less_fit, is_stale: false });
+        self.cache = Some(Cache { groups, in_place, weights, local_verdicts, ready, degraded, is_stale: false });
         Ok(())
     }
 }
 
 /// Waits for a change but leaves it marked as unseen, for the next pass to detect.
-async fn again<T>(source: &mut watch::Receiver<T>) -> Result<(), RecvError> {
+async fn peek_changed<T>(source: &mut watch::Receiver<T>) -> Result<(), RecvError> {
     let changed = source.changed().await;
     source.mark_changed();
     changed

@@ -10,14 +10,14 @@ pub mod status;
 pub mod verify;
 pub mod vip_probe;
 mod admin;
-mod answering;
-mod assigned;
+mod vip_conflicts;
+mod assignment_cache;
 mod authorisation;
-mod event_task;
+mod event_history_task;
 mod fan_out_task;
 mod fitness;
 pub mod handover;
-mod hearings;
+mod sync_restarts;
 mod machine_task;
 mod maintenance;
 mod mark_task;
@@ -28,22 +28,22 @@ mod network_task;
 mod node_maintenance_task;
 mod notify_task;
 mod observers_task;
-mod orders;
+mod requests;
 pub mod own_counters_task;
 pub mod own_vips_task;
-mod parcel_task;
+mod bulk_message_task;
 mod path_grace;
 mod projections;
 mod recovery_task;
-mod refill_task;
-mod refusals;
+mod connection_resync_task;
+mod errors;
 mod relocation_task;
 mod remote_task;
 mod replica_task;
 mod running;
 mod security;
 mod stall_task;
-mod standing;
+mod divergence;
 mod start;
 mod switchover_task;
 mod sync_flow;
@@ -51,21 +51,21 @@ mod sync_flow_task;
 mod table_load_task;
 mod verdict_task;
 mod verify_task;
-mod waiting;
-mod wires;
+mod start_retry;
+mod channels;
 mod withdraw_task;
 
 use lvs_base::{build_info, errors::with_sources, tasks::{TaskFault, Tasks}};
 use lvs_model::{config::AgentConfig, Level};
-use lvs_cluster::{gossip::BuildFacts, members::NodeIdentity};
+use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
 use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
-use lvs_health::io::script::{RunnerChannelError, ScriptRunner};
-use lvs_dataplane::kernel::io::address::is_here;
-use admin::{Agent, Seen};
+use lvs_health::io::script_client::{RunnerChannelError, ScriptRunner};
+use lvs_dataplane::kernel::io::address::is_local_address;
+use admin::{Agent, WorkerState};
 use member::{Member, Stage};
 use member_error::MemberError;
-use orders::{Entered, Order};
-use remote_task::Remote;
+use requests::{PendingEntry, WorkerRequest};
+use remote_task::RemoteApi;
 use running::{Ended, Running};
 use std::sync::Arc;
 use tokio::{
@@ -73,11 +73,11 @@ use tokio::{
     sync::{Notify, mpsc, watch},
 };
 use tokio_util::sync::CancellationToken;
-pub use waiting::Reread;
-use waiting::{Next, NotStarted, Waiting};
+pub use start_retry::Reread;
+use start_retry::{Next, NotStarted, StartRetry};
 
 /// Capacity of the API request queue. The API runs one change at a time, so at most one waits.
-const ORDERS: usize = 1;
+const REQUEST_QUEUE: usize = 1;
 
 /// A fatal worker error. The guard restarts the worker.
 #[derive(Debug, thiserror::Error)]
@@ -122,25 +122,25 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
     tasks.spawn("memory", &stop, memory_task::run(stop.clone()));
     let config = Arc::new(config);
-    let (stage, stage_seen) = watch::channel(Stage::Outside);
-    let (withdrawn, withdrawn_seen) = watch::channel(is_withdrawn());
-    let (orders_out, orders_in) = mpsc::channel(ORDERS);
+    let (stage, stage_rx) = watch::channel(Stage::Outside);
+    let (withdrawn, withdrawn_rx) = watch::channel(is_withdrawn());
+    let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
     let no_fence = guard.no_fence.clone();
-    let build = build_facts(&guard_version);
-    let seen = Seen { guard_version, stage: stage_seen.clone(), withdrawn: withdrawn_seen, no_fence };
-    let agent = Arc::new(Agent::new(config.clone(), seen, orders_out));
+    let build = build_info(&guard_version);
+    let seen = WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
+    let agent = Arc::new(Agent::new(config.clone(), seen, requests_tx));
     let serving = tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
-    let remote = Remote { admin: agent, gate: Arc::new(authorisation::Membership::new(stage_seen)) };
+    let remote = RemoteApi { admin: agent, authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)) };
     tracing::info!(node = %config.node, roles = %config.roles, version = build_info::version(), "worker started");
-    let life = Life { config, build, guard, scripts, remote, withdrawn, orders: orders_in, stop: stop.clone() };
-    let living = life.live(stage, reread);
-    tokio::pin!(living);
+    let life = Worker { config, build, guard, scripts, remote, withdrawn, requests: requests_rx, stop: stop.clone() };
+    let running_worker = life.run_until_stopped(stage, reread);
+    tokio::pin!(running_worker);
     // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
     let ended = tokio::select! {
-        ended = &mut living => ended,
+        ended = &mut running_worker => ended,
         fault = tasks.failed() => {
             stop.cancel();
-            living.await.and(Err(fault.into()))
+            running_worker.await.and(Err(fault.into()))
         }
     };
     stop.cancel();
@@ -150,45 +150,45 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
 }
 
 /// The resources of one worker process.
-struct Life {
+struct Worker {
     config: Arc<AgentConfig>,
-    build: BuildFacts,
+    build: BuildInfo,
     guard: GuardChannel,
     scripts: ScriptRunner,
-    remote: Remote,
+    remote: RemoteApi,
     /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
     withdrawn: watch::Sender<bool>,
-    orders: mpsc::Receiver<Order>,
+    requests: mpsc::Receiver<WorkerRequest>,
     stop: CancellationToken,
 }
 
-impl Life {
+impl Worker {
     /// Alternates between being outside a cluster and being a member. If the member cannot start,
     /// retries while the API reports the reason.
-    async fn live(mut self, stage: watch::Sender<Stage>, reread: Reread) -> Result<(), AgentError> {
+    async fn run_until_stopped(mut self, stage: watch::Sender<Stage>, reread: Reread) -> Result<(), AgentError> {
         let (config, stop) = (self.config.clone(), self.stop.clone());
-        let mut waiting = Waiting::new(&config, &reread, &stage, &stop);
+        let mut waiting = StartRetry::new(&config, &reread, &stage, &stop);
         loop {
-            let mut entered = None;
-            let (member, running) = match self.start(&stage, &mut entered).await {
+            let mut pending_entry = None;
+            let (member, running) = match self.start(&stage, &mut pending_entry).await {
                 Ok(Some(started)) => started,
                 Ok(None) => return Ok(()),
                 Err(why) => {
-                    if let Some(entered) = entered {
-                        entered.cannot_start(&with_sources(&why));
+                    if let Some(pending_entry) = pending_entry {
+                        pending_entry.cannot_start(&with_sources(&why));
                     }
-                    match waiting.wait(why, &self.guard, &mut self.orders, &self.withdrawn).await? {
-                        Next::Again => continue,
-                        Next::End => return Ok(()),
+                    match waiting.wait(why, &self.guard, &mut self.requests, &self.withdrawn).await? {
+                        Next::Retry => continue,
+                        Next::Exit => return Ok(()),
                     }
                 }
             };
             let raft = member.raft().clone();
             waiting.started(member, &self.guard).map_err(MemberError::from)?;
-            if let Some(entered) = entered {
-                entered.say_when_seen(raft);
+            if let Some(pending_entry) = pending_entry {
+                pending_entry.reply_when_applied(raft);
             }
-            let ended = running.until_ended(&mut self.orders, &self.stop).await;
+            let ended = running.until_ended(&mut self.requests, &self.stop).await;
             stage.send_replace(Stage::Outside);
             match ended? {
                 Ended::Stopped => return Ok(()),
@@ -207,37 +207,37 @@ impl Life {
     async fn start(
         &mut self,
         stage: &watch::Sender<Stage>,
-        entered: &mut Option<Entered>,
+        pending_entry: &mut Option<PendingEntry>,
     ) -> Result<Option<(Arc<Member>, Running)>, NotStarted> {
         let config = &self.config;
         let identity = match NodeIdentity::load(&config.data_dir)? {
             Some(identity) => identity,
             None => {
                 stage.send_replace(Stage::Outside);
-                match orders::outside(config, &mut self.orders, &self.stop).await {
+                match requests::serve_outside(config, &mut self.requests, &self.stop).await {
                     Some((identity, by)) => {
-                        *entered = Some(by);
+                        *pending_entry = Some(by);
                         identity
                     }
                     None => return Ok(None),
                 }
             }
         };
-        if !is_here(config.address.ip()) {
+        if !is_local_address(config.address.ip()) {
             return Err(NotStarted::Address(config.address.ip()));
         }
         tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
-        let who = (identity, self.build.clone());
-        Ok(Some(Member::start(config.clone(), who, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
+        let identity_and_build = (identity, self.build.clone());
+        Ok(Some(Member::start(config.clone(), identity_and_build, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
     }
 }
 
 /// A guard of another version does not report its supported levels, so it pins the node to the
 /// first.
-fn build_facts(guard_version: &str) -> BuildFacts {
+fn build_info(guard_version: &str) -> BuildInfo {
     let old_guard = (guard_version != build_info::version()).then(|| guard_version.to_owned());
     let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
-    BuildFacts { commit: build_info::commit().map(str::to_owned), max_level, old_guard }
+    BuildInfo { commit: build_info::commit().map(str::to_owned), max_level, old_guard }
 }
 
 fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentError> {

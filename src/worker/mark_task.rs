@@ -6,7 +6,7 @@
 use super::machine_task::Machine;
 use lvs_dataplane::kernel::{ServiceKey, io::{Firewall, Ipvs}};
 use lvs_model::{Listener, Problem, ServiceName, Severity, Subject};
-use lvs_base::tasks::{blocking, cost_of};
+use lvs_base::tasks::{blocking, cpu_time_of};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -47,7 +47,7 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
             let mut missing = never_hit(&machine).await;
             let mut pause = PERIOD;
             if !missing.is_empty() {
-                let (firewall, cost) = blocking(|| cost_of(Firewall::read)).await;
+                let (firewall, cost) = blocking(|| cpu_time_of(Firewall::read)).await;
                 missing.retain(|service| firewall.as_ref().is_ok_and(|firewall| firewall.cannot_set(service.mark)));
                 pause = pause.max(cost * PAUSE_PER_COST);
             }

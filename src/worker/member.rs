@@ -4,28 +4,28 @@ mod condition_task;
 mod status;
 
 use super::{
-    event_task::history,
+    event_history_task::history,
     handover::Handovers,
     machine_task::Machine,
     member_error::MemberError,
     own_counters_task::ZeroCounters,
     own_vips_task::{MoveVip, VipMoved},
-    refusals::refused,
-    remote_task::{self, Remote},
+    errors::proposal_error,
+    remote_task::{self, RemoteApi},
     running::Running,
     start::Parts,
-    wires::{Sink, Wires},
+    channels::{GuardMembership, Channels},
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE};
 use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}, tasks::Tasks};
 use lvs_model::{config::AgentConfig, NodeId, NodeName, Role, state::{ClusterState, Command, Target}, verdict::Observation};
-use lvs_events::{EventHistory, Troubles};
-use lvs_cluster::{gossip::{BuildFacts, ClusterView, Facts, KeyInventory}, members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task}, raft::{Committed, RaftNode, RaftView}};
+use lvs_events::{EventHistory, NotifyErrors};
+use lvs_cluster::{gossip::{BuildInfo, ClusterView, NodeInfo, KeyInventory}, members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task}, raft::{Committed, RaftNode, RaftView}};
 use lvs_vip::guard::{GuardChannel, GuardProblem};
-use lvs_health::io::script::ScriptRunner;
+use lvs_health::io::script_client::ScriptRunner;
 use lvs_dataplane::{kernel::io::{self as kernel, Linux}, reconcile::{Owned, ReconcileReport}};
 use lvs_transport::io::files;
-use crate::{status::conditions::StartTimes, verify::{Answer, Question}};
+use crate::{status::conditions::StartTimes, verify::{MachineResponse, MachineQuery}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
@@ -63,11 +63,11 @@ pub struct Member {
     state: watch::Receiver<Arc<ClusterState>>,
     raft_view: watch::Receiver<RaftView>,
     view: watch::Receiver<Arc<ClusterView>>,
-    own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     report: watch::Receiver<ReconcileReport>,
-    troubles: watch::Receiver<Vec<String>>,
-    seen_by_guard: watch::Receiver<Vec<GuardProblem>>,
-    unmoved: watch::Receiver<Troubles>,
+    renewal_errors: watch::Receiver<Vec<String>>,
+    guard_problems: watch::Receiver<Vec<GuardProblem>>,
+    hook_errors: watch::Receiver<NotifyErrors>,
     key_files: Arc<Mutex<()>>,
     machine: Machine,
     start_times: std::sync::Mutex<Arc<StartTimes>>,
@@ -101,18 +101,18 @@ impl Member {
     /// Commits a change and waits until this node has applied it, so that the next request sees it.
     /// Waiting for a configuration revision would not do, since most changes do not raise it.
     pub async fn change(&self, change: Command) -> Result<Committed, AdminError> {
-        self.raft().propose_and_see(change, CHANGE_DEADLINE).await.map_err(refused)
+        self.raft().propose_and_apply(change, CHANGE_DEADLINE).await.map_err(proposal_error)
     }
 
     /// Queries `node`, or by default all members (only directors, for IPVS queries). Fails if
     /// `node` is unknown.
-    pub async fn ask_machines(
+    pub async fn query_machines(
         &self,
         node: Option<NodeName>,
-        question: Question,
-    ) -> Result<Vec<(NodeName, Result<Answer, String>)>, AdminError> {
-        let asked = self.node_or_all(node, question.is_of_directors())?;
-        Ok(self.machine.ask(self.raft(), asked, question).await)
+        question: MachineQuery,
+    ) -> Result<Vec<(NodeName, Result<MachineResponse, String>)>, AdminError> {
+        let nodes = self.node_or_all(node, question.is_for_directors())?;
+        Ok(self.machine.query(self.raft(), nodes, question).await)
     }
 
     /// Resets the IPVS counters on `node`, or on every director. Fails if `node` is unknown.
@@ -121,8 +121,8 @@ impl Member {
         node: Option<NodeName>,
         order: &ZeroCounters,
     ) -> Result<Vec<(NodeName, Result<(), String>)>, AdminError> {
-        let asked = self.node_or_all(node, true)?;
-        Ok(self.machine.zero_counters(self.raft(), asked, order).await)
+        let nodes = self.node_or_all(node, true)?;
+        Ok(self.machine.zero_counters(self.raft(), nodes, order).await)
     }
 
     fn node_or_all(&self, node: Option<NodeName>, only_directors: bool) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
@@ -130,21 +130,21 @@ impl Member {
         if let Some(unknown) = node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
             return Err(AdminError::Invalid(format!("no node is named `{unknown}`: see `lvs-agent node list`")));
         }
-        let asked = state.nodes.values().filter(|record| match &node {
+        let nodes = state.nodes.values().filter(|record| match &node {
             Some(node) => *node == record.name,
             None => !only_directors || record.roles.has(Role::Director),
         });
-        Ok(asked.map(|record| (record.name.clone(), record.id)).collect())
+        Ok(nodes.map(|record| (record.name.clone(), record.id)).collect())
     }
 
     /// Queries the reachable directors. Also returns the names of the unreachable ones.
-    pub async fn ask_directors(&self, question: Question) -> (Vec<(NodeName, Result<Answer, String>)>, Vec<NodeName>) {
+    pub async fn query_directors(&self, question: MachineQuery) -> (Vec<(NodeName, Result<MachineResponse, String>)>, Vec<NodeName>) {
         let (state, view) = (self.state(), self.view());
-        let is_heard = |name: &NodeName| *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live);
-        let (heard, unheard): (Vec<_>, Vec<_>) = state.directors().partition(|record| is_heard(&record.name));
-        let asked = heard.into_iter().map(|record| (record.name.clone(), record.id)).collect();
-        let unheard = unheard.into_iter().map(|record| record.name.clone()).collect();
-        (self.machine.ask(self.raft(), asked, question).await, unheard)
+        let is_reachable = |name: &NodeName| *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live);
+        let (reachable, unreachable): (Vec<_>, Vec<_>) = state.directors().partition(|record| is_reachable(&record.name));
+        let nodes = reachable.into_iter().map(|record| (record.name.clone(), record.id)).collect();
+        let unreachable = unreachable.into_iter().map(|record| record.name.clone()).collect();
+        (self.machine.query(self.raft(), nodes, question).await, unreachable)
     }
 
     /// The events that reachable members recorded since `since_unix_ms`.
@@ -180,10 +180,10 @@ impl Member {
     /// disk.
     pub async fn start(
         config: Arc<AgentConfig>,
-        (identity, build): (NodeIdentity, BuildFacts),
+        (identity, build): (NodeIdentity, BuildInfo),
         guard: &mut GuardChannel,
         scripts: &ScriptRunner,
-        remote: &Remote,
+        remote: &RemoteApi,
         withdrawn: &watch::Sender<bool>,
     ) -> Result<(Arc<Self>, Running), MemberError> {
         if config.node != identity.name {
@@ -212,41 +212,41 @@ impl Member {
         };
         // This is the last fallible step, because it would have to be undone. Raft outlives the
         // tasks that use it, so it has its own token.
-        let membership_observer = Arc::new(Sink(guard.handle.clone()));
+        let membership_observer = Arc::new(GuardMembership(guard.handle.clone()));
         let cluster = ClusterMember::start(settings, membership_observer, live, CancellationToken::new()).await?;
         let raft = cluster.raft().clone();
-        let facts = Facts {
+        let facts = NodeInfo {
             roles: config.roles.clone(),
             addr: config.address,
             version: build_info::version().to_owned(),
             kernel: kernel::capabilities().await,
-            holds: KeyInventory::default(),
+            key_inventory: KeyInventory::default(),
             withdrawn: *withdrawn.borrow(),
             lacks_scripts: config.scripts.is_none(),
             build,
             replica: Default::default(),
         };
-        let wires = Wires::new(&config, &raft, facts.clone(), guard, withdrawn);
+        let channels = Channels::new(&config, &raft, facts.clone(), guard, withdrawn);
         let member = Arc::new(Self {
             config: config.clone(),
             cluster: cluster.clone(),
             state: raft.state(),
             raft_view: raft.view(),
-            view: wires.view.1.clone(),
-            own: wires.own.1.clone(),
-            report: wires.report.1.clone(),
-            troubles: wires.troubles.1.clone(),
-            seen_by_guard: guard.remarks.clone(),
-            unmoved: wires.unmoved.1.clone(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            report: channels.report.1.clone(),
+            renewal_errors: channels.renewal_errors.1.clone(),
+            guard_problems: guard.problems.clone(),
+            hook_errors: channels.hook_errors.1.clone(),
             key_files: Arc::default(),
-            machine: wires.machine(&config, &raft),
+            machine: channels.machine(&config, &raft),
             start_times: Default::default(),
         });
         let parts = Parts {
             config,
             identity,
             cluster,
-            facts,
+            node_info: facts,
             node_key: Arc::new(node_key),
             credentials,
             key_files: member.key_files.clone(),
@@ -266,8 +266,8 @@ impl Member {
         parts.tasks.spawn(
             "conditions",
             &parts.shutdown,
-            condition_task::run(member.clone(), wires.all_conditions.0.clone(), parts.shutdown.child_token()),
+            condition_task::run(member.clone(), channels.all_conditions.0.clone(), parts.shutdown.child_token()),
         );
-        Ok((member, parts.start(wires, generation)))
+        Ok((member, parts.start(channels, generation)))
     }
 }

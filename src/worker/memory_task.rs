@@ -7,17 +7,17 @@ use tokio_util::sync::CancellationToken;
 
 /// Pages still in use are reloaded within milliseconds. The first pass comes after startup, which
 /// is faster with large read-ahead.
-const EVERY: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until `shutdown`. Releases code and heap that were needed only once.
 pub async fn run(shutdown: CancellationToken) {
     let mut is_in_pieces = false;
-    while shutdown.run_until_cancelled(sleep(EVERY)).await.is_some() {
+    while shutdown.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
         if !is_in_pieces {
-            memory::load_in_small_pieces();
+            memory::split_program_mappings();
             is_in_pieces = true;
         }
-        memory::forget_program();
-        memory::give_back_free();
+        memory::drop_program_pages();
+        memory::trim_heap();
     }
 }

@@ -1,7 +1,7 @@
 //! Polls this node's interfaces, addresses, kernel modules and IPVS sysctls, for the warnings of
 //! `plan`.
 
-use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats, tasks::{Tasks, send_news}};
+use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles, tasks::{Tasks, send_if_changed}};
 use lvs_model::{config::AgentConfig, NodeNetwork, Role};
 use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, ipvs_sysctls, modules::Modules};
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 /// A manual change made just before `plan` may be missed for this long.
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls until `shutdown`, and publishes each change.
 pub fn start(tasks: &Tasks, config: Arc<AgentConfig>, shutdown: &CancellationToken) -> watch::Receiver<Option<NodeNetwork>> {
@@ -22,14 +22,14 @@ async fn run(config: Arc<AgentConfig>, out: watch::Sender<Option<NodeNetwork>>, 
     // Polling only reads, so it can be cancelled anywhere.
     tokio::select! {
         () = shutdown.cancelled() => {}
-        () = look(&config, out) => {}
+        () = poll(&config, out) => {}
     }
 }
 
-async fn look(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
-    let (mut failing, mut addresses, mut modules) = (Repeats::default(), None, Modules::default());
+async fn poll(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
+    let (mut failing, mut addresses, mut modules) = (LogThrottles::default(), None, Modules::default());
     loop {
-        match seen(&mut addresses, config.address.ip()).await {
+        match read_network(&mut addresses, config.address.ip()).await {
             Ok(mut now) => {
                 now.vips_on.clone_from(&config.interface);
                 now.called.clone_from(&config.interfaces);
@@ -37,7 +37,7 @@ async fn look(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
                 if config.roles.has(Role::Director) {
                     now.ipvs_sysctls = ipvs_sysctls();
                 }
-                send_news(&out, Some(now));
+                send_if_changed(&out, Some(now));
             }
             // Keep the last good result.
             Err(error) => {
@@ -46,11 +46,11 @@ async fn look(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
                 }
             }
         }
-        sleep(EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn seen(opened: &mut Option<Addresses>, agent: IpAddr) -> Result<NodeNetwork, AddressError> {
+async fn read_network(opened: &mut Option<Addresses>, agent: IpAddr) -> Result<NodeNetwork, AddressError> {
     let addresses = match opened.take() {
         Some(addresses) => addresses,
         None => Addresses::open()?,

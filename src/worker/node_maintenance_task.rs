@@ -1,7 +1,7 @@
 //! Puts a node into maintenance, evacuating it first, and takes it out again.
 
 use super::{member::Member, switchover_task::carry_out};
-use lvs_api::{AdminError, MovedGroup, NodeMaintenanceAnswer, NodeMaintenanceRequest};
+use lvs_api::{AdminError, MovedGroup, NodeMaintenanceResponse, NodeMaintenanceRequest};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, state::{Command, Target}};
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// A node in maintenance releases its remaining VIPs at once, and gossip reports that within a few
 /// rounds. VRRP takes longer if no router follows quickly.
-const EMPTY_WITHIN: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Turns maintenance on or off. The VIPs move first, each to a director that offered to take it;
 /// then the node stops being a candidate.
@@ -19,26 +19,26 @@ pub async fn change(
     member: &Member,
     me: &NodeName,
     request: NodeMaintenanceRequest,
-) -> Result<NodeMaintenanceAnswer, AdminError> {
+) -> Result<NodeMaintenanceResponse, AdminError> {
     let NodeMaintenanceRequest { node, on, force } = request;
     let node = node.unwrap_or_else(|| me.clone());
     let before = member.state();
     if !before.nodes.contains_key(&node) {
         return Err(AdminError::Invalid(format!("no node is named {node}: see `lvs-agent node list`")));
     }
-    let moves = if on { empty(member, &node, force).await? } else { Vec::new() };
+    let moves = if on { evacuate(member, &node, force).await? } else { Vec::new() };
     if on {
         // VRRP groups are still held, and move when the change is committed.
         member.handovers().prepare_successors(&node).await;
     }
     let at_unix_s = BootClock.unix_now().as_secs();
-    let made = member.change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s }).await?;
+    let committed = member.change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s }).await?;
     tracing::info!(%node, on, "administrator changed node maintenance");
     // The change is applied on this node by now.
     let state = member.state();
     let servers: Vec<Target> = if on {
         // Include servers that were already drained: their connections must end too.
-        let is_halted = |target: &Target| state.maintenance.get(target).is_some_and(|said| said.halt.is_some());
+        let is_halted = |target: &Target| state.maintenance.get(target).is_some_and(|entry| entry.halt.is_some());
         state.servers_of(&node).into_iter().filter(is_halted).collect()
     } else {
         before.nodes_in_maintenance.get(&node).into_iter().flat_map(|of| &of.drained).cloned().collect()
@@ -48,17 +48,17 @@ pub async fn change(
         warnings.extend(still_holding(member, &node).await);
     }
     let servers = servers.into_iter().map(Into::into).collect();
-    Ok(NodeMaintenanceAnswer { node, on, moves, servers, warnings, log_index: made.index })
+    Ok(NodeMaintenanceResponse { node, on, moves, servers, warnings, log_index: committed.index })
 }
 
 /// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node
 /// releases them.
-async fn empty(member: &Member, node: &NodeName, force: bool) -> Result<Vec<MovedGroup>, AdminError> {
-    let moved = match member.look(None, |sources| moves_off(sources, node, force)) {
+async fn evacuate(member: &Member, node: &NodeName, force: bool) -> Result<Vec<MovedGroup>, AdminError> {
+    let moved = match member.with_status_input(None, |sources| moves_off(sources, node, force)) {
         Ok(moves) => carry_out(member, moves).await,
         Err(why) => Err(why),
     };
-    match moved.and_then(|moved| all_taken(moved, &member.view())) {
+    match moved.and_then(|moved| check_taken(moved, &member.view())) {
         Err(AdminError::Refused(_) | AdminError::NoQuorum(_)) if force => Ok(Vec::new()),
         Err(AdminError::Refused(why)) => {
             Err(AdminError::Refused(format!("{why}; {node} was not put into maintenance: use --force to release its VIPs anyway")))
@@ -70,7 +70,7 @@ async fn empty(member: &Member, node: &NodeName, force: bool) -> Result<Vec<Move
 /// Checks that each move took effect. A director may offer to take a group and then fail, for
 /// example because its kernel rejects the address. The group then returns to the node, which must
 /// not be made to release it, unless a third director has taken it.
-fn all_taken(moved: Vec<MovedGroup>, view: &ClusterView) -> Result<Vec<MovedGroup>, AdminError> {
+fn check_taken(moved: Vec<MovedGroup>, view: &ClusterView) -> Result<Vec<MovedGroup>, AdminError> {
     let missing = moved.iter().find_map(|MovedGroup { group, from, to, confirmed_by, .. }| {
         let to = to.as_ref().filter(|to| !confirmed_by.contains(to) && !view.is_held_by_another(from, group))?;
         Some((to, group))
@@ -90,7 +90,7 @@ async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
         held.map(|(vip, _)| vip.to_string()).collect()
     };
     let mut view = member.views();
-    let is_empty = timeout(EMPTY_WITHIN, view.wait_for(|view| held(view).is_empty())).await.is_ok();
+    let is_empty = timeout(RELEASE_TIMEOUT, view.wait_for(|view| held(view).is_empty())).await.is_ok();
     let names = held(&member.view()).join(", ");
     (!is_empty && !names.is_empty()).then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
 }
@@ -113,11 +113,11 @@ mod tests {
             confirmed_by: confirmed_by.iter().map(|node| name(node)).collect(),
             connections: None,
         };
-        assert!(all_taken(vec![moved(&["d1", "d2"])], &ClusterView::default()).is_ok());
-        let refused = all_taken(vec![moved(&["d2"]), moved(&["d1"])], &ClusterView::default());
+        assert!(check_taken(vec![moved(&["d1", "d2"])], &ClusterView::default()).is_ok());
+        let refused = check_taken(vec![moved(&["d2"]), moved(&["d1"])], &ClusterView::default());
         assert!(matches!(&refused, Err(AdminError::Refused(why)) if why.contains("d2")), "{refused:?}");
         let holding = [("web".parse().unwrap(), Holding::Held { epoch: 2, since_unix_ms: 0 })].into();
         let third = NodeView { live: true, holding, ..NodeView::default() };
-        assert!(all_taken(vec![moved(&["d1"])], &ClusterView { nodes: [(name("d3"), third)].into() }).is_ok(), "d3 has it");
+        assert!(check_taken(vec![moved(&["d1"])], &ClusterView { nodes: [(name("d3"), third)].into() }).is_ok(), "d3 has it");
     }
 }

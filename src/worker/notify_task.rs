@@ -1,11 +1,11 @@
 //! Collects the cluster's events for the receivers of `[[notify]]`, and saves their progress.
 
-use super::{event_task::history, machine_task::Machine, projections};
-use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock, unix_ms}, tasks::{Tasks, blocking, send_news}};
+use super::{event_history_task::history, machine_task::Machine, projections};
+use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock, unix_ms}, tasks::{Tasks, blocking, send_if_changed}};
 use lvs_model::{config::AgentConfig, Condition, Event, NotifyTarget, notify::public_key};
-use lvs_events::{HandedOver, Notifier, delivery::{Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE, Sender, deliver_alerts, deliver_events}};
+use lvs_events::{ProgressByReceiver, Notifier, delivery::{Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE, Sender, deliver_alerts, deliver_events}};
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
-use lvs_health::io::script::ScriptRunner;
+use lvs_health::io::script_client::ScriptRunner;
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -15,23 +15,23 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Holds a [`HandedOver`].
+/// Holds a [`ProgressByReceiver`].
 const PROGRESS_FILE: &str = "notified.json";
 /// Holds the [`OpenAlerts`].
 const ALERTS_FILE: &str = "alerts.json";
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Older events are not sent after a restart.
-const OLDEST: Duration = Duration::from_secs(3600);
+const MAX_EVENT_AGE: Duration = Duration::from_secs(3600);
 /// An event may arrive this late if its node was unreachable or its clock is behind.
-const LATE: Duration = Duration::from_secs(600);
+const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
 /// After a start, wait this long for the other members: one of them may be the sender.
-const HEARD_WITHIN: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The other members are polled this often, and whenever something happens here.
 const POLL: Duration = Duration::from_secs(30);
 /// A second poll follows a start or an event, so that a standby learns the sender's progress.
 const POLL_AGAIN: Duration = Duration::from_secs(2);
 /// The minimum pause between two polls.
-const GAP: Duration = Duration::from_millis(500);
+const MIN_POLL_GAP: Duration = Duration::from_millis(500);
 
 /// The alerts that this node has fired and not resolved, by the key of their receiver.
 type OpenAlerts = BTreeMap<String, Vec<Alert>>;
@@ -60,7 +60,7 @@ pub struct Notifications {
     /// The conditions of `status`, once they are known.
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
     /// This node's progress, for the other members.
-    pub handed_over: watch::Sender<HandedOver>,
+    pub handed_over: watch::Sender<ProgressByReceiver>,
 }
 
 impl Notifications {
@@ -68,7 +68,7 @@ impl Notifications {
     pub async fn run(self, tasks: Tasks, shutdown: CancellationToken) {
         if self.config.notify.is_empty() {
             // An earlier release may have left a webhook's token in the file.
-            self.save(PROGRESS_FILE, &HandedOver::new()).await;
+            self.save(PROGRESS_FILE, &ProgressByReceiver::new()).await;
             return shutdown.cancelled().await;
         }
         shutdown.run_until_cancelled(self.poll(&tasks, &shutdown)).await;
@@ -76,24 +76,24 @@ impl Notifications {
 
     async fn poll(&self, tasks: &Tasks, shutdown: &CancellationToken) {
         let mut saved_alerts: OpenAlerts = self.load(ALERTS_FILE);
-        let progress: HandedOver = self.load(PROGRESS_FILE);
+        let progress: ProgressByReceiver = self.load(PROGRESS_FILE);
         let progress = progress.into_iter().map(|(key, progress)| (public_key(key), progress)).collect();
         let start = |target| self.start(target, &progress, &saved_alerts, tasks, shutdown);
         let mut receivers: Vec<Receiver> = self.config.notify.iter().map(start).collect();
         // The other members learn at once that this node has these receivers too.
         self.publish(&receivers, &mut saved_alerts).await;
         let (mut written, mut view) = (self.machine.events.count(), self.machine.view.clone());
-        let all_heard = |view: &Arc<ClusterView>| {
+        let all_reachable = |view: &Arc<ClusterView>| {
             self.machine.state.borrow().nodes.keys().all(|name| view.nodes.get(name).is_some_and(|node| node.live))
         };
-        let _ = timeout(HEARD_WITHIN, view.wait_for(all_heard)).await;
-        let (mut reach, mut rest) = (OLDEST, POLL_AGAIN);
+        let _ = timeout(PEER_TIMEOUT, view.wait_for(all_reachable)).await;
+        let (mut lookback, mut pause) = (MAX_EVENT_AGE, POLL_AGAIN);
         loop {
-            let heard = view.borrow_and_update().clone();
-            let (held, live) = (projections::held(&heard), heard.live());
+            let snapshot = view.borrow_and_update().clone();
+            let (held, live) = (projections::held(&snapshot), snapshot.live());
             written.borrow_and_update();
             let begin = receivers.iter().map(|receiver| receiver.notifier.query_from_unix_ms()).min().unwrap_or_default();
-            let late = unix_ms(BootClock.unix_now().saturating_sub(std::mem::replace(&mut reach, LATE)));
+            let late = unix_ms(BootClock.unix_now().saturating_sub(std::mem::replace(&mut lookback, MAX_EVENT_DELAY)));
             let (history, answers) = history(&self.machine, &self.raft, begin.max(late)).await;
             for Receiver { target, notifier, feed, .. } in &mut receivers {
                 let due = notifier.due(&history.events, &answers, &live);
@@ -104,15 +104,15 @@ impl Notifications {
                     }
                     Feed::Alerts(duty) => {
                         let recent = history.events.iter().filter(|event| event.unix_ms >= notifier.query_from_unix_ms());
-                        let momentary = Alert::of_events(target, &self.cluster_id, recent);
-                        send_news(duty, Some(Duty { is_sender: notifier.is_sender(), momentary }));
+                        let momentary = Alert::from_events(target, &self.cluster_id, recent);
+                        send_if_changed(duty, Some(Duty { is_sender: notifier.is_sender(), momentary }));
                     }
                 }
             }
-            sleep(GAP).await;
-            let again = sleep_until(Instant::now() + rest);
+            sleep(MIN_POLL_GAP).await;
+            let again = sleep_until(Instant::now() + pause);
             tokio::pin!(again);
-            rest = loop {
+            pause = loop {
                 self.publish(&receivers, &mut saved_alerts).await;
                 let deliveries = receivers.iter_mut().map(|receiver| Box::pin(receiver.delivery.changed()));
                 let delivered = futures_util::future::select_all(deliveries);
@@ -132,13 +132,13 @@ impl Notifications {
     fn start(
         &self,
         target: &NotifyTarget,
-        progress: &HandedOver,
+        progress: &ProgressByReceiver,
         open: &OpenAlerts,
         tasks: &Tasks,
         shutdown: &CancellationToken,
     ) -> Receiver {
         let (key, now) = (target.key(&self.machine.me), BootClock.unix_now());
-        let begin = progress.get(&key).map_or(unix_ms(now), |saved| saved.done_unix_ms).max(unix_ms(now.saturating_sub(OLDEST)));
+        let begin = progress.get(&key).map_or(unix_ms(now), |saved| saved.done_unix_ms).max(unix_ms(now.saturating_sub(MAX_EVENT_AGE)));
         let open = open.get(&key).cloned().unwrap_or_default();
         let (out, delivery) = watch::channel(Delivery { done_unix_ms: begin, open, problem: None });
         let (feed, task) = match Sender::new(&target.receiver, &self.scripts, self.config.address.ip()) {
@@ -159,7 +159,7 @@ impl Notifications {
 
     /// Posts failures, and shares and saves the progress.
     async fn publish(&self, receivers: &[Receiver], saved_alerts: &mut OpenAlerts) {
-        let (mut handed_over, mut alerts, mut problems) = (HandedOver::new(), OpenAlerts::new(), Vec::new());
+        let (mut handed_over, mut alerts, mut problems) = (ProgressByReceiver::new(), OpenAlerts::new(), Vec::new());
         for Receiver { target, key, notifier, delivery, .. } in receivers {
             let Delivery { done_unix_ms, open, problem } = delivery.borrow().clone();
             handed_over.insert(key.clone(), notifier.progress(done_unix_ms));
@@ -171,7 +171,7 @@ impl Notifications {
             }));
         }
         self.machine.conditions.set("notifications", problems);
-        if send_news(&self.handed_over, handed_over.clone()) {
+        if send_if_changed(&self.handed_over, handed_over.clone()) {
             self.save(PROGRESS_FILE, &handed_over).await;
         }
         if alerts != *saved_alerts {

@@ -1,27 +1,27 @@
 //! Computes the observers of all targets once for all tasks, off the main thread if that is slow.
 
-use lvs_model::{state::ClusterState, verdict::{KnownObservers, ObserverReports, TargetObservers, ToldWeights, Witnesses, observers_of_targets, told_weights}};
+use lvs_model::{state::ClusterState, verdict::{ObserverCache, ObserverReports, TargetObservers, DynamicWeights, ObserverPool, observers_of_targets, dynamic_weights}};
 use lvs_base::tasks::blocking;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// Each server costs one hash per member. This many take a few milliseconds.
-const MANY: usize = 50_000;
+const OFFLOAD_THRESHOLD: usize = 50_000;
 
 /// A cache of the observers of all targets. Clones share it.
 #[derive(Clone, Default)]
-pub struct SharedObservers(Arc<Mutex<KnownObservers>>);
+pub struct SharedObservers(Arc<Mutex<ObserverCache>>);
 
 impl SharedObservers {
     /// Returns the result of [`observers_of_targets`], as the same `Arc` while nothing changes.
     /// Concurrent callers wait for one computation. Cancel-safe: unfinished work is redone.
-    pub async fn of(&self, state: &Arc<ClusterState>, witnesses: &Witnesses) -> Arc<TargetObservers> {
+    pub async fn get(&self, state: &Arc<ClusterState>, witnesses: &ObserverPool) -> Arc<TargetObservers> {
         let mut known = self.0.lock().await;
         if let Some(observers) = known.get(state, witnesses) {
             return observers;
         }
         let servers: usize = state.rules.services.values().map(|service| service.checked_servers().count()).sum();
-        let observers = if servers * state.nodes.len() < MANY {
+        let observers = if servers * state.nodes.len() < OFFLOAD_THRESHOLD {
             observers_of_targets(state, witnesses)
         } else {
             let (state, witnesses) = (state.clone(), witnesses.clone());
@@ -32,14 +32,14 @@ impl SharedObservers {
 
     /// Returns the weights that checks report. Observers are computed only if some check reports a
     /// weight, so that other configurations do not wait for them. Cancel-safe.
-    pub async fn weights(&self, state: &Arc<ClusterState>, heard: &ObserverReports<'_>) -> Arc<ToldWeights> {
+    pub async fn weights(&self, state: &Arc<ClusterState>, reports: &ObserverReports<'_>) -> Arc<DynamicWeights> {
         let mut checks = state.rules.services.values().flat_map(|service| service.all_checks());
-        let observers = if checks.any(|check| check.kind.tells_weight()) {
-            self.of(state, &Witnesses::heard(state, heard)).await
+        let observers = if checks.any(|check| check.kind.reports_weight()) {
+            self.get(state, &ObserverPool::from_reports(state, reports)).await
         } else {
             Arc::default()
         };
-        Arc::new(told_weights(state, heard, &observers))
+        Arc::new(dynamic_weights(state, reports, &observers))
     }
 }
 
@@ -51,13 +51,13 @@ mod tests {
     #[tokio::test]
     async fn concurrent_callers_share_one_result() {
         let mut large = cluster();
-        let servers = (0..MANY / large.nodes.len()).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
+        let servers = (0..OFFLOAD_THRESHOLD / large.nodes.len()).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
         service(&mut large.rules).servers = servers.map(|server| (server.name.clone(), server)).collect();
         large.revision += 1;
-        let witnesses = Witnesses { live: large.nodes.keys().cloned().collect(), ..Witnesses::default() };
+        let witnesses = ObserverPool { live: large.nodes.keys().cloned().collect(), ..ObserverPool::default() };
         let shared = SharedObservers::default();
         for state in [cluster(), large].map(Arc::new) {
-            let (one, other) = tokio::join!(shared.of(&state, &witnesses), shared.of(&state, &witnesses));
+            let (one, other) = tokio::join!(shared.get(&state, &witnesses), shared.get(&state, &witnesses));
             assert!(Arc::ptr_eq(&one, &other));
             assert_eq!(*one, observers_of_targets(&state, &witnesses));
         }

@@ -2,16 +2,16 @@
 
 use lvs_base::errors::with_sources;
 use lvs_dataplane::kernel::{ServiceKey, io::Ipvs};
-use lvs_cluster::rpc::{Ask, Topic};
+use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 
 /// RPC to zero the counters of one service and its servers, or of all services.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ZeroCounters(pub Option<ServiceKey>);
 
-impl Ask for ZeroCounters {
-    const TOPIC: Topic = Topic::ZeroCounters;
-    type Answer = Result<(), String>;
+impl Rpc for ZeroCounters {
+    const TOPIC: Method = Method::ZeroCounters;
+    type Response = Result<(), String>;
 }
 
 /// Zeroes the counters on this machine.

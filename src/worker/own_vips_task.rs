@@ -2,16 +2,16 @@
 
 use lvs_vip::{guard::GuardHandle, lease::holder::OFFERS_WITHIN_TTLS};
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
-use lvs_cluster::rpc::{Ask, Topic};
+use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{sync::watch, time::timeout};
 
 /// The successor announces the VIP immediately; the former holder waits this long to see that.
-const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A VRRP successor follows within one advertisement interval. This caps the wait for long
 /// intervals.
-const FOLLOWED_WITHIN: Duration = Duration::from_secs(9);
+const MAX_VRRP_DELAY: Duration = Duration::from_secs(9);
 
 /// RPC that asks the holder of a VIP group to hand it to another director.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,9 +30,9 @@ pub struct VipMoved {
     pub nobody_had_it: Option<Duration>,
 }
 
-impl Ask for MoveVip {
-    const TOPIC: Topic = Topic::SwitchOver;
-    type Answer = Result<VipMoved, String>;
+impl Rpc for MoveVip {
+    const TOPIC: Method = Method::SwitchOver;
+    type Response = Result<VipMoved, String>;
 }
 
 /// The guard's channels that a switchover uses.
@@ -48,8 +48,8 @@ pub struct OwnVips {
 
 impl OwnVips {
     /// Hands over a group that this node holds. `rules` is the group's configuration.
-    pub async fn hand_over(&self, order: MoveVip, timing: TimingProfile, rules: Option<&VipGroup>) -> Result<VipMoved, String> {
-        let MoveVip { group, to, by_hand } = order;
+    pub async fn hand_over(&self, request: MoveVip, timing: TimingProfile, rules: Option<&VipGroup>) -> Result<VipMoved, String> {
+        let MoveVip { group, to, by_hand } = request;
         let (mut ownership, mut seen) = (self.ownership.clone(), self.switched_over.clone());
         seen.mark_unchanged();
         let holds = |ownership: &Ownership| ownership.get(&group).is_some_and(|holding| holding.is_held());
@@ -58,14 +58,14 @@ impl OwnVips {
         }
         let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
         self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
-        let patience = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
-        match timeout(patience, ownership.wait_for(|ownership| !holds(ownership))).await {
+        let offer_timeout = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
+        match timeout(offer_timeout, ownership.wait_for(|ownership| !holds(ownership))).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return Err("its guard process has exited".to_owned()),
             Err(_) => {
                 return Err(format!(
                     "the target did not offer to take over within {} ms: it is unreachable, not ready, or cannot reach a majority of the voters",
-                    patience.as_millis()
+                    offer_timeout.as_millis()
                 ));
             }
         }
@@ -75,14 +75,14 @@ impl OwnVips {
         }
         let announced = async {
             while seen.changed().await.is_ok() {
-                let news = seen.borrow_and_update().clone();
-                if let Some((_, nobody_had_it)) = news.filter(|(of, _)| *of == group) {
+                let latest = seen.borrow_and_update().clone();
+                if let Some((_, nobody_had_it)) = latest.filter(|(of, _)| *of == group) {
                     return Some(nobody_had_it);
                 }
             }
             None
         };
-        let nobody_had_it = match rules.and_then(announced_within) {
+        let nobody_had_it = match rules.and_then(announce_timeout) {
             Some(within) => timeout(within, announced).await.ok().flatten(),
             None => None,
         };
@@ -92,15 +92,15 @@ impl OwnVips {
 
 /// The time within which the successor's announcement is expected. `None` if the group has no
 /// addresses, or has a virtual MAC, whose announcements look like this node's own.
-fn announced_within(group: &VipGroup) -> Option<Duration> {
-    let is_heard = !group.addresses.is_empty() && group.virtual_mac().is_none();
-    is_heard.then(|| ANNOUNCED_WITHIN + followed_within(group))
+fn announce_timeout(group: &VipGroup) -> Option<Duration> {
+    let is_visible = !group.addresses.is_empty() && group.virtual_mac().is_none();
+    is_visible.then(|| ANNOUNCE_TIMEOUT + vrrp_delay(group))
 }
 
 /// The extra time that a VRRP successor needs. A lease successor needs none, because it has offered
 /// beforehand.
-pub fn followed_within(group: &VipGroup) -> Duration {
-    group.vrrp.as_ref().map_or(Duration::ZERO, |instance| instance.interval.min(FOLLOWED_WITHIN))
+pub fn vrrp_delay(group: &VipGroup) -> Duration {
+    group.vrrp.as_ref().map_or(Duration::ZERO, |instance| instance.interval.min(MAX_VRRP_DELAY))
 }
 
 #[cfg(test)]
@@ -112,7 +112,7 @@ mod tests {
     fn announcement_timeout_depends_on_vrrp_and_mac() {
         let by_vrrp = |instance| VipGroup { vrrp: Some(instance), ..vip("web", 1) };
         let interval = Duration::from_secs(40);
-        let within = |group: &VipGroup| announced_within(group).map(|within| within.as_secs());
+        let within = |group: &VipGroup| announce_timeout(group).map(|within| within.as_secs());
         assert_eq!(within(&vip("web", 1)), Some(1));
         assert_eq!(within(&by_vrrp(VrrpInstance::new(51))), Some(2));
         assert_eq!(within(&by_vrrp(VrrpInstance { interval, ..VrrpInstance::new(51) })), Some(10));

@@ -1,9 +1,9 @@
 //! Pure functions that derive the tasks' inputs from the replicated state and the gossip view.
 
-use lvs_model::{config::AgentConfig, Fitness, Holding, NodeId, NodeName, Obstacles, Ownership, PublicKey, RealServer, Role, SyncName, Track, VipGroup, VipName, node::guard_addr, state::{ClusterState, security::PeerKeys}};
-use lvs_cluster::gossip::{ClusterView, Facts, NodeState, NodeView};
-use lvs_vip::guard::protocol::GroupOrder;
-use lvs_health::track::{TrackFindings, added};
+use lvs_model::{config::AgentConfig, Fitness, Holding, NodeId, NodeName, HoldBlockers, Ownership, PublicKey, RealServer, Role, SyncName, Track, VipGroup, VipName, node::guard_addr, state::{ClusterState, security::PeerKeys}};
+use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
+use lvs_vip::guard::protocol::GroupSpec;
+use lvs_health::track::{TrackStates, priority_delta_of};
 use lvs_dataplane::{kernel::fence::Packets, reconcile::{ReconcileReport, VipsReady}};
 use crate::status::conditions::node::LocalProblem;
 use std::{
@@ -15,23 +15,23 @@ use std::{
 const WITHDRAWN: &str = "withdrawn by an administrator";
 /// Maximum gossip entries per VIP group: VIP readiness, holding, fitness, and whether it was moved
 /// away.
-const ENTRIES_OF_A_GROUP: usize = 4;
+const ENTRIES_PER_GROUP: usize = 4;
 /// The reason that a director gives for a group whose `only` excludes it.
-const NOT_NAMED: &str = "not listed in the group's `only`";
+const NOT_ALLOWED: &str = "not listed in the group's `only`";
 
 /// Maps each configured interface name to its local name. `[interfaces]` in agent.toml renames them
 /// individually; `interface` applies only if all groups use the same one.
 pub fn interfaces(state: &ClusterState, config: &AgentConfig) -> BTreeMap<String, String> {
     let named = state.rules.interfaces();
     let default = config.interface.as_deref().filter(|_| named.len() == 1);
-    let here = |called: &str| config.interfaces.get(called).map(String::as_str).or(default).unwrap_or(called).to_owned();
-    named.into_iter().map(|called| (called.to_owned(), here(called))).collect()
+    let here = |configured: &str| config.interfaces.get(configured).map(String::as_str).or(default).unwrap_or(configured).to_owned();
+    named.into_iter().map(|configured| (configured.to_owned(), here(configured))).collect()
 }
 
 /// The local name of the connection sync interface, if one is configured.
 pub fn sync_interface(state: &ClusterState, config: &AgentConfig) -> Option<String> {
-    let called = state.rules.ipvs.sync.as_ref()?.interface.as_ref()?;
-    Some(config.interfaces.get(called).unwrap_or(called).clone())
+    let configured = state.rules.ipvs.sync.as_ref()?.interface.as_ref()?;
+    Some(config.interfaces.get(configured).unwrap_or(configured).clone())
 }
 
 /// Reports an `interface` in agent.toml that is ignored because it is ambiguous.
@@ -53,12 +53,12 @@ pub fn unused_interface(state: &ClusterState, config: &AgentConfig) -> Option<Lo
 ///
 /// `interfaces` maps to local names. This node is no candidate for groups that need an `absent`
 /// interface. Nodes in maintenance are no candidates at all.
-pub fn guard_orders(
+pub fn group_specs(
     state: &ClusterState,
     me: &NodeName,
     interfaces: &BTreeMap<String, String>,
     absent: &BTreeSet<String>,
-) -> Vec<GroupOrder> {
+) -> Vec<GroupSpec> {
     let mut directors: Vec<(NodeId, &NodeName)> = state.directors().map(|node| (node.id, &node.name)).collect();
     directors.sort_by_key(|(_, name)| *name);
     let own = state.nodes.get(me).map(|node| node.id);
@@ -66,7 +66,7 @@ pub fn guard_orders(
     groups
         .map(|(position, group)| {
             let mut directors = directors.clone();
-            let position = first_together(&state.rules.vips, group).unwrap_or(position);
+            let position = sync_group_position(&state.rules.vips, group).unwrap_or(position);
             let first = position.checked_rem(directors.len()).unwrap_or(0);
             directors.rotate_left(first);
             let named = directors.iter().map(|(_, name)| *name).filter(|name| group.preference.allows(name));
@@ -75,19 +75,19 @@ pub fn guard_orders(
             directors.sort_by_key(|(_, name)| group.preference.rank(name));
             let may = |name: &NodeName| group.preference.allows(name) && !state.is_in_maintenance(name);
             let mut candidates: Vec<NodeId> = directors.into_iter().filter(|(_, name)| may(name)).map(|(id, _)| id).collect();
-            let group = group.with_interfaces(|called| interfaces.get(called).map_or(called, String::as_str).to_owned());
+            let group = group.with_interfaces(|configured| interfaces.get(configured).map_or(configured, String::as_str).to_owned());
             if group.interfaces().into_iter().any(|interface| absent.contains(interface)) {
                 candidates.retain(|id| Some(*id) != own);
             }
             let packets = packets(state, me, &group.name);
-            let is_silent = is_silent(state, me, &group.name);
-            GroupOrder { group, candidates, packets, is_silent, priority }
+            let suppresses_arp = suppresses_arp(state, me, &group.name);
+            GroupSpec { group, candidates, packets, is_silent: suppresses_arp, priority }
         })
         .collect()
 }
 
 /// The position of the first group in this group's VRRP sync group, if it has one.
-fn first_together(groups: &BTreeMap<VipName, VipGroup>, group: &VipGroup) -> Option<usize> {
+fn sync_group_position(groups: &BTreeMap<VipName, VipGroup>, group: &VipGroup) -> Option<usize> {
     let sync = sync_of(group)?;
     groups.values().position(|other| sync_of(other) == Some(sync))
 }
@@ -101,18 +101,18 @@ fn sync_of(group: &VipGroup) -> Option<&SyncName> {
 ///
 /// If `ownership` shows this node as MASTER and a track has no result yet, the priority stays at
 /// least as high as under the previous worker.
-pub fn weigh(orders: &mut [GroupOrder], tracks: &[Track], findings: &TrackFindings, ownership: &Ownership) {
+pub fn apply_tracks(specs: &mut [GroupSpec], tracks: &[Track], findings: &TrackStates, ownership: &Ownership) {
     let mut together = BTreeMap::<SyncName, Vec<VipName>>::new();
-    for GroupOrder { group, .. } in orders.iter() {
+    for GroupSpec { group, .. } in specs.iter() {
         if let Some(sync) = sync_of(group) {
             together.entry(sync.clone()).or_default().push(group.name.clone());
         }
     }
-    for GroupOrder { group, priority, .. } in orders.iter_mut().filter(|order| order.group.vrrp.is_some()) {
+    for GroupSpec { group, priority, .. } in specs.iter_mut().filter(|spec| spec.group.vrrp.is_some()) {
         let alone = std::slice::from_ref(&group.name);
         let groups = sync_of(group).and_then(|sync| together.get(sync)).map_or(alone, Vec::as_slice);
-        let concerned = || tracks.iter().filter(|track| groups.iter().any(|group| track.concerns(group)));
-        *priority = priority.with_tracks(added(concerned(), findings));
+        let concerned = || tracks.iter().filter(|track| groups.iter().any(|group| track.applies_to(group)));
+        *priority = priority.with_tracks(priority_delta_of(concerned(), findings));
         let is_known = concerned().all(|track| findings.contains_key(&track.name));
         if let Some(Holding::Master { priority: before, .. }) = ownership.get(&group.name).filter(|_| !is_known) {
             *priority = priority.with_tracks(before.saturating_sub(priority.well).into());
@@ -126,7 +126,7 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
     let Some(node) = state.nodes.get(me) else { return Packets::Stop };
     let mut services = state.rules.services.values().filter(|service| service.vip == *group).peekable();
     let forwards = services.peek().is_some();
-    let serves = services.any(|service| service.servers.values().any(|server| state.is_at(server, node.addr.ip())));
+    let serves = services.any(|service| service.servers.values().any(|server| state.is_server_at(server, node.addr.ip())));
     match (forwards, serves) {
         (_, true) if node.roles.has(Role::RealServer) => Packets::Take,
         // A director that serves the group itself has its services in IPVS only while it holds the
@@ -137,31 +137,31 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
 }
 
 /// Returns true if this node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
-fn is_silent(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
+fn suppresses_arp(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
     let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else { return false };
-    let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_at(server, node.addr.ip());
+    let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_server_at(server, node.addr.ip());
     let mut services = state.rules.services.values().filter(|service| service.vip == *group);
     services.any(|service| service.servers.values().any(is_here))
 }
 
 /// The reasons why this director cannot take each group: `only`, an `absent` interface, the guard's
 /// failed attempts, or being `unready`.
-pub fn obstacles(
-    groups: &[GroupOrder],
+pub fn hold_blockers(
+    groups: &[GroupSpec],
     me: &NodeName,
     absent: &BTreeSet<String>,
-    refused: Obstacles,
-    unready: Option<String>,
-) -> Obstacles {
-    let lacking = groups.iter().filter_map(|GroupOrder { group, .. }| {
+    refused: HoldBlockers,
+    not_ready_reason: Option<String>,
+) -> HoldBlockers {
+    let lacking = groups.iter().filter_map(|GroupSpec { group, .. }| {
         let missing = group.interfaces().into_iter().find(|interface| absent.contains(*interface))?;
         Some((group.name.clone(), format!("interface {missing} is missing")))
     });
-    let unready = unready.iter().flat_map(|why| groups.iter().map(|order| (order.group.name.clone(), why.clone())));
-    let others = groups.iter().filter(|order| !order.group.preference.allows(me));
-    let others = others.map(|order| (order.group.name.clone(), NOT_NAMED.to_owned()));
+    let not_ready_reason = not_ready_reason.iter().flat_map(|why| groups.iter().map(|spec| (spec.group.name.clone(), why.clone())));
+    let others = groups.iter().filter(|spec| !spec.group.preference.allows(me));
+    let others = others.map(|spec| (spec.group.name.clone(), NOT_ALLOWED.to_owned()));
     // Later entries replace earlier ones, so the most specific cause wins.
-    unready.chain(refused).chain(lacking).chain(others).collect()
+    not_ready_reason.chain(refused).chain(lacking).chain(others).collect()
 }
 
 /// The reason to report if this director is in maintenance.
@@ -170,7 +170,7 @@ pub fn in_maintenance(state: &ClusterState, me: &NodeName) -> Option<String> {
 }
 
 /// The reason why this director is not ready; `None` if it is.
-pub fn unready(ready: Option<bool>, report: &ReconcileReport) -> Option<String> {
+pub fn not_ready_reason(ready: Option<bool>, report: &ReconcileReport) -> Option<String> {
     if ready == Some(true) {
         return None;
     }
@@ -182,27 +182,27 @@ pub fn unready(ready: Option<bool>, report: &ReconcileReport) -> Option<String> 
 }
 
 /// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.
-pub fn withdrawn(word: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {
+pub fn withdrawn(node_state: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {
     let own = config.address.ip();
     let services = state.rules.services.values();
-    let served = services.filter(|service| service.servers.values().any(|server| state.is_at(server, own)));
-    let served = served.map(|service| service.vip.clone()).chain(word.in_place.keys().cloned());
-    let directs = word.facts.roles.has(Role::Director);
+    let served = services.filter(|service| service.servers.values().any(|server| state.is_server_at(server, own)));
+    let served = served.map(|service| service.vip.clone()).chain(node_state.in_place.keys().cloned());
+    let directs = node_state.info.roles.has(Role::Director);
     let groups = state.rules.vips.keys().filter(|_| directs);
     NodeState {
         in_place: served.map(|vip| (vip, Err(WITHDRAWN.to_owned()))).collect(),
-        obstacles: groups.map(|vip| (vip.clone(), WITHDRAWN.to_owned())).collect(),
+        hold_blockers: groups.map(|vip| (vip.clone(), WITHDRAWN.to_owned())).collect(),
         vip_probes: Default::default(),
         conditions: Vec::new(),
         informed: false,
-        facts: Facts { withdrawn: true, ..word.facts.clone() },
-        ..word
+        info: NodeInfo { withdrawn: true, ..node_state.info.clone() },
+        ..node_state
     }
 }
 
 /// Returns a warning if this is the last reachable director in service.
-pub fn undirected(state: &ClusterState, view: &ClusterView, me: &NodeName) -> Option<String> {
-    let serves = |node: &NodeView| node.live && !node.facts.as_ref().is_some_and(|facts| facts.withdrawn);
+pub fn last_director_warning(state: &ClusterState, view: &ClusterView, me: &NodeName) -> Option<String> {
+    let serves = |node: &NodeView| node.live && !node.info.as_ref().is_some_and(|facts| facts.withdrawn);
     let mut others = view.nodes.iter().filter(|(name, _)| *name != me && !state.is_in_maintenance(name));
     let others = others.any(|(name, node)| state.is_director(name) && serves(node));
     (state.is_director(me) && !others && !state.rules.vips.is_empty()).then(|| {
@@ -211,37 +211,37 @@ pub fn undirected(state: &ClusterState, view: &ClusterView, me: &NodeName) -> Op
 }
 
 /// The peers that may gossip, and their keys.
-pub fn speakers(state: &ClusterState) -> PeerKeys {
+pub fn peer_keys(state: &ClusterState) -> PeerKeys {
     let members = state.nodes.values().map(|node| (node.id, (node.addr, node.key)));
     let names = state.nodes.values().map(|node| (node.name.clone(), node.id));
     let keyring = state.security.keyring.clone();
-    PeerKeys { keyring, members: members.collect(), names: names.collect(), entries: entries(state) }
+    PeerKeys { keyring, members: members.collect(), names: names.collect(), entries: max_entries(state) }
 }
 
 /// The limit on entries in a node's state: one per checked server and a few per VIP group.
-fn entries(state: &ClusterState) -> usize {
+fn max_entries(state: &ClusterState) -> usize {
     let checked = state.rules.services.values().map(|service| service.checked_servers().count());
-    checked.sum::<usize>() + ENTRIES_OF_A_GROUP * state.rules.vips.len()
+    checked.sum::<usize>() + ENTRIES_PER_GROUP * state.rules.vips.len()
 }
 
 /// The guards' addresses and keys. Guards use their own port.
-pub fn guards(speakers: &PeerKeys) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
-    speakers.members.iter().map(|(id, (addr, key))| (*id, (guard_addr(*addr), *key))).collect()
+pub fn guards(peer_keys: &PeerKeys) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
+    peer_keys.members.iter().map(|(id, (addr, key))| (*id, (guard_addr(*addr), *key))).collect()
 }
 
 /// Returns true if another reachable director has health results.
-pub fn informed_directors(state: &ClusterState, view: &ClusterView, me: &NodeName) -> bool {
+pub fn has_informed_director(state: &ClusterState, view: &ClusterView, me: &NodeName) -> bool {
     let holds_some = |name: &NodeName| state.is_director(name) && !state.is_in_maintenance(name);
     view.nodes.iter().any(|(name, node)| name != me && node.live && node.informed && holds_some(name))
 }
 
 /// Returns true if another director with a higher fitness could take the group now.
-pub fn fitter_director(state: &ClusterState, view: &ClusterView, me: &NodeName, group: &VipName, fitness: Fitness) -> bool {
+pub fn has_fitter_director(state: &ClusterState, view: &ClusterView, me: &NodeName, group: &VipName, fitness: Fitness) -> bool {
     view.nodes.iter().filter(|(name, node)| *name != me && node.live && state.is_director(name)).any(|(_, node)| {
-        let in_service = node.facts.as_ref().is_some_and(|facts| !facts.withdrawn);
-        let of_node = node.less_fit.get(group).map_or(Fitness::WELL, |less| less.fitness);
+        let in_service = node.info.as_ref().is_some_and(|facts| !facts.withdrawn);
+        let of_node = node.degraded.get(group).map_or(Fitness::FULL, |less| less.fitness);
         // A director that has just started has not reported on the group yet.
-        in_service && node.holding.contains_key(group) && !node.obstacles.contains_key(group) && of_node > fitness
+        in_service && node.holding.contains_key(group) && !node.hold_blockers.contains_key(group) && of_node > fitness
     })
 }
 

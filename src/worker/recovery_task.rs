@@ -1,7 +1,7 @@
 //! The worker's side of `backup` and `recover`.
 
-use super::refusals::wrong;
-use lvs_api::{AdminError, BackupAnswer, RecoverAnswer};
+use super::errors::refusal_from;
+use lvs_api::{AdminError, BackupResponse, RecoverResponse};
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}};
 use lvs_model::config::AgentConfig;
 use lvs_cluster::{gossip::ClusterView, members::{Backup, NodeIdentity, RecoverError, Recovery}, raft::RaftNode};
@@ -13,7 +13,7 @@ fn internal(error: &dyn std::error::Error) -> AdminError {
 }
 
 /// Backs up this director's replica. It needs no quorum, since that is when a backup matters most.
-pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupAnswer, AdminError> {
+pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupResponse, AdminError> {
     let applied = raft.applied().borrow().clone();
     let state = applied.state.clone();
     let mut authorities = Vec::new();
@@ -28,7 +28,7 @@ pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupAnswe
     let (me, now) = (config.node.clone(), BootClock.unix_now().as_secs());
     let encoded = spawn_blocking(move || Backup::encode(&applied, &authorities, &me, now)).await;
     let bytes = encoded.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
-    Ok(BackupAnswer::new(&bytes, raft.view().borrow().quorum))
+    Ok(BackupResponse::new(&bytes, raft.view().borrow().quorum))
 }
 
 /// Checks a recovery on a running member.
@@ -44,31 +44,31 @@ pub async fn prepare_inside(
     }
     let applied = raft.applied().borrow().clone();
     let mut directors = view.others(&config.node).filter(|(name, _)| applied.state.is_director(name));
-    let ahead = directors.find(|(_, node)| node.facts.as_ref().is_some_and(|facts| facts.replica.applied > applied.index()));
+    let ahead = directors.find(|(_, node)| node.info.as_ref().is_some_and(|facts| facts.replica.applied > applied.index()));
     if let Some((name, _)) = ahead {
         return Err(AdminError::Refused(format!(
             "director {name} has a newer state than this node: run `lvs-agent recover` there"
         )));
     }
-    Recovery::prepare(config, Some(&applied), backup).await.map_err(failed)
+    Recovery::prepare(config, Some(&applied), backup).await.map_err(recover_error)
 }
 
 /// Recovers on a node without a running member.
-pub async fn recover_outside(config: &AgentConfig, backup: Option<Backup>) -> Result<(NodeIdentity, RecoverAnswer), AdminError> {
-    write(&Recovery::prepare(config, None, backup).await.map_err(failed)?, config)
+pub async fn recover_outside(config: &AgentConfig, backup: Option<Backup>) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+    write(&Recovery::prepare(config, None, backup).await.map_err(recover_error)?, config)
 }
 
 /// Writes a checked recovery to disk.
-pub fn write(recovery: &Recovery, config: &AgentConfig) -> Result<(NodeIdentity, RecoverAnswer), AdminError> {
-    let identity = recovery.write(config).map_err(failed)?;
+pub fn write(recovery: &Recovery, config: &AgentConfig) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+    let identity = recovery.write(config).map_err(recover_error)?;
     let (cluster_id, node) = (identity.cluster_id.clone(), identity.name.clone());
-    Ok((identity, RecoverAnswer { cluster_id, node, revision: recovery.state().revision }))
+    Ok((identity, RecoverResponse { cluster_id, node, revision: recovery.state().revision }))
 }
 
-fn failed(error: RecoverError) -> AdminError {
+fn recover_error(error: RecoverError) -> AdminError {
     match error {
         RecoverError::Refused(_) | RecoverError::DirectorAlive { .. } | RecoverError::Tls(_) | RecoverError::NoAuthorityKey => {
-            wrong(&error)
+            refusal_from(&error)
         }
         RecoverError::DataDir(_)
         | RecoverError::Files(_)

@@ -9,16 +9,16 @@ use super::{
     machine_task::Machine,
     own_vips_task::{MoveVip, OwnVips},
 };
-use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats};
+use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
 use lvs_model::{Holding, VipName, state::ClusterState};
 use lvs_cluster::raft::RaftNode;
-use crate::status::relocation::{AwaitedMoves, Move, reliefs, remembers_move, seats, wanted_moves};
+use crate::status::relocation::{PendingMoves, Move, degraded_master_moves, remembers_move, placements, wanted_moves};
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Debounce interval for the gossip view, which changes constantly.
-const REST: Duration = Duration::from_millis(500);
+const DEBOUNCE: Duration = Duration::from_millis(500);
 
 pub struct Relocation {
     pub machine: Machine,
@@ -28,15 +28,15 @@ pub struct Relocation {
 impl Relocation {
     /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        let (mut awaited, mut failing) = (AwaitedMoves::default(), Repeats::default());
+        let (mut awaited, mut failing) = (PendingMoves::default(), LogThrottles::default());
         loop {
             let state = self.machine.state.borrow_and_update().clone();
             let view = self.machine.view.borrow_and_update().clone();
-            self.forget_moves_by_hand(&state);
+            self.forget_manual_moves(&state);
             let directs = state.is_director(&self.machine.me);
-            let mut wanted = if directs { wanted_moves(&seats(&state, &view), state.rules.rebalance) } else { Vec::new() };
-            wanted.extend(reliefs(&state, &view));
-            wanted.retain(|wish| wish.what.to == self.machine.me);
+            let mut wanted = if directs { wanted_moves(&placements(&state, &view), state.rules.rebalance) } else { Vec::new() };
+            wanted.extend(degraded_master_moves(&state, &view));
+            wanted.retain(|candidate| candidate.what.to == self.machine.me);
             if let Some(due) = awaited.step(wanted, BootClock.now()) {
                 // Cancel-safe: the holder carries out the request even if the caller stops waiting.
                 let taken = tokio::select! {
@@ -46,7 +46,7 @@ impl Relocation {
                 let Move { group, from, to } = due;
                 match taken {
                     Ok(()) => {
-                        failing.over(&group);
+                        failing.clear(&group);
                         tracing::info!(vip = %group, %from, %to, "relocated a VIP group to this director");
                     }
                     Err(error) => {
@@ -72,7 +72,7 @@ impl Relocation {
             }
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                () = sleep(REST) => {}
+                () = sleep(DEBOUNCE) => {}
             }
         }
     }
@@ -80,14 +80,14 @@ impl Relocation {
     async fn take(&self, wanted: &Move, state: &ClusterState) -> Result<(), String> {
         let from = state.nodes.get(&wanted.from).ok_or("the active director is no longer a member")?;
         self.machine.handovers.prepare(&from.name, &self.machine.me, [wanted.group.clone()].into()).await;
-        let order = MoveVip { group: wanted.group.clone(), to: self.raft.id(), by_hand: false };
-        self.machine.hand_over(&self.raft, (&from.name, from.id), order).await?;
+        let request = MoveVip { group: wanted.group.clone(), to: self.raft.id(), by_hand: false };
+        self.machine.hand_over(&self.raft, (&from.name, from.id), request).await?;
         Ok(())
     }
 
     /// Forgets an administrator's move away from here once this director holds the group again or
     /// has been out of service.
-    fn forget_moves_by_hand(&self, state: &ClusterState) {
+    fn forget_manual_moves(&self, state: &ClusterState) {
         let OwnVips { ownership, moved_off, .. } = &self.machine.vips;
         if moved_off.borrow().is_empty() {
             return;

@@ -9,17 +9,17 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 /// The remote API's backend and authoriser.
-pub struct Remote {
+pub struct RemoteApi {
     /// The same backend as on the unix socket.
     pub admin: Arc<dyn lvs_api::Admin>,
-    pub gate: Arc<dyn lvs_api::Authoriser>,
+    pub authoriser: Arc<dyn lvs_api::Authoriser>,
 }
 
-impl Remote {
+impl RemoteApi {
     /// Serves the remote API until `shutdown`. It needs this node's certificate, so it runs only
     /// while the node is a member.
     pub fn serve(&self, listener: TcpListener, credentials: Credentials, tasks: &Tasks, shutdown: &CancellationToken) {
-        let serving = lvs_api::serve_remote(listener, credentials, self.admin.clone(), self.gate.clone(), shutdown.child_token());
+        let serving = lvs_api::serve_remote(listener, credentials, self.admin.clone(), self.authoriser.clone(), shutdown.child_token());
         tasks.spawn("remote api", shutdown, serving);
     }
 }

@@ -4,9 +4,9 @@
 //! whose history differs from the leader's takes the leader's state, and a sole voter that has lost
 //! committed entries takes the state of a director that still has them.
 
-use super::standing::{Comparison, Standing};
-use lvs_base::{clock::{BootClock, Clock}, tasks::send_news};
-use lvs_cluster::{gossip::{ClusterView, ReplicaFacts}, rpc::{CallError, HelloRefusal}, raft::{AppliedState, NewerReplica, RaftNode, Replacement}};
+use super::divergence::{Comparison, DivergenceTracker};
+use lvs_base::{clock::{BootClock, Clock}, tasks::send_if_changed};
+use lvs_cluster::{gossip::{ClusterView, ReplicaInfo}, rpc::{CallError, HelloRefusal}, raft::{AppliedState, NewerReplica, RaftNode, Replacement}};
 use lvs_model::{NodeId, state::ClusterState};
 use futures_util::future::join_all;
 use std::{
@@ -40,7 +40,7 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Replica {
     /// The part that is published by gossip.
-    pub facts: ReplicaFacts,
+    pub facts: ReplicaInfo,
     /// True once the node may act on its replica: it has reached a leader or polled the other
     /// directors.
     pub checked: bool,
@@ -73,23 +73,23 @@ impl ReplicaWatch {
     fn update(&self, change: impl FnOnce(&mut Replica)) {
         let mut replica = *self.replica.borrow();
         change(&mut replica);
-        send_news(&self.replica, replica);
+        send_if_changed(&self.replica, replica);
     }
 
     async fn compare(&self) -> Replacement {
-        let (mut standing, mut last_index, mut busy, mut hashed) = (Standing::default(), None, 0_u32, None);
+        let (mut tracker, mut last_index, mut busy, mut hashed) = (DivergenceTracker::default(), None, 0_u32, None);
         loop {
             sleep(TICK).await;
             let applied = self.raft.applied().borrow().clone();
-            let (index, has_rested) = (applied.index(), last_index.replace(applied.index()) == Some(applied.index()));
-            busy = if has_rested { 0 } else { busy.wrapping_add(1) };
-            if has_rested && hashed.is_none_or(|(at, _)| at != index) {
+            let (index, is_stable) = (applied.index(), last_index.replace(applied.index()) == Some(applied.index()));
+            busy = if is_stable { 0 } else { busy.wrapping_add(1) };
+            if is_stable && hashed.is_none_or(|(at, _)| at != index) {
                 let state = applied.clone();
                 hashed = spawn_blocking(move || state.hash()).await.ok().flatten().map(|hash| (index, hash));
             }
             let hash = hashed.filter(|(at, _)| *at == index).map(|(_, hash)| hash);
             let (seen, source) = self.comparison(&applied, hash);
-            let judgement = standing.step(&seen, BootClock.now());
+            let judgement = tracker.step(&seen, BootClock.now());
             self.update(|Replica { facts, removed, .. }| {
                 if busy.is_multiple_of(BUSY_TICKS) {
                     (facts.applied, facts.hash) = (index, hash);
@@ -102,7 +102,7 @@ impl ReplicaWatch {
             if let Some(source) = source.filter(|_| judgement.resync) {
                 match self.resync(source, seen.conflict).await {
                     Ok(Some(replacement)) => return replacement,
-                    Ok(None) => standing = Standing::default(),
+                    Ok(None) => tracker = DivergenceTracker::default(),
                     Err(why) => {
                         tracing::warn!(why, "cannot fetch the leader's state");
                         sleep(POLL).await;
@@ -116,8 +116,8 @@ impl ReplicaWatch {
     fn comparison(&self, applied: &AppliedState, hash: Option<u64>) -> (Comparison, Option<NodeId>) {
         let (me, raft, view) = (self.raft.id(), self.raft.view().borrow().clone(), self.view.borrow().clone());
         let report = |id: NodeId| {
-            let heard = view.nodes.get(&applied.state.node_by_id(id)?.name).filter(|heard| heard.live && id != me)?;
-            Some(heard.facts.as_ref()?.replica).filter(|report| !report.differs)
+            let peer = view.nodes.get(&applied.state.node_by_id(id)?.name).filter(|peer| peer.live && id != me)?;
+            Some(peer.info.as_ref()?.replica).filter(|report| !report.differs)
         };
         let leader = raft.leader.filter(|_| raft.quorum);
         let trusted = applied.state.directors().map(|node| node.id).chain(leader);

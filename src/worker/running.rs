@@ -3,12 +3,12 @@
 use super::{
     handover::{self, Handovers},
     member_error::MemberError,
-    orders::{self, Inside, Order},
+    requests::{self, MemberAction, WorkerRequest},
     projections, recovery_task,
-    refusals::{refused, wrong},
-    withdraw_task::put_back,
+    errors::{proposal_error, refusal_from},
+    withdraw_task::restore_kernel,
 };
-use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawAnswer};
+use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{errors::with_sources, tasks::Tasks};
 use lvs_model::config::AgentConfig;
 use lvs_cluster::{gossip::ClusterView, members::{ClusterMember, NodeIdentity, removal_check::RemovalCheck}, raft::Replacement};
@@ -24,10 +24,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The time that tasks other than Raft get to stop.
-const STOP: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a node keeps serving after it has left or announced its withdrawal.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// The way in which a member stopped.
 pub enum Ended {
@@ -53,13 +53,13 @@ pub struct ReconcileTask {
 
 impl ReconcileTask {
     /// Stops the task for good and restores the kernel. Returns the number of changes.
-    async fn end(&mut self, config: &AgentConfig) -> Result<usize, AdminError> {
+    async fn stop_and_restore(&mut self, config: &AgentConfig) -> Result<usize, AdminError> {
         self.stop.cancel();
         if let Some(running) = self.running.take() {
             // The cleanup is the same however the task ended.
             let _ = running.await;
         }
-        let done = put_back(config).await;
+        let done = restore_kernel(config).await;
         let error = done.as_ref().err().map(ToString::to_string);
         self.report.send_replace(ReconcileReport { error, ..ReconcileReport::default() });
         done
@@ -72,7 +72,7 @@ pub struct Running {
     pub(super) identity: NodeIdentity,
     pub(super) cluster: ClusterMember,
     pub(super) view: watch::Receiver<Arc<ClusterView>>,
-    pub(super) kernel: ReconcileTask,
+    pub(super) reconciler: ReconcileTask,
     pub(super) withdrawn: watch::Sender<bool>,
     pub(super) tasks: Tasks,
     pub(super) guard: GuardHandle,
@@ -91,17 +91,17 @@ impl Running {
     /// worker should exit and be restarted.
     pub async fn until_ended(
         mut self,
-        orders: &mut mpsc::Receiver<Order>,
+        requests: &mut mpsc::Receiver<WorkerRequest>,
         stop: &CancellationToken,
     ) -> Result<Ended, MemberError> {
         if *self.withdrawn.borrow() {
             // A previous worker was withdrawn. Any failure is logged where it happens.
-            let _ = self.kernel.end(&self.config).await;
+            let _ = self.reconciler.stop_and_restore(&self.config).await;
         }
         let ended = loop {
             // All arms are cancel-safe: faults and untaken requests stay. Raft comes first, since
             // its failure may have ended other tasks.
-            let order = tokio::select! {
+            let request = tokio::select! {
                 biased;
                 () = stop.cancelled() => {
                     self.stop().await;
@@ -115,17 +115,17 @@ impl Running {
                     // The guard starts the next worker, on the new log.
                     return Ok(Ended::Stopped);
                 }
-                order = orders.recv() => order,
+                request = requests.recv() => request,
             };
-            let Some(order) = order else { break Ok(Ended::Stopped) };
-            match orders::inside(order, &self.identity) {
-                Inside::Answered => {}
-                Inside::Refresh { seeds, token, reply } => {
+            let Some(request) = request else { break Ok(Ended::Stopped) };
+            match requests::triage_running(request, &self.identity) {
+                MemberAction::Answered => {}
+                MemberAction::Refresh { seeds, token, reply } => {
                     // The API caller may have timed out; the change stands.
                     let refreshed = self.refresh(seeds, &token).await;
-                    let _ = reply.send(refreshed.map(|()| orders::membership(&self.identity)));
+                    let _ = reply.send(refreshed.map(|()| requests::membership(&self.identity)));
                 }
-                Inside::Recover(backup, reply) => {
+                MemberAction::Recover(backup, reply) => {
                     let (view, backup) = (self.view.borrow().clone(), backup.map(|backup| *backup));
                     match recovery_task::prepare_inside(&self.config, self.cluster.raft(), &view, backup).await {
                         Ok(recovery) => {
@@ -136,14 +136,14 @@ impl Running {
                         Err(error) => drop(reply.send(Err(error))),
                     }
                 }
-                Inside::End => break Ok(Ended::Stopped),
-                Inside::Withdraw { reply } => {
+                MemberAction::End => break Ok(Ended::Stopped),
+                MemberAction::Withdraw { reply } => {
                     // The API caller may have timed out; the change stands.
                     let _ = reply.send(self.withdraw().await);
                 }
-                Inside::Leave { how, reply } => match self.leave(how).await {
+                MemberAction::Leave { how, reply } => match self.leave(how).await {
                     Ok(()) => {
-                        let answer = self.left().await;
+                        let answer = self.clean_up().await;
                         break Ok(Ended::Left { reply, answer });
                     }
                     Err(error) => {
@@ -174,14 +174,14 @@ impl Running {
         if self.config.tls.is_some() {
             return Err(AdminError::Invalid("with an external CA ([tls] in agent.toml), nodes need no token".to_owned()));
         }
-        let seeds = orders::seeds_to_ask(&self.config, seeds, "")?;
-        let asked = tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
-        let chain = asked.map_err(|_| orders::too_late())?.map_err(|error| wrong(&error))?;
+        let seeds = requests::usable_seeds(&self.config, seeds, "")?;
+        let rejoined = tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
+        let chain = rejoined.map_err(|_| requests::join_timeout())?.map_err(|error| refusal_from(&error))?;
         let dir = &self.config.data_dir;
-        let _turn = self.key_files.lock().await;
+        let _lock = self.key_files.lock().await;
         // Save the CA first: a certificate from an untrusted CA would be replaced at once.
         let pinned: Vec<Vec<u8>> = chain.iter().skip(1).cloned().collect();
-        let written = files::save_ahead(dir, &pinned).and_then(|()| files::save_certificate(dir, &chain));
+        let written = files::save_adopted_authorities(dir, &pinned).and_then(|()| files::save_certificate(dir, &chain));
         written.map_err(|error| AdminError::Internal(with_sources(&error)))?;
         tracing::info!(node = %self.config.node, "adopted the cluster's new CA from a join token");
         self.renew_now.notify_one();
@@ -190,22 +190,22 @@ impl Running {
 
     /// Takes this node out of service and restores the kernel. It remains a member, and still votes
     /// and gossips.
-    async fn withdraw(&mut self) -> Result<WithdrawAnswer, AdminError> {
+    async fn withdraw(&mut self) -> Result<WithdrawResponse, AdminError> {
         let node = self.config.node.clone();
         tracing::info!(%node, "withdrawn by an administrator");
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
-        let warnings = projections::undirected(&state, &self.view.borrow(), &node).into_iter().collect();
+        let warnings = projections::last_director_warning(&state, &self.view.borrow(), &node).into_iter().collect();
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
         self.handovers.linger().await;
         if is_first {
             // As when leaving, let requests finish. Directors do not report what they still
             // forward.
-            tokio::time::sleep(DRAIN).await;
+            tokio::time::sleep(DRAIN_TIME).await;
         }
-        let changes = self.kernel.end(&self.config).await?;
-        Ok(WithdrawAnswer { node, withdrawn: true, changes, warnings })
+        let changes = self.reconciler.stop_and_restore(&self.config).await?;
+        Ok(WithdrawResponse { node, withdrawn: true, changes, warnings })
     }
 
     /// Leaves the cluster through Raft, or with `force` without notifying it, and releases the
@@ -217,40 +217,40 @@ impl Running {
         // A removed node has no cluster to notify; only the local cleanup remains.
         let removed = self.cluster.raft().view().borrow().refused.is_some();
         if !removed && !force {
-            self.may_go(alone, confirmed)?;
+            self.check_may_leave(alone, confirmed)?;
         }
         if !alone && !force {
             self.handovers.prepare_successors(&self.config.node).await;
             let gone = if removed {
-                self.cluster.raft().votes_no_more(Instant::now() + CHANGE_DEADLINE).await
+                self.cluster.raft().wait_until_non_voter(Instant::now() + CHANGE_DEADLINE).await
             } else {
                 self.cluster.raft().leave(CHANGE_DEADLINE).await
             };
-            gone.map_err(|error| or_by_force(refused(error)))?;
+            gone.map_err(|error| suggest_force(proposal_error(error)))?;
         }
         self.guard.leave().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
         // The directors learn of it with the next heartbeat; let requests in progress finish.
-        tokio::time::sleep(DRAIN).await;
+        tokio::time::sleep(DRAIN_TIME).await;
         Ok(())
     }
 
-    fn may_go(&self, alone: bool, confirmed: bool) -> Result<(), AdminError> {
+    fn check_may_leave(&self, alone: bool, confirmed: bool) -> Result<(), AdminError> {
         let (state, view) = (self.cluster.raft().state().borrow().clone(), self.view.borrow().clone());
         let voters = self.cluster.raft().view().borrow().voters.clone();
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-        check.is_directed_without(&self.config.node).map_err(AdminError::Refused)?;
+        check.check_directors_without(&self.config.node).map_err(AdminError::Refused)?;
         if !alone {
-            check.votes_suffice_without(self.cluster.raft().id()).map_err(|why| or_by_force(AdminError::NoQuorum(why)))?;
+            check.check_quorum_without(self.cluster.raft().id()).map_err(|why| suggest_force(AdminError::NoQuorum(why)))?;
         }
-        match check.lost_with(&self.config.node) {
+        match check.consequences(&self.config.node) {
             Some(lost) if !confirmed => Err(AdminError::Unconfirmed(lost)),
             Some(_) | None => Ok(()),
         }
     }
 
     /// The second half of leaving: removes all cluster state from this machine.
-    async fn left(&mut self) -> Result<(), AdminError> {
-        let withdrawn = self.kernel.end(&self.config).await.map(drop);
+    async fn clean_up(&mut self) -> Result<(), AdminError> {
+        let withdrawn = self.reconciler.stop_and_restore(&self.config).await.map(drop);
         // Notifies the hook scripts, as when the agent stops.
         self.ending.cancel();
         self.stop_tasks().await;
@@ -258,8 +258,8 @@ impl Running {
         // would then keep removing their addresses from this machine. If the guard is gone, the
         // worker exits anyway.
         let _ = self.guard.leave().await;
-        let forgotten = NodeIdentity::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
-        let events = lvs_events::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
+        let forgotten = NodeIdentity::remove_all(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
+        let events = lvs_events::delete_event_log(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
         let answer = withdrawn.and(forgotten).and(events);
         if let Err(error) = &answer {
             tracing::error!(%error, "left the cluster, but the cleanup is incomplete");
@@ -270,7 +270,7 @@ impl Running {
     /// Stops gossip with a goodbye and shuts Raft down cleanly. Leaves the kernel as it is.
     async fn stop_tasks(&self) {
         self.shutdown.cancel();
-        if tokio::time::timeout(STOP, self.tasks.all_ended()).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.tasks.all_ended()).await.is_err() {
             tracing::warn!(tasks = self.tasks.running(), "tasks did not stop in time");
         }
         self.cluster.raft().shutdown().await;
@@ -278,7 +278,7 @@ impl Running {
 }
 
 /// Adds a hint about `--force` to a quorum error.
-fn or_by_force(error: AdminError) -> AdminError {
+fn suggest_force(error: AdminError) -> AdminError {
     match error {
         AdminError::NoQuorum(why) => AdminError::NoQuorum(format!(
             "{why}; if the cluster no longer exists or is permanently unreachable, `lvs-agent leave --force` cleans up locally"

@@ -1,8 +1,8 @@
 //! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
 //! Raft proposal.
 
-use super::{member::Member, refusals::wrong};
-use lvs_api::{AdminError, IdentityMade, IdentityRequest, IdentityStatus, TokenMade, TokenRequest, TokenStatus};
+use super::{member::Member, errors::refusal_from};
+use lvs_api::{AdminError, CreatedIdentity, IdentityRequest, IdentityStatus, CreatedToken, TokenRequest, TokenStatus};
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}};
 use lvs_model::{config::AgentConfig, Fingerprint, IdentityName, NodeName, Role, Roles, TokenId, state::{ClusterState, Command, SecurityChange, security::{RemoteIdentity, Token}}};
 use lvs_transport::{authority::Authority, io::files, token::JoinToken};
@@ -10,7 +10,7 @@ use lvs_cluster::members::{removal_check::RemovalCheck, rotation_task};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Fails, naming the directors, unless this node is one.
-pub fn must_be_director(state: &ClusterState, me: &NodeName) -> Result<(), AdminError> {
+pub fn require_director(state: &ClusterState, me: &NodeName) -> Result<(), AdminError> {
     let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).collect();
     if directors.contains(&me) {
         return Ok(());
@@ -32,14 +32,14 @@ fn unix_s() -> u64 {
 
 /// The issuing CA. Clusters with an external CA have none.
 fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
-    let elsewhere = "this cluster uses an external CA ([tls] in agent.toml): issue certificates there; nodes join with their certificate and need no token";
-    state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(elsewhere.to_owned()))
+    let external_ca = "this cluster uses an external CA ([tls] in agent.toml): issue certificates there; nodes join with their certificate and need no token";
+    state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(external_ca.to_owned()))
 }
 
 /// Creates a join token. Its secret is returned once and never stored.
-pub async fn make_token(member: &Member, me: &NodeName, request: TokenRequest) -> Result<TokenMade, AdminError> {
+pub async fn create_token(member: &Member, me: &NodeName, request: TokenRequest) -> Result<CreatedToken, AdminError> {
     let authority = issuing(&member.state())?;
-    let secret = JoinToken::make(authority);
+    let secret = JoinToken::generate(authority);
     let now = unix_s();
     let token = Token {
         key: secret.public(),
@@ -52,7 +52,7 @@ pub async fn make_token(member: &Member, me: &NodeName, request: TokenRequest) -
     let status = token_status(secret.id(), &token);
     change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;
     tracing::info!(token = %secret.id(), roles = %status.roles, uses = status.uses_left, "join token created");
-    Ok(TokenMade { token: secret.text(), status })
+    Ok(CreatedToken { token: secret.text(), status })
 }
 
 fn token_status(id: TokenId, token: &Token) -> TokenStatus {
@@ -80,8 +80,8 @@ pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Resu
     if let Some(node) = state.nodes.get(&name) {
         let (view, voters) = (member.view(), member.raft().view().borrow().voters.clone());
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-        check.is_directed_without(&name).map_err(AdminError::Refused)?;
-        check.votes_suffice_without(node.id).map_err(AdminError::NoQuorum)?;
+        check.check_directors_without(&name).map_err(AdminError::Refused)?;
+        check.check_quorum_without(node.id).map_err(AdminError::NoQuorum)?;
     }
     member.change(Command::NodeRemoved(name.clone())).await?;
     tracing::info!(node = %name, "administrator removed a node");
@@ -94,7 +94,7 @@ pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<
         // A node that stops being a director deletes its copy of the CA key.
         let (view, voters) = (member.view(), BTreeSet::new());
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-        check.is_directed_without(&name).map_err(AdminError::Refused)?;
+        check.check_directors_without(&name).map_err(AdminError::Refused)?;
         if !state.directors().any(|node| node.name != name) {
             return Err(AdminError::Refused(format!("{name} is the only director: add another director first")));
         }
@@ -114,10 +114,10 @@ pub async fn rotate_keys(member: &Member) -> Result<(), AdminError> {
 /// Creates a new CA and adds it to the trusted ones. The rotation and renewal tasks do the rest.
 pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
     issuing(&member.state())?;
-    let _turn = member.key_files().lock().await;
-    give_up_lost(member, config).await?;
+    let _lock = member.key_files().lock().await;
+    drop_lost_authority(member, config).await?;
     let state = member.state();
-    let authority = Authority::make(&state.cluster_id, BootClock.unix_now());
+    let authority = Authority::generate(&state.cluster_id, BootClock.unix_now());
     files::save_authority(&config.data_dir, &authority).map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let (fingerprint, der) = (authority.fingerprint(), authority.certificate().to_vec());
     // Hold the lock until this node has applied the change, or the renewal task would delete the
@@ -128,18 +128,18 @@ pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(
 }
 
 /// Abandons a rotation whose CA key no director has, to make room for a new one.
-async fn give_up_lost(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
+async fn drop_lost_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
     let (state, view, voters) = (member.state(), member.view(), BTreeSet::new());
     let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-    let me_has = |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
-    let Some(lost) = check.lost_upcoming(me_has) else { return Ok(()) };
+    let has_key = |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
+    let Some(lost) = check.orphaned_upcoming_ca(has_key) else { return Ok(()) };
     change(member, SecurityChange::AuthorityDropped(lost)).await?;
     tracing::warn!(ca = %lost, "no director has the key of the upcoming CA: replacing it");
     Ok(())
 }
 
 /// Issues a certificate for the remote API.
-pub async fn make_identity(member: &Member, config: &AgentConfig, request: IdentityRequest) -> Result<IdentityMade, AdminError> {
+pub async fn make_identity(member: &Member, config: &AgentConfig, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
     let state = member.state();
     let authorities = &state.security.authorities;
     let certificate = authorities.trusted.get(&issuing(&state)?).expect("the issuing CA is trusted");
@@ -152,8 +152,8 @@ pub async fn make_identity(member: &Member, config: &AgentConfig, request: Ident
     })?;
     let IdentityRequest { name, access, ttl_s } = request;
     let lifetime = Duration::from_secs(ttl_s);
-    let made = authority.make_identity(&state.cluster_id, &name, access, lifetime, BootClock.unix_now());
-    let (leaf, key) = made.map_err(|error| wrong(&error))?;
+    let made = authority.issue_identity(&state.cluster_id, &name, access, lifetime, BootClock.unix_now());
+    let (leaf, key) = made.map_err(|error| refusal_from(&error))?;
     let status =
         IdentityStatus { name: name.clone(), access, certificate: leaf.fingerprint, expires_unix_s: leaf.not_after_unix_s };
     let (certificate, expires_unix_s) = (leaf.fingerprint, leaf.not_after_unix_s);
@@ -161,7 +161,7 @@ pub async fn make_identity(member: &Member, config: &AgentConfig, request: Ident
     change(member, SecurityChange::IdentityAdded { name: name.clone(), identity }).await?;
     tracing::info!(%name, %access, "remote identity created");
     let trusted: Vec<Vec<u8>> = authorities.trusted.values().cloned().collect();
-    Ok(IdentityMade { bundle: files::bundle(&key, &leaf.der, &trusted), status })
+    Ok(CreatedIdentity { bundle: files::identity_bundle(&key, &leaf.der, &trusted), status })
 }
 
 /// The identities that may use the remote API.

@@ -1,7 +1,7 @@
 //! Watches IPVS's counters on the active director for connections that never complete.
 
 use super::machine_task::Machine;
-use lvs_base::{errors::with_sources, tasks::{blocking, cost_of}};
+use lvs_base::{errors::with_sources, tasks::{blocking, cpu_time_of}};
 use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, sample_connections}, listing::Counters};
 use lvs_model::{Protocol, VipName};
 use crate::verify::{Stall, may_stall, stalls};
@@ -24,7 +24,7 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
     let mut watch = StallWatch::default();
     let watching = async {
         loop {
-            let cost = watch.look(&machine).await.unwrap_or_else(|error| {
+            let cost = watch.poll(&machine).await.unwrap_or_else(|error| {
                 // The reconciler reports an unreadable kernel.
                 tracing::debug!(error = with_sources(&error), "cannot read the IPVS counters");
                 Duration::ZERO
@@ -47,7 +47,7 @@ struct StallWatch {
 
 impl StallWatch {
     /// Updates the stalls, and returns the processor time of the sample if one was read.
-    async fn look(&mut self, machine: &Machine) -> Result<Duration, DataPlaneError> {
+    async fn poll(&mut self, machine: &Machine) -> Result<Duration, DataPlaneError> {
         let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
         let held: BTreeSet<VipName> = state.rules.vips.keys().filter(|vip| view.holds(&machine.me, vip)).cloned().collect();
         let had_stalls = !std::mem::take(&mut self.stalls).is_empty();
@@ -65,7 +65,7 @@ impl StallWatch {
         }
         let Some(timeouts) = self.ipvs.timeouts().await? else { return Ok(Duration::ZERO) };
         let sample = move || Ok::<_, DataPlaneError>(stalls(&state, &view, &held, timeouts, &sample_connections(SAMPLE)?));
-        let (found, cost) = blocking(|| cost_of(sample)).await;
+        let (found, cost) = blocking(|| cpu_time_of(sample)).await;
         self.stalls = found?;
         Ok(cost)
     }

@@ -2,30 +2,30 @@
 
 use crate::event_log;
 use super::{
-    fan_out_task::{FanOut, Sinks, Sources, Told},
-    fitness::OwnFitness,
+    fan_out_task::{FanOut, Sinks, Sources, SentToGuard},
+    fitness::FitnessTracker,
     handover,
     machine_task::{self, Machine},
     mark_task, network_task,
     notify_task::Notifications,
     observers_task::SharedObservers,
-    parcel_task,
-    refill_task::Refill,
+    bulk_message_task,
+    connection_resync_task::ConnectionResync,
     relocation_task::Relocation,
     replica_task::ReplicaWatch,
     running::{ReconcileTask, Running},
     stall_task, sync_flow_task, table_load_task, verdict_task,
-    wires::Wires,
+    channels::Channels,
 };
-use lvs_base::{clock::{BootClock, Clock}, tasks::{TaskEnd, Tasks}};
+use lvs_base::{clock::{BootClock, Clock}, tasks::{TaskOutput, Tasks}};
 use lvs_model::{config::AgentConfig, NodeName, Role};
-use lvs_events::{MoveSources, MoveTeller};
+use lvs_events::{MoveSources, MoveNotifier};
 use crate::{event_log::EventSources, neighbours::{self, NeighbourInputs}, vip_probe::{ProbeInputs, run_holder, run_prober}};
-use lvs_cluster::{gossip::{self, Facts, GossipInputs, GossipSettings}, members::{ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal, rotation_task}};
+use lvs_cluster::{gossip::{self, NodeInfo, GossipInputs, GossipSettings}, members::{ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal, rotation_task}};
 use lvs_vip::guard::GuardHandle;
-use lvs_health::{io::{prober::NetworkProber, script::ScriptRunner}, own_orders_task::{self, OwnMachine}, own_processes_task, own_services_task, track_task, path_probe::{self, Asker}};
-use lvs_dataplane::{kernel::io::Linux, reconcile::{self, Owned, ReconcileNews}};
-use lvs_transport::{node_key::NodeKey, parcel::Mailbox, tls::Credentials};
+use lvs_health::{io::{prober::NetworkProber, script_client::ScriptRunner}, local_overrides_task::{self, LocalNode}, process_watch_task, listener_watch_task, track_task, path_probe::{self, PathProber}};
+use lvs_dataplane::{kernel::io::Linux, reconcile::{self, Owned, InputSource}};
+use lvs_transport::{node_key::NodeKey, bulk_message::BulkQueues, tls::Credentials};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -42,7 +42,7 @@ pub struct Parts {
     pub config: Arc<AgentConfig>,
     pub identity: NodeIdentity,
     pub cluster: ClusterMember,
-    pub facts: Facts,
+    pub node_info: NodeInfo,
     pub node_key: Arc<NodeKey>,
     pub credentials: Credentials,
     pub key_files: Arc<Mutex<()>>,
@@ -59,52 +59,52 @@ pub struct Parts {
 
 impl Parts {
     /// Starts every task. Channel ends that no task has taken are closed on return.
-    pub fn start(self, wires: Wires, generation: u64) -> Running {
+    pub fn start(self, channels: Channels, generation: u64) -> Running {
         let observers = SharedObservers::default();
-        let machine = wires.machine(&self.config, self.cluster.raft());
-        self.start_events(&wires, &machine);
-        self.start_machine(&wires, machine);
-        self.start_gossip(&wires, generation);
-        self.start_health(&wires);
-        self.start_vip_probes(&wires);
-        self.start_membership(&wires);
-        let (raft, view) = (self.cluster.raft(), &wires.view.1);
+        let machine = channels.machine(&self.config, self.cluster.raft());
+        self.start_events(&channels, &machine);
+        self.start_machine(&channels, machine);
+        self.start_gossip(&channels, generation);
+        self.start_health(&channels);
+        self.start_vip_probes(&channels);
+        self.start_membership(&channels);
+        let (raft, view) = (self.cluster.raft(), &channels.view.1);
         self.run("verdicts", |stop| verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop));
         // The task sends one log and ends.
         let (replace, replacements) = mpsc::channel(1);
-        let replica = ReplicaWatch { raft: raft.clone(), view: view.clone(), replica: wires.replica.0.clone(), replace };
+        let replica = ReplicaWatch { raft: raft.clone(), view: view.clone(), replica: channels.replica.0.clone(), replace };
         self.run("replica", |stop| replica.run(stop));
-        self.start_fan_out(&wires, observers);
+        self.start_fan_out(&channels, observers);
         let Self {
             config, identity, cluster, key_files, renew_now, data_plane, owned, guard, withdrawn, tasks, shutdown, ..
         } = self;
-        let (stop, report) = (shutdown.child_token(), wires.report.0);
-        let news = ReconcileNews::new(wires.reconcile.1, cluster.raft().first_state())
-            .with_transits(wires.handovers.in_transit.subscribe());
+        let (stop, report) = (shutdown.child_token(), channels.report.0);
+        let news = InputSource::new(channels.reconcile.1, cluster.raft().priority_state())
+            .with_transits(channels.handovers.in_transit.subscribe());
         let reconcile = reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
         // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
-        let (view, kernel, ending) = (wires.view.1, ReconcileTask { running, stop, report }, wires.ending);
+        let (view, kernel, ending) = (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
         Running {
             config,
             identity,
             cluster,
             view,
-            kernel,
+            reconciler: kernel,
             withdrawn,
             tasks,
             guard,
             key_files,
             renew_now,
             replacements,
-            handovers: wires.handovers,
+            handovers: channels.handovers,
             ending,
             shutdown,
         }
     }
 
     /// Spawns one task, passing it a cancellation token.
-    fn run<O: TaskEnd, F: Future<Output = O> + Send + 'static>(
+    fn run<O: TaskOutput, F: Future<Output = O> + Send + 'static>(
         &self,
         name: &'static str,
         task: impl FnOnce(CancellationToken) -> F,
@@ -113,7 +113,7 @@ impl Parts {
     }
 
     /// Starts event recording, notifications and VIP hooks.
-    fn start_events(&self, wires: &Wires, machine: &Machine) {
+    fn start_events(&self, channels: &Channels, machine: &Machine) {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let sources = EventSources {
             me: config.node.clone(),
@@ -121,56 +121,56 @@ impl Parts {
             log: raft.take_events().expect("the event stream is taken only once"),
             state: raft.state(),
             raft: raft.view(),
-            view: wires.view.1.clone(),
-            ownership: wires.ownership.clone(),
-            drifts: wires.drifts.resubscribe(),
-            report: wires.report.1.clone(),
+            view: channels.view.1.clone(),
+            ownership: channels.ownership.clone(),
+            drifts: channels.drifts.resubscribe(),
+            report: channels.report.1.clone(),
         };
-        self.run("events", |stop| event_log::run(sources, wires.events.clone(), stop));
+        self.run("events", |stop| event_log::run(sources, channels.events.clone(), stop));
         let notifications = Notifications {
             machine: machine.clone(),
             config: config.clone(),
             cluster_id: self.identity.cluster_id.clone(),
             raft: raft.clone(),
             scripts: scripts.clone(),
-            handed_over: wires.handed_over.0.clone(),
-            conditions: wires.all_conditions.1.clone(),
+            handed_over: channels.handed_over.0.clone(),
+            conditions: channels.all_conditions.1.clone(),
         };
         self.run("notifications", |stop| notifications.run(self.tasks.clone(), stop));
         let targets = if config.roles.has(Role::Director) { config.moves.clone() } else { Vec::new() };
         let sources = MoveSources {
-            ownership: wires.ownership.clone(),
-            obstacles: wires.refused.clone(),
+            ownership: channels.ownership.clone(),
+            obstacles: channels.blockers.clone(),
             state: raft.state(),
-            withdrawn: wires.withdrawn.clone(),
-            ending: wires.ending.clone(),
+            withdrawn: channels.withdrawn.clone(),
+            ending: channels.ending.clone(),
         };
-        let (scripts, directory, troubles) = (scripts.clone(), beside_socket(config), wires.unmoved.0.clone());
-        let teller = MoveTeller { scripts, directory, troubles };
-        self.run("vip hooks", |stop| lvs_events::tell_moves(targets, sources, teller, stop));
+        let (scripts, directory, troubles) = (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
+        let hooks = MoveNotifier { scripts, directory, errors: troubles };
+        self.run("vip hooks", |stop| lvs_events::tell_moves(targets, sources, hooks, stop));
     }
 
     /// Starts the machine RPCs, handovers, relocation and the director's monitors.
-    fn start_machine(&self, wires: &Wires, machine: Machine) {
+    fn start_machine(&self, channels: &Channels, machine: Machine) {
         let raft = self.cluster.raft();
-        let visits = self.cluster.visits().clone();
-        self.run("machine rpc", |stop| machine_task::run(machine.clone(), visits, stop));
-        let (handovers, ownership, withdrawn) = (wires.handovers.clone(), wires.ownership.clone(), wires.withdrawn.clone());
-        self.run("handovers", |stop| handover::run(handovers.clone(), ownership, withdrawn, wires.conditions.clone(), stop));
+        let inbound = self.cluster.request_inbox().clone();
+        self.run("machine rpc", |stop| machine_task::run(machine.clone(), inbound, stop));
+        let (handovers, ownership, withdrawn) = (channels.handovers.clone(), channels.ownership.clone(), channels.withdrawn.clone());
+        self.run("handovers", |stop| handover::run(handovers.clone(), ownership, withdrawn, channels.conditions.clone(), stop));
         self.run("preparing to stop", |stop| {
-            handover::before_stop(handovers, wires.about_to_stop.clone(), self.guard.clone(), stop)
+            handover::before_stop(handovers, channels.about_to_stop.clone(), self.guard.clone(), stop)
         });
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
         self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
         self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
-        let (report, refilled) = (wires.report.1.clone(), wires.refilled.0.clone());
-        let refill = Refill { machine, raft: raft.clone(), report, refilled };
-        self.run("connection resync", |stop| refill.run(stop));
+        let (report, refilled) = (channels.report.1.clone(), channels.resynced.0.clone());
+        let resync = ConnectionResync { machine, raft: raft.clone(), report, resynced: refilled };
+        self.run("connection resync", |stop| resync.run(stop));
     }
 
-    fn start_gossip(&self, wires: &Wires, generation: u64) {
+    fn start_gossip(&self, channels: &Channels, generation: u64) {
         let settings = GossipSettings {
             node: self.config.node.clone(),
             id: self.identity.node_id,
@@ -180,125 +180,125 @@ impl Parts {
             interval: self.identity.timing.gossip_interval(),
             generation,
         };
-        let (mailbox, sent) = Mailbox::new(self.cluster.parcels());
+        let (mailbox, sent) = BulkQueues::new(self.cluster.bulk_inbox());
         let inputs = GossipInputs {
-            seeds: wires.seeds.1.clone(),
-            speakers: wires.speakers.1.clone(),
-            word: wires.word.1.clone(),
-            numberings: wires.numberings.1.clone(),
+            seeds: channels.seeds.1.clone(),
+            peer_keys: channels.peer_keys.1.clone(),
+            node_state: channels.node_state.1.clone(),
+            target_indexes: channels.target_indexes.1.clone(),
         };
-        let view = wires.view.0.clone();
+        let view = channels.view.0.clone();
         self.run("gossip", |stop| gossip::run(settings, inputs, view, mailbox, stop));
         let raft = self.cluster.raft().clone();
-        self.run("parcels", |stop| parcel_task::run(raft, sent, stop));
+        self.run("parcels", |stop| bulk_message_task::run(raft, sent, stop));
     }
 
     /// Starts health checks, the local watchers and tracks.
-    fn start_health(&self, wires: &Wires) {
+    fn start_health(&self, channels: &Channels) {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let clock: Arc<dyn Clock> = Arc::new(BootClock);
-        let (tracks, found) = (Arc::new(config.tracks.clone()), wires.tracks.0.clone());
+        let (tracks, found) = (Arc::new(config.tracks.clone()), channels.tracks.0.clone());
         self.run("tracks", |stop| track_task::run(tracks, scripts.clone(), found, stop));
-        let (asker, questions) = Asker::new();
-        self.run("path probes", |stop| path_probe::task::run(questions, stop));
-        let prober = NetworkProber { scripts: scripts.clone(), asker };
-        let (inputs, own, runs_late) = (wires.health.1.clone(), wires.own.0.clone(), wires.runs_late.0.clone());
+        let (path_prober, path_probes) = PathProber::new();
+        self.run("path probes", |stop| path_probe::task::run(path_probes, stop));
+        let prober = NetworkProber { scripts: scripts.clone(), path_prober };
+        let (inputs, own, runs_late) = (channels.health.1.clone(), channels.observations.0.clone(), channels.runs_late.0.clone());
         self.run("health", |stop| lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop));
-        let (address, said) = (config.address.ip(), &wires.own_services.0);
-        self.run("listener watch", |stop| own_services_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
-        self.run("process watch", |stop| own_processes_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
-        let machine = OwnMachine { node: config.node.clone(), address, directory: beside_socket(config) };
-        let record = wires.events.clone();
-        let tell = move |event| record.add(event);
-        self.run("local overrides", |stop| own_orders_task::run(machine, raft.state(), said.clone(), tell, clock, stop));
+        let (address, self_reports) = (config.address.ip(), &channels.self_reports.0);
+        self.run("listener watch", |stop| listener_watch_task::run(address, raft.state(), self_reports.clone(), clock.clone(), stop));
+        self.run("process watch", |stop| process_watch_task::run(address, raft.state(), self_reports.clone(), clock.clone(), stop));
+        let machine = LocalNode { node: config.node.clone(), address, directory: runtime_dir(config) };
+        let record = channels.events.clone();
+        let record_event = move |event| record.add(event);
+        self.run("local overrides", |stop| local_overrides_task::run(machine, raft.state(), self_reports.clone(), record_event, clock, stop));
     }
 
-    fn start_vip_probes(&self, wires: &Wires) {
+    fn start_vip_probes(&self, channels: &Channels) {
         let (me, state) = (self.config.node.clone(), self.cluster.raft().state());
-        let inputs = ProbeInputs { me, state, view: wires.view.1.clone(), report: wires.vip_probes.0.clone() };
-        self.run("vip probes", |stop| run_prober(inputs.clone(), wires.vip_prober.clone(), stop));
-        self.run("vip probe reaction", |stop| run_holder(inputs, wires.report.1.clone(), stop));
+        let inputs = ProbeInputs { me, state, view: channels.view.1.clone(), report: channels.vip_probes.0.clone() };
+        self.run("vip probes", |stop| run_prober(inputs.clone(), channels.vip_prober.clone(), stop));
+        self.run("vip probe reaction", |stop| run_holder(inputs, channels.report.1.clone(), stop));
     }
 
     /// Starts the upkeep of addresses, keys and certificates.
-    fn start_membership(&self, wires: &Wires) {
+    fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
         self.run("server expiry", |stop| expiry_task::run(raft.clone(), stop));
-        let view = wires.view.1.clone();
+        let view = channels.view.1.clone();
         self.run("rotation", |stop| rotation_task::run(config.node.clone(), raft.clone(), view, stop));
         let renewal = Renewal {
             config: config.clone(),
             member: self.cluster.clone(),
             credentials: self.credentials.clone(),
-            holds: wires.holds.0.clone(),
-            troubles: wires.troubles.0.clone(),
+            key_inventory: channels.key_inventory.0.clone(),
+            renewal_errors: channels.renewal_errors.0.clone(),
             key_files: self.key_files.clone(),
-            look_now: self.renew_now.clone(),
+            poll_now: self.renew_now.clone(),
         };
         self.run("certificate renewal", |stop| renewal.run(stop));
     }
 
     /// Starts the fan-out, and the network and neighbour tasks that feed only it.
-    fn start_fan_out(&self, wires: &Wires, observers: SharedObservers) {
+    fn start_fan_out(&self, channels: &Channels, observers: SharedObservers) {
         let (config, raft) = (&self.config, self.cluster.raft());
-        let (me, state, view) = (config.node.clone(), raft.state(), wires.view.1.clone());
+        let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
         let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
-        table_load_task::start(&self.tasks, wires.conditions.clone(), &self.shutdown);
+        table_load_task::start(&self.tasks, channels.conditions.clone(), &self.shutdown);
         let sources = Sources {
             state: raft.state(),
             raft: raft.view(),
-            view: wires.view.1.clone(),
-            own: wires.own.1.clone(),
-            own_services: wires.own_services.1.clone(),
-            runs_late: wires.runs_late.1.clone(),
-            ownership: wires.ownership.clone(),
-            refused: wires.refused.clone(),
-            withdrawn: wires.withdrawn.clone(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            self_reports: channels.self_reports.1.clone(),
+            runs_late: channels.runs_late.1.clone(),
+            ownership: channels.ownership.clone(),
+            blockers: channels.blockers.clone(),
+            withdrawn: channels.withdrawn.clone(),
             network: network_task::start(&self.tasks, config.clone(), &self.shutdown),
             neighbours: neighbours::start(&self.tasks, neighbours, &self.shutdown),
-            report: wires.report.1.clone(),
-            tracks: wires.tracks.1.clone(),
-            refilled: wires.refilled.1.clone(),
-            moved_off: wires.vips.moved_off.subscribe(),
-            holds: wires.holds.1.clone(),
-            replica: wires.replica.1.clone(),
-            vip_probes: wires.vip_probes.1.clone(),
-            conditions: wires.conditions.subscribe(),
+            report: channels.report.1.clone(),
+            tracks: channels.tracks.1.clone(),
+            resynced: channels.resynced.1.clone(),
+            moved_off: channels.vips.moved_off.subscribe(),
+            key_inventory: channels.key_inventory.1.clone(),
+            replica: channels.replica.1.clone(),
+            vip_probes: channels.vip_probes.1.clone(),
+            conditions: channels.conditions.subscribe(),
         };
         let sinks = Sinks {
             live: self.live.clone(),
-            seeds: wires.seeds.0.clone(),
-            speakers: wires.speakers.0.clone(),
-            word: wires.word.0.clone(),
-            numberings: wires.numberings.0.clone(),
-            health: wires.health.0.clone(),
-            reconcile: wires.reconcile.0.clone(),
+            seeds: channels.seeds.0.clone(),
+            peer_keys: channels.peer_keys.0.clone(),
+            node_state: channels.node_state.0.clone(),
+            target_indexes: channels.target_indexes.0.clone(),
+            health: channels.health.0.clone(),
+            reconcile: channels.reconcile.0.clone(),
             guard: self.guard.clone(),
         };
         let fan_out = FanOut {
             config: config.clone(),
-            facts: self.facts.clone(),
+            node_info: self.node_info.clone(),
             sources,
             sinks,
-            told: Told::default(),
+            sent: SentToGuard::default(),
             uninformed_since: None,
             observers,
-            assigned: Default::default(),
+            assignments: Default::default(),
             leaderless: Default::default(),
-            first_round: Default::default(),
+            first_sync_round: Default::default(),
             path_grace: Default::default(),
-            fitness: OwnFitness::new(self.identity.timing, BootClock.now()),
-            vote: Default::default(),
-            numberings: Default::default(),
-            kept: None,
-            rests_until: Instant::now(),
+            fitness: FitnessTracker::new(self.identity.timing, BootClock.now()),
+            abstention: Default::default(),
+            target_indexes: Default::default(),
+            cache: None,
+            debounce_until: Instant::now(),
         };
         self.run("fan-out", |stop| fan_out.run(stop));
     }
 }
 
 /// The runtime directory, for files that do not survive a reboot.
-fn beside_socket(config: &AgentConfig) -> PathBuf {
+fn runtime_dir(config: &AgentConfig) -> PathBuf {
     config.socket.parent().map_or_else(PathBuf::new, Path::to_owned)
 }

@@ -2,12 +2,12 @@
 
 use super::{
     member::Member,
-    own_vips_task::{MoveVip, VipMoved, followed_within},
+    own_vips_task::{MoveVip, VipMoved, vrrp_delay},
 };
-use lvs_api::{AdminError, MovedConnections, MovedGroup, NextHolder, SwitchoverAnswer, SwitchoverRequest};
+use lvs_api::{AdminError, MovedConnections, MovedGroup, NextHolder, SwitchoverResponse, SwitchoverRequest};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{Holding, NodeName, VipName};
-use crate::{status::switchover::{MoveByHand, moves, successor}, verify::{Answer, OpenConnections, Question}};
+use crate::{status::switchover::{ManualMove, moves, successor}, verify::{MachineResponse, OpenConnections, MachineQuery}};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,20 +18,20 @@ use std::{
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// A change of holder takes a few gossip rounds to arrive.
-const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a holder reports a failure, watch the target for this long: groups in a VRRP sync group
 /// move with the first of them.
-const TAKEN_WITHIN: Duration = Duration::from_secs(1);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn switch_over(member: &Member, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError> {
+pub async fn switch_over(member: &Member, request: SwitchoverRequest) -> Result<SwitchoverResponse, AdminError> {
     let SwitchoverRequest { group, to, force } = request;
-    let moves = member.look(None, |sources| moves(sources, group.as_ref(), to.as_ref(), force))?;
-    Ok(SwitchoverAnswer { moves: carry_out(member, moves).await? })
+    let moves = member.with_status_input(None, |sources| moves(sources, group.as_ref(), to.as_ref(), force))?;
+    Ok(SwitchoverResponse { moves: carry_out(member, moves).await? })
 }
 
 /// Copies the groups' connections, then moves the groups in turn, stopping at the first failure.
 /// Connections are counted concurrently, and no move waits for that.
-pub async fn carry_out(member: &Member, moves: Vec<MoveByHand>) -> Result<Vec<MovedGroup>, AdminError> {
+pub async fn carry_out(member: &Member, moves: Vec<ManualMove>) -> Result<Vec<MovedGroup>, AdminError> {
     prepare(member, &moves).await;
     let counting = async { Ok::<_, AdminError>(open_connections(member, &moves).await) };
     let (mut moved, open) = tokio::try_join!(move_all(member, &moves), counting)?;
@@ -43,9 +43,9 @@ pub async fn carry_out(member: &Member, moves: Vec<MoveByHand>) -> Result<Vec<Mo
 }
 
 /// One copy for all groups that move between the same two directors.
-async fn prepare(member: &Member, moves: &[MoveByHand]) {
+async fn prepare(member: &Member, moves: &[ManualMove]) {
     let mut pairs = BTreeMap::<(&NodeName, &NodeName), BTreeSet<VipName>>::new();
-    for MoveByHand { group, from, to } in moves {
+    for ManualMove { group, from, to } in moves {
         if let Some(to) = to.as_ref().filter(|to| *to != from) {
             pairs.entry((from, to)).or_default().insert(group.clone());
         }
@@ -55,23 +55,23 @@ async fn prepare(member: &Member, moves: &[MoveByHand]) {
 
 /// The director to which a group would move now, and the effect on its connections.
 pub async fn next_holder(member: &Member, group: &VipName) -> Option<NextHolder> {
-    let next = member.look(None, |sources| successor(sources, group))?;
+    let next = member.with_status_input(None, |sources| successor(sources, group))?;
     let open = open_connections(member, slice::from_ref(&next)).await;
-    let (to, are_told) = (next.to?, member.state().rules.ipvs.sync.is_some());
-    Some(NextHolder { connections: connections(&open, group, (&next.from, &to), are_told)?, node: to })
+    let (to, are_synced) = (next.to?, member.state().rules.ipvs.sync.is_some());
+    Some(NextHolder { connections: connections(&open, group, (&next.from, &to), are_synced)?, node: to })
 }
 
-async fn move_all(member: &Member, moves: &[MoveByHand]) -> Result<Vec<MovedGroup>, AdminError> {
+async fn move_all(member: &Member, moves: &[ManualMove]) -> Result<Vec<MovedGroup>, AdminError> {
     let mut moved = Vec::new();
-    for MoveByHand { group, from, to } in moves.iter().cloned() {
+    for ManualMove { group, from, to } in moves.iter().cloned() {
         let handed_over = match &to {
             Some(to) if *to == from => Ok((None, None)),
-            Some(to) => hand_over(member, &group, &from, to).await.map(|nobody_had_it| (nobody_had_it, None)),
-            None => give_way(member, &group, &from).await.map(|(nobody_had_it, router)| (nobody_had_it, Some(router))),
+            Some(to) => hand_over(member, &group, &from, to).await.map(|gap| (gap, None)),
+            None => yield_to_router(member, &group, &from).await.map(|(gap, router)| (gap, Some(router))),
         };
         match handed_over {
-            Ok((nobody_had_it, router)) => {
-                let outage_us = nobody_had_it.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+            Ok((gap, router)) => {
+                let outage_us = gap.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
                 let has_seen_it = outage_us.is_some() || router.is_some();
                 let confirmed_by = has_seen_it.then(|| from.clone()).into_iter().collect();
                 moved.push(MovedGroup { group, from, to, router, outage_us, confirmed_by, connections: None });
@@ -84,9 +84,9 @@ async fn move_all(member: &Member, moves: &[MoveByHand]) -> Result<Vec<MovedGrou
                 let before: Vec<String> = before.collect();
                 let before = if before.is_empty() { String::new() } else { format!(" (already moved: {})", before.join(", ")) };
                 let to = to.as_ref().map_or("another VRRP router", NodeName::as_str);
-                let said = format!("cannot move VIP group {group} from {from} to {to}: {why}{before}");
+                let message = format!("cannot move VIP group {group} from {from} to {to}: {why}{before}");
                 let has_quorum = member.has_quorum();
-                return Err(if has_quorum { AdminError::Refused(said) } else { AdminError::NoQuorum(said) });
+                return Err(if has_quorum { AdminError::Refused(message) } else { AdminError::NoQuorum(message) });
             }
         }
     }
@@ -96,15 +96,15 @@ async fn move_all(member: &Member, moves: &[MoveByHand]) -> Result<Vec<MovedGrou
 /// The open connections on the directors involved in the moves.
 type OpenByDirector = BTreeMap<NodeName, BTreeMap<VipName, OpenConnections>>;
 
-async fn open_connections(member: &Member, moves: &[MoveByHand]) -> OpenByDirector {
+async fn open_connections(member: &Member, moves: &[ManualMove]) -> OpenByDirector {
     // A non-member router cannot be queried.
     let between =
-        moves.iter().filter_map(|MoveByHand { from, to, .. }| Some((from, to.as_ref()?))).filter(|(from, to)| from != to);
+        moves.iter().filter_map(|ManualMove { from, to, .. }| Some((from, to.as_ref()?))).filter(|(from, to)| from != to);
     let directors: BTreeSet<&NodeName> = between.flat_map(|(from, to)| [from, to]).collect();
-    let asked = directors.into_iter().map(|node| member.ask_machines(Some(node.clone()), Question::OpenConnections));
+    let queries = directors.into_iter().map(|node| member.query_machines(Some(node.clone()), MachineQuery::OpenConnections));
     let mut open = OpenByDirector::new();
-    for (node, answer) in join_all(asked).await.into_iter().flatten().flatten() {
-        match answer.and_then(Answer::open_connections) {
+    for (node, answer) in join_all(queries).await.into_iter().flatten().flatten() {
+        match answer.and_then(MachineResponse::open_connections) {
             Ok(of_node) => drop(open.insert(node, of_node)),
             Err(why) => tracing::info!(%node, why, "cannot count open connections"),
         }
@@ -118,45 +118,45 @@ fn connections(
     open: &OpenByDirector,
     group: &VipName,
     (from, to): (&NodeName, &NodeName),
-    are_told: bool,
+    are_synced: bool,
 ) -> Option<MovedConnections> {
     let of = |node: &NodeName| open.get(node)?.get(group);
     let here = of(from)?;
-    let known = if are_told { Some(here.known_by(of(to)?)?) } else { None };
+    let known = if are_synced { Some(here.known_by(of(to)?)?) } else { None };
     Some(MovedConnections { open: here.open, known, opening: here.opening })
 }
 
 async fn hand_over(member: &Member, group: &VipName, from: &NodeName, to: &NodeName) -> Result<Option<Duration>, String> {
     let state = member.state();
     let id = |name: &NodeName| state.nodes.get(name).map(|node| node.id).ok_or_else(|| format!("{name} is no longer a member"));
-    let order = MoveVip { group: group.clone(), to: id(to)?, by_hand: true };
-    let nobody_had_it = match member.hand_over(from, id(from)?, order).await {
-        Ok(VipMoved { nobody_had_it }) => nobody_had_it,
+    let request = MoveVip { group: group.clone(), to: id(to)?, by_hand: true };
+    let gap = match member.hand_over(from, id(from)?, request).await {
+        Ok(VipMoved { nobody_had_it: gap }) => gap,
         // If the connection breaks before the response, the request is retried, and the holder
         // replies that it no longer holds the group. The same happens for a group that moved along
         // with its VRRP sync group, perhaps to a non-member.
         Err(why) => {
-            if !has_taken(member, group, to).await && stranger_after(from, group, &member.view()).is_none() {
+            if !has_taken(member, group, to).await && non_member_master(from, group, &member.view()).is_none() {
                 return Err(why);
             }
             None
         }
     };
     tracing::info!(vip = %group, %from, %to, "administrator moved a VIP group");
-    Ok(nobody_had_it)
+    Ok(gap)
 }
 
 /// Makes the holder yield to a non-member VRRP router. Returns the measured gap, if any, and the
 /// router's address.
-async fn give_way(member: &Member, group: &VipName, from: &NodeName) -> Result<(Option<Duration>, IpAddr), String> {
+async fn yield_to_router(member: &Member, group: &VipName, from: &NodeName) -> Result<(Option<Duration>, IpAddr), String> {
     let id = member.state().nodes.get(from).map(|node| node.id).ok_or_else(|| format!("{from} is no longer a member"))?;
-    let order = MoveVip { group: group.clone(), to: id, by_hand: true };
-    let handed_over = member.hand_over(from, id, order).await;
+    let request = MoveVip { group: group.clone(), to: id, by_hand: true };
+    let handed_over = member.hand_over(from, id, request).await;
     // A sync group moves with its first group, so the holder may have nothing left to hand over.
-    let (mut view, within) = (member.views(), KNOWN_WITHIN + delay(member, group));
+    let (mut view, within) = (member.views(), CONFIRM_TIMEOUT + delay(member, group));
     let followed = async {
-        let heard = view.wait_for(|view| master_heard_by(from, group, view).is_some()).await;
-        heard.ok().and_then(|view| master_heard_by(from, group, &view))
+        let seen = view.wait_for(|view| master_seen_by(from, group, view).is_some()).await;
+        seen.ok().and_then(|view| master_seen_by(from, group, &view))
     };
     let router = timeout(within, followed).await.ok().flatten();
     match (handed_over, router) {
@@ -172,7 +172,7 @@ async fn give_way(member: &Member, group: &VipName, from: &NodeName) -> Result<(
 }
 
 /// The VRRP MASTER that a director sees.
-fn master_heard_by(director: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
+fn master_seen_by(director: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
     match view.nodes.get(director)?.holding.get(group)? {
         Holding::Backup { master, .. } => *master,
         Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. } | Holding::NotHeld => None,
@@ -180,25 +180,25 @@ fn master_heard_by(director: &NodeName, group: &VipName, view: &ClusterView) -> 
 }
 
 /// The non-member router that is now MASTER of a group, as its former holder sees it.
-fn stranger_after(former: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
-    master_heard_by(former, group, view).filter(|_| !view.is_held_by_another(former, group))
+fn non_member_master(former: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
+    master_seen_by(former, group, view).filter(|_| !view.is_held_by_another(former, group))
 }
 
 async fn has_taken(member: &Member, group: &VipName, to: &NodeName) -> bool {
     let mut view = member.views();
     let taken = async { view.wait_for(|view| view.holds(to, group)).await.is_ok() };
-    timeout(TAKEN_WITHIN + delay(member, group), taken).await.unwrap_or(false)
+    timeout(TAKEOVER_TIMEOUT + delay(member, group), taken).await.unwrap_or(false)
 }
 
 fn delay(member: &Member, group: &VipName) -> Duration {
-    member.state().rules.vips.get(group).map_or(Duration::ZERO, followed_within)
+    member.state().rules.vips.get(group).map_or(Duration::ZERO, vrrp_delay)
 }
 
 /// Waits until gossip shows the new holders and no longer the former ones. Under VRRP a non-member
 /// router may have won instead.
 async fn confirm(member: &Member, moved: &mut [MovedGroup]) {
     let delay = moved.iter().map(|moved| delay(member, &moved.group)).max().unwrap_or_default();
-    let (mut view, until) = (member.views(), Instant::now() + KNOWN_WITHIN + delay);
+    let (mut view, until) = (member.views(), Instant::now() + CONFIRM_TIMEOUT + delay);
     for MovedGroup { group, from, to: taken_by, router, confirmed_by, connections, .. } in moved {
         let (group, from) = (&*group, &*from);
         let Some(to) = taken_by.clone() else { continue };
@@ -208,9 +208,9 @@ async fn confirm(member: &Member, moved: &mut [MovedGroup]) {
             confirmed_by.push(to);
             continue;
         }
-        if let Some(stranger) = stranger_after(from, group, &member.view()) {
+        if let Some(non_member) = non_member_master(from, group, &member.view()) {
             // The intended successor's connection count is irrelevant now.
-            (*taken_by, *router, *confirmed_by, *connections) = (None, Some(stranger), vec![from.clone()], None);
+            (*taken_by, *router, *confirmed_by, *connections) = (None, Some(non_member), vec![from.clone()], None);
         }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
         let is = |holding| NodeView { live: true, holding: [(web.clone(), holding)].into(), ..NodeView::default() };
         let after = |of_d1, of_d2| {
             let view = ClusterView { nodes: [(d1.clone(), is(of_d1)), (d2.clone(), is(of_d2))].into() };
-            stranger_after(&d1, &web, &view)
+            non_member_master(&d1, &web, &view)
         };
         let keepalived = IpAddr::from([10, 0, 0, 9]);
         let backup = |master| Holding::Backup { priority: 100, master };

@@ -10,7 +10,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(10);
 const GAP: Duration = Duration::from_secs(4);
 /// Limits resyncs, because beacons are not authenticated and a resync makes the holder list its
 /// table.
-const BETWEEN_REFILLS: Duration = Duration::from_secs(10);
+const MIN_RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A fault of connection sync on this director.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ struct Sender {
     excused_at: BootInstant,
     last_beacon: Option<(BootInstant, u64)>,
     has_missed: bool,
-    refilled_at: Option<BootInstant>,
+    resynced_at: Option<BootInstant>,
 }
 
 impl SyncFlow {
@@ -75,12 +75,12 @@ impl SyncFlow {
     pub fn watch(&mut self, directors: &[NodeName], now: BootInstant) {
         self.0.retain(|name, _| directors.contains(name));
         for name in directors {
-            let new = Sender { excused_at: now, last_beacon: None, has_missed: false, refilled_at: None };
+            let new = Sender { excused_at: now, last_beacon: None, has_missed: false, resynced_at: None };
             self.0.entry(name.clone()).or_insert(new);
         }
     }
 
-    pub fn heard(&mut self, from: &NodeName, generation: u64, now: BootInstant) {
+    pub fn receive(&mut self, from: &NodeName, generation: u64, now: BootInstant) {
         let Some(sender) = self.0.get_mut(from) else { return };
         sender.has_missed |= match sender.last_beacon {
             Some((at, former)) => former != generation || now - at >= GAP,
@@ -101,10 +101,10 @@ impl SyncFlow {
     }
 
     /// Returns the next director whose sync messages have resumed after a gap.
-    pub fn next_refill(&mut self, now: BootInstant) -> Option<NodeName> {
-        let is_due = |sender: &Sender| sender.has_missed && sender.refilled_at.is_none_or(|at| now - at >= BETWEEN_REFILLS);
+    pub fn next_resync(&mut self, now: BootInstant) -> Option<NodeName> {
+        let is_due = |sender: &Sender| sender.has_missed && sender.resynced_at.is_none_or(|at| now - at >= MIN_RESYNC_INTERVAL);
         let (name, sender) = self.0.iter_mut().find(|(_, sender)| is_due(sender))?;
-        (sender.has_missed, sender.refilled_at) = (false, Some(now));
+        (sender.has_missed, sender.resynced_at) = (false, Some(now));
         Some(name.clone())
     }
 }
@@ -121,7 +121,7 @@ mod tests {
     fn watching() -> (SyncFlow, NodeName) {
         let mut flow = SyncFlow::default();
         flow.watch(&[name("d2")], at(0));
-        flow.heard(&name("d2"), 1, at(1));
+        flow.receive(&name("d2"), 1, at(1));
         (flow, name("d2"))
     }
 
@@ -138,11 +138,11 @@ mod tests {
     #[test]
     fn gap_or_restart_causes_one_resync() {
         let (mut flow, d2) = watching();
-        flow.heard(&d2, 1, at(3));
-        assert_eq!(flow.next_refill(at(3)), None);
-        flow.heard(&d2, 1, at(8));
-        assert_eq!([flow.next_refill(at(8)), flow.next_refill(at(8))], [Some(d2.clone()), None]);
-        flow.heard(&d2, 2, at(9));
-        assert_eq!([flow.next_refill(at(9)), flow.next_refill(at(18))], [None, Some(d2)]);
+        flow.receive(&d2, 1, at(3));
+        assert_eq!(flow.next_resync(at(3)), None);
+        flow.receive(&d2, 1, at(8));
+        assert_eq!([flow.next_resync(at(8)), flow.next_resync(at(8))], [Some(d2.clone()), None]);
+        flow.receive(&d2, 2, at(9));
+        assert_eq!([flow.next_resync(at(9)), flow.next_resync(at(18))], [None, Some(d2)]);
     }
 }

@@ -6,15 +6,15 @@ use super::{
     machine_task::Machine,
     sync_flow::{SyncFlow, SyncProblem},
 };
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, tasks::send_news};
-use lvs_dataplane::{kernel::{SyncDaemon, io::{Beacon, BeaconSocket, Filled, Ipvs, address::interface_index}}, reconcile::{OutReason, Presence}};
+use lvs_base::{clock::{BootClock, BootInstant, Clock}, tasks::send_if_changed};
+use lvs_dataplane::{kernel::{SyncDaemon, io::{Beacon, BeaconSocket, ImportResult, Ipvs, address::interface_index}}, reconcile::{OutReason, Presence}};
 use lvs_model::{NodeName, state::ClusterState};
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-const EVERY: Duration = Duration::from_secs(1);
+const BEACON_INTERVAL: Duration = Duration::from_secs(1);
 /// The agent restarts a stopped daemon within half a second, and retries every 5 s.
 const DOWN_AFTER: Duration = Duration::from_secs(8);
 
@@ -33,12 +33,12 @@ async fn watch(mut machine: Machine) {
         }
         let mut watch = Watch::new();
         while is_on(&machine.state.borrow()) {
-            let problems = watch.look(&machine).await;
+            let problems = watch.poll(&machine).await;
             machine.conditions.set("sync", problems);
-            sleep(EVERY).await;
+            sleep(BEACON_INTERVAL).await;
         }
         machine.conditions.set("sync", None::<SyncProblem>);
-        send_news(&machine.handovers.sends_beacons, false);
+        send_if_changed(&machine.handovers.sends_beacons, false);
     }
 }
 
@@ -50,29 +50,29 @@ struct Watch {
     down_since: Option<BootInstant>,
     /// Distinguishes this worker's generations from those of its predecessors.
     first_generation: u64,
-    refills: JoinSet<()>,
+    resyncs: JoinSet<()>,
 }
 
 impl Watch {
     fn new() -> Self {
-        let (flow, ipvs, refills) = Default::default();
-        Self { socket: None, flow, ipvs, down_since: None, first_generation: rand::random::<u32>().into(), refills }
+        let (flow, ipvs, resyncs) = Default::default();
+        Self { socket: None, flow, ipvs, down_since: None, first_generation: rand::random::<u32>().into(), resyncs }
     }
 
-    async fn look(&mut self, machine: &Machine) -> Vec<SyncProblem> {
+    async fn poll(&mut self, machine: &Machine) -> Vec<SyncProblem> {
         let now = BootClock.now();
         let (is_wanted, starts) = {
             let report = machine.report.borrow();
             // Daemons run only beside services.
             let has_services = report.decisions.iter().any(|decision| decision.presence != Presence::Out(OutReason::NotHolder));
-            (has_services, report.hearings)
+            (has_services, report.sync_starts)
         };
         let daemon = if is_wanted { self.running_daemon().await } else { None };
         self.down_since = (is_wanted && daemon.is_none()).then(|| self.down_since.unwrap_or(now));
         if self.socket.as_ref().map(|(opened_for, _)| opened_for) != daemon.as_ref() {
             self.socket = daemon.and_then(|daemon| Some((daemon.clone(), BeaconSocket::open(&daemon.0, daemon.1).ok()?)));
         }
-        send_news(&machine.handovers.sends_beacons, self.socket.is_some());
+        send_if_changed(&machine.handovers.sends_beacons, self.socket.is_some());
         let Some(((daemon, _), socket)) = &self.socket else {
             self.flow = SyncFlow::default();
             return self
@@ -90,11 +90,11 @@ impl Watch {
         let live: Vec<NodeName> = others.filter(|name| view.nodes.get(name).is_some_and(|node| node.live)).collect();
         self.flow.watch(&live, now);
         for Beacon { node, generation } in socket.received() {
-            state.node_by_id(node).into_iter().for_each(|record| self.flow.heard(&record.name, generation, now));
+            state.node_by_id(node).into_iter().for_each(|record| self.flow.receive(&record.name, generation, now));
         }
-        while self.refills.try_join_next().is_some() {}
-        if let Some(from) = self.refills.is_empty().then(|| self.flow.next_refill(now)).flatten() {
-            self.refills.spawn(refill(machine.handovers.clone(), from));
+        while self.resyncs.try_join_next().is_some() {}
+        if let Some(from) = self.resyncs.is_empty().then(|| self.flow.next_resync(now)).flatten() {
+            self.resyncs.spawn(resync(machine.handovers.clone(), from));
         }
         let overdue = self.flow.overdue(now);
         let expected = join_all(overdue.iter().map(|(name, _)| machine.handovers.expects_beacons_from(name))).await;
@@ -120,9 +120,9 @@ impl Watch {
     }
 }
 
-async fn refill(handovers: Handovers, from: NodeName) {
-    match handovers.refill(&from).await {
-        Ok(Filled { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a gap in sync"),
+async fn resync(handovers: Handovers, from: NodeName) {
+    match handovers.resync(&from).await {
+        Ok(ImportResult { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a gap in sync"),
         Err(error) => tracing::warn!(%from, error, "cannot copy connections after a gap in sync"),
     }
 }

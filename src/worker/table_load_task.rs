@@ -23,7 +23,7 @@ async fn watch(board: &ConditionBoard) {
     loop {
         ipvs = check_ipvs(ipvs.is_some()).await;
         conntrack =
-            table_size::conntrack().and_then(|(entries, limit)| TableProblem::of_conntrack(entries, limit, conntrack.is_some()));
+            table_size::conntrack().and_then(|(entries, limit)| TableProblem::check_conntrack(entries, limit, conntrack.is_some()));
         board.set("table load", ipvs.into_iter().chain(conntrack));
         sleep(INTERVAL).await;
     }
@@ -31,5 +31,5 @@ async fn watch(board: &ConditionBoard) {
 
 async fn check_ipvs(reported: bool) -> Option<TableProblem> {
     let table = table_size::loaded()?;
-    TableProblem::of_ipvs(table, table_size::ipvs_connections().await?, table_size::machine_bits(), reported)
+    TableProblem::check_ipvs(table, table_size::ipvs_connections().await?, table_size::machine_bits(), reported)
 }

@@ -1,6 +1,6 @@
 //! Restores the kernel, and withdraws a node that has no running member.
 
-use lvs_api::{AdminError, WithdrawAnswer};
+use lvs_api::{AdminError, WithdrawResponse};
 use lvs_base::errors::with_sources;
 use lvs_model::config::AgentConfig;
 use lvs_vip::guard::GuardHandle;
@@ -8,8 +8,8 @@ use lvs_dataplane::reconcile;
 use tokio::sync::watch;
 
 /// Reverts the agent's remaining changes to the kernel. Returns their number.
-pub async fn put_back(config: &AgentConfig) -> Result<usize, AdminError> {
-    let done = reconcile::put_back(&config.data_dir).await.map_err(|error| AdminError::Internal(with_sources(&error)));
+pub async fn restore_kernel(config: &AgentConfig) -> Result<usize, AdminError> {
+    let done = reconcile::restore_kernel(&config.data_dir).await.map_err(|error| AdminError::Internal(with_sources(&error)));
     if let Err(error) = &done {
         tracing::error!(%error, "cannot fully restore the kernel's settings");
     }
@@ -17,9 +17,9 @@ pub async fn put_back(config: &AgentConfig) -> Result<usize, AdminError> {
 }
 
 /// Outside a cluster there is nothing to withdraw from, so this only restores the kernel.
-pub async fn outside(config: &AgentConfig) -> Result<WithdrawAnswer, AdminError> {
-    let changes = put_back(config).await?;
-    Ok(WithdrawAnswer { node: config.node.clone(), withdrawn: false, changes, warnings: Vec::new() })
+pub async fn outside(config: &AgentConfig) -> Result<WithdrawResponse, AdminError> {
+    let changes = restore_kernel(config).await?;
+    Ok(WithdrawResponse { node: config.node.clone(), withdrawn: false, changes, warnings: Vec::new() })
 }
 
 /// Withdraws a node whose member cannot start. It cannot notify the cluster, but stays withdrawn if
@@ -28,10 +28,10 @@ pub async fn not_started(
     config: &AgentConfig,
     guard: &GuardHandle,
     withdrawn: &watch::Sender<bool>,
-) -> Result<WithdrawAnswer, AdminError> {
+) -> Result<WithdrawResponse, AdminError> {
     withdrawn.send_replace(true);
     tracing::info!(node = %config.node, "withdrawn before the member started");
     guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
-    let changes = put_back(config).await?;
-    Ok(WithdrawAnswer { node: config.node.clone(), withdrawn: true, changes, warnings: Vec::new() })
+    let changes = restore_kernel(config).await?;
+    Ok(WithdrawResponse { node: config.node.clone(), withdrawn: true, changes, warnings: Vec::new() })
 }

@@ -1,7 +1,7 @@
 //! `lvs-fuzz`: fuzzes each target in turn in a child process, and reports how to reproduce
 //! failures.
 
-use super::hunt::{Find, Trail, hunt, try_one};
+use super::runner::{Failure, FuzzStats, fuzz, try_one};
 use anyhow::{Context, Result, bail};
 use clap::Parser;
 use lvs_base::clock::{BootClock, Clock};
@@ -21,7 +21,7 @@ const MEMORY_BYTES: u64 = 4 << 30;
 /// A child that overruns its time by this much is considered hung.
 const GRACE_S: u64 = 20;
 /// The slowdown from writing every input to the trace file.
-const TRACED: u64 = 20;
+const TRACE_SLOWDOWN: u64 = 20;
 
 /// Fuzz the parsers of lvs-agent with mutated inputs.
 #[derive(Parser, Debug)]
@@ -61,13 +61,13 @@ pub fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            say(&format!("lvs-fuzz: {error:#}"));
+            print_line(&format!("lvs-fuzz: {error:#}"));
             ExitCode::from(2)
         }
     }
 }
 
-fn say(text: &str) {
+fn print_line(text: &str) {
     crate::lab::report::line(text);
 }
 
@@ -79,33 +79,33 @@ fn run(args: &Args) -> Result<bool> {
     }
     wanted.retain(|target| args.targets.is_empty() || args.targets.iter().any(|name| name == target.name));
     match (&args.replay, &wanted[..]) {
-        _ if args.list => wanted.iter().for_each(|target| say(target.name)),
+        _ if args.list => wanted.iter().for_each(|target| print_line(target.name)),
         (Some(file), [target]) => return replay(target, file),
         (Some(_), _) => bail!("--replay needs exactly one target"),
-        (None, [target]) if args.one => return one(args, target),
-        (None, _) => return all(args, &wanted),
+        (None, [target]) if args.one => return fuzz_one(args, target),
+        (None, _) => return fuzz_all(args, &wanted),
     }
     Ok(true)
 }
 
 fn replay(target: &Target, file: &Path) -> Result<bool> {
     let input = fs::read(file).with_context(|| format!("read {}", file.display()))?;
-    let mut trail = Trail::default();
-    Ok(match try_one(target, &input, &mut trail) {
+    let mut stats = FuzzStats::default();
+    Ok(match try_one(target, &input, &mut stats) {
         Ok(outcome) => {
-            say(&format!("{}: {outcome:?}, {} bytes of memory", target.name, trail.peak_bytes));
+            print_line(&format!("{}: {outcome:?}, {} bytes of memory", target.name, stats.peak_bytes));
             true
         }
-        Err(find) => {
-            say(&format!("{}: {}", target.name, find.what));
+        Err(failure) => {
+            print_line(&format!("{}: {}", target.name, failure.what));
             false
         }
     })
 }
 
 /// Fuzzes one target, and saves a failing input.
-fn one(args: &Args, target: &Target) -> Result<bool> {
-    let seconds = args.seconds.saturating_mul(if args.trace.is_some() { TRACED } else { 1 });
+fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
+    let seconds = args.seconds.saturating_mul(if args.trace.is_some() { TRACE_SLOWDOWN } else { 1 });
     setrlimit(Resource::Cpu, Rlimit { current: Some(seconds + GRACE_S), maximum: None })?;
     setrlimit(Resource::As, Rlimit { current: Some(MEMORY_BYTES), maximum: None })?;
     // Panics are reported together with their input, so silence the default hook.
@@ -117,26 +117,26 @@ fn one(args: &Args, target: &Target) -> Result<bool> {
             noted.expect("the trace can be written");
         }
     };
-    let mut trail = Trail::default();
+    let mut stats = FuzzStats::default();
     for input in regressions(args, target)? {
         note(&input);
-        if let Err(find) = try_one(target, &input, &mut trail) {
-            return told(args, target, &find);
+        if let Err(failure) = try_one(target, &input, &mut stats) {
+            return report_failure(args, target, &failure);
         }
     }
     // The clock only decides when to stop, never what is tried. Reading it costs as much as a small
     // input.
     let begun = BootClock.now();
     let limit = Duration::from_secs(seconds);
-    match hunt(target, seed_of(args.seed, target.name), |tried| tried % 64 == 0 && BootClock.now() - begun >= limit, note) {
-        Ok(Trail { tried, taken, answers, peak_bytes }) => {
-            say(&format!(
+    match fuzz(target, seed_of(args.seed, target.name), |tried| tried % 64 == 0 && BootClock.now() - begun >= limit, note) {
+        Ok(FuzzStats { tried, accepted: taken, outcomes: answers, peak_bytes }) => {
+            print_line(&format!(
                 "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct outcomes, peak {peak_bytes} bytes",
                 target.name
             ));
             Ok(true)
         }
-        Err(find) => told(args, target, &find),
+        Err(failure) => report_failure(args, target, &failure),
     }
 }
 
@@ -153,30 +153,30 @@ fn regressions(args: &Args, target: &Target) -> Result<Vec<Vec<u8>>> {
     entries.map(|entry| Ok(fs::read(entry?.path())?)).collect()
 }
 
-fn told(args: &Args, target: &Target, find: &Find) -> Result<bool> {
-    let file = args.out.join(format!("{}-{}", target.name, seed_of(args.seed, &find.what)));
-    fs::create_dir_all(&args.out).and_then(|()| fs::write(&file, &find.input)).context("save the failing input")?;
-    say(&format!("FIND {}: {}", target.name, find.what));
-    say(&format!("     reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
+fn report_failure(args: &Args, target: &Target, failure: &Failure) -> Result<bool> {
+    let file = args.out.join(format!("{}-{}", target.name, seed_of(args.seed, &failure.what)));
+    fs::create_dir_all(&args.out).and_then(|()| fs::write(&file, &failure.input)).context("save the failing input")?;
+    print_line(&format!("FIND {}: {}", target.name, failure.what));
+    print_line(&format!("     reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
     Ok(false)
 }
 
-fn all(args: &Args, wanted: &[Target]) -> Result<bool> {
+fn fuzz_all(args: &Args, wanted: &[Target]) -> Result<bool> {
     let share = args.seconds / wanted.len().max(1) as u64;
-    let mut kept = true;
+    let mut passed = true;
     for target in wanted {
         let status = child(args, target, share.max(1), None).status().context("start the fuzzer")?;
-        kept &= status.success();
+        passed &= status.success();
         // The child exits with 0, 1 or 2. Anything else is a crash.
         if !matches!(status.code(), Some(0..=2)) {
             fs::create_dir_all(&args.out)?;
             let file = args.out.join(format!("{}-fatal-{}", target.name, args.seed));
-            say(&format!("FIND {}: the process ended with {status}; rerunning with every input traced", target.name));
+            print_line(&format!("FIND {}: the process ended with {status}; rerunning with every input traced", target.name));
             let again = child(args, target, share.max(1), Some(&file)).status().context("start the fuzzer")?;
-            say(&format!("     ended with {again}; reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
+            print_line(&format!("     ended with {again}; reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
         }
     }
-    Ok(kept)
+    Ok(passed)
 }
 
 fn child(args: &Args, target: &Target, seconds: u64, trace: Option<&Path>) -> Command {

@@ -11,7 +11,7 @@ static PEAK: AtomicUsize = AtomicUsize::new(0);
 /// Wraps the system allocator. Install it as the `#[global_allocator]`.
 pub struct Meter;
 
-fn took(bytes: usize) {
+fn record_alloc(bytes: usize) {
     let used = USED.fetch_add(bytes, Ordering::Relaxed) + bytes;
     PEAK.fetch_max(used, Ordering::Relaxed);
 }
@@ -19,13 +19,13 @@ fn took(bytes: usize) {
 // SAFETY: every call is forwarded to the system allocator, and counting never touches the memory.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        took(layout.size());
+        record_alloc(layout.size());
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        took(layout.size());
+        record_alloc(layout.size());
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
     }
@@ -38,7 +38,7 @@ unsafe impl GlobalAlloc for Meter {
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // Both blocks exist during the copy.
-        took(size);
+        record_alloc(size);
         USED.fetch_sub(layout.size(), Ordering::Relaxed);
         // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }

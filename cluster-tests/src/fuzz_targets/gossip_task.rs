@@ -3,9 +3,9 @@
 //! Invariants: chitchat never panics, each node restores its own state at the next upkeep, and its
 //! peer has that state after a few rounds.
 
-use super::{Outcome, Target, refused, sample};
+use super::{Outcome, Target, rejected, sample};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::{local_state::LocalState, node_state::Origin, validation::{Validation, Voice, hear_anew}, wire::craft};
+use lvs_cluster::gossip::{local_state::LocalState, signature::Origin, validation::{Validator, Sender, clear_node_state}, wire::craft};
 use lvs_transport::node_key::NodeKey;
 use lvs_model::{NodeId, state::security::PeerKeys};
 use chitchat::{
@@ -24,7 +24,7 @@ const CLUSTER: &str = "blue";
 const NAMES: [&str; 3] = ["me", "a", "z"];
 const ME: usize = 0;
 const A: usize = 1;
-const LIAR: usize = 2;
+const ATTACKER: usize = 2;
 /// Maximum messages per input. All fit in a socket's queue.
 const MAX_MESSAGES: usize = 32;
 /// Rounds needed to converge. The first reveals which node is ahead, and the second resends the
@@ -34,7 +34,7 @@ const ROUNDS: usize = 4;
 pub fn targets() -> Vec<Target> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("the runtime starts");
     let key = NodeKey::generate();
-    let apply = move |bytes: &[u8]| runtime.block_on(told(bytes, &key));
+    let apply = move |bytes: &[u8]| runtime.block_on(run_attack(bytes, &key));
     let mut applied = Target::new("gossip-applied", seeds(), 1 << 16, apply);
     applied.memory = (400, 16 << 20);
     vec![applied]
@@ -49,15 +49,15 @@ fn number(node: usize) -> NodeId {
 }
 
 /// The clock stands still throughout.
-fn voice(node: usize) -> Voice {
-    Voice { node: number(node), session: 1, now: BootInstant::from_boot(Duration::from_secs(9)) }
+fn sender(node: usize) -> Sender {
+    Sender { node: number(node), session: 1, now: BootInstant::from_boot(Duration::from_secs(9)) }
 }
 
 /// Delivers the attacker's length-prefixed messages to `me`, in order.
-async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
+async fn run_attack(bytes: &[u8], key: &NodeKey) -> Outcome {
     let (mut me, mut a) = (Node::start(ME).await, Node::start(A).await);
-    me.say("7", key).await;
-    a.say("7", key).await;
+    me.update("7", key).await;
+    a.update("7", key).await;
     exchange(&mut me, &mut a).await;
     let mut answers = Vec::new();
     let (mut rest, mut messages) = (bytes, 0);
@@ -65,24 +65,24 @@ async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
         let length = usize::from(u16::from_le_bytes(*length)).min(more.len());
         let (body, more) = more.split_at(length);
         rest = more;
-        answers.extend(me.hear(LIAR, body).await);
+        answers.extend(me.receive(ATTACKER, body).await);
         messages += 1;
         // Interleave an honest update.
         if messages == 1 {
-            a.say("8", key).await;
+            a.update("8", key).await;
         }
         if messages == MAX_MESSAGES {
             break;
         }
     }
-    me.mouth.lock().expect("not poisoned").clear();
+    me.outbox.lock().expect("not poisoned").clear();
     for _ in 0..ROUNDS {
         exchange(&mut me, &mut a).await;
-        me.keep_up(&a, key).await;
-        a.keep_up(&me, key).await;
+        me.upkeep(&a, key).await;
+        a.upkeep(&me, key).await;
     }
-    me.say("9", key).await;
-    a.say("9", key).await;
+    me.update("9", key).await;
+    a.update("9", key).await;
     exchange(&mut me, &mut a).await;
     assert_eq!(me.copy_of(&a).await, a.entries(), "this node's copy of a's state");
     assert_eq!(a.copy_of(&me).await, me.entries(), "a's copy of this node's state");
@@ -90,93 +90,93 @@ async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
     for node in [me, a] {
         node.handle.shutdown().await.expect("clean shutdown");
     }
-    if answers.is_empty() { Outcome::Taken } else { refused(&answers.join(", ")) }
+    if answers.is_empty() { Outcome::Accepted } else { rejected(&answers.join(", ")) }
 }
 
 /// Gossips in both directions until neither has more to send.
 async fn exchange(one: &mut Node, other: &mut Node) {
-    one.ask(other).await;
-    other.ask(one).await;
+    one.gossip_with(other).await;
+    other.gossip_with(one).await;
 }
 
 struct Node {
     index: usize,
     handle: ChitchatHandle,
-    validation: Validation,
-    said: LocalState,
-    ear: mpsc::Sender<(SocketAddr, ChitchatMessage)>,
+    validation: Validator,
+    local_state: LocalState,
+    inbox: mpsc::Sender<(SocketAddr, ChitchatMessage)>,
     /// Messages delivered, and messages fully processed.
-    given: usize,
+    delivered: usize,
     done: watch::Receiver<usize>,
-    mouth: Mouth,
+    outbox: Outbox,
 }
 
-type Mouth = Arc<Mutex<Vec<(SocketAddr, Vec<u8>)>>>;
+type Outbox = Arc<Mutex<Vec<(SocketAddr, Vec<u8>)>>>;
 
 impl Node {
     async fn start(index: usize) -> Self {
         let (ear, heard) = mpsc::channel(MAX_MESSAGES);
-        let (doing, done) = watch::channel(0);
-        let mouth = Mouth::default();
-        let socket = Throat { heard, taken: 0, doing, mouth: mouth.clone() };
-        let handle = spawn_chitchat(config(index), Vec::new(), &Body(Mutex::new(Some(socket)))).await.expect("the fake transport opens");
-        let mut validation = Validation::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
-        let mut speakers = PeerKeys::default();
+        let (progress, done) = watch::channel(0);
+        let outbox = Outbox::default();
+        let socket = FakeSocket { incoming: heard, taken: 0, progress, outbox: outbox.clone() };
+        let handle = spawn_chitchat(config(index), Vec::new(), &FakeTransport(Mutex::new(Some(socket)))).await.expect("the fake transport opens");
+        let mut validation = Validator::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
+        let mut peer_keys = PeerKeys::default();
         for (index, name) in NAMES.iter().enumerate() {
-            speakers.members.insert(number(index), (id(index).gossip_advertise_addr, sample::node().key));
-            speakers.names.insert(sample::name(name), number(index));
+            peer_keys.members.insert(number(index), (id(index).gossip_advertise_addr, sample::node().key));
+            peer_keys.names.insert(sample::name(name), number(index));
         }
-        validation.update(&speakers);
-        Self { index, handle, validation, said: LocalState::default(), ear, given: 0, done, mouth }
+        validation.update(&peer_keys);
+        Self { index, handle, validation, local_state: LocalState::default(), inbox: ear, delivered: 0, done, outbox }
     }
 
     fn entries(&self) -> BTreeMap<String, String> {
-        self.said.entries().clone()
+        self.local_state.entries().clone()
     }
 
     /// Changes one key and replaces another.
-    async fn say(&mut self, revision: &str, key: &NodeKey) {
+    async fn update(&mut self, revision: &str, key: &NodeKey) {
         let more = format!("obs/http/r{revision}");
-        self.say_entries([("rev".to_owned(), revision.to_owned()), (more, "up".to_owned())].into(), key).await;
+        self.publish([("rev".to_owned(), revision.to_owned()), (more, "up".to_owned())].into(), key).await;
     }
 
-    async fn say_entries(&mut self, entries: BTreeMap<String, String>, key: &NodeKey) {
+    async fn publish(&mut self, entries: BTreeMap<String, String>, key: &NodeKey) {
         let origin = Origin { cluster_id: CLUSTER, node: number(self.index), generation: 1 };
         let shared = self.handle.chitchat();
         let mut chitchat = shared.lock().await;
-        self.said.say(&mut chitchat, key, origin, entries);
+        self.local_state.publish(&mut chitchat, key, origin, entries);
         let heartbeat = chitchat.self_node_state().heartbeat();
-        self.validation.own_numbers(self.said.version(), heartbeat.into());
+        self.validation.set_own_counters(self.local_state.version(), heartbeat.into());
     }
 
     /// Delivers a message, and returns the reasons why any part of it was rejected.
-    async fn hear(&mut self, by: usize, body: &[u8]) -> Vec<String> {
-        match self.validation.hear(voice(by), body) {
+    async fn receive(&mut self, by: usize, body: &[u8]) -> Vec<String> {
+        match self.validation.validate(sender(by), body) {
             Ok(heard) => {
                 let from = id(by).gossip_advertise_addr;
-                self.ear.send((from, heard.message)).await.expect("the socket is open");
-                self.given += 1;
-                let given = self.given;
+                self.inbox.send((from, heard.message)).await.expect("the socket is open");
+                self.delivered += 1;
+                let given = self.delivered;
                 self.done.wait_for(|done| *done >= given).await.expect("chitchat panicked");
-                heard.doubts.into_iter().map(|why| why.to_string()).collect()
+                heard.dropped.into_iter().map(|why| why.to_string()).collect()
             }
             Err(why) => vec![why.to_string()],
         }
     }
 
-    async fn ask(&mut self, other: &mut Self) {
+    async fn gossip_with(&mut self, other: &mut Self) {
         self.handle.gossip(id(other.index).gossip_advertise_addr).expect("chitchat runs");
-        while self.mouth.lock().expect("not poisoned").is_empty() {
+        while self.outbox.lock().expect("not poisoned").is_empty() {
             tokio::task::yield_now().await;
         }
         loop {
             let mut quiet = true;
             for turn in [true, false] {
-                let (speaker, hearer) = if turn { (&mut *self, &mut *other) } else { (&mut *other, &mut *self) };
-                let said = std::mem::take(&mut *speaker.mouth.lock().expect("not poisoned"));
-                let ear = id(hearer.index).gossip_advertise_addr;
+                let (from_node, to_node) = if turn { (&mut *self, &mut *other) } else { (&mut *other, &mut *self) };
+                let said = std::mem::take(&mut *from_node.outbox.lock().expect("not poisoned"));
+                let ear = id(to_node.index).gossip_advertise_addr;
                 for (_, body) in said.into_iter().filter(|(to, _)| *to == ear) {
-                    hearer.hear(speaker.index, &body).await;
+                    to_node.receive(from_node.index, &body).await;
                     quiet = false;
                 }
             }
@@ -188,14 +188,14 @@ impl Node {
 
     /// Mirrors the gossip task's upkeep: repairs the local state, and refetches a peer's state if
     /// it is wrong.
-    async fn keep_up(&mut self, other: &Self, key: &NodeKey) {
+    async fn upkeep(&mut self, other: &Self, key: &NodeKey) {
         let entries = self.entries();
-        if !self.handle.with_chitchat(|chitchat| self.said.is_intact(chitchat)).await {
-            self.say_entries(entries, key).await;
+        if !self.handle.with_chitchat(|chitchat| self.local_state.is_intact(chitchat)).await {
+            self.publish(entries, key).await;
         }
         if self.copy_of(other).await != other.entries() {
             self.validation.distrust(&id(other.index));
-            self.handle.with_chitchat(|chitchat| hear_anew(chitchat, &id(other.index))).await;
+            self.handle.with_chitchat(|chitchat| clear_node_state(chitchat, &id(other.index))).await;
         }
     }
 
@@ -225,35 +225,35 @@ fn config(index: usize) -> ChitchatConfig {
 }
 
 /// A transport with a single fake socket.
-struct Body(Mutex<Option<Throat>>);
+struct FakeTransport(Mutex<Option<FakeSocket>>);
 
 #[async_trait::async_trait]
-impl Transport for Body {
+impl Transport for FakeTransport {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         Ok(Box::new(self.0.lock().expect("not poisoned").take().expect("chitchat opens one socket")))
     }
 }
 
-struct Throat {
-    heard: mpsc::Receiver<(SocketAddr, ChitchatMessage)>,
+struct FakeSocket {
+    incoming: mpsc::Receiver<(SocketAddr, ChitchatMessage)>,
     taken: usize,
-    doing: watch::Sender<usize>,
-    mouth: Mouth,
+    progress: watch::Sender<usize>,
+    outbox: Outbox,
 }
 
 #[async_trait::async_trait]
-impl Socket for Throat {
+impl Socket for FakeSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let mut body = Vec::new();
         message.serialize(&mut body);
-        self.mouth.lock().expect("not poisoned").push((to, body));
+        self.outbox.lock().expect("not poisoned").push((to, body));
         Ok(())
     }
 
     /// Calling `recv` implies that all earlier messages have been processed.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
-        self.doing.send_replace(self.taken);
-        let message = self.heard.recv().await.ok_or_else(|| anyhow::anyhow!("channel closed"))?;
+        self.progress.send_replace(self.taken);
+        let message = self.incoming.recv().await.ok_or_else(|| anyhow::anyhow!("channel closed"))?;
         self.taken += 1;
         Ok(message)
     }
@@ -266,7 +266,7 @@ fn framed(messages: &[Vec<u8>]) -> Vec<u8> {
 
 /// Everything that an attacker can send without being rejected.
 fn seeds() -> Vec<Vec<u8>> {
-    let (me, a, z) = (&id(ME), &id(A), &id(LIAR));
+    let (me, a, z) = (&id(ME), &id(A), &id(ATTACKER));
     let ask = craft::syn(CLUSTER, &craft::digest(&[]));
     let hello = craft::syn(CLUSTER, &craft::digest(&[(z, 5, 0, 2), (a, 5, 0, 3), (me, 5, 0, 3)]));
     let (set, deleted, node, highest) = (craft::set, craft::deleted, craft::node, craft::max_version);

@@ -1,9 +1,9 @@
 //! Fuzz targets for lease messages and for the messages between guard, worker and script runner.
 
-use super::{Target, coded, encoded, sample};
-use lvs_vip::{guard::{clock_rates::ClockStamp, protocol::{AddressDrift, GroupOrder, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}}, lease::{LeaseMessage, RefusalReason, message::Standing}};
+use super::{Target, round_trip, encoded, sample};
+use lvs_vip::{guard::{clock_rates::ClockStamp, protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}}, lease::{LeaseMessage, RefusalReason, message::AdvertState}};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
-use lvs_health::script::{MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject};
+use lvs_health::script::{MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{Fitness, GroupMove, Holding, MoveState, MoveSubject, NodeId, ScriptName, TimingProfile, VipGroup, VrrpPriority};
 use std::{sync::Arc, time::Duration};
@@ -14,16 +14,16 @@ const MAX_MESSAGE_BYTES: usize = 8 << 10;
 pub fn targets() -> Vec<Target> {
     vec![
         Target::new("vip-message", messages(), MAX_MESSAGE_BYTES, |bytes| {
-            coded::<(ClockStamp, Vec<LeaseMessage>)>(bytes, MAX_MESSAGE_BYTES)
+            round_trip::<(ClockStamp, Vec<LeaseMessage>)>(bytes, MAX_MESSAGE_BYTES)
         }),
-        Target::new("guard-to-guard-frame", to_guard(), MAX_FRAME_BYTES, |bytes| coded::<ToGuard>(bytes, MAX_FRAME_BYTES)),
-        Target::new("guard-to-worker-frame", to_worker(), MAX_FRAME_BYTES, |bytes| coded::<ToWorker>(bytes, MAX_FRAME_BYTES)),
-        Target::new("health-script-order", orders(), MAX_RUN_BYTES, |bytes| coded::<ScriptRun>(bytes, MAX_RUN_BYTES)),
-        Target::new("health-script-report", reports(), MAX_REPORT_BYTES, |bytes| coded::<ScriptReport>(bytes, MAX_REPORT_BYTES)),
+        Target::new("guard-to-guard-frame", to_guard(), MAX_FRAME_BYTES, |bytes| round_trip::<ToGuard>(bytes, MAX_FRAME_BYTES)),
+        Target::new("guard-to-worker-frame", to_worker(), MAX_FRAME_BYTES, |bytes| round_trip::<ToWorker>(bytes, MAX_FRAME_BYTES)),
+        Target::new("health-script-order", script_requests(), MAX_RUN_BYTES, |bytes| round_trip::<ScriptRequest>(bytes, MAX_RUN_BYTES)),
+        Target::new("health-script-report", reports(), MAX_REPORT_BYTES, |bytes| round_trip::<ScriptReport>(bytes, MAX_REPORT_BYTES)),
     ]
 }
 
-fn orders() -> Vec<Vec<u8>> {
+fn script_requests() -> Vec<Vec<u8>> {
     let address = sample::addr(21);
     let (timeout, args) = (Duration::from_millis(500), vec!["--user".to_owned(), "monitor".to_owned()]);
     let id = RunId { life: 1 << 60, number: 7 };
@@ -31,7 +31,7 @@ fn orders() -> Vec<Vec<u8>> {
     let subject = MoveSubject::Vip(sample::name("web"));
     let moved = GroupMove { subject, state: MoveState::Master, priority: 100, epoch: Some(7), since_unix_ms: 1 << 40, rivals: 0 };
     let subjects = [ScriptSubject::Server { address, service, server }, ScriptSubject::Move(moved)];
-    subjects.map(|subject| encoded(&ScriptRun { id, script: script.clone(), args: args.clone(), timeout, subject })).to_vec()
+    subjects.map(|subject| encoded(&ScriptRequest { id, script: script.clone(), args: args.clone(), timeout, subject })).to_vec()
 }
 
 fn reports() -> Vec<Vec<u8>> {
@@ -54,27 +54,27 @@ fn messages() -> Vec<Vec<u8>> {
         RefusalReason::TtlTooLong { max: second },
     ];
     let mut messages = vec![
-        LeaseMessage::Ask {
+        LeaseMessage::Request {
             group: group(),
             round: 1 << 40,
-            life: 9,
+            incarnation: 9,
             membership: sample::membership().id,
             ttl: second,
             addresses: Arc::new([[192, 0, 2, 1].into(), [192, 0, 2, 2].into()].into()),
-            dry: true,
+            pre_vote: true,
             epoch: 3,
         },
-        LeaseMessage::Grant { group: group(), round: 7, life: 9, lacking: [[192, 0, 2, 2].into()].into(), epoch: 3 },
-        LeaseMessage::Renew { round: 8, membership: sample::membership().id, ttl: Duration::from_millis(300), bundle: 1 << 60 },
+        LeaseMessage::Grant { group: group(), round: 7, incarnation: 9, lacking: [[192, 0, 2, 2].into()].into(), epoch: 3 },
+        LeaseMessage::Renew { round: 8, membership: sample::membership().id, ttl: Duration::from_millis(300), batch: 1 << 60 },
         LeaseMessage::Renewed { round: 8 },
         LeaseMessage::NotRenewed { round: 8 },
-        LeaseMessage::Release { group: group(), round: 7, life: 9 },
+        LeaseMessage::Release { group: group(), round: 7, incarnation: 9 },
         LeaseMessage::HandOver { group: group(), first: Some(NodeId(2)) },
         LeaseMessage::Seek { group: group(), fitness: Fitness(1) },
-        LeaseMessage::Offer { group: group(), fitness: Fitness::WELL },
-        LeaseMessage::Advert { group: group(), standing: Standing::FallsBack, fitness: Fitness(1) },
+        LeaseMessage::Offer { group: group(), fitness: Fitness::FULL },
+        LeaseMessage::Advert { group: group(), state: AdvertState::Fallback, fitness: Fitness(1) },
     ];
-    messages.extend(reasons.map(|why| LeaseMessage::Refuse { group: group(), round: 7, life: 9, why, epoch: 3 }));
+    messages.extend(reasons.map(|why| LeaseMessage::Refuse { group: group(), round: 7, incarnation: 9, why, epoch: 3 }));
     let stamp = ClockStamp { read_ns: 1 << 50, heard_ns: 1 << 40, heard_at_ns: 1 << 49 };
     let alone = messages.iter().map(|message| encoded(&(stamp, vec![message])));
     alone.chain([encoded(&(ClockStamp::default(), &messages))]).collect()
@@ -83,7 +83,7 @@ fn messages() -> Vec<Vec<u8>> {
 fn to_guard() -> Vec<Vec<u8>> {
     let group: VipGroup = sample::rules().vips.into_values().next().expect("the sample has a group");
     let node = sample::node();
-    let said = [
+    let messages = [
         ToGuard::Hello {
             id: NodeId(3),
             cluster_id: "0123456789abcdef".to_owned(),
@@ -92,7 +92,7 @@ fn to_guard() -> Vec<Vec<u8>> {
         },
         ToGuard::PeerKeys { keyring: sample::keyring(), members: [(node.id, (node.guard_addr(), node.key))].into() },
         ToGuard::Membership(sample::membership()),
-        ToGuard::Groups(vec![GroupOrder {
+        ToGuard::Groups(vec![GroupSpec {
             group,
             candidates: vec![NodeId(1), NodeId(2)],
             packets: Packets::Stop,
@@ -106,23 +106,23 @@ fn to_guard() -> Vec<Vec<u8>> {
         ToGuard::Leave,
         ToGuard::Withdraw,
     ];
-    said.iter().map(encoded).collect()
+    messages.iter().map(encoded).collect()
 }
 
 fn to_worker() -> Vec<Vec<u8>> {
     let held = [(sample::name("web"), Holding::Held { epoch: 3, since_unix_ms: 1 << 40 })];
-    let said = [
+    let messages = [
         ToWorker::MembershipKnown(sample::membership().id),
         ToWorker::Ownership(
             held.into(),
             [(sample::name("db"), "no such device".to_owned())].into(),
             Some("no nftables".to_owned()),
         ),
-        ToWorker::PutBack(AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() }),
-        ToWorker::SwitchedOver { group: sample::name("web"), nobody_had_it: Duration::from_millis(3) },
+        ToWorker::Drift(AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() }),
+        ToWorker::SwitchedOver { group: sample::name("web"), gap: Duration::from_millis(3) },
         ToWorker::Released,
         ToWorker::Stop,
         ToWorker::Reload,
     ];
-    said.iter().map(encoded).collect()
+    messages.iter().map(encoded).collect()
 }

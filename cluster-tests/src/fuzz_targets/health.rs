@@ -1,7 +1,7 @@
 //! Fuzz targets for the probe responses that the agent parses itself.
 
-use super::{Outcome, Target, refused};
-use lvs_health::{io::{dns, http::head::Heads, ping}, recipes::{self, Occasion, conversation::Reaction}};
+use super::{Outcome, Target, rejected};
+use lvs_health::{io::{dns, http::head::HeadParser, ping}, protocols::{self, ProbeParams, conversation::Action}};
 use lvs_model::check::{dns::DnsCheck, protocol::{AppProtocol, ProtocolCheck}, steps::Transport};
 use domain::{
     base::{Message, MessageBuilder, ToName, iana::Rcode},
@@ -10,7 +10,7 @@ use domain::{
 use md5::{Digest, Md5};
 
 /// A fixed stand-in for a probe's random bytes.
-const CHANCE: [u8; 16] = [7; 16];
+const NONCE: [u8; 16] = [7; 16];
 
 pub fn targets() -> Vec<Target> {
     let check = DnsCheck {
@@ -26,18 +26,18 @@ pub fn targets() -> Vec<Target> {
     let mut reply = [&[0x45][..], &[0; 19], &request].concat();
     reply[20] = 0;
     vec![
-        Target::new("health-dns", vec![answer], 1 << 16, move |bytes| match dns::judged(&query, bytes, &check) {
-            Some(Ok(_)) => Outcome::Taken,
-            Some(Err(why)) => refused(&why),
-            None => refused("not a response to this query"),
+        Target::new("health-dns", vec![answer], 1 << 16, move |bytes| match dns::evaluate(&query, bytes, &check) {
+            Some(Ok(_)) => Outcome::Accepted,
+            Some(Err(why)) => rejected(&why),
+            None => rejected("not a response to this query"),
         }),
         Target::new("health-ping", vec![reply], 128, move |bytes| match ping::is_reply(gateway, bytes, &request) {
-            true => Outcome::Taken,
-            false => refused("not a reply to this request"),
+            true => Outcome::Accepted,
+            false => rejected("not a reply to this request"),
         }),
-        Target::new("health-radius", vec![accepted()], 4096, |bytes| heard(AppProtocol::Radius, bytes)),
-        Target::new("health-mysql", vec![mysql()], 1 << 14, |bytes| heard(AppProtocol::Mysql, bytes)),
-        Target::new("health-postgresql", vec![postgresql()], 1 << 14, |bytes| heard(AppProtocol::Postgresql, bytes)),
+        Target::new("health-radius", vec![accepted()], 4096, |bytes| run_dialogue(AppProtocol::Radius, bytes)),
+        Target::new("health-mysql", vec![mysql()], 1 << 14, |bytes| run_dialogue(AppProtocol::Mysql, bytes)),
+        Target::new("health-postgresql", vec![postgresql()], 1 << 14, |bytes| run_dialogue(AppProtocol::Postgresql, bytes)),
         dialogue("health-smtp", AppProtocol::Smtp, b"220-a\r\n220 b\r\n250 c\r\n221\r\n"),
         dialogue("health-ftp", AppProtocol::Ftp, b"220-a\r\n220 b\r\n331 c\r\n230 d\r\n221\r\n"),
         dialogue("health-imap", AppProtocol::Imap, b"* OK\r\na2 OK\r\n* BYE\r\na3 OK\r\n"),
@@ -49,34 +49,34 @@ pub fn targets() -> Vec<Target> {
 const CHUNKED: &[u8] = b"HTTP/1.1 302 Found\r\nLocation: /\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n";
 
 fn http(bytes: &[u8]) -> Outcome {
-    let Ok(Some((mut head, body))) = Heads::default().take(bytes) else { return refused("no head") };
-    if head.framing.take(&body, |_| {}).is_ok() && head.framing.may_end() { Outcome::Taken } else { refused("incomplete body") }
+    let Ok(Some((mut head, body))) = HeadParser::default().feed(bytes) else { return rejected("no head") };
+    if head.framing.feed(&body, |_| {}).is_ok() && head.framing.may_end() { Outcome::Accepted } else { rejected("incomplete body") }
 }
 
 fn dialogue(name: &'static str, protocol: AppProtocol, sample: &[u8]) -> Target {
-    Target::new(name, vec![sample.to_vec()], 1 << 14, move |bytes| heard(protocol, bytes))
+    Target::new(name, vec![sample.to_vec()], 1 << 14, move |bytes| run_dialogue(protocol, bytes))
 }
 
 /// Feeds `bytes`, message by message, to a probe that logs in and runs a query where supported.
-fn heard(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
+fn run_dialogue(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
     let query = protocol.has_queries().then(|| "select 1".to_owned());
-    let check = ProtocolCheck { user: protocol.login().0.then(|| "probe".to_owned()), query, ..ProtocolCheck::of(protocol) };
+    let check = ProtocolCheck { user: protocol.login().0.then(|| "probe".to_owned()), query, ..ProtocolCheck::new(protocol) };
     let server = "10.0.0.1:1812".parse().expect("valid address");
     let occasion =
-        Occasion { password: Some(b"secret"), secret: Some(b"secret"), chance: CHANCE, ..Occasion::plain(server, server) };
-    let mut conversation = recipes::conversation(&check, &occasion).expect("supported protocol");
+        ProbeParams { password: Some(b"secret"), secret: Some(b"secret"), random: NONCE, ..ProbeParams::plain(server, server) };
+    let mut conversation = protocols::conversation(&check, &occasion).expect("supported protocol");
     let (mut reaction, mut rest) = (conversation.begin(), bytes);
     loop {
         match reaction {
-            Reaction::Listen | Reaction::Say(_) => {}
-            Reaction::Pass(_) => return Outcome::Taken,
-            Reaction::Refused(_) => return refused("the server refused"),
-            Reaction::Failed(why) | Reaction::Unable(why) => return refused(why),
-            Reaction::StartTls(_) | Reaction::RetryWithoutTls => return refused("TLS was not requested"),
+            Action::Receive | Action::Send(_) => {}
+            Action::Pass(_) => return Outcome::Accepted,
+            Action::Refused(_) => return rejected("the server refused"),
+            Action::Failed(why) | Action::Unable(why) => return rejected(why),
+            Action::StartTls(_) | Action::RetryWithoutTls => return rejected("TLS was not requested"),
         }
-        let Some(length) = conversation.length(rest) else { return refused("incomplete message") };
+        let Some(length) = conversation.message_length(rest) else { return rejected("incomplete message") };
         let (message, further) = rest.split_at(length);
-        (reaction, rest) = (conversation.hear(message), further);
+        (reaction, rest) = (conversation.on_message(message), further);
     }
 }
 
@@ -104,8 +104,8 @@ fn postgresql() -> Vec<u8> {
 
 /// Access-Accept.
 fn accepted() -> Vec<u8> {
-    let head = [2, CHANCE[0], 0, 20];
-    let sum = Md5::new().chain_update(head).chain_update(CHANCE).chain_update(b"secret").finalize();
+    let head = [2, NONCE[0], 0, 20];
+    let sum = Md5::new().chain_update(head).chain_update(NONCE).chain_update(b"secret").finalize();
     [&head[..], &sum[..]].concat()
 }
 

@@ -1,6 +1,6 @@
 //! Fuzz targets for IPVS netlink responses.
 
-use super::{Outcome, Target, refused};
+use super::{Outcome, Target, rejected};
 use lvs_dataplane::kernel::{Dest, DestKey, IpvsStep, ServiceKey, ServiceOptions, io::ipvs::{frame::{Attributes, frames}, wire}};
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Weight};
 use std::net::IpAddr;
@@ -23,10 +23,10 @@ fn every_frame(bytes: &[u8]) -> Outcome {
     for frame in frames(bytes) {
         match frame.map(|frame| frame.acknowledgement()) {
             Ok(None | Some(Ok(_))) => {}
-            Ok(Some(Err(error))) | Err(error) => return refused(&error.to_string()),
+            Ok(Some(Err(error))) | Err(error) => return rejected(&error.to_string()),
         }
     }
-    Outcome::Taken
+    Outcome::Accepted
 }
 
 fn key(version: u8) -> ServiceKey {
@@ -47,7 +47,7 @@ fn added_dests() -> Vec<Vec<u8>> {
 }
 
 fn bytes(step: &IpvsStep) -> Vec<u8> {
-    wire::change(30, step).into_iter().flat_map(|request| request.numbered(1).collect::<Vec<u8>>()).collect()
+    wire::change(30, step).into_iter().flat_map(|request| request.with_sequence(1).collect::<Vec<u8>>()).collect()
 }
 
 fn payloads(datagrams: &[Vec<u8>]) -> Vec<Vec<u8>> {
@@ -66,7 +66,7 @@ fn info() -> Vec<u8> {
 /// Prefixes a generic netlink header.
 fn answer(attributes: &Attributes) -> Vec<u8> {
     let request = lvs_dataplane::kernel::io::ipvs::frame::Request::new(30, 1, attributes);
-    request.numbered(1).skip(lvs_dataplane::kernel::io::ipvs::frame::HEADER_BYTES).collect()
+    request.with_sequence(1).skip(lvs_dataplane::kernel::io::ipvs::frame::HEADER_BYTES).collect()
 }
 
 fn frame_seeds() -> Vec<Vec<u8>> {

@@ -2,8 +2,8 @@
 
 use super::{Outcome, Target, sample};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::{parts::{self, Assembly, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS}, validation::Voice, wire::Message};
-use lvs_transport::{datagram::{Kind, MAX_DATAGRAM_BYTES, Opened, Seal}, node_key::NodeKey, parcel::MAX_PARCEL_BYTES};
+use lvs_cluster::gossip::{parts::{self, Reassembler, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS}, validation::Sender, wire::Message};
+use lvs_transport::{datagram::{Kind, MAX_DATAGRAM_BYTES, Opened, DatagramCipher}, node_key::NodeKey, bulk_message::MAX_BULK_MESSAGE_BYTES};
 use lvs_model::NodeId;
 use chitchat::{ChitchatId, Serializable};
 use std::{sync::Arc, time::Duration};
@@ -13,27 +13,27 @@ const NOW: BootInstant = BootInstant::from_boot(Duration::ZERO);
 pub fn targets() -> Vec<Target> {
     let (datagrams, receiver) = datagrams();
     let open = move |bytes: &[u8]| receiver.open(sample::addr(1), &mut bytes.to_vec(), NOW).into();
-    let mut messages = Target::new("gossip-message", messages(), MAX_PARCEL_BYTES, message);
+    let mut messages = Target::new("gossip-message", messages(), MAX_BULK_MESSAGE_BYTES, message);
     // Deltas are compressed, so the decompression limit bounds the memory.
     messages.memory = (200, 16 << 20);
-    let parcels = Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, put_together);
+    let parcels = Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, reassemble);
     vec![Target::new("link-datagram", datagrams, MAX_DATAGRAM_BYTES, open), messages, parcels]
 }
 
 /// Feeds datagram bodies from three members, each prefixed by member and length. Checks the limits
 /// on buffered bytes and on reassembled messages.
-fn put_together(bytes: &[u8]) -> Outcome {
-    let (mut assembly, mut rest, mut at) = (Assembly::default(), bytes, Duration::ZERO);
-    let mut outcome = Outcome::Taken;
+fn reassemble(bytes: &[u8]) -> Outcome {
+    let (mut assembly, mut rest, mut at) = (Reassembler::default(), bytes, Duration::ZERO);
+    let mut outcome = Outcome::Accepted;
     while let Some(([member, low, high], more)) = rest.split_first_chunk::<3>() {
         let length = usize::from(u16::from_le_bytes([*low, *high])).min(more.len());
         let (body, more) = more.split_at(length);
         rest = more;
         at += Duration::from_millis(10);
-        let by = Voice { node: NodeId(u64::from(member % 3)), session: 1, now: BootInstant::from_boot(at) };
+        let by = Sender { node: NodeId(u64::from(member % 3)), session: 1, now: BootInstant::from_boot(at) };
         match assembly.add(by, body) {
             Ok(whole) => assert!(whole.is_none_or(|whole| whole.len() <= MAX_PARTED_BYTES)),
-            Err(why) => outcome = Outcome::Refused(why.to_string()),
+            Err(why) => outcome = Outcome::Rejected(why.to_string()),
         }
         assert!(assembly.bytes() <= 3 * 3 * MAX_PARTED_BYTES, "{} bytes are buffered", assembly.bytes());
     }
@@ -52,11 +52,11 @@ fn parts_of(count: usize) -> Vec<u8> {
 }
 
 /// A notice, signed datagrams and paired datagrams, with their receiver.
-fn datagrams() -> (Vec<Vec<u8>>, Seal) {
+fn datagrams() -> (Vec<Vec<u8>>, DatagramCipher) {
     let [sender, receiver] = seals();
-    let from = |seal: &Seal, to: u8, body: &[u8]| seal.seal(sample::addr(to), body).expect("a short body for a member");
+    let from = |seal: &DatagramCipher, to: u8, body: &[u8]| seal.seal(sample::addr(to), body).expect("a short body for a member");
     let mut early = from(&receiver, 1, b"hello");
-    let Ok(Opened::Answer(notice)) = sender.open(sample::addr(2), &mut early, NOW) else {
+    let Ok(Opened::Reply(notice)) = sender.open(sample::addr(2), &mut early, NOW) else {
         panic!("expected a notice for the unknown session")
     };
     let bodies = [&b""[..], b"hello", &[7; 1000]];
@@ -72,11 +72,11 @@ fn datagrams() -> (Vec<Vec<u8>>, Seal) {
 }
 
 /// Nodes 1 and 2, which know each other's keys.
-fn seals() -> [Seal; 2] {
+fn seals() -> [DatagramCipher; 2] {
     let keys = [1_u8, 2].map(|last| (last, Arc::new(NodeKey::generate())));
     let members = keys.iter().map(|(last, key)| (NodeId((*last).into()), (sample::addr(*last), key.public()))).collect();
     keys.map(|(last, key)| {
-        let seal = Seal::new(Kind::Gossip, "blue", NodeId(last.into()), 42, key);
+        let seal = DatagramCipher::new(Kind::Gossip, "blue", NodeId(last.into()), 42, key);
         seal.update(&sample::keyring(), &members);
         seal
     })

@@ -1,9 +1,9 @@
 //! Fuzz targets for RPCs and for Raft's on-disk records.
 
-use super::{Outcome, Target, coded, encoded, sample};
+use super::{Outcome, Target, round_trip, encoded, sample};
 use lvs_transport::node_key::Signature;
 use lvs_model::{packed, Fingerprint, NodeId, TimingProfile, TokenId, state::{ClusterState, Command, CommandRefusal, Joining}};
-use lvs_cluster::{members::{AuthorityKeyOf, CertifyRequest, NodeIdentity, request::{JoinAccepted, JoinRefusal, JoinRequest, MAX_REQUEST_BYTES, SignedJoin}}, rpc::{AnswerFrame, Ask, BootstrapPeer, HelloRefusal, ParcelBody, QuestionFrame, hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Welcome}, question::MAX_FRAME_BYTES}, raft::{io::state_machine, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, Proposed, RaftAnswer, RaftRequest, Voters, WhoVotes}, packed_command::PackedCommand, record, types::{AppliedEntry, Entry, RaftMember, TypeConfig, Vote}, wire::{Wire, Wired}}};
+use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, NodeIdentity, request::{JoinAccepted, JoinRefusal, JoinRequest, MAX_JOIN_REQUEST_BYTES, SignedJoin}}, rpc::{RpcResponse, Rpc, BootstrapPeer, HelloRefusal, BulkRequest, RpcRequest, hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, message::MAX_FRAME_BYTES}, raft::{io::state_machine, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, Proposed, RaftResponse, RaftRequest, Voters, GetVoters}, packed_command::PackedCommand, record, types::{AppliedEntry, Entry, RaftMember, TypeConfig, Vote}, wire::{Wire, Wired}}};
 use openraft::{
     EntryPayload, Membership,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
@@ -21,42 +21,42 @@ pub fn targets() -> Vec<Target> {
         .map(|entry| record::seal(PLACE, &entry.to_wire(), MAX_ENTRY_BYTES).expect("the sample is short"))
         .collect();
     vec![
-        Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| coded::<Hello>(bytes, MAX_HELLO_BYTES)),
-        Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| coded::<Welcome>(bytes, MAX_HELLO_BYTES)),
-        Target::new("peer-question", questions(&entries), MAX_FRAME_BYTES, |bytes| {
-            coded::<QuestionFrame>(bytes, MAX_FRAME_BYTES)
+        Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| round_trip::<Hello>(bytes, MAX_HELLO_BYTES)),
+        Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| round_trip::<Accepted>(bytes, MAX_HELLO_BYTES)),
+        Target::new("peer-question", request_frames(&entries), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<RpcRequest>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("peer-reply", replies(), MAX_FRAME_BYTES, |bytes| coded::<AnswerFrame>(bytes, MAX_FRAME_BYTES)),
+        Target::new("peer-reply", replies(), MAX_FRAME_BYTES, |bytes| round_trip::<RpcResponse>(bytes, MAX_FRAME_BYTES)),
         Target::new("raft-request", raft_requests(&entries).iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            coded::<RaftRequest>(bytes, MAX_FRAME_BYTES)
+            round_trip::<RaftRequest>(bytes, MAX_FRAME_BYTES)
         }),
         Target::new("raft-propose", proposals().iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            coded::<Propose>(bytes, MAX_FRAME_BYTES)
+            round_trip::<Propose>(bytes, MAX_FRAME_BYTES)
         }),
         Target::new("raft-command", sample::changes().iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            coded::<Command>(bytes, MAX_FRAME_BYTES)
+            round_trip::<Command>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("member-join", vec![encoded(&join())], MAX_FRAME_BYTES, |bytes| coded::<SignedJoin>(bytes, MAX_FRAME_BYTES)),
+        Target::new("member-join", vec![encoded(&join())], MAX_FRAME_BYTES, |bytes| round_trip::<SignedJoin>(bytes, MAX_FRAME_BYTES)),
         Target::new("member-joined", joined(), MAX_FRAME_BYTES, |bytes| {
-            coded::<<SignedJoin as Ask>::Answer>(bytes, MAX_FRAME_BYTES)
+            round_trip::<<SignedJoin as Rpc>::Response>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-answer", raft_answers(), MAX_FRAME_BYTES, |bytes| coded::<RaftAnswer>(bytes, MAX_FRAME_BYTES)),
-        Target::new("raft-proposed", proposed(), MAX_FRAME_BYTES, |bytes| coded::<Proposed>(bytes, MAX_FRAME_BYTES)),
-        Target::new("member-join-request", vec![encoded(&join_request())], MAX_REQUEST_BYTES, |bytes| {
-            coded::<JoinRequest>(bytes, MAX_REQUEST_BYTES)
+        Target::new("raft-answer", raft_answers(), MAX_FRAME_BYTES, |bytes| round_trip::<RaftResponse>(bytes, MAX_FRAME_BYTES)),
+        Target::new("raft-proposed", proposed(), MAX_FRAME_BYTES, |bytes| round_trip::<Proposed>(bytes, MAX_FRAME_BYTES)),
+        Target::new("member-join-request", vec![encoded(&join_request())], MAX_JOIN_REQUEST_BYTES, |bytes| {
+            round_trip::<JoinRequest>(bytes, MAX_JOIN_REQUEST_BYTES)
         }),
         Target::new("raft-record", records, MAX_ENTRY_BYTES, |bytes| {
             record::open::<Wired<Entry>>(PLACE, bytes, MAX_ENTRY_BYTES).into()
         }),
         Target::new("raft-entry", entries.iter().map(|entry| encoded(&entry.to_wire())).collect(), MAX_ENTRY_BYTES, |bytes| {
-            coded::<Wired<Entry>>(bytes, MAX_ENTRY_BYTES)
+            round_trip::<Wired<Entry>>(bytes, MAX_ENTRY_BYTES)
         }),
         Target::new("raft-snapshot", vec![snapshot()], MAX_SNAPSHOT_BYTES, |bytes| match state_machine::is_readable(bytes) {
-            true => Outcome::Taken,
-            false => super::refused("no snapshot"),
+            true => Outcome::Accepted,
+            false => super::rejected("no snapshot"),
         }),
         Target::new("raft-state", vec![encoded(&sample::state())], MAX_SNAPSHOT_BYTES, |bytes| {
-            coded::<ClusterState>(bytes, MAX_SNAPSHOT_BYTES)
+            round_trip::<ClusterState>(bytes, MAX_SNAPSHOT_BYTES)
         }),
         Target::new("member-identity-file", vec![identity_file()], 4096, |bytes| {
             serde_json::from_slice::<NodeIdentity>(bytes).into()
@@ -75,17 +75,17 @@ fn hellos() -> Vec<Vec<u8>> {
         from: Some(NodeId(1)),
         to: Some(NodeId(2)),
     };
-    let stranger = Hello { cluster_id: None, from: None, to: None, ..member.clone() };
-    vec![encoded(&member), encoded(&stranger)]
+    let non_member = Hello { cluster_id: None, from: None, to: None, ..member.clone() };
+    vec![encoded(&member), encoded(&non_member)]
 }
 
 fn welcomes() -> Vec<Vec<u8>> {
     let refusals = [
         HelloRefusal::WrongVersion { theirs: 7 },
         HelloRefusal::WrongCluster { theirs: "blue".to_owned() },
-        HelloRefusal::SomebodyElse { theirs: NodeId(9) },
+        HelloRefusal::WrongNode { theirs: NodeId(9) },
     ];
-    refusals.map(Welcome::No).into_iter().chain([Welcome::Welcome]).map(|welcome| encoded(&welcome)).collect()
+    refusals.map(Accepted::Refused).into_iter().chain([Accepted::Accepted]).map(|welcome| encoded(&welcome)).collect()
 }
 
 fn entries() -> Vec<Entry> {
@@ -117,7 +117,7 @@ fn raft_requests(entries: &[Entry]) -> Vec<RaftRequest> {
 }
 
 fn packed(change: &Command) -> PackedCommand {
-    PackedCommand::of(change).expect("the sample is short")
+    PackedCommand::pack(change).expect("the sample is short")
 }
 
 fn proposals() -> Vec<Propose> {
@@ -125,19 +125,19 @@ fn proposals() -> Vec<Propose> {
     sample::changes().iter().chain([&left]).map(|change| Propose(packed(change))).collect()
 }
 
-fn question(asked: &impl Ask) -> Vec<u8> {
-    encoded(&QuestionFrame::of(asked).expect("the sample is short"))
+fn request_frame(request: &impl Rpc) -> Vec<u8> {
+    encoded(&RpcRequest::encode(request).expect("the sample is short"))
 }
 
-fn questions(entries: &[Entry]) -> Vec<Vec<u8>> {
-    let mut questions: Vec<Vec<u8>> = raft_requests(entries).iter().map(question).collect();
-    questions.extend(proposals().iter().map(question));
-    questions.push(question(&join()));
-    questions.push(question(&CertifyRequest { csr: vec![0x30, 3, 2, 1, 0] }));
-    questions.push(question(&AuthorityKeyOf(Fingerprint([1; 32]))));
-    questions.push(question(&WhoVotes));
-    questions.push(question(&ParcelBody { session: 7, body: vec![0x53, 0xb0, 0, 3] }));
-    questions
+fn request_frames(entries: &[Entry]) -> Vec<Vec<u8>> {
+    let mut request_frames: Vec<Vec<u8>> = raft_requests(entries).iter().map(request_frame).collect();
+    request_frames.extend(proposals().iter().map(request_frame));
+    request_frames.push(request_frame(&join()));
+    request_frames.push(request_frame(&CertifyRequest { csr: vec![0x30, 3, 2, 1, 0] }));
+    request_frames.push(request_frame(&FetchAuthorityKey(Fingerprint([1; 32]))));
+    request_frames.push(request_frame(&GetVoters));
+    request_frames.push(request_frame(&BulkRequest { session: 7, body: vec![0x53, 0xb0, 0, 3] }));
+    request_frames
 }
 
 fn join_request() -> JoinRequest {
@@ -169,9 +169,9 @@ fn applied(result: Result<Option<NodeId>, CommandRefusal>) -> AppliedEntry {
 fn raft_answers() -> Vec<Vec<u8>> {
     let vote = VoteResponse::new(Vote::new(2, 1), Some(log_id::<TypeConfig>(2, 1, 6)), true);
     let answers = [
-        RaftAnswer::Append(AppendEntriesResponse::Success),
-        RaftAnswer::Append(AppendEntriesResponse::Conflict),
-        RaftAnswer::Vote(vote),
+        RaftResponse::Append(AppendEntriesResponse::Success),
+        RaftResponse::Append(AppendEntriesResponse::Conflict),
+        RaftResponse::Vote(vote),
     ];
     answers.iter().map(encoded).collect()
 }
@@ -194,17 +194,17 @@ fn joined() -> Vec<Vec<u8>> {
         authorities: vec![vec![0x30, 0]],
     };
     let refusal = JoinRefusal::NameTaken { name: sample::name("d1"), addr: sample::addr(11) };
-    let answers: [<SignedJoin as Ask>::Answer; 2] = [Ok(accepted), Err(refusal)];
+    let answers: [<SignedJoin as Rpc>::Response; 2] = [Ok(accepted), Err(refusal)];
     answers.iter().map(encoded).collect()
 }
 
 fn replies() -> Vec<Vec<u8>> {
     let voters = Voters { voters: [NodeId(1), NodeId(2)].into(), directors: [(NodeId(1), sample::addr(11))].into() };
     let replies = [
-        AnswerFrame::to::<WhoVotes>(&voters),
-        AnswerFrame::to::<ParcelBody>(&()),
-        AnswerFrame::Refused(HelloRefusal::SomebodyElse { theirs: NodeId(9) }),
-        AnswerFrame::Failed("it went wrong".to_owned()),
+        RpcResponse::encode::<GetVoters>(&voters),
+        RpcResponse::encode::<BulkRequest>(&()),
+        RpcResponse::Refused(HelloRefusal::WrongNode { theirs: NodeId(9) }),
+        RpcResponse::Failed("it went wrong".to_owned()),
     ];
     replies.iter().map(encoded).collect()
 }

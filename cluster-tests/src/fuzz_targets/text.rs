@@ -1,9 +1,9 @@
 //! Fuzz targets for text: configuration files, API bodies, gossip entries, tokens, names and keys.
 
-use super::{Outcome, Target, refused, sample};
-use lvs_api::{MAX_ANSWER_BYTES, MAX_REQUEST_BYTES, Status};
-use lvs_model::{config::{AgentConfig, Problems, cluster::{self, MAX_FILE_BYTES}}, Access, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, LessFit, Mac, NeighbourReport, NodeId, NodeName, NodeNetwork, PublicKey, verdict::{BLOCK_BITS, Finding, FoundUp, Observation}};
-use lvs_cluster::gossip::{Facts, KeyInventory, NodeState, NodeView, keys::{self, MAX_VALUE_BYTES}, node_state::{self, Origin}};
+use super::{Outcome, Target, rejected, sample};
+use lvs_api::{MAX_RESPONSE_BYTES, MAX_REQUEST_BYTES, Status};
+use lvs_model::{config::{AgentConfig, Problems, cluster::{self, MAX_FILE_BYTES}}, Access, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, Degraded, Mac, NeighbourReport, NodeId, NodeName, NodeNetwork, PublicKey, verdict::{BLOCK_BITS, HealthState, UpBitmap, Observation}};
+use lvs_cluster::gossip::{NodeInfo, KeyInventory, NodeState, NodeView, keys::{self, MAX_VALUE_BYTES}, signature::{self, Origin}};
 use lvs_transport::{node_key::NodeKey, token::JoinToken};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
@@ -20,9 +20,9 @@ pub fn targets() -> Vec<Target> {
     targets.extend([
         cluster_file,
         agent_file,
-        Target::new("gossip-word", vec![word()], 1 << 20, read_word),
+        Target::new("gossip-word", vec![node_state_entries()], 1 << 20, read_node_state),
         signature(),
-        Target::new("link-token", vec![JoinToken::make(Fingerprint([9; 32])).text().as_bytes().to_vec()], 1 << 10, |bytes| {
+        Target::new("link-token", vec![JoinToken::generate(Fingerprint([9; 32])).text().as_bytes().to_vec()], 1 << 10, |bytes| {
             text(bytes, |text| parsed(text, |token: &JoinToken| token.text().to_string()))
         }),
         Target::new("model-name", vec![b"edge-1".to_vec()], 1 << 10, |bytes| {
@@ -38,7 +38,7 @@ pub fn targets() -> Vec<Target> {
 fn text(bytes: &[u8], parse: impl FnOnce(&str) -> Outcome) -> Outcome {
     match std::str::from_utf8(bytes) {
         Ok(text) => parse(text),
-        Err(_) => refused("not UTF-8"),
+        Err(_) => rejected("not UTF-8"),
     }
 }
 
@@ -50,15 +50,15 @@ fn parsed<T: std::str::FromStr<Err: std::error::Error + 'static>>(text: &str, wr
             let written = write(&value);
             let again = written.parse::<T>();
             assert_eq!(again.ok().map(|value| write(&value)), Some(written), "the round trip changed the value");
-            Outcome::Taken
+            Outcome::Accepted
         }
     }
 }
 
 fn problems(result: Result<(), Problems>) -> Outcome {
     match result {
-        Ok(()) => Outcome::Taken,
-        Err(problems) => refused(problems.lines().first().map_or("", String::as_str)),
+        Ok(()) => Outcome::Accepted,
+        Err(problems) => rejected(problems.lines().first().map_or("", String::as_str)),
     }
 }
 
@@ -70,7 +70,7 @@ fn cluster_file(bytes: &[u8]) -> Outcome {
             let written = cluster::to_toml(&rules);
             let again = cluster::parse("export", &written);
             assert_eq!(again.map_err(|problems| problems.lines()), Ok(rules), "{written}");
-            Outcome::Taken
+            Outcome::Accepted
         }
     })
 }
@@ -83,7 +83,7 @@ fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Outcome {
     let written = serde_json::to_vec(&value).expect("a decoded value can be encoded");
     let again: T = serde_json::from_slice(&written).expect("an encoded value can be decoded");
     assert_eq!(serde_json::to_vec(&again).expect("it was encoded before"), written, "the round trip changed the value");
-    Outcome::Taken
+    Outcome::Accepted
 }
 
 fn body<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
@@ -95,15 +95,15 @@ fn bodies() -> Vec<Target> {
     let (file_name, text) = ("cluster.toml".to_owned(), sample::CLUSTER_FILE.to_owned());
     let plan = lvs_api::PlanRequest { file_name: file_name.clone(), text: text.clone(), prune: false };
     let apply = lvs_api::ApplyRequest { file_name, text, base_revision: Some(7), prune: true, strict: true };
-    let join = lvs_api::JoinOrder { seeds: vec![sample::addr(11)], token: Some("lvs1_ABC".to_owned().into()) };
+    let join = lvs_api::JoinClusterRequest { seeds: vec![sample::addr(11)], token: Some("lvs1_ABC".to_owned().into()) };
     let token = lvs_api::TokenRequest { ttl_s: 3600, uses: 1, roles: sample::roles() };
     let identity = lvs_api::IdentityRequest { name: sample::name("alice"), access: Access::ReadOnly, ttl_s: 86_400 };
-    let status = Status::outside(sample::name("d1"));
+    let status = Status::not_in_cluster(sample::name("d1"));
     let mut targets = vec![
         body("api-plan", &[plan]),
         body("api-apply", &[apply]),
         body("api-init", &[lvs_api::InitRequest::default()]),
-        body("api-join", &[join, lvs_api::JoinOrder::default()]),
+        body("api-join", &[join, lvs_api::JoinClusterRequest::default()]),
         body("api-token", &[token]),
         body("api-roles", &[lvs_api::RolesRequest { roles: sample::roles() }]),
         body("api-identity", &[identity]),
@@ -111,32 +111,32 @@ fn bodies() -> Vec<Target> {
         body("api-error", &[lvs_api::ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] }]),
     ];
     for target in &mut targets {
-        target.max_bytes = if target.name == "api-status" { MAX_ANSWER_BYTES } else { MAX_REQUEST_BYTES };
+        target.max_bytes = if target.name == "api-status" { MAX_RESPONSE_BYTES } else { MAX_REQUEST_BYTES };
     }
     targets
 }
 
 /// Parses a node's gossip entries, one `KEY=VALUE` per line.
-fn read_word(bytes: &[u8]) -> Outcome {
+fn read_node_state(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
-    let heard = keys::read(text.lines().filter_map(|line| line.split_once('=')));
+    let received = keys::read(text.lines().filter_map(|line| line.split_once('=')));
     assert!(
-        heard.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
+        received.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
         "contains control characters"
     );
-    assert!(heard.view.obstacles.values().all(|why| !why.chars().any(char::is_control)), "contains control characters");
-    assert!(heard.view.less_fit.values().all(|less| !less.why.chars().any(char::is_control)), "contains control characters");
+    assert!(received.view.hold_blockers.values().all(|why| !why.chars().any(char::is_control)), "contains control characters");
+    assert!(received.view.degraded.values().all(|less| !less.reason.chars().any(char::is_control)), "contains control characters");
     let NodeView {
         live: _,
         returns: _,
-        facts,
+        info: facts,
         observations,
-        found_up,
-        numbering: _,
+        up_bitmap: found_up,
+        target_index: _,
         in_place,
         holding,
-        obstacles,
-        less_fit,
+        hold_blockers: obstacles,
+        degraded: less_fit,
         moved_off,
         network,
         neighbours,
@@ -144,18 +144,18 @@ fn read_word(bytes: &[u8]) -> Outcome {
         conditions,
         revision,
         informed,
-        is_overgrown: _,
-    } = heard.view;
-    let Some(facts) = facts else { return refused("no facts") };
+        is_oversized: _,
+    } = received.view;
+    let Some(facts) = facts else { return rejected("no facts") };
     let (observations, found_up) = ((*observations).clone(), (*found_up).clone());
-    let word = NodeState {
-        facts,
+    let node_state_entries = NodeState {
+        info: facts,
         observations,
-        found_up,
+        up_bitmap: found_up,
         in_place,
         holding,
-        obstacles,
-        less_fit,
+        hold_blockers: obstacles,
+        degraded: less_fit,
         moved_off,
         network,
         neighbours,
@@ -164,17 +164,17 @@ fn read_word(bytes: &[u8]) -> Outcome {
         revision,
         informed,
     };
-    let (entries, too_long) = keys::entries(&word);
+    let (entries, too_long) = keys::entries(&node_state_entries);
     assert!(entries.values().all(|value| value.len() <= MAX_VALUE_BYTES));
     let again = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     assert!(again.junk.is_none(), "{:?}", again.junk);
     let again = again.view;
     let is_same =
-        again.observations == word.observations && again.found_up == word.found_up && again.neighbours == word.neighbours;
+        again.observations == node_state_entries.observations && again.up_bitmap == node_state_entries.up_bitmap && again.neighbours == node_state_entries.neighbours;
     assert!(!too_long.is_empty() || is_same, "the round trip changed the node state");
-    match heard.junk {
-        None => Outcome::Taken,
-        Some(key) => refused(&key),
+    match received.junk {
+        None => Outcome::Accepted,
+        Some(key) => rejected(&key),
     }
 }
 
@@ -182,18 +182,18 @@ fn read_word(bytes: &[u8]) -> Outcome {
 fn signature() -> Target {
     const ENTRY: (&str, &str) = ("rev", "7");
     let (key, origin) = (NodeKey::generate(), Origin { cluster_id: "blue", node: NodeId(3), generation: 1 });
-    let signed = node_state::sign(&key, origin, 9, [ENTRY].into_iter());
+    let signed = signature::sign(&key, origin, 9, [ENTRY].into_iter());
     Target::new("gossip-signature", vec![signed.clone().into_bytes()], MAX_VALUE_BYTES, move |bytes| {
-        text(bytes, |text| match node_state::check(&key.public(), origin, [ENTRY, (keys::SIGNATURE, text)].into_iter()) {
-            None => refused("not signed"),
-            Some(9) => Outcome::Taken,
+        text(bytes, |text| match signature::verify_state(&key.public(), origin, [ENTRY, (keys::SIGNATURE, text)].into_iter()) {
+            None => rejected("not signed"),
+            Some(9) => Outcome::Accepted,
             Some(counter) => panic!("{counter} was never signed"),
         })
     })
 }
 
-fn word() -> Vec<u8> {
-    let facts = Facts {
+fn node_state_entries() -> Vec<u8> {
+    let facts = NodeInfo {
         roles: sample::roles(),
         addr: sample::addr(11),
         version: "0.1.0".to_owned(),
@@ -202,7 +202,7 @@ fn word() -> Vec<u8> {
         lacks_scripts: true,
         build: Default::default(),
         replica: Default::default(),
-        holds: KeyInventory {
+        key_inventory: KeyInventory {
             keys: [KeyId(1)].into(),
             authorities: [Fingerprint([1; 32])].into(),
             issuer: Some(Fingerprint([1; 32])),
@@ -210,20 +210,20 @@ fn word() -> Vec<u8> {
             signs: [Fingerprint([1; 32])].into(),
         },
     };
-    let seen = Observation { seen: Finding::Up, reason: "200 OK".into(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
-    let word = NodeState {
-        facts,
+    let seen = Observation { state: HealthState::Up, reason: "200 OK".into(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
+    let node_state_entries = NodeState {
+        info: facts,
         observations: BTreeMap::from([(sample::target(), seen)]),
-        found_up: FoundUp { numbering: 7, blocks: BTreeMap::from([(0, vec![9; BLOCK_BITS / 8])]) },
+        up_bitmap: UpBitmap { index_id: 7, blocks: BTreeMap::from([(0, vec![9; BLOCK_BITS / 8])]) },
         in_place: BTreeMap::from([(sample::name("web"), Ok(())), (sample::name("db"), Err("no lo".to_owned()))]),
         holding: BTreeMap::from([
             (sample::name("web"), Holding::Held { epoch: 3, since_unix_ms: 1 << 40 }),
             (sample::name("db"), Holding::NotHeld),
         ]),
-        obstacles: BTreeMap::from([(sample::name("db"), "no interface eth9".to_owned())]),
-        less_fit: BTreeMap::from([(
+        hold_blockers: BTreeMap::from([(sample::name("db"), "no interface eth9".to_owned())]),
+        degraded: BTreeMap::from([(
             sample::name("web"),
-            LessFit { fitness: Fitness(333), why: "reaches 1 of 3 servers of http".to_owned() },
+            Degraded { fitness: Fitness(333), reason: "reaches 1 of 3 servers of http".to_owned() },
         )]),
         moved_off: [sample::name("db")].into(),
         network: Some(NodeNetwork {
@@ -235,7 +235,7 @@ fn word() -> Vec<u8> {
         neighbours: NeighbourReport {
             lans: BTreeMap::from([(
                 "eth0".to_owned(),
-                Lan { mac: Mac([2; 6]), networks: IpPrefix::of(sample::addr(11).ip(), 24).into_iter().collect() },
+                Lan { mac: Mac([2; 6]), networks: IpPrefix::new(sample::addr(11).ip(), 24).into_iter().collect() },
             )]),
             answers: BTreeMap::from([(sample::addr(100).ip(), [Mac([2; 6]), Mac([4; 6])].into())]),
             stale: BTreeMap::from([(sample::addr(101).ip(), sample::addr(1).ip())]),
@@ -245,6 +245,6 @@ fn word() -> Vec<u8> {
         revision: 7,
         informed: true,
     };
-    let (entries, _) = keys::entries(&word);
+    let (entries, _) = keys::entries(&node_state_entries);
     entries.iter().map(|(key, value)| format!("{key}={value}\n")).collect::<String>().into_bytes()
 }

@@ -1,6 +1,6 @@
 //! Fuzz targets for certificates, signing requests, PEM keys and signatures.
 
-use super::{Outcome, Target, refused, sample};
+use super::{Outcome, Target, rejected, sample};
 use lvs_transport::{authority::{self, Authority, NodeSubject}, certificate::{Certificate, MAX_CERTIFICATE_BYTES}, io::files::pem, node_key::{NodeKey, Purpose, Signature, verify}};
 use lvs_model::NodeId;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub fn targets() -> Vec<Target> {
     let key = NodeKey::generate();
     let cluster = "0123456789abcdef";
-    let ca = Authority::make(cluster, NOW);
+    let ca = Authority::generate(cluster, NOW);
     let request = authority::request(&key);
     let (name, roles) = (sample::name("d1"), sample::roles());
     let subject = NodeSubject { cluster_id: cluster, name: &name, id: NodeId(3), roles: &roles };
@@ -21,7 +21,7 @@ pub fn targets() -> Vec<Target> {
     let chain = pem::encode(pem::CERTIFICATE, &[der.clone(), ca.certificate().to_vec()]).to_vec();
     let key_file = pem::encode(pem::PRIVATE_KEY, &[key.pkcs8()]).to_vec();
     let authority_parts = (ca.certificate().to_vec(), ca.pkcs8());
-    let signature = key.sign(Purpose::Word, b"word").0;
+    let signature = key.sign(Purpose::NodeState, b"word").0;
     vec![
         Target::new("link-certificate", vec![der], MAX_CERTIFICATE_BYTES, |bytes| Certificate::parse(bytes).into()),
         Target::new("link-ca-certificate", vec![authority_parts.0], MAX_CERTIFICATE_BYTES, move |bytes| {
@@ -31,17 +31,17 @@ pub fn targets() -> Vec<Target> {
             authority::requested_key(bytes).into()
         }),
         Target::new("link-private-key", vec![key.pkcs8().to_vec()], MAX_FILE_BYTES, |bytes| NodeKey::from_pkcs8(bytes).into()),
-        Target::new("link-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| taken(pem::certificates(bytes).is_some())),
-        Target::new("link-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| taken(pem::decode_secret(bytes).is_some())),
+        Target::new("link-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| accepted_if(pem::certificates(bytes).is_some())),
+        Target::new("link-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| accepted_if(pem::decode_secret(bytes).is_some())),
         Target::new("link-external-key-file", vec![key_file], MAX_FILE_BYTES, |bytes| {
-            taken(matches!(pem::private_key(bytes), pem::ParsedKey::Key(_)))
+            accepted_if(matches!(pem::private_key(bytes), pem::ParsedKey::Key(_)))
         }),
         Target::new("link-signature", vec![signature], 1 << 10, move |bytes| {
-            taken(verify(&key.public(), Purpose::Word, b"word", &Signature(bytes.to_vec())))
+            accepted_if(verify(&key.public(), Purpose::NodeState, b"word", &Signature(bytes.to_vec())))
         }),
     ]
 }
 
-fn taken(taken: bool) -> Outcome {
-    if taken { Outcome::Taken } else { refused("not understood") }
+fn accepted_if(accepted_if: bool) -> Outcome {
+    if accepted_if { Outcome::Accepted } else { rejected("not understood") }
 }

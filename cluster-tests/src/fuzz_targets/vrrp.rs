@@ -2,7 +2,7 @@
 
 use super::{Outcome, Target};
 use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpKey, vrrp_router::{Authentication, Password, RouterSettings, VrrpVersion}};
-use lvs_vip::vrrp::{ChecksumForm, MULTICAST_V4, MULTICAST_V6, ReplayMarks, SignedMessage, decode, encode, encode_signed, flaw, sign};
+use lvs_vip::vrrp::{ChecksumForm, MULTICAST_V4, MULTICAST_V6, ReplayMarks, SignedMessage, decode, encode, encode_signed, verify, sign};
 use std::{
     net::{IpAddr, Ipv6Addr},
     time::Duration,
@@ -13,19 +13,19 @@ const MAX_BYTES: usize = 4200;
 
 pub fn targets() -> Vec<Target> {
     vec![
-        Target::new("vrrp-over-ipv4", ipv4_seeds(), MAX_BYTES, |bytes| again(bytes, [10, 0, 0, 12].into(), MULTICAST_V4.into())),
-        Target::new("vrrp-over-ipv6", ipv6_seeds(), MAX_BYTES, |bytes| again(bytes, link_local(), MULTICAST_V6.into())),
+        Target::new("vrrp-over-ipv4", ipv4_seeds(), MAX_BYTES, |bytes| round_trip(bytes, [10, 0, 0, 12].into(), MULTICAST_V4.into())),
+        Target::new("vrrp-over-ipv6", ipv6_seeds(), MAX_BYTES, |bytes| round_trip(bytes, link_local(), MULTICAST_V6.into())),
     ]
 }
 
 /// Checks that a valid advertisement round-trips, and verifies its signature if it has one.
-fn again(bytes: &[u8], source: IpAddr, destination: IpAddr) -> Outcome {
+fn round_trip(bytes: &[u8], source: IpAddr, destination: IpAddr) -> Outcome {
     let read = decode(bytes, source, destination);
     if let Ok(advertisement) = &read {
         let written = encode(advertisement, source, destination, ChecksumForm::PseudoHeader);
         assert_eq!(decode(&written, source, destination).as_ref(), Ok(advertisement));
-        let signed = SignedMessage::of(bytes, source);
-        flaw(signed.as_ref(), source, &hmac(), &mut ReplayMarks::default(), Duration::ZERO);
+        let signed = SignedMessage::from_payload(bytes, source);
+        verify(signed.as_ref(), source, &hmac(), &mut ReplayMarks::default(), Duration::ZERO);
     }
     read.into()
 }
@@ -52,7 +52,7 @@ fn signed_seed(address: IpAddr, source: IpAddr, destination: IpAddr) -> Vec<u8> 
 }
 
 fn ipv4_seeds() -> Vec<Vec<u8>> {
-    let versions = [VrrpVersion::V2(Authentication::SimpleText(Password::of_text("secret"))), VrrpVersion::V3];
+    let versions = [VrrpVersion::V2(Authentication::SimpleText(Password::from_text("secret"))), VrrpVersion::V3];
     let (vip, source) = ([10, 0, 0, 100].into(), [10, 0, 0, 12].into());
     let mut seeds = versions.map(|version| seed(version, vec![vip], source, MULTICAST_V4.into())).to_vec();
     seeds.push(signed_seed(vip, source, MULTICAST_V4.into()));

@@ -16,16 +16,16 @@ use std::time::Duration;
 
 #[derive(Parser)]
 #[command(name = "lvs-lab", about = "Commands for use inside the lab; scripts/lab starts one", version)]
-pub struct Direct {
+pub struct Cli {
     #[command(subcommand)]
-    pub verb: Verb,
+    pub verb: LabCommand,
 }
 
 #[derive(Parser)]
 #[command(multicall = true)]
-pub struct ByName {
+pub struct Multicall {
     #[command(subcommand)]
-    pub verb: Verb,
+    pub verb: LabCommand,
 }
 
 fn millis(text: &str) -> Result<Duration, String> {
@@ -68,7 +68,7 @@ fn signal(text: &str) -> Result<Signal, String> {
 }
 
 #[derive(Subcommand)]
-pub enum Verb {
+pub enum LabCommand {
     /// Run a command on a host, passing through its input, output and exit status
     #[command(
         after_help = "Examples:\n  on d1 lvs-agent status --json\n  on c curl -s http://$VIP/\n  on r1 df /var/lib/lvs-agent"

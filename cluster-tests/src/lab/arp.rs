@@ -12,44 +12,44 @@ const REPLY: [u8; 2] = [0, 2];
 
 /// Repeatedly resolves one address and counts the MACs that reply.
 #[derive(Debug)]
-pub struct Asker {
+pub struct ArpProber {
     socket: OwnedFd,
     target: Ipv4Addr,
     /// MACs that replied to the current request.
     round: BTreeSet<[u8; 6]>,
     /// Most MACs that replied to one request.
-    pub most: usize,
+    pub max_macs: usize,
     /// Requests that got replies from two or more MACs.
-    pub twice: u64,
+    pub duplicate_rounds: u64,
     /// Reply counts by MAC.
-    pub answers: BTreeMap<[u8; 6], usize>,
+    pub replies: BTreeMap<[u8; 6], usize>,
 }
 
-impl Asker {
+impl ArpProber {
     /// Opens a packet socket on the client.
     pub fn new(target: Ipv4Addr) -> Result<Self> {
         let socket = namespaces::within_net(Host::client(), packet_socket).context("listen for ARP on the client")?;
-        Ok(Self { socket, target, round: BTreeSet::new(), most: 0, twice: 0, answers: BTreeMap::new() })
+        Ok(Self { socket, target, round: BTreeSet::new(), max_macs: 0, duplicate_rounds: 0, replies: BTreeMap::new() })
     }
 
     /// Ends the current round and broadcasts a new request.
-    pub fn ask(&mut self) -> Result<()> {
-        self.hear();
+    pub fn send_request(&mut self) -> Result<()> {
+        self.receive_replies();
         self.round.clear();
-        rustix::net::send(&self.socket, &question(self.target), rustix::net::SendFlags::empty())
+        rustix::net::send(&self.socket, &request_frame(self.target), rustix::net::SendFlags::empty())
             .context("send an ARP request")?;
         Ok(())
     }
 
     /// Reads all pending replies.
-    pub fn hear(&mut self) {
+    pub fn receive_replies(&mut self) {
         let mut frame = [0u8; 128];
         while let Ok(length) = rustix::io::read(&self.socket, &mut frame) {
-            if let Some(mac) = answer(&frame[..length], self.target) {
+            if let Some(mac) = reply_mac(&frame[..length], self.target) {
                 let is_another = self.round.insert(mac);
-                self.twice += u64::from(is_another && self.round.len() == 2);
-                self.most = self.most.max(self.round.len());
-                *self.answers.entry(mac).or_insert(0) += 1;
+                self.duplicate_rounds += u64::from(is_another && self.round.len() == 2);
+                self.max_macs = self.max_macs.max(self.round.len());
+                *self.replies.entry(mac).or_insert(0) += 1;
             }
         }
     }
@@ -57,7 +57,7 @@ impl Asker {
     /// Reply counts by host, such as `d1:12,d2:3`. Unknown senders are shown by MAC.
     pub fn summary(&self) -> String {
         let counts: Vec<String> = self
-            .answers
+            .replies
             .iter()
             .map(|(&mac, count)| {
                 format!("{}:{count}", Host::by_mac(mac).map_or_else(|| mac_text(mac).replace(':', "-"), |host| host.to_string()))
@@ -67,7 +67,7 @@ impl Asker {
     }
 }
 
-impl AsFd for Asker {
+impl AsFd for ArpProber {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -97,7 +97,7 @@ fn packet_socket() -> Result<OwnedFd> {
 }
 
 /// Builds the client's broadcast ARP request for `target`.
-fn question(target: Ipv4Addr) -> Vec<u8> {
+fn request_frame(target: Ipv4Addr) -> Vec<u8> {
     let client = Host::client();
     let mut frame = vec![0xff; 6];
     frame.extend_from_slice(&client.mac());
@@ -114,7 +114,7 @@ fn question(target: Ipv4Addr) -> Vec<u8> {
 /// Returns the sender MAC from the ARP payload, if the frame is a reply to the client for `target`.
 /// Announcements are ignored: after a move, one may arrive in the same round as the old holder's
 /// reply.
-fn answer(frame: &[u8], target: Ipv4Addr) -> Option<[u8; 6]> {
+fn reply_mac(frame: &[u8], target: Ipv4Addr) -> Option<[u8; 6]> {
     let arp = frame.get(14..42)?;
     let is_to_client = arp[24..28] == Host::client().address().octets();
     (frame[12..14] == ETH_P_ARP.to_be_bytes() && arp[6..8] == REPLY && arp[14..18] == target.octets() && is_to_client)
@@ -129,15 +129,15 @@ mod tests {
     fn only_replies_for_the_target_count() {
         let vip = Ipv4Addr::new(10, 0, 0, 100);
         let d1 = Host::founder();
-        let mut frame = question(vip);
-        assert_eq!(answer(&frame, vip), None);
+        let mut frame = request_frame(vip);
+        assert_eq!(reply_mac(&frame, vip), None);
         frame[21] = 2;
         frame[22..28].copy_from_slice(&d1.mac());
         frame[28..32].copy_from_slice(&vip.octets());
-        assert_eq!(answer(&frame, vip), None, "an announcement");
+        assert_eq!(reply_mac(&frame, vip), None, "an announcement");
         frame[38..42].copy_from_slice(&Host::client().address().octets());
-        assert_eq!(answer(&frame, vip), Some(d1.mac()));
-        assert_eq!(answer(&frame, Ipv4Addr::LOCALHOST), None);
-        assert_eq!(answer(&frame[..30], vip), None);
+        assert_eq!(reply_mac(&frame, vip), Some(d1.mac()));
+        assert_eq!(reply_mac(&frame, Ipv4Addr::LOCALHOST), None);
+        assert_eq!(reply_mac(&frame[..30], vip), None);
     }
 }

@@ -1,13 +1,13 @@
 //! Dispatches the lab's commands, invoked by their own names inside the lab or as `lvs-lab`
 //! subcommands.
 
-use super::args::{ByName, Direct, HostRun, ProbeKind, Verb};
+use super::args::{Multicall, Cli, HostRun, ProbeKind, LabCommand};
 use super::daemons::{self, AgentPids};
 use super::hosts::{Host, Role};
 use super::job::Job;
-use super::namespaces::{self, Room};
+use super::namespaces::{self, HostNamespaces};
 use super::{
-    attack, cluster, faults, holders, init, paths, pool, power, probe, report, skew, stall, stillness, supervise, wall_clock,
+    attack, cluster, faults, holders, init, paths, pool, power, probe, report, skew, stall, pauses, supervise, wall_clock,
     watch, web,
 };
 use anyhow::{Context, Result, bail};
@@ -19,8 +19,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// Names under which the binary is installed in the lab.
-pub fn verbs() -> Vec<String> {
-    Direct::command().get_subcommands().filter(|verb| !verb.is_hide_set()).map(|verb| verb.get_name().to_owned()).collect()
+pub fn command_names() -> Vec<String> {
+    Cli::command().get_subcommands().filter(|verb| !verb.is_hide_set()).map(|verb| verb.get_name().to_owned()).collect()
 }
 
 /// Parses and runs one command.
@@ -38,8 +38,8 @@ pub fn main() -> ExitCode {
         report::note(format!("cut: {error}"));
         return ExitCode::FAILURE;
     }
-    let verb = if verbs().contains(&name) { ByName::parse().verb } else { Direct::parse().verb };
-    match carry_out(verb) {
+    let verb = if command_names().contains(&name) { Multicall::parse().verb } else { Cli::parse().verb };
+    match dispatch(verb) {
         Ok(status) => ExitCode::from(u8::try_from(status).unwrap_or(1)),
         Err(error) => {
             report::note(format!("{name}: {error:#}"));
@@ -57,29 +57,29 @@ fn coreutils_cut() -> Option<std::io::Error> {
     (!ours).then(|| std::process::Command::new("/usr/bin/cut").args(&args).exec())
 }
 
-fn carry_out(verb: Verb) -> Result<i32> {
+fn dispatch(verb: LabCommand) -> Result<i32> {
     match verb {
-        Verb::Web { name, ports } => web::serve(&name, &ports)?,
-        Verb::Probe(ProbeKind::Http { url, plan }) => report::line(probe::http::run(&url, &plan.into())?),
-        Verb::Probe(ProbeKind::Tcp { target, plan, connections: None, from: _ }) => {
+        LabCommand::Web { name, ports } => web::serve(&name, &ports)?,
+        LabCommand::Probe(ProbeKind::Http { url, plan }) => report::line(probe::http::run(&url, &plan.into())?),
+        LabCommand::Probe(ProbeKind::Tcp { target, plan, connections: None, from: _ }) => {
             report::line(probe::tcp::run(target, &plan.into())?)
         }
-        Verb::Probe(ProbeKind::Tcp { target, plan, connections: Some(connections), from }) => {
-            report::line(probe::crowd::run(target, connections, &from, &plan.into())?)
+        LabCommand::Probe(ProbeKind::Tcp { target, plan, connections: Some(connections), from }) => {
+            report::line(probe::tcp_many::run(target, connections, &from, &plan.into())?)
         }
-        Verb::Probe(ProbeKind::Flows { targets, flows, rounds, batches }) => {
+        LabCommand::Probe(ProbeKind::Flows { targets, flows, rounds, batches }) => {
             report::line(probe::flows::run(&targets, flows, rounds, batches)?)
         }
-        Verb::Probe(ProbeKind::Generation) => report::line(probe::generation::run()?.to_string()),
-        Verb::Attack(attack) => attack::args::carry_out(attack)?,
-        Verb::HostRun(order) => return host_run(order),
-        Verb::Keeper { folder, kernel, memory_mb } => {
+        LabCommand::Probe(ProbeKind::Generation) => report::line(probe::generation::run()?.to_string()),
+        LabCommand::Attack(attack) => attack::args::run(attack)?,
+        LabCommand::HostRun(args) => return host_run(args),
+        LabCommand::Keeper { folder, kernel, memory_mb } => {
             return supervise::keep(&folder, kernel.as_deref(), memory_mb.unwrap_or(1024));
         }
-        Verb::On { host, command } => return on(host, &command),
+        LabCommand::On { host, command } => return on(host, &command),
         verb => {
             enter_lab()?;
-            return on_the_switch(verb);
+            return run_on_switch(verb);
         }
     }
     Ok(0)
@@ -99,7 +99,7 @@ pub fn enter_lab() -> Result<()> {
 fn on(host: Host, command: &[OsString]) -> Result<i32> {
     let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
     enter_lab()?;
-    Room::open(host)?.enter().with_context(|| format!("enter {host}"))?;
+    HostNamespaces::open(host)?.enter().with_context(|| format!("enter {host}"))?;
     let _ = std::env::set_current_dir(cwd);
     let [program, args @ ..] = command else { bail!("no command") };
     let error = std::process::Command::new(program).args(args).env("HOST", host.name()).env("HOSTNAME", host.name()).exec();
@@ -107,11 +107,11 @@ fn on(host: Host, command: &[OsString]) -> Result<i32> {
     Ok(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 })
 }
 
-fn on_the_switch(verb: Verb) -> Result<i32> {
+fn run_on_switch(verb: LabCommand) -> Result<i32> {
     match verb {
-        Verb::PowerOff { host } => power::off(host)?,
-        Verb::PowerOn { host } => power::on(&[host])?,
-        Verb::Cut { one_way, a, b } => {
+        LabCommand::PowerOff { host } => power::off(host)?,
+        LabCommand::PowerOn { host } => power::on(&[host])?,
+        LabCommand::Cut { one_way, a, b } => {
             if b == Some(a) {
                 report::note(format!("cut: {a} cannot be cut from itself"));
                 return Ok(2);
@@ -121,37 +121,37 @@ fn on_the_switch(verb: Verb) -> Result<i32> {
                 others.flat_map(|other| [Some((a, other)), (!one_way).then_some((other, a))]).flatten().collect();
             faults::cut(&pairs)?;
         }
-        Verb::Loss { host, percent } => faults::spoil(host, |cable| cable.loss = percent)?,
-        Verb::Delay { host, ms, jitter } => faults::spoil(host, |cable| (cable.delay_ms, cable.jitter_ms) = (ms, jitter))?,
-        Verb::Heal => faults::heal()?,
-        Verb::ClockAhead { seconds } => wall_clock::ahead(Duration::from_secs(u64::from(seconds)))?,
-        Verb::CrashWeb { host } => daemons::crash_web(host)?,
-        Verb::StartWeb { host } => daemons::start_web(host)?,
-        Verb::StartAgent { hosts } => hosts.into_iter().try_for_each(daemons::start_agent)?,
-        Verb::StopAgent { host, signal, wait } => daemons::stop_agent(host, signal, wait)?,
-        Verb::AgentPids { host } => return agent_pids(host),
-        Verb::StallNetlink { host, lock, taken, span } => stall::run(host, lock, taken, span)?,
-        Verb::SkewClock { host, permille, span, worker } => skew::run(host, permille, span, worker)?,
-        Verb::Holder { address } => {
-            let holders = holders::of(address)?;
+        LabCommand::Loss { host, percent } => faults::impair(host, |cable| cable.loss = percent)?,
+        LabCommand::Delay { host, ms, jitter } => faults::impair(host, |cable| (cable.delay_ms, cable.jitter_ms) = (ms, jitter))?,
+        LabCommand::Heal => faults::heal()?,
+        LabCommand::ClockAhead { seconds } => wall_clock::advance(Duration::from_secs(u64::from(seconds)))?,
+        LabCommand::CrashWeb { host } => daemons::crash_web(host)?,
+        LabCommand::StartWeb { host } => daemons::start_web(host)?,
+        LabCommand::StartAgent { hosts } => hosts.into_iter().try_for_each(daemons::start_agent)?,
+        LabCommand::StopAgent { host, signal, wait } => daemons::stop_agent(host, signal, wait)?,
+        LabCommand::AgentPids { host } => return agent_pids(host),
+        LabCommand::StallNetlink { host, lock, taken, span } => stall::run(host, lock, taken, span)?,
+        LabCommand::SkewClock { host, permille, span, worker } => skew::run(host, permille, span, worker)?,
+        LabCommand::Holder { address } => {
+            let holders = holders::find(address)?;
             holders.iter().for_each(report::line);
             return Ok(i32::from(holders.is_empty()));
         }
-        Verb::WatchHolders { address, hosts, every, span, arp_every, no_arp, log } => {
+        LabCommand::WatchHolders { address, hosts, every, span, arp_every, no_arp, log } => {
             let hosts = if hosts.is_empty() { Host::directors().collect() } else { hosts };
             let arp_every = if no_arp { Duration::ZERO } else { arp_every };
             report::line(watch::run(&watch::Plan { address, hosts, every, span, arp_every, log })?);
         }
-        Verb::WatchClock { span } => {
-            probe::early::listen()?;
-            report::line(stillness::watch(span, probe::early::asked)?);
+        LabCommand::WatchClock { span } => {
+            probe::sigterm::install()?;
+            report::line(pauses::watch(span, probe::sigterm::received)?);
         }
-        Verb::WaitPool { server, directors, out, within } => return pool::wait(server, directors, out, within),
-        Verb::FormCluster { file, hosts } => {
+        LabCommand::WaitPool { server, directors, out, within } => return pool::wait(server, directors, out, within),
+        LabCommand::FormCluster { file, hosts } => {
             let members = if hosts.is_empty() { Host::nodes().collect() } else { hosts };
             cluster::form(&file, &members, false)?;
         }
-        Verb::On { .. } | Verb::Probe(_) | Verb::Attack(_) | Verb::Web { .. } | Verb::HostRun(_) | Verb::Keeper { .. } => {}
+        LabCommand::On { .. } | LabCommand::Probe(_) | LabCommand::Attack(_) | LabCommand::Web { .. } | LabCommand::HostRun(_) | LabCommand::Keeper { .. } => {}
     }
     Ok(0)
 }
@@ -167,28 +167,28 @@ fn agent_pids(host: Host) -> Result<i32> {
     Ok(i32::from(guards.is_empty()))
 }
 
-fn host_run(order: HostRun) -> Result<i32> {
-    let kernel = Some(order.kernel).filter(|kernel| kernel != Path::new("none"));
+fn host_run(args: HostRun) -> Result<i32> {
+    let kernel = Some(args.kernel).filter(|kernel| kernel != Path::new("none"));
     let job = Job {
-        script: order.script,
-        each: order.each,
+        script: args.script,
+        each: args.each,
         cwd: std::env::current_dir().context("find the current directory")?,
         env: std::env::vars().filter(|(name, _)| !matches!(name.as_str(), "TMPDIR" | "PWD" | "OLDPWD" | "SHLVL" | "_")).collect(),
-        shared: order.share,
-        default_cluster: order.default_cluster,
-        keep: order.keep,
-        time: order.time,
-        real_servers: order.real_servers,
-        zones: order.zones,
+        shared: args.share,
+        default_cluster: args.default_cluster,
+        keep: args.keep,
+        time: args.time,
+        real_servers: args.real_servers,
+        zones: args.zones,
         guest: kernel.is_some(),
-        kernel_args: order.kernel_arg,
+        kernel_args: args.kernel_arg,
     };
     supervise::run(&supervise::Plan {
         kernel,
         job,
-        agent: order.agent,
-        cluster: order.cluster,
-        timeout: order.timeout,
-        memory_mb: order.memory_mb,
+        agent: args.agent,
+        cluster: args.cluster,
+        timeout: args.timeout,
+        memory_mb: args.memory_mb,
     })
 }

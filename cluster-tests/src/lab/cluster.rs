@@ -18,24 +18,24 @@ use std::time::Duration;
 pub const DEFAULT: &str = include_str!("../../cluster.toml");
 
 /// Timeout for a new agent to answer a command.
-const AGENT_LIMIT: Duration = Duration::from_secs(10);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the configuration to reach every kernel and for the servers to come up.
-const RULES_LIMIT: Duration = Duration::from_secs(30);
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Number of uses of the token that `init` prints.
 const INIT_TOKEN_USES: usize = 16;
 
 /// Timeout for the voter set to reach its final size.
-const VOTERS_LIMIT: Duration = Duration::from_secs(30);
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The kernel state that a cluster file should produce.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct Expected {
     vips: Vec<Ipv4Addr>,
     services: Vec<Service>,
 }
 
-impl Wanted {
+impl Expected {
     /// Parses a cluster file leniently, since validation is the agent's job. Ignores everything but
     /// IPv4.
     pub fn read(path: &Path) -> Result<Self> {
@@ -52,13 +52,13 @@ impl Wanted {
         let text_of = |table: &toml::Table, key: &str| table.get(key).and_then(toml::Value::as_str).unwrap_or("").to_owned();
         let port_of =
             |table: &toml::Table| table.get("port").and_then(toml::Value::as_integer).and_then(|port| u16::try_from(port).ok());
-        let mut wanted = Self::default();
+        let mut expected = Self::default();
         let mut groups = Vec::new();
         for vip in tables(&file, "vip") {
             let addresses = vip.get("addresses").and_then(toml::Value::as_array).cloned().unwrap_or_default();
             let addresses: Vec<Ipv4Addr> =
                 addresses.iter().filter_map(|address| address.as_str()?.split('/').next()?.parse().ok()).collect();
-            wanted.vips.extend(&addresses);
+            expected.vips.extend(&addresses);
             groups.push((text_of(&vip, "name"), addresses));
         }
         for service in tables(&file, "service") {
@@ -76,14 +76,14 @@ impl Wanted {
             let is_on =
                 |vip: &&Ipv4Addr| named.is_none_or(|named| named.iter().any(|name| name.as_str() == Some(&vip.to_string())));
             let addresses = groups.iter().filter(|(name, _)| *name == group).flat_map(|(_, addresses)| addresses).filter(is_on);
-            wanted.services.extend(addresses.map(|&vip| Service {
+            expected.services.extend(addresses.map(|&vip| Service {
                 protocol:
                     Some(text_of(&service, "protocol")).filter(|named| !named.is_empty()).unwrap_or_else(|| "tcp".to_owned()),
                 address: SocketAddrV4::new(vip, port),
                 servers: servers.clone(),
             }));
         }
-        Ok(wanted)
+        Ok(expected)
     }
 
     /// Describes what the kernels lack: first the fatal differences, then the servers that are out
@@ -91,7 +91,7 @@ impl Wanted {
     fn missing(&self, members: &[Host]) -> Result<(String, String)> {
         let (mut hard, mut soft) = (String::new(), String::new());
         for &vip in &self.vips {
-            let holders = holders::of(vip)?;
+            let holders = holders::find(vip)?;
             if holders.len() != 1 {
                 writeln!(hard, "  {vip} is held by {holders:?}, not by one director")?;
             }
@@ -105,8 +105,8 @@ impl Wanted {
                     continue;
                 };
                 for (server, weight) in &service.servers {
-                    let in_place = seen.servers.iter().any(|(address, weight)| address == server && *weight > 0);
-                    if *weight > 0 && !in_place {
+                    let in_rotation = seen.servers.iter().any(|(address, weight)| address == server && *weight > 0);
+                    if *weight > 0 && !in_rotation {
                         writeln!(soft, "  {director} does not have {server} in rotation for {}", service.address)?;
                     }
                 }
@@ -120,7 +120,7 @@ impl Wanted {
     pub fn wait(&self, members: &[Host], strict: bool) -> Result<()> {
         let mut last = (String::new(), String::new());
         let mut failure = None;
-        ticks::poll(RULES_LIMIT, Duration::from_millis(50), || match self.missing(members) {
+        ticks::poll(CONFIG_TIMEOUT, Duration::from_millis(50), || match self.missing(members) {
             Ok(missing) => {
                 last = missing;
                 last.0.is_empty() && last.1.is_empty()
@@ -135,7 +135,7 @@ impl Wanted {
         }
         let (hard, soft) = last;
         if !hard.is_empty() || (strict && !soft.is_empty()) {
-            bail!("the kernels do not match the cluster file after {RULES_LIMIT:?}:\n{hard}{soft}");
+            bail!("the kernels do not match the cluster file after {CONFIG_TIMEOUT:?}:\n{hard}{soft}");
         }
         if !soft.is_empty() {
             report::note(format!("lab: servers out of rotation (possibly intended):\n{}", soft.trim_end()));
@@ -147,8 +147,8 @@ impl Wanted {
 /// Runs `lvs-agent` on a host and returns its output. Retries on failure, because a new agent takes
 /// a moment to open its socket.
 fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
-    let (mut said, mut printed) = (String::new(), Vec::new());
-    let done = ticks::poll(AGENT_LIMIT, Duration::from_millis(100), || {
+    let (mut message, mut printed) = (String::new(), Vec::new());
+    let done = ticks::poll(AGENT_TIMEOUT, Duration::from_millis(100), || {
         let output = daemons::command_on(host, "lvs-agent")
             .and_then(|mut command| Ok(command.args(args).stdin(Stdio::null()).output()?));
         match output {
@@ -157,11 +157,11 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
                 true
             }
             Ok(output) => {
-                said = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+                message = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
                 false
             }
             Err(error) => {
-                said = format!("{error:#}");
+                message = format!("{error:#}");
                 false
             }
         }
@@ -169,22 +169,22 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
     if !done {
         // Redact the token, which would otherwise appear in the log of every failed run.
         let shown: Vec<&str> = args.iter().map(|&arg| if arg.starts_with("lvs1_") { "TOKEN" } else { arg }).collect();
-        bail!("on {host}: lvs-agent {} still fails after {AGENT_LIMIT:?}; last error: {said}", shown.join(" "));
+        bail!("on {host}: lvs-agent {} still fails after {AGENT_TIMEOUT:?}; last error: {message}", shown.join(" "));
     }
     Ok(printed)
 }
 
 /// Extracts the token from the output of `init --json` or `token create --json`.
 fn token(printed: &[u8]) -> Result<String> {
-    let said: serde_json::Value = serde_json::from_slice(printed).context("the agent's output is not JSON")?;
-    let token = said["token"]["token"].as_str().or_else(|| said["token"].as_str());
+    let message: serde_json::Value = serde_json::from_slice(printed).context("the agent's output is not JSON")?;
+    let token = message["token"]["token"].as_str().or_else(|| message["token"].as_str());
     token.map(str::to_owned).context("the agent printed no token")
 }
 
 /// Forms a cluster from fresh hosts, with `init` on the first. Applies `file` and waits until it
 /// serves.
 pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
-    let wanted = Wanted::read(file)?;
+    let expected = Expected::read(file)?;
     let [founder, others @ ..] = members else { bail!("no hosts given") };
     marks::set(&Mark::Form);
     members.iter().copied().try_for_each(daemons::start_agent)?;
@@ -197,46 +197,46 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     let seed = founder.address().to_string();
     others.iter().try_for_each(|&host| agent(host, &["join", &seed, "--token", &token]).map(drop))?;
     agent(*founder, &["apply", &file.display().to_string()])?;
-    comes_back(&wanted, members, strict)?;
+    wait_ready(&expected, members, strict)?;
     marks::set(&Mark::Formed);
     Ok(())
 }
 
 /// Waits until a freshly started cluster serves and has all its voters.
-pub fn comes_back(wanted: &Wanted, members: &[Host], strict: bool) -> Result<()> {
-    wanted.wait(members, strict)?;
-    all_vote(members)
+pub fn wait_ready(expected: &Expected, members: &[Host], strict: bool) -> Result<()> {
+    expected.wait(members, strict)?;
+    wait_for_voters(members)
 }
 
 /// Waits for the final number of voters. They are added one by one, and until then a single failure
 /// may cost the quorum.
-fn all_vote(members: &[Host]) -> Result<()> {
-    let (mut voters, mut wanted) = (0, 1);
-    let done = ticks::poll(VOTERS_LIMIT, Duration::from_millis(250), || {
+fn wait_for_voters(members: &[Host]) -> Result<()> {
+    let (mut voters, mut expected) = (0, 1);
+    let done = ticks::poll(VOTERS_TIMEOUT, Duration::from_millis(250), || {
         let core;
-        (voters, core) = members.first().and_then(|&founder| voters_of(founder).ok()).unwrap_or_default();
-        wanted = voters_among(members.len(), core);
-        voters == wanted
+        (voters, core) = members.first().and_then(|&founder| count_voters(founder).ok()).unwrap_or_default();
+        expected = expected_voters(members.len(), core);
+        voters == expected
     });
-    if done { Ok(()) } else { bail!("only {voters} of {wanted} voters after {VOTERS_LIMIT:?}") }
+    if done { Ok(()) } else { bail!("only {voters} of {expected} voters after {VOTERS_TIMEOUT:?}") }
 }
 
 /// The expected number of voters: odd, at most five, and at most three if `core` (the number of
 /// directors and witnesses) is two.
-fn voters_among(nodes: usize, core: usize) -> usize {
+fn expected_voters(nodes: usize, core: usize) -> usize {
     let odd = if nodes.is_multiple_of(2) { nodes.saturating_sub(1) } else { nodes };
     odd.min(if core == 2 { 3 } else { 5 })
 }
 
 /// Returns the number of voters, and of directors and witnesses. The latter is 0 for a version
 /// whose voter selection ignores roles.
-fn voters_of(host: Host) -> Result<(usize, usize)> {
+fn count_voters(host: Host) -> Result<(usize, usize)> {
     let output = daemons::command_on(host, "lvs-agent")?.args(["status", "--json"]).stdin(Stdio::null()).output()?;
     let status: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let cluster = &status["cluster"];
     // A restarted agent may list voters from its disk that it has not reached yet.
-    let all_heard = status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
-    let voters = cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_heard);
+    let all_reachable = status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
+    let voters = cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_reachable);
     let is_core = |node: &&serde_json::Value| {
         let has = |role: &str| node["roles"].as_array().is_some_and(|roles| roles.iter().any(|own| own == role));
         !cluster["level"].is_null() && (has("director") || has("witness"))
@@ -250,17 +250,17 @@ mod tests {
 
     #[test]
     fn default_file_has_one_vip_and_three_servers() {
-        let wanted = Wanted::parse(DEFAULT).unwrap();
-        assert_eq!(wanted.vips, [super::super::hosts::VIP]);
-        let [service] = wanted.services.as_slice() else { panic!("one service: {wanted:?}") };
+        let expected = Expected::parse(DEFAULT).unwrap();
+        assert_eq!(expected.vips, [super::super::hosts::VIP]);
+        let [service] = expected.services.as_slice() else { panic!("one service: {expected:?}") };
         assert_eq!(service.address, "10.0.0.100:80".parse().unwrap());
         assert_eq!(service.servers.len(), 3);
     }
 
     #[test]
     fn voter_count_is_odd_and_at_most_five() {
-        assert_eq!([1, 2, 3, 4, 5, 6, 30].map(|nodes| voters_among(nodes, 1)), [1, 1, 3, 3, 5, 5, 5]);
-        assert_eq!([2, 3, 5, 30].map(|nodes| voters_among(nodes, 2)), [1, 3, 3, 3]);
+        assert_eq!([1, 2, 3, 4, 5, 6, 30].map(|nodes| expected_voters(nodes, 1)), [1, 1, 3, 3, 5, 5, 5]);
+        assert_eq!([2, 3, 5, 30].map(|nodes| expected_voters(nodes, 2)), [1, 3, 3, 3]);
     }
 
     #[test]
@@ -272,13 +272,13 @@ mod tests {
 
     #[test]
     fn omitted_keys_use_the_agents_defaults() {
-        let tcp = Wanted::parse("[[vip]]\nname='v'\naddresses=['10.0.0.101']\n[[service]]\nvip='v'\nport=80\n").unwrap();
+        let tcp = Expected::parse("[[vip]]\nname='v'\naddresses=['10.0.0.101']\n[[service]]\nvip='v'\nport=80\n").unwrap();
         assert_eq!(tcp.services[0].protocol, "tcp");
-        let wanted = Wanted::parse(
+        let expected = Expected::parse(
             "[[vip]]\nname='v'\naddresses=['10.0.0.101/32','fd00::1']\n[[service]]\nname='s'\nvip='v'\nprotocol='udp'\nport=53\n\
              [[service.server]]\naddress='10.0.0.21'\n[[service.server]]\naddress='10.0.0.22'\nport=5353\nweight=0\n",
         )
         .unwrap();
-        assert_eq!(wanted.services[0].servers, [("10.0.0.21:53".parse().unwrap(), 1), ("10.0.0.22:5353".parse().unwrap(), 0)]);
+        assert_eq!(expected.services[0].servers, [("10.0.0.21:53".parse().unwrap(), 1), ("10.0.0.22:5353".parse().unwrap(), 0)]);
     }
 }

@@ -1,7 +1,7 @@
 //! Starts, finds and kills a host's daemons: the agent and, on real servers, the web server.
 
 use super::hosts::{Host, Role};
-use super::namespaces::{self, Room};
+use super::namespaces::{self, HostNamespaces};
 use super::procs::{self, Process};
 use super::{disk, paths, ticks};
 use anyhow::{Context, Result, bail};
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Ports of the web server: HTTP and echo on 80, echo on 7.
 const WEB_PORTS: [&str; 2] = ["80", "7"];
 /// Timeout for a daemon to become ready.
-const START_LIMIT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the daemons that a host runs at boot.
 pub fn boot(host: Host) -> Result<()> {
@@ -29,12 +29,12 @@ pub fn boot(host: Host) -> Result<()> {
 
 /// Builds a command that runs in the host's namespaces.
 pub fn command_on(host: Host, program: &str) -> Result<Command> {
-    let room = Room::open(host)?;
+    let namespaces = HostNamespaces::open(host)?;
     let mut command = Command::new(program);
     command.env("HOST", host.name()).env("HOSTNAME", host.name());
     // SAFETY: between fork and exec only system calls are made.
     unsafe {
-        command.pre_exec(move || room.enter());
+        command.pre_exec(move || namespaces.enter());
     }
     Ok(command)
 }
@@ -50,14 +50,14 @@ fn spawn(host: Host, program: &str, args: &[&str], log: &str) -> Result<Child> {
 }
 
 /// Waits until a daemon is ready. On failure, the error includes the end of its log.
-fn settle(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> bool) -> Result<()> {
+fn wait_ready(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> bool) -> Result<()> {
     let mut ended = None;
-    let ok = ticks::poll(START_LIMIT, Duration::from_millis(2), || {
+    let ok = ticks::poll(START_TIMEOUT, Duration::from_millis(2), || {
         ended = child.try_wait().ok().flatten();
         ended.is_some() || ready()
     });
     let path = paths::logs().join(format!("{host}.{log}.log"));
-    let said = || {
+    let log_tail = || {
         std::fs::read_to_string(&path)
             .unwrap_or_default()
             .lines()
@@ -70,9 +70,9 @@ fn settle(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> b
             .join("\n")
     };
     match ended {
-        Some(status) => bail!("the {log} of {host} exited at once ({status}); end of {}:\n{}", path.display(), said()),
+        Some(status) => bail!("the {log} of {host} exited at once ({status}); end of {}:\n{}", path.display(), log_tail()),
         None if !ok => {
-            bail!("the {log} of {host} is not up after {START_LIMIT:?}; end of {}:\n{}", path.display(), said())
+            bail!("the {log} of {host} is not up after {START_TIMEOUT:?}; end of {}:\n{}", path.display(), log_tail())
         }
         None => Ok(()),
     }
@@ -99,7 +99,7 @@ pub fn start_web(host: Host) -> Result<()> {
     }
     let [http, echo] = WEB_PORTS;
     let mut child = spawn(host, &format!("{}/web", paths::BIN), &[host.name(), http, echo], "web")?;
-    settle(host, &mut child, "web", || listens(host, 7))
+    wait_ready(host, &mut child, "web", || listens(host, 7))
 }
 
 /// True when something on the host listens on this TCP port (dual-stack sockets are in the IPv6 table).
@@ -148,15 +148,15 @@ pub struct AgentPids {
 }
 
 impl AgentPids {
-    fn sort_out(processes: &[Process]) -> Self {
+    fn classify(processes: &[Process]) -> Self {
         let agents: Vec<&Process> = processes.iter().filter(|process| process.name() == "lvs-agent").collect();
         let guards: Vec<i32> = agents
             .iter()
-            .filter(|process| process.words.iter().skip(1).any(|word| word == "run"))
+            .filter(|process| process.argv.iter().skip(1).any(|word| word == "run"))
             .filter(|process| !agents.iter().any(|other| other.pid == process.parent))
             .map(|process| process.pid)
             .collect();
-        let is_runner = |process: &Process| process.words.iter().skip(1).any(|word| word == "script-runner");
+        let is_runner = |process: &Process| process.argv.iter().skip(1).any(|word| word == "script-runner");
         let children = processes.iter().filter(|process| guards.contains(&process.parent));
         let (runners, workers): (Vec<&Process>, Vec<&Process>) = children.partition(|process| is_runner(process));
         let pids = |of: Vec<&Process>| of.into_iter().map(|process| process.pid).collect();
@@ -165,13 +165,13 @@ impl AgentPids {
 
     /// Finds the agent's processes on a host.
     pub fn of(host: Host) -> Result<Self> {
-        Ok(Self::sort_out(&processes(host)?))
+        Ok(Self::classify(&processes(host)?))
     }
 }
 
 fn daemons(host: Host) -> Result<Vec<Process>> {
     let all = processes(host)?;
-    let AgentPids { guards, workers, runners } = AgentPids::sort_out(&all);
+    let AgentPids { guards, workers, runners } = AgentPids::classify(&all);
     let ours = [guards, workers, runners].concat();
     let orphan = |process: &Process| process.parent == 1 && process.name() == "lvs-agent";
     Ok(all.into_iter().filter(|process| ours.contains(&process.pid) || orphan(process)).collect())
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     fn process(pid: i32, parent: i32, words: &[&str]) -> Process {
-        Process { pid, parent, words: words.iter().map(|&word| word.to_owned()).collect() }
+        Process { pid, parent, argv: words.iter().map(|&word| word.to_owned()).collect() }
     }
 
     #[test]
@@ -220,6 +220,6 @@ mod tests {
             process(14, 10, &["/usr/bin/lvs-agent", "script-runner", "--config", "/a.toml"]),
             process(13, 1, &["web", "r1", "80"]),
         ];
-        assert_eq!(AgentPids::sort_out(&seen), AgentPids { guards: vec![10], workers: vec![11], runners: vec![14] });
+        assert_eq!(AgentPids::classify(&seen), AgentPids { guards: vec![10], workers: vec![11], runners: vec![14] });
     }
 }

@@ -39,7 +39,7 @@ pub fn create(host: Host) -> Result<()> {
 }
 
 /// Clears the runtime directory, which does not survive power loss.
-pub fn forget_runtime(host: Host) -> Result<()> {
+pub fn clear_runtime(host: Host) -> Result<()> {
     let runtime = paths::runtime(host);
     std::fs::remove_dir_all(&runtime).with_context(|| format!("empty {}", runtime.display()))?;
     std::fs::create_dir_all(&runtime)?;

@@ -5,7 +5,7 @@
 //! and forming it again, and unlike reusing a running cluster it keeps one script's failure from
 //! affecting the next.
 
-use super::cluster::{self, Wanted};
+use super::cluster::{self, Expected};
 use super::hosts::Host;
 use super::job::{self, Job};
 use super::marks::{self, Mark};
@@ -24,21 +24,21 @@ fn saved() -> PathBuf {
 
 /// Runs every script of the job and returns the highest exit status. Each script's output and
 /// status go to `$LVS_LAB_OUT/NAME/`.
-pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
-    let Some(out) = order.env.get("LVS_LAB_OUT").map(PathBuf::from) else {
+pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
+    let Some(out) = job.env.get("LVS_LAB_OUT").map(PathBuf::from) else {
         bail!("$LVS_LAB_OUT must name a directory for the scripts' output")
     };
     let mut worst = 0;
-    for (at, script) in order.script.clone().iter().enumerate() {
+    for (at, script) in job.script.clone().iter().enumerate() {
         let name = script.file_stem().and_then(|name| name.to_str()).context("the script path has no file name")?;
         let folder = out.join(name);
         marks::set(&Mark::Begin(name.to_owned()));
-        order.env.insert("LVS_LAB_OUT".into(), folder.to_string_lossy().into_owned());
+        job.env.insert("LVS_LAB_OUT".into(), folder.to_string_lossy().into_owned());
         let ready = if at == 0 {
-            first(&order, job_folder)
+            prepare_first(&job, job_folder)
         } else {
-            init::adopt_environment(&order);
-            again(&order, job_folder)
+            init::adopt_environment(&job);
+            prepare_next(&job, job_folder)
         };
         if let Err(error) = &ready {
             report::note(format!("lab: {name}: the lab could not be set up: {error:#}"));
@@ -47,7 +47,7 @@ pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
         std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
         let output = File::options().create(true).append(true).open(folder.join(OUTPUT)).context("open the script's output")?;
         let status = match ready {
-            Ok(()) => init::run_script(&order, std::slice::from_ref(script), Some(output))?,
+            Ok(()) => init::run_script(&job, std::slice::from_ref(script), Some(output))?,
             Err(_) => init::SETUP_FAILED,
         };
         std::fs::write(folder.join(job::STATUS), status.to_string()).context("write the script's status")?;
@@ -61,18 +61,18 @@ pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
 }
 
 /// Sets up the lab and saves its disks. The first script also starts from the saved state.
-fn first(order: &Job, job_folder: &Path) -> Result<()> {
-    init::set_up(order, job_folder)?;
-    if order.script.len() == 1 {
+fn prepare_first(job: &Job, job_folder: &Path) -> Result<()> {
+    init::set_up(job, job_folder)?;
+    if job.script.len() == 1 {
         return Ok(());
     }
     power_off_all()?;
     run::quiet("cp", &["-a", &disks().to_string_lossy(), &saved().to_string_lossy()])?;
-    power_on_all(order, job_folder)
+    power_on_all(job, job_folder)
 }
 
 /// Resets the lab for the next script.
-fn again(order: &Job, job_folder: &Path) -> Result<()> {
+fn prepare_next(job: &Job, job_folder: &Path) -> Result<()> {
     kill_all()?;
     power_off_all()?;
     match std::fs::remove_file(paths::FAULTS) {
@@ -83,7 +83,7 @@ fn again(order: &Job, job_folder: &Path) -> Result<()> {
         empty(&paths::disk(host))?;
     }
     run::quiet("cp", &["-a", &format!("{}/.", saved().display()), &disks().to_string_lossy()])?;
-    power_on_all(order, job_folder)
+    power_on_all(job, job_folder)
 }
 
 fn disks() -> PathBuf {
@@ -105,7 +105,7 @@ fn power_off_all() -> Result<()> {
     Host::all().filter(|&host| namespaces::is_up(host)).try_for_each(power::off)
 }
 
-fn power_on_all(order: &Job, job_folder: &Path) -> Result<()> {
+fn power_on_all(job: &Job, job_folder: &Path) -> Result<()> {
     power::on(&Host::all().collect::<Vec<_>>())?;
     marks::set(&Mark::Booted);
     let Some(file) = init::cluster_file(job_folder)? else {
@@ -113,7 +113,7 @@ fn power_on_all(order: &Job, job_folder: &Path) -> Result<()> {
     };
     marks::set(&Mark::Form);
     let members: Vec<Host> = Host::nodes().collect();
-    cluster::comes_back(&Wanted::read(&file)?, &members, order.default_cluster)
+    cluster::wait_ready(&Expected::read(&file)?, &members, job.default_cluster)
         .context("the cluster does not restart from its saved disks")?;
     marks::set(&Mark::Formed);
     Ok(())

@@ -18,7 +18,7 @@ const NETEM_FRAMES: u32 = 100_000;
 
 /// Impairments of one host's link, the same in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Cable {
+pub struct Impairment {
     /// Frame loss in percent.
     pub loss: f64,
     pub delay_ms: f64,
@@ -32,7 +32,7 @@ pub struct Faults {
     /// (from, to) as host indices.
     cuts: BTreeSet<(usize, usize)>,
     /// By host name.
-    cables: BTreeMap<String, Cable>,
+    cables: BTreeMap<String, Impairment>,
 }
 
 fn host(index: usize) -> Option<Host> {
@@ -44,8 +44,8 @@ fn cut_filter(verb: &str, from: Host, to: Host) -> String {
     if verb == "del" { head } else { format!("{head} indev {} action drop", from.port()) }
 }
 
-fn netem(port: &str, cable: Cable) -> String {
-    let Cable { loss, delay_ms, jitter_ms } = cable;
+fn netem(port: &str, impairment: Impairment) -> String {
+    let Impairment { loss, delay_ms, jitter_ms } = impairment;
     let mut text = format!("qdisc replace dev {port} root netem limit {NETEM_FRAMES}");
     if delay_ms > 0.0 {
         text += &format!(" delay {delay_ms}ms");
@@ -86,28 +86,28 @@ pub fn cut(pairs: &[(Host, Host)]) -> Result<()> {
 }
 
 /// Changes a host's link impairments. A link without any has no netem.
-pub fn spoil(host: Host, edit: impl FnOnce(&mut Cable)) -> Result<()> {
+pub fn impair(host: Host, edit: impl FnOnce(&mut Impairment)) -> Result<()> {
     change(|faults| {
-        let cable = faults.cables.entry(host.name().to_owned()).or_default();
-        edit(cable);
-        let cable = *cable;
-        if cable == Cable::default() {
+        let impairment = faults.cables.entry(host.name().to_owned()).or_default();
+        edit(impairment);
+        let impairment = *impairment;
+        if impairment == Impairment::default() {
             faults.cables.remove(host.name());
-            return mend_cable(host);
+            return remove_netem(host);
         }
-        spoil_cable(host, cable)
+        add_netem(host, impairment)
     })
 }
 
-fn spoil_cable(host: Host, cable: Cable) -> Result<()> {
+fn add_netem(host: Host, impairment: Impairment) -> Result<()> {
     if !namespaces::is_up(host) {
         return Ok(());
     }
-    run::batch("tc", &[], &[netem(&host.port(), cable)])?;
-    run::batch("tc", &["-n", host.name()], &[netem("eth0", cable)])
+    run::batch("tc", &[], &[netem(&host.port(), impairment)])?;
+    run::batch("tc", &["-n", host.name()], &[netem("eth0", impairment)])
 }
 
-fn mend_cable(host: Host) -> Result<()> {
+fn remove_netem(host: Host) -> Result<()> {
     if !namespaces::is_up(host) {
         return Ok(());
     }
@@ -128,7 +128,7 @@ pub fn heal() -> Result<()> {
             .map(|(from, to)| cut_filter("del", from, to))
             .collect();
         run::batch("tc", &[], &filters)?;
-        healed.cables.keys().filter_map(|name| name.parse().ok()).try_for_each(mend_cable)
+        healed.cables.keys().filter_map(|name| name.parse().ok()).try_for_each(remove_netem)
     })
 }
 
@@ -145,7 +145,7 @@ pub fn reapply(hosts: &[Host]) -> Result<()> {
             .collect();
         run::batch("tc", &[], &filters)?;
         hosts.iter().try_for_each(|&host| match faults.cables.get(host.name()) {
-            Some(&cable) => spoil_cable(host, cable),
+            Some(&impairment) => add_netem(host, impairment),
             None => Ok(()),
         })
     })
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn loss_and_delay_share_one_netem() {
-        let cable = Cable { loss: 2.5, delay_ms: 10.0, jitter_ms: 3.0 };
-        assert_eq!(netem("eth0", cable), "qdisc replace dev eth0 root netem limit 100000 delay 10ms 3ms loss 2.5%");
+        let impairment = Impairment { loss: 2.5, delay_ms: 10.0, jitter_ms: 3.0 };
+        assert_eq!(netem("eth0", impairment), "qdisc replace dev eth0 root netem limit 100000 delay 10ms 3ms loss 2.5%");
     }
 }

@@ -20,14 +20,14 @@ pub struct Watcher {
     host: Host,
     /// The socket and the inode of its namespace. A different inode means that the host has
     /// rebooted.
-    life: Option<(u64, OwnedFd)>,
+    socket_in_namespace: Option<(u64, OwnedFd)>,
     buffer: Vec<u8>,
 }
 
 impl Watcher {
     /// The host may be powered off.
     pub fn new(host: Host) -> Self {
-        Self { host, life: None, buffer: vec![0; 64 * 1024] }
+        Self { host, socket_in_namespace: None, buffer: vec![0; 64 * 1024] }
     }
 
     /// True while an interface other than `lo` of the host has the address.
@@ -35,14 +35,14 @@ impl Watcher {
         let host = self.host;
         // The namespace may disappear at any moment, and then holds nothing.
         let Some(inode) = namespaces::inode(host) else {
-            self.life = None;
+            self.socket_in_namespace = None;
             return Ok(false);
         };
-        if self.life.as_ref().is_none_or(|(known, _)| *known != inode) {
+        if self.socket_in_namespace.as_ref().is_none_or(|(known, _)| *known != inode) {
             let socket = namespaces::within_net_if_up(host, netlink).with_context(|| format!("open netlink on {host}"))?;
-            self.life = socket.map(|socket| (inode, socket));
+            self.socket_in_namespace = socket.map(|socket| (inode, socket));
         }
-        match &self.life {
+        match &self.socket_in_namespace {
             Some((_, socket)) => {
                 dump_has(socket, &mut self.buffer, address).with_context(|| format!("read the addresses of {host}"))
             }
@@ -113,7 +113,7 @@ fn scan(mut bytes: &[u8], address: Ipv4Addr) -> Result<Part> {
         match u16::from_ne_bytes(number(bytes, 4)?) {
             NLMSG_DONE => part.done = true,
             NLMSG_ERROR => bail!("netlink error: errno {}", -i32::from_ne_bytes(number(bytes, 16)?)),
-            RTM_NEWADDR => part.found |= carries(&bytes[16..length], address)?,
+            RTM_NEWADDR => part.found |= has_address(&bytes[16..length], address)?,
             _ => {}
         }
         bytes = &bytes[length.next_multiple_of(4).min(bytes.len())..];
@@ -122,7 +122,7 @@ fn scan(mut bytes: &[u8], address: Ipv4Addr) -> Result<Part> {
 }
 
 /// Returns true if an `ifaddrmsg` has this address on an interface other than `lo`.
-fn carries(message: &[u8], address: Ipv4Addr) -> Result<bool> {
+fn has_address(message: &[u8], address: Ipv4Addr) -> Result<bool> {
     let [scope] = number(message, 3)?;
     let index = u32::from_ne_bytes(number(message, 4)?);
     if scope == RT_SCOPE_HOST || index == 1 {
@@ -143,7 +143,7 @@ fn carries(message: &[u8], address: Ipv4Addr) -> Result<bool> {
 }
 
 /// Returns the hosts that currently have an address.
-pub fn of(address: Ipv4Addr) -> Result<Vec<Host>> {
+pub fn find(address: Ipv4Addr) -> Result<Vec<Host>> {
     let mut holders = Vec::new();
     for host in Host::all() {
         if Watcher::new(host).has(address)? {
@@ -157,7 +157,7 @@ pub fn of(address: Ipv4Addr) -> Result<Vec<Host>> {
 mod tests {
     use super::*;
 
-    fn answer(index: u32, scope: u8, address: [u8; 4]) -> Vec<u8> {
+    fn address_message(index: u32, scope: u8, address: [u8; 4]) -> Vec<u8> {
         let mut message = vec![0u8; 24];
         message[0..4].copy_from_slice(&32u32.to_ne_bytes());
         message[4..6].copy_from_slice(&RTM_NEWADDR.to_ne_bytes());
@@ -172,14 +172,14 @@ mod tests {
     #[test]
     fn address_counts_on_eth0_but_not_on_lo() {
         let vip = Ipv4Addr::new(10, 0, 0, 100);
-        assert_eq!(scan(&answer(2, 0, vip.octets()), vip).unwrap(), Part { found: true, done: false });
-        assert_eq!(scan(&answer(1, 254, vip.octets()), vip).unwrap(), Part::default());
-        assert_eq!(scan(&answer(2, 0, [10, 0, 0, 11]), vip).unwrap(), Part::default());
+        assert_eq!(scan(&address_message(2, 0, vip.octets()), vip).unwrap(), Part { found: true, done: false });
+        assert_eq!(scan(&address_message(1, 254, vip.octets()), vip).unwrap(), Part::default());
+        assert_eq!(scan(&address_message(2, 0, [10, 0, 0, 11]), vip).unwrap(), Part::default());
     }
 
     #[test]
     fn wrong_message_length_is_rejected() {
-        let mut message = answer(2, 0, [10, 0, 0, 100]);
+        let mut message = address_message(2, 0, [10, 0, 0, 100]);
         message[0] = 200;
         assert!(scan(&message, Ipv4Addr::LOCALHOST).is_err());
     }

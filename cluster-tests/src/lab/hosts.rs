@@ -33,8 +33,8 @@ struct Entry {
 }
 
 static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
-    let asked = std::env::var(REAL_SERVERS).ok().and_then(|count| count.parse().ok());
-    table(asked.unwrap_or(REAL_SERVERS_DEFAULT))
+    let configured = std::env::var(REAL_SERVERS).ok().and_then(|count| count.parse().ok());
+    table(configured.unwrap_or(REAL_SERVERS_DEFAULT))
 });
 
 fn table(real_servers: u8) -> Vec<Entry> {
@@ -167,8 +167,8 @@ mod tests {
 
     #[test]
     fn no_real_server_collides_with_the_vip() {
-        let most = table(u8::MAX);
-        assert_eq!((most.len(), most[81].octet), (82, 99));
-        assert!(most.iter().all(|entry| entry.octet != VIP.octets()[3]));
+        let full_table = table(u8::MAX);
+        assert_eq!((full_table.len(), full_table[81].octet), (82, 99));
+        assert!(full_table.iter().all(|entry| entry.octet != VIP.octets()[3]));
     }
 }

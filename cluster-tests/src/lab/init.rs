@@ -35,7 +35,7 @@ const MODULES: [&str; 12] = [
 
 /// Entry point for PID 1 of a guest kernel.
 pub fn guest(job_folder: &Path) -> ! {
-    let status = match console().and_then(|()| mounts::guest(job_folder)).and_then(|()| whole(Path::new(paths::JOB))) {
+    let status = match console().and_then(|()| mounts::guest(job_folder)).and_then(|()| run_job(Path::new(paths::JOB))) {
         Ok(status) => status,
         Err(error) => {
             report::note(format!("lab: {error:#}"));
@@ -54,22 +54,22 @@ pub fn guest(job_folder: &Path) -> ! {
 }
 
 /// Entry point for PID 1 of a private PID namespace on the host kernel.
-pub fn in_place(job_folder: &Path) -> Result<i32> {
-    wall_clock::guard_machine()?;
+pub fn on_host_kernel(job_folder: &Path) -> Result<i32> {
+    wall_clock::protect_host()?;
     mounts::host(job_folder)?;
-    whole(Path::new(paths::JOB))
+    run_job(Path::new(paths::JOB))
 }
 
-fn whole(job_folder: &Path) -> Result<i32> {
-    let order = Job::read(job_folder)?;
-    if order.each {
-        return each::run(order, job_folder);
+fn run_job(job_folder: &Path) -> Result<i32> {
+    let job = Job::read(job_folder)?;
+    if job.each {
+        return each::run(job, job_folder);
     }
-    set_up(&order, job_folder).context("the lab could not be set up")?;
-    let status = run_script(&order, &order.script, None)?;
-    if order.keep {
+    set_up(&job, job_folder).context("the lab could not be set up")?;
+    let status = run_script(&job, &job.script, None)?;
+    if job.keep {
         report::note(format!("lab: the script exited with status {status}; the lab stays up until this shell exits"));
-        shell(&order)?;
+        shell(&job)?;
     }
     Ok(status)
 }
@@ -94,17 +94,17 @@ fn console() -> Result<()> {
 }
 
 /// Sets up mounts, hosts and the cluster.
-pub fn set_up(order: &Job, job_folder: &Path) -> Result<()> {
-    mounts::share(order)?;
+pub fn set_up(job: &Job, job_folder: &Path) -> Result<()> {
+    mounts::share(job)?;
     for folder in ["bin", "mnt", "disk", "runtime", "log"] {
         std::fs::create_dir_all(Path::new(paths::ROOT).join(folder))?;
     }
     mounts::etc()?;
     install(job_folder)?;
-    adopt_environment(order);
+    adopt_environment(job);
     load_modules()?;
-    if order.guest {
-        make_room_for_neighbours()?;
+    if job.guest {
+        enlarge_neighbour_table()?;
     }
     namespaces::prepare()?;
     lan::create_switch()?;
@@ -116,7 +116,7 @@ pub fn set_up(order: &Job, job_folder: &Path) -> Result<()> {
         return Ok(());
     };
     let members: Vec<Host> = Host::nodes().collect();
-    cluster::form(&file, &members, order.default_cluster).context("form the cluster")
+    cluster::form(&file, &members, job.default_cluster).context("form the cluster")
 }
 
 /// Installs the cluster file where scripts expect it, and returns its path. If the script forms the
@@ -132,8 +132,8 @@ pub fn cluster_file(job_folder: &Path) -> Result<Option<PathBuf>> {
 }
 
 /// Applies the job's environment to this process, and so to everything in the lab.
-pub fn adopt_environment(order: &Job) {
-    let environment = environment(order);
+pub fn adopt_environment(job: &Job) {
+    let environment = environment(job);
     // SAFETY: the lab is single-threaded.
     unsafe {
         for (name, value) in &environment {
@@ -151,7 +151,7 @@ fn install(job_folder: &Path) -> Result<()> {
     let own = bin.join("lvs-lab");
     std::fs::copy("/proc/self/exe", &own).context("copy the lab's binary")?;
     std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755))?;
-    for verb in cli::verbs() {
+    for verb in cli::command_names() {
         symlink("lvs-lab", bin.join(verb))?;
     }
     let given = job_folder.join(job::AGENT);
@@ -164,22 +164,22 @@ fn install(job_folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn environment(order: &Job) -> Vec<(String, String)> {
-    let mut environment: Vec<(String, String)> = order.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+fn environment(job: &Job) -> Vec<(String, String)> {
+    let mut environment: Vec<(String, String)> = job.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
     // Read it from the job: this process's own environment comes from the kernel.
-    let asked = order.env.iter().find(|(name, _)| *name == "LVS_LAB_OUT").map(|(_, folder)| folder.clone());
-    let logs = asked.unwrap_or_else(|| paths::logs().to_string_lossy().into_owned());
+    let out_dir = job.env.iter().find(|(name, _)| *name == "LVS_LAB_OUT").map(|(_, folder)| folder.clone());
+    let logs = out_dir.unwrap_or_else(|| paths::logs().to_string_lossy().into_owned());
     let path = format!("{}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", paths::BIN);
     for (name, value) in [
         ("PATH", path),
         ("HOME", "/root".into()),
         ("VIP", VIP.to_string()),
-        (REAL_SERVERS, order.real_servers.to_string()),
-        (disk::ZONES, order.zones.to_string()),
+        (REAL_SERVERS, job.real_servers.to_string()),
+        (disk::ZONES, job.zones.to_string()),
         ("LVS_LAB_CLUSTER", paths::CLUSTER.into()),
         ("LVS_LAB_LOG", logs),
-        ("LVS_LAB_TIME", order.time.clone()),
-        ("LVS_LAB_GUEST", if order.guest { "yes" } else { "no" }.into()),
+        ("LVS_LAB_TIME", job.time.clone()),
+        ("LVS_LAB_GUEST", if job.guest { "yes" } else { "no" }.into()),
         // stderr is a console in the guest, even if it is redirected outside.
         ("NO_COLOR", "1".into()),
     ] {
@@ -217,7 +217,7 @@ fn load_modules() -> Result<()> {
 
 /// Enlarges the neighbour table, which all hosts share. Its default of 1024 entries is too small
 /// for 30 hosts.
-fn make_room_for_neighbours() -> Result<()> {
+fn enlarge_neighbour_table() -> Result<()> {
     for threshold in 1..=3 {
         let setting = format!("/proc/sys/net/ipv4/neigh/default/gc_thresh{threshold}");
         std::fs::write(&setting, "16384").with_context(|| format!("write {setting}"))?;
@@ -227,16 +227,16 @@ fn make_room_for_neighbours() -> Result<()> {
 
 /// Runs a script with its arguments and returns its exit status. Its output goes to `output`, or to
 /// the lab's.
-pub fn run_script(order: &Job, script: &[PathBuf], output: Option<File>) -> Result<i32> {
+pub fn run_script(job: &Job, script: &[PathBuf], output: Option<File>) -> Result<i32> {
     let mut command = Command::new("/bin/bash");
-    command.args(script).current_dir(&order.cwd);
-    if order.guest {
+    command.args(script).current_dir(&job.cwd);
+    if job.guest {
         command.stdin(Stdio::null());
     }
     if let Some(output) = output {
         command.stderr(output.try_clone().context("duplicate the script's output")?).stdout(output);
     }
-    let script = command.spawn().with_context(|| format!("start bash in {}", order.cwd.display()))?;
+    let script = command.spawn().with_context(|| format!("start bash in {}", job.cwd.display()))?;
     reap_until(script.id())
 }
 
@@ -266,10 +266,10 @@ pub fn reap_until(child: u32) -> Result<i32> {
     }
 }
 
-fn shell(order: &Job) -> Result<()> {
+fn shell(job: &Job) -> Result<()> {
     let mut command = Command::new("/bin/bash");
-    command.args(["--norc", "-i"]).env("PS1", "lab:\\w\\$ ").current_dir(&order.cwd);
-    if order.guest {
+    command.args(["--norc", "-i"]).env("PS1", "lab:\\w\\$ ").current_dir(&job.cwd);
+    if job.guest {
         let tty = || OpenOptions::new().read(true).write(true).open("/dev/tty1").context("open /dev/tty1");
         command.stdin(tty()?).stdout(tty()?).stderr(tty()?);
         // SAFETY: system calls only; zeroed termios is overwritten by tcgetattr before it is used.

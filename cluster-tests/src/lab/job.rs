@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Name of the job file inside the job directory.
-pub const ORDER: &str = "job.json";
+pub const JOB_FILE: &str = "job.json";
 /// Name of the script's exit status inside the job directory.
 pub const STATUS: &str = "status";
 /// Name of the agent's binary inside the job directory.
@@ -46,13 +46,13 @@ pub struct Job {
 
 impl Job {
     pub fn read(folder: &Path) -> Result<Self> {
-        let path = folder.join(ORDER);
+        let path = folder.join(JOB_FILE);
         let text = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("parse {}", path.display()))
     }
 
     pub fn write(&self, folder: &Path) -> Result<()> {
-        let path = folder.join(ORDER);
+        let path = folder.join(JOB_FILE);
         std::fs::write(&path, serde_json::to_vec(self)?).with_context(|| format!("write {}", path.display()))
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 const FOLDER: &str = "marks";
 /// Upper bound on the marks of one run.
-const MOST: usize = 10_000;
+const MAX_MARKS: usize = 10_000;
 
 /// A point in the progress of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +55,8 @@ pub fn prepare(job_folder: &Path) -> Result<()> {
 /// Sets a mark from inside the lab. Errors are ignored, since only the timing report depends on it.
 pub fn set(mark: &Mark) {
     let folder = Path::new(paths::JOB).join(FOLDER);
-    let first = std::fs::read_dir(&folder).map_or(MOST, Iterator::count);
-    for number in first..MOST {
+    let first = std::fs::read_dir(&folder).map_or(MAX_MARKS, Iterator::count);
+    for number in first..MAX_MARKS {
         let path = folder.join(format!("{number:04}.{mark}"));
         match std::fs::OpenOptions::new().write(true).create_new(true).open(path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
@@ -104,7 +104,7 @@ impl fmt::Display for Times {
 }
 
 /// Computes the per-script times of a run from `start` to `end`.
-pub fn account(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime) -> Vec<Times> {
+pub fn timings(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime) -> Vec<Times> {
     let between = |from: SystemTime, to: SystemTime| to.duration_since(from).unwrap_or_default();
     let mut rows = vec![Times::default()];
     // The boot is charged to the first script.
@@ -140,11 +140,11 @@ pub fn now() -> SystemTime {
 
 /// Writes the timing report to `$LVS_LAB_OUT`, if set: `times`, or `SCRIPT/times` for a shared
 /// boot.
-pub fn report(order: &job::Job, job_folder: &Path, start: SystemTime) -> Result<()> {
-    let Some(folder) = order.env.get("LVS_LAB_OUT").map(Path::new) else {
+pub fn report(job_spec: &job::Job, job_folder: &Path, start: SystemTime) -> Result<()> {
+    let Some(folder) = job_spec.env.get("LVS_LAB_OUT").map(Path::new) else {
         return Ok(());
     };
-    for times in account(&read(job_folder), start, now()) {
+    for times in timings(&read(job_folder), start, now()) {
         let path = folder.join(&times.script).join("times");
         if path.parent().is_some_and(Path::is_dir) {
             std::fs::write(&path, format!("{times}\n")).with_context(|| format!("write {}", path.display()))?;
@@ -178,7 +178,7 @@ mod tests {
     fn single_script_run_has_one_unnamed_row() {
         let marks =
             [(Mark::Booted, at(4)), (Mark::Form, at(4)), (Mark::Formed, at(9)), (Mark::Form, at(20)), (Mark::Formed, at(21))];
-        assert_eq!(account(&marks, at(0), at(30)), [row("", 30, 4, 6)]);
+        assert_eq!(timings(&marks, at(0), at(30)), [row("", 30, 4, 6)]);
     }
 
     #[test]
@@ -194,11 +194,11 @@ mod tests {
             (Mark::Begin("two".into()), at(20)),
             (Mark::Booted, at(21)),
         ];
-        assert_eq!(account(&marks, at(0), at(30)), [row("one", 20, 5, 8), row("two", 10, 1, 0)]);
+        assert_eq!(timings(&marks, at(0), at(30)), [row("one", 20, 5, 8), row("two", 10, 1, 0)]);
     }
 
     #[test]
     fn run_without_marks_has_a_total() {
-        assert_eq!(account(&[], at(0), at(3)), [row("", 3, 0, 0)]);
+        assert_eq!(timings(&[], at(0), at(3)), [row("", 3, 0, 0)]);
     }
 }

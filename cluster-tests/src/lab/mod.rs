@@ -48,7 +48,7 @@ pub mod report;
 pub mod run;
 pub mod skew;
 pub mod stall;
-pub mod stillness;
+pub mod pauses;
 pub mod supervise;
 pub mod ticks;
 pub mod traced;

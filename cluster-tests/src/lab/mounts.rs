@@ -58,9 +58,9 @@ pub fn host(job_folder: &Path) -> Result<()> {
 }
 
 /// Mounts the directories that the script shares with the host. In a guest the rest is read-only.
-pub fn share(order: &job::Job) -> Result<()> {
-    if order.guest {
-        for folder in &order.shared {
+pub fn share(job_spec: &job::Job) -> Result<()> {
+    if job_spec.guest {
+        for folder in &job_spec.shared {
             hostfs(folder, folder)?;
         }
     }

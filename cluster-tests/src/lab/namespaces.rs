@@ -25,16 +25,16 @@ pub fn enter_root() -> Result<()> {
 }
 
 /// Open handles to the namespaces of a running host.
-pub struct Room {
+pub struct HostNamespaces {
     host: Host,
     net: OwnedFd,
     mnt: OwnedFd,
 }
 
-impl Room {
+impl HostNamespaces {
     /// Opens a host's namespaces; call from the root namespaces.
     pub fn open(host: Host) -> Result<Self> {
-        let (_, net) = net(host)?.with_context(|| is_off(host))?;
+        let (_, net) = net(host)?.with_context(|| powered_off_message(host))?;
         Ok(Self { host, net, mnt: open(&paths::mount_ns(host))? })
     }
 
@@ -67,21 +67,21 @@ fn net(host: Host) -> Result<Option<(u64, OwnedFd)>> {
 }
 
 /// Runs a closure in a host's network namespace. Returns `None` if the host is powered off.
-pub fn within_net_if_up<T>(host: Host, look: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+pub fn within_net_if_up<T>(host: Host, action: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
     let Some((_, net)) = net(host)? else { return Ok(None) };
     let home = open(Path::new("/proc/thread-self/ns/net"))?;
     move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network)).with_context(|| format!("enter {host}"))?;
-    let seen = look();
+    let result = action();
     move_into_link_name_space(home.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the original network namespace")?;
-    seen.map(Some)
+    result.map(Some)
 }
 
 /// Like [`within_net_if_up`], but fails if the host is powered off.
-pub fn within_net<T>(host: Host, look: impl FnOnce() -> Result<T>) -> Result<T> {
-    within_net_if_up(host, look)?.with_context(|| is_off(host))
+pub fn within_net<T>(host: Host, action: impl FnOnce() -> Result<T>) -> Result<T> {
+    within_net_if_up(host, action)?.with_context(|| powered_off_message(host))
 }
 
-fn is_off(host: Host) -> String {
+fn powered_off_message(host: Host) -> String {
     format!("{host} is powered off (run `power-on {host}`)")
 }
 
@@ -138,19 +138,19 @@ pub fn create(host: Host) -> Result<()> {
     unshare(UnshareFlags::NEWNET).context("create a network namespace")?;
     pin(Path::new("/proc/thread-self/ns/net"), &paths::netns(host))?;
     unshare(UnshareFlags::NEWNS).context("create a mount namespace")?;
-    let furnished = furnish(host);
+    let mounted = mount_host_files(host);
     let mnt = open(Path::new("/proc/thread-self/ns/mnt"))?;
 
     move_into_link_name_space(home_mnt.as_fd(), Some(LinkNameSpaceType::Mount)).context("return to the lab's mount namespace")?;
     move_into_link_name_space(home_net.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the switch's network namespace")?;
     let _ = std::env::set_current_dir(cwd);
-    furnished?;
+    mounted?;
     let fd = PathBuf::from(format!("/proc/self/fd/{}", mnt.as_raw_fd()));
     pin(&fd, &paths::mount_ns(host))
 }
 
 /// Mounts the host's /sys and disk inside its new namespaces.
-fn furnish(host: Host) -> Result<()> {
+fn mount_host_files(host: Host) -> Result<()> {
     let _ = rustix::mount::unmount("/sys", UnmountFlags::DETACH);
     rustix::mount::mount("sysfs", "/sys", "sysfs", MountFlags::empty(), None).context("mount the host's /sys")?;
     for (from, to) in disk::bindings(host) {

@@ -5,14 +5,14 @@ use anyhow::Result;
 use std::time::Duration;
 
 /// Poll interval. Polls are cheap, because reading the table starts no process.
-const EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits for every director and prints how long each took. Returns the exit status.
 pub fn wait(server: Host, directors: Vec<Host>, out: bool, within: Duration) -> Result<i32> {
     let begun = ticks::now();
     let mut left = directors;
     let mut failure = None;
-    ticks::poll(within, EVERY, || {
+    ticks::poll(within, POLL_INTERVAL, || {
         left.retain(|&director| match sends_to(director, server) {
             Ok(sends) if sends != out => {
                 report::line(format!("{director} waited_ms={}", ticks::ms(ticks::now() - begun)));

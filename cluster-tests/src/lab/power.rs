@@ -11,7 +11,7 @@ pub fn off(host: Host) -> Result<()> {
     lan::unplug(host)?;
     procs::kill_namespace(inode, Duration::from_secs(10))?;
     namespaces::destroy(host)?;
-    disk::forget_runtime(host)
+    disk::clear_runtime(host)
 }
 
 /// Boots hosts with fresh kernel state and their old disks. Network faults still apply.

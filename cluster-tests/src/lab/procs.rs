@@ -12,13 +12,13 @@ pub struct Process {
     pub pid: i32,
     pub parent: i32,
     /// The command line.
-    pub words: Vec<String>,
+    pub argv: Vec<String>,
 }
 
 impl Process {
     /// The base name of `argv[0]`.
     pub fn name(&self) -> &str {
-        self.words.first().map_or("", |word| word.rsplit('/').next().unwrap_or(word))
+        self.argv.first().map_or("", |word| word.rsplit('/').next().unwrap_or(word))
     }
 }
 
@@ -39,12 +39,12 @@ pub fn in_namespace(inode: u64) -> Vec<Process> {
 }
 
 fn read(pid: i32) -> Option<Process> {
-    let words = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let argv = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     Some(Process {
         pid,
         parent: parent(&stat)?,
-        words: words
+        argv: argv
             .split(|&byte| byte == 0)
             .filter(|word| !word.is_empty())
             .map(|word| String::from_utf8_lossy(word).into_owned())

@@ -24,8 +24,8 @@ pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {
     }
     let done = child.wait_with_output().with_context(|| format!("wait for {program}"))?;
     if !done.status.success() {
-        let said = String::from_utf8_lossy(&done.stderr);
-        bail!("{program} {} failed: {}\ninput:\n{text}", args.join(" "), said.trim());
+        let stderr = String::from_utf8_lossy(&done.stderr);
+        bail!("{program} {} failed: {}\ninput:\n{text}", args.join(" "), stderr.trim());
     }
     Ok(())
 }

@@ -65,16 +65,16 @@ pub fn run(host: Host, permille: i32, span: Duration, is_worker: bool) -> Result
         (traced::threads_of(pid)?, vec![skewed(ClockId::Boottime)])
     };
     let begun = || report::line(format!("clock of {host} is skewed"));
-    traced::watch(threads, Duration::MAX, begun, move |stop| look(stop, &memory, &clocks))
+    traced::watch(threads, Duration::MAX, begun, move |stop| on_stop(stop, &memory, &clocks))
 }
 
-fn look(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
+fn on_stop(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
     let skew_of = |number: u64| clocks.iter().find(|(clock, _)| *clock as u64 == number).map(|(_, skew)| skew);
     match stop {
-        Stop::Ends(registers) if registers.orig_rax.cast_signed() == libc::SYS_clock_gettime && registers.rax == 0 => {
+        Stop::SyscallExit(registers) if registers.orig_rax.cast_signed() == libc::SYS_clock_gettime && registers.rax == 0 => {
             skew_of(registers.rdi).map_or(Ok(()), |skew| change(memory, registers.rsi, |real_ns| skew.shown(real_ns)))
         }
-        Stop::Begins(registers)
+        Stop::SyscallEntry(registers)
             if registers.orig_rax.cast_signed() == libc::SYS_timerfd_settime
                 && registers.rsi & libc::TFD_TIMER_ABSTIME as u64 != 0 =>
         {
@@ -83,7 +83,7 @@ fn look(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
             let skew = skew_of(ClockId::Boottime as u64);
             skew.map_or(Ok(()), |skew| change(memory, registers.rdx + 16, |shown_ns| skew.real(shown_ns)))
         }
-        Stop::Begins(_) | Stop::Ends(_) | Stop::Other => Ok(()),
+        Stop::SyscallEntry(_) | Stop::SyscallExit(_) | Stop::Other => Ok(()),
     }
 }
 

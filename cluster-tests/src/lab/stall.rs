@@ -27,7 +27,7 @@ pub enum Lock {
 
 impl Lock {
     /// Returns true if the lock blocks this netlink protocol.
-    fn keeps_waiting(self, protocol: i32) -> bool {
+    fn blocks(self, protocol: i32) -> bool {
         match protocol {
             libc::NETLINK_ROUTE => self != Lock::Nftables,
             libc::NETLINK_NETFILTER => self != Lock::Rtnl,
@@ -38,12 +38,12 @@ impl Lock {
 
 /// The lock's schedule: alternately held and free, for `taken` each.
 #[derive(Clone, Copy, Debug)]
-struct Times {
+struct Schedule {
     begun: BootInstant,
     taken: Duration,
 }
 
-impl Times {
+impl Schedule {
     /// How long a request that arrives at `now` is blocked.
     fn wait(self, now: BootInstant) -> Duration {
         let passed = (now - self.begun).as_nanos() % (2 * self.taken.as_nanos()).max(1);
@@ -58,12 +58,12 @@ impl Times {
 pub fn run(host: Host, lock: Lock, taken: Duration, span: Duration) -> Result<()> {
     let guards = AgentPids::of(host)?.guards;
     let [pid] = guards[..] else { bail!("{host} runs {} guards, not one", guards.len()) };
-    let times = Times { begun: BootClock.now(), taken };
+    let times = Schedule { begun: BootClock.now(), taken };
     let begun = || report::line(format!("{host} waits for the kernel"));
     traced::watch(traced::threads_of(pid)?, span, begun, move |stop| {
-        if let Stop::Begins(registers) = stop
+        if let Stop::SyscallEntry(registers) = stop
             && matches!(registers.orig_rax.cast_signed(), libc::SYS_sendto | libc::SYS_sendmsg)
-            && protocol(pid, registers.rdi)?.is_some_and(|protocol| lock.keeps_waiting(protocol))
+            && protocol(pid, registers.rdi)?.is_some_and(|protocol| lock.blocks(protocol))
         {
             thread::sleep(times.wait(BootClock.now()));
         }
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn lock_alternates_between_held_and_free() {
-        let times = Times { begun: BootInstant::from_boot(Duration::from_secs(5)), taken: Duration::from_secs(1) };
+        let times = Schedule { begun: BootInstant::from_boot(Duration::from_secs(5)), taken: Duration::from_secs(1) };
         let wait = |ms| times.wait(times.begun + Duration::from_millis(ms)).as_millis();
         assert_eq!([0, 300, 999, 1000, 1999, 2000, 2300].map(wait), [1000, 700, 1, 0, 0, 1000, 700]);
     }
@@ -104,6 +104,6 @@ mod tests {
                        000000001f2c8000 0   812        00000011 0        0        0     2        0        4711\n\
                        000000001f2c9000 12  813        00000000 0        0        0     2        0        4712\n";
         assert_eq!(["4711", "4712", "471"].map(|inode| protocol_of(inode, sockets)), [Some(0), Some(12), None]);
-        assert!(Lock::Rtnl.keeps_waiting(0) && !Lock::Rtnl.keeps_waiting(12) && Lock::Both.keeps_waiting(12));
+        assert!(Lock::Rtnl.blocks(0) && !Lock::Rtnl.blocks(12) && Lock::Both.blocks(12));
     }
 }

@@ -128,18 +128,18 @@ pub fn run(plan: &Plan) -> Result<i32> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid child PID")?;
     let pidfd = pidfd_open(pid, PidfdFlags::empty()).context("watch the lab")?;
     let ended = wait(&pidfd, &signals, &folder.path, plan.timeout)?;
-    if !matches!(ended, Ended::ByItself) {
+    if !matches!(ended, Ended::Exited) {
         let _ = pidfd_send_signal(&pidfd, Signal::KILL);
     }
     let keeper_status = init::reap_until(child.id())?;
     marks::report(&plan.job, &folder.path, start)?;
     match ended {
-        Ended::ByItself => status(plan, &folder.path, keeper_status),
-        Ended::Late => {
+        Ended::Exited => status(plan, &folder.path, keeper_status),
+        Ended::TimedOut => {
             report::note(format!("lab: timed out after {} s (--timeout)", plan.timeout.as_secs()));
             Ok(TIMED_OUT)
         }
-        Ended::Asked(signal) => Ok(128 + signal),
+        Ended::Signalled(signal) => Ok(128 + signal),
     }
 }
 
@@ -161,9 +161,9 @@ fn status(plan: &Plan, folder: &Path, keeper_status: i32) -> Result<i32> {
 }
 
 enum Ended {
-    ByItself,
-    Late,
-    Asked(i32),
+    Exited,
+    TimedOut,
+    Signalled(i32),
 }
 
 /// Blocks the termination signals and returns a signalfd for them, so that cleanup can run.
@@ -194,7 +194,7 @@ fn unblock_signals() {
 }
 
 /// Poll interval for the marks. The timeout restarts when another script begins.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 fn wait(lab: &OwnedFd, signals: &OwnedFd, job_folder: &Path, timeout: Duration) -> Result<Ended> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -206,19 +206,19 @@ fn wait(lab: &OwnedFd, signals: &OwnedFd, job_folder: &Path, timeout: Duration) 
         }
         let left = end.saturating_sub(ticks::now());
         if left.is_zero() {
-            return Ok(Ended::Late);
+            return Ok(Ended::TimedOut);
         }
-        let left = left.min(LOOK);
+        let left = left.min(POLL_INTERVAL);
         let left = Timespec { tv_sec: i64::try_from(left.as_secs())?, tv_nsec: i64::from(left.subsec_nanos()) };
         let mut fds = [PollFd::new(lab, PollFlags::IN), PollFd::new(signals, PollFlags::IN)];
         match poll(&mut fds, Some(&left)) {
             Ok(0) => {}
-            Ok(_) if !fds[0].revents().is_empty() => return Ok(Ended::ByItself),
+            Ok(_) if !fds[0].revents().is_empty() => return Ok(Ended::Exited),
             Ok(_) => {
                 let mut info = [0u8; size_of::<libc::signalfd_siginfo>()];
                 rustix::io::read(signals, &mut info).context("read a signal")?;
                 let number = u32::from_ne_bytes([info[0], info[1], info[2], info[3]]);
-                return Ok(Ended::Asked(i32::try_from(number)?));
+                return Ok(Ended::Signalled(i32::try_from(number)?));
             }
             Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error).context("wait for the lab"),
@@ -246,7 +246,7 @@ fn keeper(plan: &Plan, folder: &Path) -> Result<Command> {
 
 /// Returns true if the guest kernel (Linux 6.16 or later) can intercept system calls with seccomp,
 /// which is twice as fast as ptrace. `auto` falls back to ptrace if the host forbids it.
-fn knows_seccomp(kernel: &Path) -> Result<bool> {
+fn supports_seccomp(kernel: &Path) -> Result<bool> {
     let program = std::fs::read(kernel).with_context(|| format!("read the guest kernel {}", kernel.display()))?;
     let help = b"seccomp=<on/auto/off>";
     Ok(program.windows(help.len()).any(|words| words == help))
@@ -256,15 +256,15 @@ fn knows_seccomp(kernel: &Path) -> Result<bool> {
 /// itself.
 pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32> {
     let Some(kernel) = kernel else {
-        return init::in_place(folder);
+        return init::on_host_kernel(folder);
     };
-    let order = Job::read(folder)?;
+    let job_spec = Job::read(folder)?;
     // Held until the guest exits. Failing to pin only makes the lab slower.
     let _place = processor::bind().unwrap_or_else(|error| {
         report::note(format!("lab: cannot pin the guest to a CPU, so it will be slower: {error:#}"));
         None
     });
-    if order.time == "real" {
+    if job_spec.time == "real" {
         // Keeps other load on the host from pausing the guest. This is best effort.
         let _ = rustix::process::setpriority_process(None, REAL_TIME_PRIORITY);
     }
@@ -272,17 +272,17 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     command
         .args(["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "loglevel=3", "panic=-1"])
         .args(["con=null", "con0=null,fd:1", "console=tty0"])
-        .args(&order.kernel_args)
+        .args(&job_spec.kernel_args)
         .arg(format!("mem={memory_mb}M"))
         .arg(format!("uml_dir={}", folder.display()))
         .arg(format!("con2=null,fd:{STDERR_FD}"))
-        .arg(if order.keep { format!("con1=fd:{STDIN_FD},fd:{STDOUT_FD}") } else { format!("con1=null,fd:{STDOUT_FD}") })
+        .arg(if job_spec.keep { format!("con1=fd:{STDIN_FD},fd:{STDOUT_FD}") } else { format!("con1=null,fd:{STDOUT_FD}") })
         .arg(format!("init={}", std::env::current_exe()?.display()))
         .arg(format!("LVS_LAB_JOB={}", folder.display()));
-    if order.time == "virtual" {
+    if job_spec.time == "virtual" {
         command.arg("time-travel=inf-cpu");
     }
-    if knows_seccomp(kernel)? {
+    if supports_seccomp(kernel)? {
         command.arg("seccomp=auto");
     }
     let log = File::create(folder.join(KERNEL_LOG)).context("open the kernel's log")?;

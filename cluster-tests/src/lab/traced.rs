@@ -1,12 +1,12 @@
 //! Traces an agent's threads with ptrace(2), stopping each before and after every system call.
 
-use super::probe::early;
+use super::probe::sigterm;
 use anyhow::{Context, Result, anyhow};
 use lvs_base::clock::{BootClock, Clock};
 use std::{fs, io, sync::mpsc, thread, time::Duration};
 
 /// Poll interval for the end of the tracing.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Lists the current threads of a process.
 ///
@@ -31,20 +31,20 @@ pub fn watch(
     threads: Vec<i32>,
     span: Duration,
     begun: impl FnOnce(),
-    look: impl Fn(Stop) -> Result<()> + Clone + Send + 'static,
+    on_stop: impl Fn(Stop) -> Result<()> + Clone + Send + 'static,
 ) -> Result<()> {
-    early::listen()?;
+    sigterm::install()?;
     let (is_traced, traced) = mpsc::channel();
     let mut tracers = Vec::new();
     for id in threads {
-        let (is_traced, look) = (is_traced.clone(), look.clone());
+        let (is_traced, on_stop) = (is_traced.clone(), on_stop.clone());
         // Only the thread that attached to a tracee can resume it.
         tracers.push(thread::spawn(move || {
-            let mut traced = Traced::begin(id)?;
+            let mut traced = Traced::attach(id)?;
             let _ = is_traced.send(());
             while let Some(stop) = traced.stopped()? {
-                look(stop)?;
-                traced.go_on()?;
+                on_stop(stop)?;
+                traced.resume()?;
             }
             Ok(())
         }));
@@ -54,11 +54,11 @@ pub fn watch(
         begun();
     }
     let until = BootClock.now() + span;
-    while BootClock.now() < until && !early::asked() {
+    while BootClock.now() < until && !sigterm::received() {
         if let Some(ended) = tracers.extract_if(.., |tracer| tracer.is_finished()).next() {
             return ended.join().map_err(|_| anyhow!("a thread has panicked"))?;
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -75,16 +75,16 @@ struct Traced {
 #[derive(Clone, Copy, Debug)]
 pub enum Stop {
     /// Before a system call.
-    Begins(libc::user_regs_struct),
+    SyscallEntry(libc::user_regs_struct),
     /// After one.
-    Ends(libc::user_regs_struct),
+    SyscallExit(libc::user_regs_struct),
     /// Any other stop.
     Other,
 }
 
 impl Traced {
     /// Attaches to the thread and interrupts it.
-    fn begin(thread: i32) -> Result<Self> {
+    fn attach(thread: i32) -> Result<Self> {
         trace(libc::PTRACE_SEIZE, thread, libc::PTRACE_O_TRACESYSGOOD as usize).context("trace the agent")?;
         trace(libc::PTRACE_INTERRUPT, thread, 0).context("stop the agent")?;
         Ok(Self { thread, signal: 0 })
@@ -115,7 +115,7 @@ impl Traced {
     }
 
     /// Resumes the thread until its next stop.
-    fn go_on(&self) -> Result<()> {
+    fn resume(&self) -> Result<()> {
         trace(libc::PTRACE_SYSCALL, self.thread, self.signal).context("resume the agent")
     }
 
@@ -126,7 +126,7 @@ impl Traced {
         // The kernel sets rax to -ENOSYS on system call entry. None of the calls of interest
         // returns that.
         let begins = registers.rax.cast_signed() == -i64::from(libc::ENOSYS);
-        Ok(if begins { Stop::Begins(registers) } else { Stop::Ends(registers) })
+        Ok(if begins { Stop::SyscallEntry(registers) } else { Stop::SyscallExit(registers) })
     }
 }
 

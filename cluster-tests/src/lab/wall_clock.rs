@@ -10,7 +10,7 @@ const GUEST_MARK: &str = "LVS_LAB_JOB=";
 
 /// On the host kernel, drops the capabilities to set the clock and to reboot, which no namespace
 /// confines.
-pub fn guard_machine() -> Result<()> {
+pub fn protect_host() -> Result<()> {
     for capability in [CapabilitySet::SYS_TIME, CapabilitySet::SYS_BOOT] {
         remove_capability_from_bounding_set(capability).with_context(|| format!("drop {capability:?}"))?;
     }
@@ -22,7 +22,7 @@ fn is_guest(command_line: &str) -> bool {
 }
 
 /// Advances a guest's wall clock. Monotonic clocks are unaffected.
-pub fn ahead(by: Duration) -> Result<()> {
+pub fn advance(by: Duration) -> Result<()> {
     let command_line = std::fs::read_to_string("/proc/cmdline").context("read /proc/cmdline")?;
     if !is_guest(&command_line) {
         bail!("this lab has no kernel of its own, and the host's clock must not be changed");
@@ -45,6 +45,6 @@ mod tests {
 
     #[test]
     fn setting_the_clock_is_refused_outside_a_guest() {
-        assert!(ahead(Duration::ZERO).unwrap_err().to_string().contains("no kernel of its own"));
+        assert!(advance(Duration::ZERO).unwrap_err().to_string().contains("no kernel of its own"));
     }
 }

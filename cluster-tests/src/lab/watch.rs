@@ -1,9 +1,9 @@
 //! `watch-holders`: samples the hosts' addresses and the ARP replies for a VIP, without forking.
 
-use super::arp::Asker;
+use super::arp::ArpProber;
 use super::holders::Watcher;
 use super::hosts::Host;
-use super::probe::{early, waker::Waker};
+use super::probe::{sigterm, poller::Poller};
 use super::ticks;
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
@@ -28,21 +28,21 @@ pub struct Plan {
 }
 
 #[derive(Debug)]
-pub struct Seen {
+pub struct Stats {
     holders_max: usize,
     samples: u64,
     changes: u64,
     unheld: Duration,
     last: Vec<Host>,
-    arp: Option<Asker>,
+    arp: Option<ArpProber>,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (most, twice, summary) = self.arp.as_ref().map_or((0, 0, "-".to_owned()), |arp| (arp.most, arp.twice, arp.summary()));
+        let (max_macs, twice, summary) = self.arp.as_ref().map_or((0, 0, "-".to_owned()), |arp| (arp.max_macs, arp.duplicate_rounds, arp.summary()));
         write!(
             f,
-            "holders_max={} arp_macs_max={most} arp_twice={twice} samples={} changes={} unheld_ms={} last={} arp={summary}",
+            "holders_max={} arp_macs_max={max_macs} arp_twice={twice} samples={} changes={} unheld_ms={} last={} arp={summary}",
             self.holders_max,
             self.samples,
             self.changes,
@@ -60,60 +60,60 @@ fn names(hosts: &[Host]) -> String {
 }
 
 /// Samples until the time is up or SIGTERM arrives.
-pub fn run(plan: &Plan) -> Result<Seen> {
+pub fn run(plan: &Plan) -> Result<Stats> {
     let mut watchers: Vec<(Host, Watcher)> = plan.hosts.iter().map(|host| (*host, Watcher::new(*host))).collect();
     let mut log = plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?.map(BufWriter::new);
-    let mut arp = if plan.arp_every.is_zero() { None } else { Some(Asker::new(plan.address)?) };
-    let mut waker = Waker::new()?;
+    let mut arp = if plan.arp_every.is_zero() { None } else { Some(ArpProber::new(plan.address)?) };
+    let mut waker = Poller::new()?;
     if let Some(arp) = &arp {
         waker.add(arp, 0, EventFlags::IN)?;
     }
     let start = ticks::now();
     let end = start + plan.span;
-    let (mut looked, mut next_look, mut next_ask) = (start, start, start);
-    let mut seen = Seen { holders_max: 0, samples: 0, changes: 0, unheld: Duration::ZERO, last: Vec::new(), arp: None };
-    early::listen()?;
-    while ticks::now() < end && !early::asked() {
+    let (mut last_sample, mut next_sample, mut next_arp) = (start, start, start);
+    let mut stats = Stats { holders_max: 0, samples: 0, changes: 0, unheld: Duration::ZERO, last: Vec::new(), arp: None };
+    sigterm::install()?;
+    while ticks::now() < end && !sigterm::received() {
         let now = ticks::now();
-        if now >= next_look {
+        if now >= next_sample {
             let mut holders = Vec::new();
             for (host, watcher) in &mut watchers {
                 if watcher.has(plan.address)? {
                     holders.push(*host);
                 }
             }
-            if holders != seen.last || seen.samples == 0 {
+            if holders != stats.last || stats.samples == 0 {
                 if let Some(log) = &mut log {
                     writeln!(log, "{:.1} {}", (now - start).as_secs_f64() * 1e3, names(&holders))?;
                 }
-                seen.changes += u64::from(seen.samples > 0);
+                stats.changes += u64::from(stats.samples > 0);
             }
-            if seen.samples > 0 && seen.last.is_empty() {
-                seen.unheld += now - looked;
+            if stats.samples > 0 && stats.last.is_empty() {
+                stats.unheld += now - last_sample;
             }
-            looked = now;
-            seen.holders_max = seen.holders_max.max(holders.len());
-            seen.samples += 1;
-            seen.last = holders;
-            while next_look <= now {
-                next_look += plan.every;
+            last_sample = now;
+            stats.holders_max = stats.holders_max.max(holders.len());
+            stats.samples += 1;
+            stats.last = holders;
+            while next_sample <= now {
+                next_sample += plan.every;
             }
         }
         if let Some(arp) = &mut arp {
-            if now >= next_ask {
-                arp.ask()?;
-                while next_ask <= now {
-                    next_ask += plan.arp_every;
+            if now >= next_arp {
+                arp.send_request()?;
+                while next_arp <= now {
+                    next_arp += plan.arp_every;
                 }
             }
-            arp.hear();
+            arp.receive_replies();
         }
-        let due = if arp.is_some() { next_look.min(next_ask) } else { next_look };
+        let due = if arp.is_some() { next_sample.min(next_arp) } else { next_sample };
         waker.sleep_until(due.min(end))?;
     }
     if let Some(log) = &mut log {
         log.flush()?;
     }
-    seen.arp = arp;
-    Ok(seen)
+    stats.arp = arp;
+    Ok(stats)
 }

@@ -17,7 +17,7 @@ const CLIENTS: u64 = 200_000;
 /// Longer requests are dropped without a response.
 const REQUEST_MAX: usize = 16 * 1024;
 
-enum Talk {
+enum State {
     /// The protocol is not known yet, or the request headers are incomplete.
     Listening(Vec<u8>),
     Echo,
@@ -27,7 +27,7 @@ enum Talk {
 
 struct Client {
     stream: TcpStream,
-    talk: Talk,
+    state: State,
 }
 
 /// What to do with a connection after reading from it.
@@ -40,7 +40,7 @@ enum Next {
 /// Serves until the process is killed.
 pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     let body = format!("{name}\n");
-    let answer = format!(
+    let response = format!(
         "HTTP/1.0 200 OK\r\nServer: lvs-lab\r\nContent-Type: text/plain\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
         body.len()
     );
@@ -73,7 +73,7 @@ pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
                 let listener = &listeners[usize::try_from(key)?];
                 accept_all(listener, &poll, &mut clients, &mut next_key);
             } else if let Some(client) = clients.get_mut(&key)
-                && client.hear(answer.as_bytes()) == Next::Close
+                && client.on_readable(response.as_bytes()) == Next::Close
             {
                 clients.remove(&key);
             }
@@ -86,16 +86,16 @@ fn accept_all(listener: &TcpListener, poll: &OwnedFd, clients: &mut HashMap<u64,
         let ready = stream.set_nonblocking(true).is_ok() && stream.set_nodelay(true).is_ok();
         let data = epoll::EventData::new_u64(*next_key);
         if ready && epoll::add(poll.as_fd(), &stream, data, epoll::EventFlags::IN).is_ok() {
-            clients.insert(*next_key, Client { stream, talk: Talk::Listening(Vec::new()) });
+            clients.insert(*next_key, Client { stream, state: State::Listening(Vec::new()) });
             *next_key += 1;
         }
     }
 }
 
 impl Client {
-    fn hear(&mut self, answer: &[u8]) -> Next {
+    fn on_readable(&mut self, response: &[u8]) -> Next {
         let mut buffer = [0u8; 16 * 1024];
-        let heard = match self.stream.read(&mut buffer) {
+        let received = match self.stream.read(&mut buffer) {
             Ok(0) => return Next::Close,
             Ok(count) => &buffer[..count],
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
@@ -103,19 +103,19 @@ impl Client {
             }
             Err(_) => return Next::Close,
         };
-        match &mut self.talk {
-            Talk::Echo => self.say(heard),
-            Talk::Answered => Next::Keep,
-            Talk::Listening(so_far) => {
-                so_far.extend_from_slice(heard);
+        match &mut self.state {
+            State::Echo => self.send(received),
+            State::Answered => Next::Keep,
+            State::Listening(so_far) => {
+                so_far.extend_from_slice(received);
                 if !so_far.starts_with(&b"GET "[..so_far.len().min(4)]) {
-                    let said = std::mem::take(so_far);
-                    self.talk = Talk::Echo;
-                    return self.say(&said);
+                    let buffered = std::mem::take(so_far);
+                    self.state = State::Echo;
+                    return self.send(&buffered);
                 }
                 if so_far.windows(4).any(|end| end == b"\r\n\r\n") {
-                    self.talk = Talk::Answered;
-                    let next = self.say(answer);
+                    self.state = State::Answered;
+                    let next = self.send(response);
                     return if self.stream.shutdown(Shutdown::Write).is_ok() { next } else { Next::Close };
                 }
                 if so_far.len() > REQUEST_MAX { Next::Close } else { Next::Keep }
@@ -124,7 +124,7 @@ impl Client {
     }
 
     /// Closes the connection if the socket buffer is full, so that no output queue is needed.
-    fn say(&mut self, bytes: &[u8]) -> Next {
+    fn send(&mut self, bytes: &[u8]) -> Next {
         match self.stream.write_all(bytes) {
             Ok(()) => Next::Keep,
             Err(_) => Next::Close,

@@ -1,7 +1,7 @@
 //! Generates the section 8 pages from the command line's definition and help texts.
 
 use super::help::{Help, Part};
-use super::page::{Page, Stamp, fitting, prose, reference};
+use super::page::{Page, Stamp, fit_lines, prose, reference};
 use super::{references, visible};
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, Command};
@@ -14,7 +14,7 @@ pub fn pages(root: &Command, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     let mut pages = vec![("lvs-agent.8".to_owned(), overview(root, stamp)?)];
     for command in visible(root) {
         let name = format!("lvs-agent-{}", command.get_name());
-        let page = one(command, &name, stamp, &names).with_context(|| format!("page {name}(8)"))?;
+        let page = command_page(command, &name, stamp, &names).with_context(|| format!("page {name}(8)"))?;
         pages.push((format!("{name}.8"), page));
     }
     Ok(pages)
@@ -49,10 +49,10 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
     page.section("COMMANDS");
     for command in visible(root) {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        let mut said = prose(&format!("{about}. See "));
-        said.extend(reference(&format!("lvs-agent-{}", command.get_name()), 8));
-        said.push(roman("."));
-        page.tagged(vec![bold(command.get_name())], vec![said]);
+        let mut text = prose(&format!("{about}. See "));
+        text.extend(reference(&format!("lvs-agent-{}", command.get_name()), 8));
+        text.push(roman("."));
+        page.tagged(vec![bold(command.get_name())], vec![text]);
     }
     page.add(&options(root, |_| false)?);
     columns(&mut page, "FIRST STEPS", &help.first_steps, bold);
@@ -73,7 +73,7 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
 }
 
 /// Generates the page of a command, including its subcommands.
-fn one(command: &Command, title: &str, stamp: &Stamp, names: &[String]) -> Result<String> {
+fn command_page(command: &Command, title: &str, stamp: &Stamp, names: &[String]) -> Result<String> {
     let help = help_of(command)?;
     let mut page = Page::new(title, 8, stamp);
     name(&mut page, command)?;
@@ -123,7 +123,7 @@ fn part(page: &mut Page, command: &Command) -> Result<()> {
         }
     }
     if !help.examples.is_empty() {
-        page.paragraph(prose("For example:")).example(&fitting(&help.examples)?);
+        page.paragraph(prose("For example:")).example(&fit_lines(&help.examples)?);
     }
     Ok(())
 }
@@ -139,8 +139,8 @@ fn name(page: &mut Page, command: &Command) -> Result<()> {
 }
 
 /// Renders the options with clap_mangen, except those that `skip` matches.
-fn options(command: &Command, leave_out: impl Fn(&Arg) -> bool) -> Result<String> {
-    let hide = |argument: Arg| if leave_out(&argument) { argument.hide(true) } else { argument };
+fn options(command: &Command, skip: impl Fn(&Arg) -> bool) -> Result<String> {
+    let hide = |argument: Arg| if skip(&argument) { argument.hide(true) } else { argument };
     let mut roff = Vec::new();
     Man::new(command.clone().mut_args(hide)).render_options_section(&mut roff)?;
     Ok(super::source::without_preamble(&String::from_utf8(roff)?).to_owned())
@@ -156,9 +156,9 @@ fn is_automatic(argument: &Arg) -> bool {
 fn synopsis(command: &Command) -> Vec<Inline> {
     let mut line = vec![bold(command.get_bin_name().unwrap_or(command.get_name()))];
     let own = |argument: &&Arg| !argument.is_hide_set() && !argument.is_global_set() && !is_automatic(argument);
-    let (places, options): (Vec<&Arg>, Vec<&Arg>) =
+    let (positionals, options): (Vec<&Arg>, Vec<&Arg>) =
         command.get_arguments().filter(own).partition(|argument| argument.is_positional());
-    for argument in options.into_iter().chain(places) {
+    for argument in options.into_iter().chain(positionals) {
         let (open, close) = if argument.is_required_set() { ("", "") } else { ("[", "]") };
         line.push(roman(format!(" {open}")));
         let values = argument.get_num_args().filter(|range| range.takes_values());
@@ -185,8 +185,8 @@ fn describe(page: &mut Page, help: &Help) -> Result<()> {
     for part in &help.description {
         match part {
             Part::Paragraph(text) => page.paragraph(prose(text)),
-            Part::Code(lines) => page.example(&fitting(lines)?),
-            Part::Titled(title, lines) => page.paragraph(prose(&format!("{title}:"))).example(&fitting(lines)?),
+            Part::Code(lines) => page.example(&fit_lines(lines)?),
+            Part::Titled(title, lines) => page.paragraph(prose(&format!("{title}:"))).example(&fit_lines(lines)?),
         };
     }
     Ok(())
@@ -194,7 +194,7 @@ fn describe(page: &mut Page, help: &Help) -> Result<()> {
 
 fn examples(page: &mut Page, help: &Help) -> Result<()> {
     if !help.examples.is_empty() {
-        page.section("EXAMPLES").example(&fitting(&help.examples)?);
+        page.section("EXAMPLES").example(&fit_lines(&help.examples)?);
     }
     Ok(())
 }
@@ -212,29 +212,29 @@ fn columns(page: &mut Page, title: &str, rows: &[(String, String)], tag: fn(Stri
 /// Lists the environment variables of all commands' options.
 fn environment(page: &mut Page, root: &Command) {
     let mut seen: Vec<String> = Vec::new();
-    let mut tell = |page: &mut Page, argument: &Arg, place: Option<&str>| {
+    let mut add_variable = |page: &mut Page, argument: &Arg, page_name: Option<&str>| {
         let (Some(variable), Some(long)) = (argument.get_env(), argument.get_long()) else { return };
         let variable = variable.to_string_lossy().into_owned();
         if argument.is_hide_set() || argument.is_hide_env_set() || seen.contains(&variable) {
             return;
         }
-        let mut said = vec![roman("Used for "), bold(format!("--{long}"))];
-        if let Some(place) = place {
-            said.push(roman(" of "));
-            said.extend(reference(place, 8));
+        let mut text = vec![roman("Used for "), bold(format!("--{long}"))];
+        if let Some(page_name) = page_name {
+            text.push(roman(" of "));
+            text.extend(reference(page_name, 8));
         }
-        said.push(roman(" if that is not given."));
-        page.tagged(vec![bold(variable.clone())], vec![said]);
+        text.push(roman(" if that is not given."));
+        page.tagged(vec![bold(variable.clone())], vec![text]);
         seen.push(variable);
     };
     for argument in root.get_arguments() {
-        tell(page, argument, None);
+        add_variable(page, argument, None);
     }
     for command in visible(root) {
-        let place = format!("lvs-agent-{}", command.get_name());
+        let page_name = format!("lvs-agent-{}", command.get_name());
         let members = visible(command).flat_map(Command::get_arguments);
         for argument in command.get_arguments().chain(members) {
-            tell(page, argument, Some(&place));
+            add_variable(page, argument, Some(&page_name));
         }
     }
     // Read directly by the terminal code, so clap does not know it.

@@ -1,8 +1,8 @@
 //! Generates the section 5 pages from the reference documents. Each table of keys becomes a tagged
 //! list.
 
-use super::markdown::{self, Block, Kind, Placed, Span};
-use super::page::{Page, Stamp, fitting};
+use super::markdown::{self, Block, Kind, Located, Span};
+use super::page::{Page, Stamp, fit_lines};
 use super::references;
 use anyhow::{Context, Result, bail, ensure};
 use roff::{Inline, bold, italic, roman};
@@ -52,8 +52,8 @@ pub fn pages(tree: &Path, stamp: &Stamp, commands: &[String]) -> Result<Vec<(Str
     FORMATS.iter().map(|format| Ok((format!("{}.5", format.name), of(format)?))).collect()
 }
 
-fn read(tree: &Path, place: &str) -> Result<String> {
-    std::fs::read_to_string(tree.join(place)).with_context(|| format!("cannot read {place}"))
+fn read(tree: &Path, path: &str) -> Result<String> {
+    std::fs::read_to_string(tree.join(path)).with_context(|| format!("cannot read {path}"))
 }
 
 fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[String]) -> Result<String> {
@@ -61,15 +61,15 @@ fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[Str
     let mut page = Page::new(format.name, 5, stamp);
     page.section("NAME").paragraph(vec![roman(format!("{} - {}", format.name, format.about))]).section("DESCRIPTION");
     let mut writer = Writer { source: format.source, tree, page: &mut page, part: Part::Description, table_due: None, tables: 0 };
-    let introduction = blocks.iter().skip(1).take_while(|block| !matches!(block.what, Block::Heading(..)));
+    let introduction = blocks.iter().skip(1).take_while(|block| !matches!(block.value, Block::Heading(..)));
     let section = section(format.source, &blocks, format.heading)?;
     for block in introduction.chain(section) {
         writer.block(block)?;
     }
     writer.finish(format.heading)?;
-    if let Some(place) = format.example {
-        let lines: Vec<String> = read(tree, place)?.lines().map(str::to_owned).collect();
-        page.section("EXAMPLE").example(&fitting(&lines).with_context(|| format!("{place} does not fit a page"))?);
+    if let Some(path) = format.example {
+        let lines: Vec<String> = read(tree, path)?.lines().map(str::to_owned).collect();
+        page.section("EXAMPLE").example(&fit_lines(&lines).with_context(|| format!("{path} does not fit a page"))?);
     }
     if let Some(file) = format.file {
         page.section("FILES").paragraph(vec![italic(file)]);
@@ -90,12 +90,12 @@ fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[Str
 /// Returns the blocks under a second-level heading.
 fn section<'a>(
     source: &str,
-    blocks: &'a [Placed<Block>],
+    blocks: &'a [Located<Block>],
     heading: &str,
-) -> Result<impl Iterator<Item = &'a Placed<Block>> + use<'a>> {
-    let begun = |block: &Placed<Block>| matches!(&block.what, Block::Heading(2, text) if text == heading);
-    let at = blocks.iter().position(begun).with_context(|| format!("{source} has no section `## {heading}`"))?;
-    Ok(blocks[at + 1..].iter().take_while(|block| !matches!(block.what, Block::Heading(1 | 2, _))))
+) -> Result<impl Iterator<Item = &'a Located<Block>> + use<'a>> {
+    let is_start = |block: &Located<Block>| matches!(&block.value, Block::Heading(2, text) if text == heading);
+    let at = blocks.iter().position(is_start).with_context(|| format!("{source} has no section `## {heading}`"))?;
+    Ok(blocks[at + 1..].iter().take_while(|block| !matches!(block.value, Block::Heading(1 | 2, _))))
 }
 
 /// The current section of the page.
@@ -119,13 +119,13 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn block(&mut self, block: &Placed<Block>) -> Result<()> {
+    fn block(&mut self, block: &Located<Block>) -> Result<()> {
         let source = self.source;
         let line = block.line;
-        if let (Some(due), false) = (self.table_due, matches!(block.what, Block::Table(..) | Block::Paragraph(_))) {
+        if let (Some(due), false) = (self.table_due, matches!(block.value, Block::Table(..) | Block::Paragraph(_))) {
             bail!("{source}:{due}: no table of keys follows");
         }
-        match &block.what {
+        match &block.value {
             Block::Heading(_, text) => {
                 self.page.subsection(text);
             }
@@ -137,12 +137,12 @@ impl Writer<'_> {
                 }
             }
             Block::Code(lines) => {
-                self.turn_to(Part::Example, "EXAMPLE");
-                self.page.example(&fitting(lines).with_context(|| format!("{source}:{line}: this does not fit a page"))?);
+                self.enter(Part::Example, "EXAMPLE");
+                self.page.example(&fit_lines(lines).with_context(|| format!("{source}:{line}: this does not fit a page"))?);
             }
             Block::Table(head, rows) => {
                 ensure!(head == &COLUMNS, "{source}:{line}: the columns are not {}", COLUMNS.join(", "));
-                self.turn_to(Part::Keys, "KEYS");
+                self.enter(Part::Keys, "KEYS");
                 (self.table_due, self.tables) = (None, self.tables + 1);
                 for row in rows {
                     self.row(row)?;
@@ -161,7 +161,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn turn_to(&mut self, part: Part, title: &str) {
+    fn enter(&mut self, part: Part, title: &str) {
         if self.part != part {
             self.part = part;
             self.page.section(title);
@@ -177,7 +177,7 @@ impl Writer<'_> {
             _ => {
                 ensure!(self.table_due.is_none(), "{source}:{line}: a table of keys is due here");
                 if self.part != Part::Description {
-                    self.turn_to(Part::Notes, "NOTES");
+                    self.enter(Part::Notes, "NOTES");
                 }
                 let text = self.inlines(spans, line)?;
                 self.page.paragraph(text);
@@ -185,7 +185,7 @@ impl Writer<'_> {
             }
         };
         ensure!(self.table_due.is_none(), "{source}:{line}: a table of keys is due here");
-        self.turn_to(Part::Keys, "KEYS");
+        self.enter(Part::Keys, "KEYS");
         self.page.subsection(&head.text);
         self.table_due = Some(line);
         let mut rest = rest.to_vec();
@@ -199,11 +199,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn row(&mut self, row: &Placed<Vec<Vec<Span>>>) -> Result<()> {
+    fn row(&mut self, row: &Located<Vec<Vec<Span>>>) -> Result<()> {
         let source = self.source;
         let line = row.line;
-        let [key, default, what] = row.what.as_slice() else {
-            bail!("{source}:{line}: a row has {} cells", row.what.len());
+        let [key, default, what] = row.value.as_slice() else {
+            bail!("{source}:{line}: a row has {} cells", row.value.len());
         };
         ensure!(key.iter().any(|span| span.kind == Kind::Code), "{source}:{line}: a row without a key");
         ensure!(!default.is_empty() && !what.is_empty(), "{source}:{line}: a row with an empty cell");
@@ -240,7 +240,7 @@ impl Writer<'_> {
         }
         // The package installs docs/ in its documentation directory, and other paths below that. A
         // README.md is named by its directory.
-        let (place, packaged) = match file.strip_prefix("../") {
+        let (path, packaged) = match file.strip_prefix("../") {
             Some(outside) => {
                 let packaged = outside.strip_suffix("/README.md").map_or(outside.to_owned(), |folder| format!("{folder}/"));
                 (outside.to_owned(), format!("{DOCUMENTS}/{packaged}"))
@@ -248,7 +248,7 @@ impl Writer<'_> {
             None => (format!("docs/{file}"), format!("{DOCUMENTS}/{file}")),
         };
         ensure!(file.ends_with(".md"), "the link to {to} does not point to a document");
-        let document = read(self.tree, &place)?;
+        let document = read(self.tree, &path)?;
         // The text of `[security.md](security.md)` or `[examples](../examples/README.md)` only
         // repeats the path.
         let named = file.rsplit('/').take(2).any(|part| part == text);
@@ -257,7 +257,7 @@ impl Writer<'_> {
         if !fragment.is_empty() {
             let headings = markdown::headings(&document);
             let heading = headings.iter().find(|heading| markdown::anchor(heading) == fragment);
-            let heading = heading.with_context(|| format!("{place} has no heading for #{fragment}"))?;
+            let heading = heading.with_context(|| format!("{path} has no heading for #{fragment}"))?;
             inlines.push(roman(format!(", \"{heading}\"")));
         }
         if !named {
@@ -291,22 +291,22 @@ fn default_of(key: &[Span], default: &[Span]) -> Vec<Span> {
 
 /// Splits a cell at commas outside code.
 fn listed(cell: &[Span]) -> Vec<Vec<Span>> {
-    let mut things = vec![Vec::new()];
+    let mut items = vec![Vec::new()];
     for span in cell {
         if span.kind != Kind::Plain {
-            things.last_mut().expect("starts with one item").push(span.clone());
+            items.last_mut().expect("starts with one item").push(span.clone());
             continue;
         }
         for (at, piece) in span.text.split(", ").enumerate() {
             if at > 0 {
-                things.push(Vec::new());
+                items.push(Vec::new());
             }
             if !piece.is_empty() {
-                things.last_mut().expect("starts with one item").push(Span { text: piece.to_owned(), kind: Kind::Plain });
+                items.last_mut().expect("starts with one item").push(Span { text: piece.to_owned(), kind: Kind::Plain });
             }
         }
     }
-    things
+    items
 }
 
 /// Capitalises the spans and ends them with a full stop.

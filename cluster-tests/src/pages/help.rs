@@ -40,7 +40,7 @@ impl Help {
                     _ => help.description.push(Part::Titled(title, lines)),
                 },
                 Part::Paragraph(text) => match text.strip_prefix("Exit codes: ") {
-                    Some(codes) => help.exit_codes.extend(in_a_row(codes)?),
+                    Some(codes) => help.exit_codes.extend(inline_exit_codes(codes)?),
                     None => help.description.push(Part::Paragraph(text)),
                 },
                 code @ Part::Code(_) => help.description.push(code),
@@ -78,7 +78,7 @@ fn columns(lines: &[String]) -> Result<Vec<(String, String)>> {
 }
 
 /// Parses exit codes written as one sentence: `0 left; 1 not left; 2 …`.
-fn in_a_row(text: &str) -> Result<Vec<(String, String)>> {
+fn inline_exit_codes(text: &str) -> Result<Vec<(String, String)>> {
     let mut codes: Vec<(String, String)> = Vec::new();
     for piece in text.trim_end_matches('.').split("; ") {
         match piece.split_once(' ').filter(|(code, _)| code.parse::<u8>().is_ok()) {
@@ -105,7 +105,7 @@ mod tests {
     fn help_text_is_split_into_parts() {
         let text = "Says this.\nAnd that.\n\n  [api]\n  listen = 1\n\nExit codes:\n  0   done\n  10  there are  two\n\nFiles:\n  /a  this\n\nMinimal:\n  x\n    y\n\nExamples:\n  one\n  two  # 2";
         let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
-        let wanted = Help {
+        let expected = Help {
             description: vec![
                 Part::Paragraph("Says this. And that.".to_owned()),
                 Part::Code(words(&["[api]", "listen = 1"])),
@@ -116,14 +116,14 @@ mod tests {
             first_steps: Vec::new(),
             examples: words(&["one", "two  # 2"]),
         };
-        assert_eq!(Help::read(text).unwrap(), wanted);
+        assert_eq!(Help::read(text).unwrap(), expected);
     }
 
     #[test]
     fn exit_codes_may_be_one_sentence() {
         let help = Help::read("Exit codes: 0 left; 1 not left: ask; or see; 5 refused, nothing\nwas changed.").unwrap();
-        let wanted = pairs(&[("0", "left"), ("1", "not left: ask; or see"), ("5", "refused, nothing was changed")]);
-        assert_eq!(help, Help { exit_codes: wanted, ..Help::default() });
+        let expected = pairs(&[("0", "left"), ("1", "not left: ask; or see"), ("5", "refused, nothing was changed")]);
+        assert_eq!(help, Help { exit_codes: expected, ..Help::default() });
     }
 
     #[test]

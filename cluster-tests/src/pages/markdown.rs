@@ -7,10 +7,10 @@ use std::ops::Range;
 
 /// A value with its line number.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Placed<T> {
+pub struct Located<T> {
     /// 1-based.
     pub line: usize,
-    pub what: T,
+    pub value: T,
 }
 
 /// A part of a document.
@@ -20,7 +20,7 @@ pub enum Block {
     Heading(usize, String),
     Paragraph(Vec<Span>),
     /// Column names and rows.
-    Table(Vec<String>, Vec<Placed<Vec<Vec<Span>>>>),
+    Table(Vec<String>, Vec<Located<Vec<Vec<Span>>>>),
     /// Verbatim lines.
     Code(Vec<String>),
     /// The items of a list.
@@ -52,12 +52,12 @@ pub enum Kind {
 }
 
 /// Parses a document. `name` is used in errors.
-pub fn read(name: &str, text: &str) -> Result<Vec<Placed<Block>>> {
+pub fn read(name: &str, text: &str) -> Result<Vec<Located<Block>>> {
     let mut reader = Reader { name, text, events: parse(text) };
     let mut blocks = Vec::new();
     while let Some((event, range)) = reader.events.next() {
         let line = reader.line(&range);
-        blocks.push(Placed { line, what: reader.block(event, line)? });
+        blocks.push(Located { line, value: reader.block(event, line)? });
     }
     Ok(blocks)
 }
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
                         head.push(cell.into_iter().map(|span| span.text).collect());
                     }
                 }
-                (Event::Start(Tag::TableRow), line) => rows.push(Placed { line, what: self.cells(TagEnd::TableRow)? }),
+                (Event::Start(Tag::TableRow), line) => rows.push(Located { line, value: self.cells(TagEnd::TableRow)? }),
                 (Event::End(TagEnd::Table), _) => return Ok(Block::Table(head, rows)),
                 (event, line) => return self.unknown(&event, line),
             }
@@ -231,7 +231,7 @@ mod tests {
         let blocks = read("a.md", text).unwrap();
         let lines: Vec<usize> = blocks.iter().map(|block| block.line).collect();
         assert_eq!(lines, [1, 2, 5, 9, 15]);
-        let wanted = [
+        let expected = [
             Block::Heading(2, "A b".to_owned()),
             Block::Paragraph(vec![
                 span("one two ", Kind::Plain),
@@ -242,18 +242,18 @@ mod tests {
             ]),
             Block::Table(
                 vec!["key".to_owned(), "what".to_owned()],
-                vec![Placed {
+                vec![Located {
                     line: 7,
-                    what: vec![vec![span("a", Kind::Code)], vec![span("b", Kind::Emphasis), span(" [c]", Kind::Plain)]],
+                    value: vec![vec![span("a", Kind::Code)], vec![span("b", Kind::Emphasis), span(" [c]", Kind::Plain)]],
                 }],
             ),
             Block::Code(vec!["x".to_owned(), String::new(), "y".to_owned()]),
             Block::List(vec![vec![span("p", Kind::Plain)], vec![span("q r", Kind::Plain)]]),
         ];
-        for (block, wanted) in blocks.iter().zip(&wanted) {
-            assert_eq!(&block.what, wanted);
+        for (block, expected) in blocks.iter().zip(&expected) {
+            assert_eq!(&block.value, expected);
         }
-        assert_eq!(blocks.len(), wanted.len());
+        assert_eq!(blocks.len(), expected.len());
     }
 
     #[test]
@@ -270,8 +270,8 @@ mod tests {
         for text in unknown {
             let error = read("a.md", text).expect_err(text).to_string();
             let lines = 3..=5;
-            let said: usize = error.split(':').nth(1).unwrap().parse().unwrap();
-            assert!(error.starts_with("a.md:") && lines.contains(&said), "{text}: {error}");
+            let reported: usize = error.split(':').nth(1).unwrap().parse().unwrap();
+            assert!(error.starts_with("a.md:") && lines.contains(&reported), "{text}: {error}");
         }
     }
 

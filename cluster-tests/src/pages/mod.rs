@@ -45,27 +45,27 @@ pub fn main() -> ExitCode {
 }
 
 fn run(out: &Path) -> Result<()> {
-    let tree = tree();
+    let workspace_root = workspace_root();
     let epoch = std::env::var("SOURCE_DATE_EPOCH").ok();
-    let changelog = fs::read_to_string(tree.join("CHANGELOG.md")).context("cannot read CHANGELOG.md")?;
+    let changelog = fs::read_to_string(workspace_root.join("CHANGELOG.md")).context("cannot read CHANGELOG.md")?;
     let version = lvs_cli::Args::command().get_version().context("lvs-agent has no version")?.to_owned();
     let stamp = Stamp { date: date(epoch.as_deref(), &changelog, &version)?, version };
-    write(&out.join("man"), &manual(&tree, &stamp)?)?;
+    write(&out.join("man"), &manual(&workspace_root, &stamp)?)?;
     write(&out.join("completions"), &completions::files(&lvs_cli::Args::command())?)
 }
 
 /// Returns the workspace root.
-fn tree() -> PathBuf {
+fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_owned()
 }
 
 /// Returns all pages with their file names.
-fn manual(tree: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>> {
+fn manual(workspace_root: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     let mut root = lvs_cli::Args::command();
     root.build();
     let names: Vec<String> = visible(&root).map(|command| command.get_name().to_owned()).collect();
     let mut pages = commands::pages(&root, stamp)?;
-    pages.extend(formats::pages(tree, stamp, &names)?);
+    pages.extend(formats::pages(workspace_root, stamp, &names)?);
     Ok(pages)
 }
 
@@ -76,12 +76,12 @@ fn visible(command: &Command) -> impl Iterator<Item = &Command> {
 
 /// Returns the pages that `text` mentions.
 fn references(text: &str, commands: &[String]) -> Vec<(u8, String)> {
-    let spoken = |name: &&String| {
+    let is_mentioned = |name: &&String| {
         let words = format!("lvs-agent {name}");
         text.match_indices(&words)
             .any(|(at, _)| !text[at + words.len()..].starts_with(|next: char| next.is_alphanumeric() || next == '-'))
     };
-    let mut pages: Vec<(u8, String)> = commands.iter().filter(spoken).map(|name| (8, format!("lvs-agent-{name}"))).collect();
+    let mut pages: Vec<(u8, String)> = commands.iter().filter(is_mentioned).map(|name| (8, format!("lvs-agent-{name}"))).collect();
     for (page, words) in [("agent.toml", &["agent.toml"][..]), ("cluster.toml", &["cluster.toml", "cluster file"])] {
         if words.iter().any(|word| text.contains(word)) {
             pages.push((5, page.to_owned()));
@@ -106,16 +106,16 @@ fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
 
 /// Writes the files. Fails if the directory has others, since leftovers would end up in the
 /// package.
-fn write(folder: &Path, files: &[(String, String)]) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create the directory {}", folder.display()))?;
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot read the directory {}", folder.display()))? {
+fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
+    fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
+    for entry in fs::read_dir(dir).with_context(|| format!("cannot read the directory {}", dir.display()))? {
         let name = entry?.file_name();
         if !files.iter().any(|(file, _)| name == file.as_str()) {
-            bail!("unexpected file {}: remove it, or use another directory", folder.join(name).display());
+            bail!("unexpected file {}: remove it, or use another directory", dir.join(name).display());
         }
     }
     for (file, text) in files {
-        let path = folder.join(file);
+        let path = dir.join(file);
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok(())

@@ -155,23 +155,23 @@ pub fn reference(name: &str, section: u8) -> Vec<Inline> {
 
 /// Fits shell or TOML lines to 80 columns. If any is too long, comments move to their own lines,
 /// and commands continue after `|`, `&&` or `\`. Existing line breaks stay.
-pub fn fitting(lines: &[String]) -> Result<Vec<String>> {
+pub fn fit_lines(lines: &[String]) -> Result<Vec<String>> {
     if lines.iter().all(|line| fits(line)) {
         return Ok(lines.to_vec());
     }
     let mut fitted = Vec::new();
     for line in lines {
-        let (code, remark) = match line.find("  #") {
+        let (code, comment) = match line.find("  #") {
             Some(at) => (line[..at].trim_end(), Some(line[at..].trim_start())),
             None => (line.as_str(), None),
         };
         let indent = &code[..code.len() - code.trim_start().len()];
-        if let Some(remark) = remark {
-            fitted.extend(broken(&format!("{indent}{remark}"), &format!("{indent}# "), "")?);
+        if let Some(comment) = comment {
+            fitted.extend(break_line(&format!("{indent}{comment}"), &format!("{indent}# "), "")?);
         }
-        let whole_remark = code.trim_start().starts_with('#');
-        let (next, end) = if whole_remark { (format!("{indent}# "), "") } else { (format!("{indent}    "), " \\") };
-        fitted.extend(broken(code, &next, end)?);
+        let is_comment = code.trim_start().starts_with('#');
+        let (next, end) = if is_comment { (format!("{indent}# "), "") } else { (format!("{indent}    "), " \\") };
+        fitted.extend(break_line(code, &next, end)?);
     }
     Ok(fitted)
 }
@@ -182,12 +182,12 @@ fn fits(line: &str) -> bool {
 
 /// Breaks a line at spaces. Continuation lines start with `next`, and broken lines end with `end`
 /// unless they end in a shell operator.
-fn broken(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
+fn break_line(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
     let (mut lines, mut rest) = (Vec::new(), line.to_owned());
     while !fits(&rest) {
-        let begun = rest.len() - rest.trim_start_matches([' ', '#']).len();
+        let start = rest.len() - rest.trim_start_matches([' ', '#']).len();
         let room = EXAMPLE_COLUMNS - end.len();
-        let spaces = || breakable(&rest).into_iter().filter(|at| *at > begun && rest[..*at].chars().count() <= room);
+        let spaces = || breakable(&rest).into_iter().filter(|at| *at > start && rest[..*at].chars().count() <= room);
         let operator = |at: &usize| [" |", " &&", " ||"].iter().any(|word| rest[..*at].ends_with(word));
         let after_operator = if end.is_empty() { None } else { spaces().rfind(operator) };
         let at =
@@ -201,12 +201,12 @@ fn broken(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
 
 /// Returns the positions of spaces outside quotes, or of all spaces in a comment.
 fn breakable(line: &str) -> Vec<usize> {
-    let remark = line.trim_start().starts_with('#');
+    let comment = line.trim_start().starts_with('#');
     let mut quote = None;
     let mut found = Vec::new();
     for (at, letter) in line.char_indices() {
         match (letter, quote) {
-            ('\'' | '"', None) if !remark => quote = Some(letter),
+            ('\'' | '"', None) if !comment => quote = Some(letter),
             (letter, Some(open)) if letter == open => quote = None,
             (' ', None) => found.push(at),
             _ => {}
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     fn fitted(text: &str) -> String {
-        fitting(&text.lines().map(str::to_owned).collect::<Vec<_>>()).unwrap().join("\n")
+        fit_lines(&text.lines().map(str::to_owned).collect::<Vec<_>>()).unwrap().join("\n")
     }
 
     #[test]
@@ -232,30 +232,30 @@ mod tests {
     #[test]
     fn comments_move_above_long_lines() {
         let text = "a\nb          # short\nlvs-agent join --timeout 300                # the seeds of agent.toml; the node's keys were put back";
-        let wanted = "a\n# short\nb\n# the seeds of agent.toml; the node's keys were put back\nlvs-agent join --timeout 300";
-        assert_eq!(fitted(text), wanted);
+        let expected = "a\n# short\nb\n# the seeds of agent.toml; the node's keys were put back\nlvs-agent join --timeout 300";
+        assert_eq!(fitted(text), expected);
     }
 
     #[test]
     fn long_command_breaks_after_an_operator() {
         let text = "ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -";
-        let wanted = "ssh d1 lvs-agent token create --json | jq -r .token |\n    lvs-agent join 10.0.0.11 --token-file -";
-        assert_eq!(fitted(text), wanted);
+        let expected = "ssh d1 lvs-agent token create --json | jq -r .token |\n    lvs-agent join 10.0.0.11 --token-file -";
+        assert_eq!(fitted(text), expected);
     }
 
     #[test]
     fn long_command_breaks_outside_quotes() {
         let text = "lvs-agent one two three four five six seven eight --text 'several words that must stay one'";
-        let wanted = "lvs-agent one two three four five six seven eight --text \\\n    'several words that must stay one'";
-        assert_eq!(fitted(text), wanted);
+        let expected = "lvs-agent one two three four five six seven eight --text \\\n    'several words that must stay one'";
+        assert_eq!(fitted(text), expected);
         let endless = "x".repeat(EXAMPLE_COLUMNS + 1);
-        assert!(fitting(&[endless]).unwrap_err().to_string().contains("no place to break"));
+        assert!(fit_lines(&[endless]).unwrap_err().to_string().contains("no place to break"));
     }
 
     #[test]
     fn empty_date_keeps_the_version_in_place() {
         let page = Page::new("lvs-agent", 8, &Stamp { date: String::new(), version: "1.2.3".to_owned() }).finish();
-        let wanted = ".TH LVS\\-AGENT 8 \"\" \"lvs\\-agent 1.2.3\" \"System Administration\"\n";
-        assert!(page.starts_with(wanted), "{page}");
+        let expected = ".TH LVS\\-AGENT 8 \"\" \"lvs\\-agent 1.2.3\" \"System Administration\"\n";
+        assert!(page.starts_with(expected), "{page}");
     }
 }

@@ -8,7 +8,7 @@ fn stamp() -> Stamp {
 }
 
 fn pages() -> Vec<(String, String)> {
-    manual(&tree(), &stamp()).unwrap()
+    manual(&workspace_root(), &stamp()).unwrap()
 }
 
 fn page(name: &str) -> String {
@@ -34,12 +34,12 @@ fn visible_commands_have_pages_and_completions() {
     let help = lvs_cli::Args::command().render_help().to_string();
     let commands = listed(&help);
     assert!(commands.contains(&"ca".to_owned()) && commands.len() > 10, "{commands:?}");
-    let mut wanted: Vec<String> = commands.iter().map(|name| format!("lvs-agent-{name}.8")).collect();
-    wanted.extend(["lvs-agent.8", "agent.toml.5", "cluster.toml.5"].map(str::to_owned));
+    let mut expected: Vec<String> = commands.iter().map(|name| format!("lvs-agent-{name}.8")).collect();
+    expected.extend(["lvs-agent.8", "agent.toml.5", "cluster.toml.5"].map(str::to_owned));
     let mut found: Vec<String> = pages().into_iter().map(|(file, _)| file).collect();
-    wanted.sort();
+    expected.sort();
     found.sort();
-    assert_eq!(found, wanted);
+    assert_eq!(found, expected);
 
     let overview = plain(&page("lvs-agent.8"));
     let completions = completions::files(&lvs_cli::Args::command()).unwrap();
@@ -74,9 +74,9 @@ fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
 
 #[test]
 fn bash_completes_commands_and_options() {
-    let folder = Folder::new("bash");
-    write(&folder.0, &completions::files(&lvs_cli::Args::command()).unwrap()).unwrap();
-    let file = folder.0.join("lvs-agent.bash");
+    let dir = TempDir::new("bash");
+    write(&dir.0, &completions::files(&lvs_cli::Args::command()).unwrap()).unwrap();
+    let file = dir.0.join("lvs-agent.bash");
     assert_eq!(bash_offers(&file, &["lvs-agent", "st"]), ["status"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "node", "r"]), ["remove", "rename-roles"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "run", "--log-format", ""]), ["text", "json"]);
@@ -85,16 +85,16 @@ fn bash_completes_commands_and_options() {
     let members = visible(&root).flat_map(visible);
     for command in visible(&root).chain(members) {
         let words: Vec<&str> = command.get_bin_name().unwrap().split(' ').chain(["--"]).collect();
-        let mut wanted: Vec<String> = command
+        let mut expected: Vec<String> = command
             .get_arguments()
             .filter_map(clap::Arg::get_long_and_visible_aliases)
             .flatten()
             .map(|long| format!("--{long}"))
             .collect();
         let mut offered: Vec<String> = bash_offers(&file, &words);
-        wanted.sort();
+        expected.sort();
         offered.sort();
-        assert_eq!(offered, wanted, "{words:?}");
+        assert_eq!(offered, expected, "{words:?}");
     }
 }
 
@@ -122,7 +122,7 @@ fn subcommands_appear_in_their_parents_page() {
 #[test]
 fn overview_has_files_exit_codes_and_environment() {
     let overview = plain(&page("lvs-agent.8"));
-    for wanted in [
+    for expected in [
         ".SH \"EXIT STATUS\"\n.TP\n0\nsuccess\n",
         ".TP\n10\nplan --exit-code: there are changes\n",
         ".SH FILES\n.TP\n/etc/lvs-agent/agent.toml\nthis node\\(aqs configuration\n",
@@ -130,13 +130,13 @@ fn overview_has_files_exit_codes_and_environment() {
         ".TP\nLVS_AGENT_TOKEN\nUsed for --token of lvs-agent-join(8) if that is",
         ".TH LVS-AGENT 8 \"2026-01-02\" \"lvs-agent 1.2.3\" \"System Administration\"\n",
     ] {
-        assert!(overview.contains(wanted), "{wanted}\nis not in\n{overview}");
+        assert!(overview.contains(expected), "{expected}\nis not in\n{overview}");
     }
     assert!(plain(&page("lvs-agent-join.8")).contains("LVS_AGENT_TOKEN environment variable"));
 }
 
 fn documents() -> [String; 2] {
-    ["docs/configuration.md", "docs/cluster-file.md"].map(|place| fs::read_to_string(tree().join(place)).unwrap())
+    ["docs/configuration.md", "docs/cluster-file.md"].map(|path| fs::read_to_string(workspace_root().join(path)).unwrap())
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn every_documented_sentence_is_in_its_page() {
         }
         let prose = part.lines().filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`']));
         // A TOML table's description follows its name on the same line.
-        let prose = prose.map(|line| line.split_once("`**: ").map_or(line, |(_, told)| told));
+        let prose = prose.map(|line| line.split_once("`**: ").map_or(line, |(_, description)| description));
         for line in prose.map(words).filter(|line| line.len() > 20) {
             assert!(text.contains(&line), "{name} lacks: {line}");
         }
@@ -182,15 +182,15 @@ fn every_documented_sentence_is_in_its_page() {
 }
 
 /// A temporary directory, removed on drop.
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     fn new(name: &str) -> Self {
         Self(std::env::temp_dir().join(format!("lvs-pages-{name}-{}", std::process::id())))
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -198,12 +198,12 @@ impl Drop for Folder {
 
 #[test]
 fn pages_lint_cleanly_and_fit_80_columns() {
-    let folder = Folder::new("lint");
-    write(&folder.0, &pages()).unwrap();
+    let dir = TempDir::new("lint");
+    write(&dir.0, &pages()).unwrap();
     let groff: (&str, &[&str]) = ("groff", &["-ww", "-man", "-Tutf8", "-rLL=78n", "-P-cbou"]);
     for (program, options) in [groff, ("mandoc", &["-Tlint"])] {
         for (file, _) in pages() {
-            let output = match Program::new(program).args(options).arg(folder.0.join(&file)).output() {
+            let output = match Program::new(program).args(options).arg(dir.0.join(&file)).output() {
                 Ok(output) => output,
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                     report::note(format!("skipped: {program} is not installed"));
@@ -211,12 +211,12 @@ fn pages_lint_cleanly_and_fit_80_columns() {
                 }
                 Err(error) => panic!("{program}: {error}"),
             };
-            let (text, said) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+            let (text, stderr) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
             if program == "mandoc" {
-                assert_eq!(format!("{text}{said}"), "", "{file}");
+                assert_eq!(format!("{text}{stderr}"), "", "{file}");
                 continue;
             }
-            assert!(said.is_empty() && output.status.success(), "{file}: {said}");
+            assert!(stderr.is_empty() && output.status.success(), "{file}: {stderr}");
             assert!(text.lines().count() > 20, "{file}: {text}");
             let long: Vec<&str> = text.lines().filter(|line| line.chars().count() > 80).collect();
             assert!(long.is_empty(), "{file}: {long:?}");
@@ -237,13 +237,13 @@ fn date_comes_from_changelog_or_source_date_epoch() {
 
 #[test]
 fn directory_with_other_files_is_refused() {
-    let folder = Folder::new("others");
+    let dir = TempDir::new("others");
     let files = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "text".to_owned())).collect::<Vec<_>>();
-    write(&folder.0, &files(&["a.8", "b.8"])).unwrap();
-    write(&folder.0, &files(&["a.8", "b.8"])).unwrap();
-    let error = write(&folder.0, &files(&["a.8", "c.8"])).unwrap_err().to_string();
+    write(&dir.0, &files(&["a.8", "b.8"])).unwrap();
+    write(&dir.0, &files(&["a.8", "b.8"])).unwrap();
+    let error = write(&dir.0, &files(&["a.8", "c.8"])).unwrap_err().to_string();
     assert!(error.contains("b.8: remove it"), "{error}");
-    assert!(!folder.0.join("c.8").exists());
+    assert!(!dir.0.join("c.8").exists());
 }
 
 #[test]

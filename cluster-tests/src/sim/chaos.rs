@@ -13,61 +13,61 @@ const VOTERS_WITH_A_LIAR: usize = 3;
 
 impl World {
     /// Injects or heals one fault.
-    pub fn mishap(&mut self) {
+    pub fn inject_fault(&mut self) {
         let count = self.nodes.len();
-        let node = self.any_node();
-        match self.dice.below(100) {
-            0..=6 => self.deafen_or_heal(node),
-            7..=29 => self.network.change(count, &mut self.dice),
+        let node = self.random_node();
+        match self.rng.below(100) {
+            0..=6 => self.toggle_raft_partition(node),
+            7..=29 => self.network.change(count, &mut self.rng),
             30..=36 => {
-                let power = self.dice.chance(500);
+                let power = self.rng.chance(500);
                 self.crash(node, power);
-                let down = self.some_time();
+                let down = self.random_duration();
                 self.after(down, Event::Start(node));
             }
             37..=52 => {
-                let time = self.some_time();
+                let time = self.random_duration();
                 self.pause(node, time);
             }
             53..=58 => {
                 let holders = self.holders();
-                if let Some(holder) = self.dice.pick(&holders) {
-                    self.befall(holder);
+                if let Some(holder) = self.rng.pick(&holders) {
+                    self.fault_holder(holder);
                 }
             }
             59..=63 => {
-                let rate = self.dice.between(995_000, 1_005_000);
+                let rate = self.rng.between(995_000, 1_005_000);
                 let now = self.now;
                 self.nodes[node].clock.change_rate(now, rate);
             }
             64..=68 => {
                 self.input(node, LeaseEvent::Ready(false));
-                let later = self.some_time();
-                self.for_guard(node, later, LeaseEvent::Ready(true));
+                let later = self.random_duration();
+                self.schedule_input(node, later, LeaseEvent::Ready(true));
             }
             69..=71 => {
                 self.input(node, LeaseEvent::RetireAll);
-                let later = self.some_time();
-                self.come_back(node, later);
+                let later = self.random_duration();
+                self.end_retirement(node, later);
             }
             72..=77 => self.change_rules(),
             78..=79 => self.change_fitness(node),
             80..=83 => {
-                let down = self.dice.pick(&[1, 4, 20]).unwrap_or(1) * self.some_time();
+                let down = self.rng.pick(&[1, 4, 20]).unwrap_or(1) * self.random_duration();
                 self.kill_worker(node, down);
             }
-            84..=95 => self.change_pace(node),
+            84..=95 => self.change_lease_duration(node),
             _ => self.start_guard(node),
         }
     }
 
     /// Targets the holder, which random faults would often miss.
-    fn befall(&mut self, holder: usize) {
-        let time = self.some_time();
-        match self.dice.below(3) {
+    fn fault_holder(&mut self, holder: usize) {
+        let time = self.random_duration();
+        match self.rng.below(3) {
             0 => self.pause(holder, time),
             1 => {
-                let power = self.dice.chance(300);
+                let power = self.rng.chance(300);
                 self.crash(holder, power);
                 self.after(time, Event::Start(holder));
             }
@@ -75,69 +75,69 @@ impl World {
         }
     }
 
-    fn deafen_or_heal(&mut self, node: usize) {
-        if self.dice.chance(400) {
-            for node in std::mem::take(&mut self.deaf) {
-                self.hear_of_newest_rules(node);
+    fn toggle_raft_partition(&mut self, node: usize) {
+        if self.rng.chance(400) {
+            for node in std::mem::take(&mut self.raft_partitioned) {
+                self.catch_up_rules(node);
             }
         } else {
-            self.deaf.insert(node);
+            self.raft_partitioned.insert(node);
         }
     }
 
-    fn any_node(&mut self) -> usize {
-        self.dice.below(self.nodes.len() as u64) as usize
+    fn random_node(&mut self) -> usize {
+        self.rng.below(self.nodes.len() as u64) as usize
     }
 
-    fn some_time(&mut self) -> u64 {
-        let longest = self.dice.pick(&[TTL / 4, TTL, 3 * TTL]).unwrap_or(TTL);
-        self.dice.below(longest)
+    fn random_duration(&mut self) -> u64 {
+        let longest = self.rng.pick(&[TTL / 4, TTL, 3 * TTL]).unwrap_or(TTL);
+        self.rng.below(longest)
     }
 
     /// Ends a retirement: the node either returns, or its guard exits and restarts.
-    fn come_back(&mut self, node: usize, later: u64) {
-        let returns = self.dice.chance(400);
+    fn end_retirement(&mut self, node: usize, later: u64) {
+        let returns = self.rng.chance(400);
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
         if returns {
-            self.for_guard(node, later, LeaseEvent::Return);
+            self.schedule_input(node, later, LeaseEvent::Resume);
         } else {
             guard.stopping = true;
             let incarnation = guard.incarnation;
             self.after(later, Event::Stop(node, incarnation));
-            let down = self.some_time();
+            let down = self.random_duration();
             self.after(later + down, Event::Start(node));
         }
     }
 
     fn change_fitness(&mut self, node: usize) {
         let names = self.rules.at(self.nodes[node].revision).iter().map(|order| order.group.name.clone()).collect::<Vec<_>>();
-        let mut fitness = || Fitness(self.dice.pick(&[1, 300, 300, 700, 1000, 1000]).unwrap_or(1000));
-        let told = names.into_iter().map(|name| (name, fitness())).collect();
-        self.input(node, LeaseEvent::Fitness(told));
+        let mut fitness = || Fitness(self.rng.pick(&[1, 300, 300, 700, 1000, 1000]).unwrap_or(1000));
+        let fitnesses = names.into_iter().map(|name| (name, fitness())).collect();
+        self.input(node, LeaseEvent::Fitness(fitnesses));
     }
 
-    fn change_pace(&mut self, node: usize) {
-        let ttl = self.dice.pick(&[TTL, TTL, TTL / 2, TTL / 5]).unwrap_or(TTL);
+    fn change_lease_duration(&mut self, node: usize) {
+        let ttl = self.rng.pick(&[TTL, TTL, TTL / 2, TTL / 5]).unwrap_or(TTL);
         // The reserve of such a short lease cannot cover a slow kernel.
-        if self.nodes[node].kernel.pace > 0 {
+        if self.nodes[node].kernel.per_address_latency > 0 {
             return;
         }
         if let Some(guard) = self.nodes[node].guard.as_mut() {
-            guard.leases.set_timing(LeaseTiming::of(Duration::from_nanos(ttl)));
+            guard.leases.set_timing(LeaseTiming::from_ttl(Duration::from_nanos(ttl)));
         }
     }
 
     /// Performs one Raft action: an election, a replication or a membership proposal.
-    pub fn raft_work(&mut self) {
+    pub fn raft_step(&mut self) {
         let leaders = self.log.leaders();
-        let leader = self.dice.pick(&leaders);
-        match (self.dice.below(100), leader) {
+        let leader = self.rng.pick(&leaders);
+        match (self.rng.below(100), leader) {
             (roll, _) if roll < self.elections => {
-                let candidate = self.any_node();
+                let candidate = self.random_node();
                 self.election(candidate);
             }
             (_, None) => {
-                let candidate = self.any_node();
+                let candidate = self.random_node();
                 self.election(candidate);
             }
             (0..=25, Some(leader)) => {
@@ -145,9 +145,9 @@ impl World {
                 self.propose(leader, &target);
             }
             (_, Some(leader)) => {
-                let follower = self.any_node();
+                let follower = self.random_node();
                 let all = self.log.len(leader);
-                let sent = if self.dice.chance(700) { all } else { self.dice.between(1, all as u64) as usize };
+                let sent = if self.rng.chance(700) { all } else { self.rng.between(1, all as u64) as usize };
                 self.replicate(leader, follower, sent);
             }
         }
@@ -155,13 +155,13 @@ impl World {
 
     /// Runs an election among the nodes that `candidate` can reach.
     pub fn election(&mut self, candidate: usize) -> bool {
-        if !self.nodes[candidate].has_worker() || self.deaf.contains(&candidate) {
+        if !self.nodes[candidate].has_worker() || self.raft_partitioned.contains(&candidate) {
             return false;
         }
         let mut reachable = self.reachable(candidate);
-        if self.dice.chance(500) {
-            let others = self.dice.between(1, reachable.len() as u64 + 1) as usize;
-            self.dice.shuffle(&mut reachable);
+        if self.rng.chance(500) {
+            let others = self.rng.between(1, reachable.len() as u64 + 1) as usize;
+            self.rng.shuffle(&mut reachable);
             reachable.truncate(others);
         }
         self.election_among(candidate, &reachable)
@@ -180,7 +180,7 @@ impl World {
 
     fn reachable(&self, node: usize) -> Vec<usize> {
         let connected =
-            |other: &usize| self.nodes[*other].has_worker() && !self.deaf.contains(other) && self.network.connected(node, *other);
+            |other: &usize| self.nodes[*other].has_worker() && !self.raft_partitioned.contains(other) && self.network.connected(node, *other);
         (0..self.nodes.len()).filter(|other| *other != node).filter(connected).collect()
     }
 
@@ -204,8 +204,8 @@ impl World {
 
     /// Sends `follower` the first `sent` entries of the leader's log. The response may be lost.
     pub fn replicate(&mut self, leader: usize, follower: usize, sent: usize) {
-        let hears = self.nodes[follower].has_worker() && !self.deaf.contains(&follower) && !self.deaf.contains(&leader);
-        let reachable = hears && self.network.connected(leader, follower);
+        let is_connected = self.nodes[follower].has_worker() && !self.raft_partitioned.contains(&follower) && !self.raft_partitioned.contains(&leader);
+        let reachable = is_connected && self.network.connected(leader, follower);
         if leader == follower || !reachable {
             return;
         }
@@ -213,20 +213,20 @@ impl World {
         if !self.store(follower, entries) {
             return;
         }
-        if !self.dice.chance(self.network.loss) {
+        if !self.rng.chance(self.network.loss) {
             let local_now = self.nodes[leader].clock.local(self.now);
             self.log.acknowledged(leader, follower, sent, local_now);
         }
-        self.log.heard_commit(leader, follower);
+        self.log.learn_commit(leader, follower);
     }
 
     /// A voter set that differs by one node, or by up to three if that rule is off.
     fn wanted_voters(&mut self, leader: usize) -> BTreeSet<NodeId> {
         let mut wanted = self.log.effective(leader).voters.last().cloned().unwrap_or_default();
-        let flips = if self.options.log.one_at_a_time { 1 } else { self.dice.between(1, 3) };
+        let flips = if self.options.log.one_at_a_time { 1 } else { self.rng.between(1, 3) };
         let fewest = if self.liar.is_some() { VOTERS_WITH_A_LIAR } else { *VOTERS.start() };
         for _ in 0..flips {
-            let node = NodeId(self.any_node() as u64);
+            let node = NodeId(self.random_node() as u64);
             if wanted.contains(&node) && wanted.len() > fewest {
                 wanted.remove(&node);
             } else if wanted.len() < *VOTERS.end() {

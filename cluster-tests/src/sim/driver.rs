@@ -4,8 +4,8 @@
 
 use super::{
     Nanos, TTL,
-    kernel::OnInterface,
-    node::{Doing, who_listens_at},
+    kernel::InstalledAddress,
+    node::{KernelRequest, node_at},
     world::{Event, World},
 };
 use lvs_vip::{guard::{effect::Effect, leases::LeaseEvent, placement::Placement}, lease::LeaseMessage};
@@ -25,18 +25,18 @@ const HUNG: Nanos = 4 * TTL;
 /// The kernel may expire an address this much before its lifetime ends.
 const EARLY: Nanos = 20_000_000;
 /// More turns than this without blocking indicate a busy loop.
-const MOST_TURNS: usize = 100_000;
+const MAX_TURNS: usize = 100_000;
 
 impl World {
     /// Runs the guard of `node` until it blocks.
-    pub(super) fn go_on(&mut self, node: usize) {
-        for _ in 0..MOST_TURNS {
-            self.ask_kernel(node);
+    pub(super) fn run_guard(&mut self, node: usize) {
+        for _ in 0..MAX_TURNS {
+            self.start_kernel_request(node);
             let now = self.nodes[node].clock.now(self.now);
             let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused) else { return };
             let is_due = guard.leases.deadline().is_some_and(|deadline| deadline <= now);
             let next =
-                is_due.then_some(LeaseEvent::Tick).or_else(|| guard.answers.pop_front()).or_else(|| guard.inbox.pop_front());
+                is_due.then_some(LeaseEvent::Tick).or_else(|| guard.results.pop_front()).or_else(|| guard.inbox.pop_front());
             let Some(event) = next else { return self.set_alarm(node) };
             self.step(node, event);
         }
@@ -48,13 +48,13 @@ impl World {
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
         let mut effects = VecDeque::new();
         guard.leases.step(event, moment, &mut effects);
-        self.note_leases(node);
+        self.record_leases(node);
         effects.into_iter().for_each(|effect| self.perform(node, effect));
     }
 
     fn perform(&mut self, node: usize, effect: Effect) {
         match &effect {
-            Effect::Send { to, message } => self.speak(node, who_listens_at(*to), message.clone()),
+            Effect::Send { to, message } => self.send_or_lie(node, node_at(*to), message.clone()),
             // The fence is modelled only as a delay of installs and handovers, since it never gives
             // a node a VIP.
             Effect::Announce { .. } | Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => {}
@@ -65,11 +65,11 @@ impl World {
                 }
             }
             Effect::Close { group, .. } => {
-                let has_none = self.options.kernel_failures && self.dice.chance(20);
+                let fence_fails = self.options.kernel_failures && self.rng.chance(20);
                 let change = self.change_fence(node);
                 let Some(guard) = self.nodes[node].guard.as_mut() else { return };
-                if has_none {
-                    guard.answers.push_back(LeaseEvent::Unfenced);
+                if fence_fails {
+                    guard.results.push_back(LeaseEvent::Unfenced);
                 } else {
                     guard.closing.push_back((change, group.clone()));
                 }
@@ -85,37 +85,37 @@ impl World {
 
     /// Starts a fence update and returns its sequence number.
     fn change_fence(&mut self, node: usize) -> u64 {
-        let (takes, slowly) = self.kernel_takes();
+        let (latency, slowly) = self.kernel_latency();
         let now = self.now;
         let state = &mut self.nodes[node];
         let Some(guard) = state.guard.as_mut() else { return 0 };
-        let (change, made_at) = (guard.fence.0 + 1, guard.fence.1.max(now) + takes);
+        let (change, made_at) = (guard.fence.0 + 1, guard.fence.1.max(now) + latency);
         guard.fence = (change, made_at);
         if slowly {
             // Until then an address may be waiting for the group that gets it next.
             guard.steady_since = guard.steady_since.max(state.clock.now(made_at));
         }
         let incarnation = guard.incarnation;
-        self.after(made_at - now, Event::FenceIs(node, incarnation, change));
+        self.after(made_at - now, Event::FenceUpdated(node, incarnation, change));
         change
     }
 
-    pub(super) fn fence_is(&mut self, node: usize, incarnation: u64, change: u64) {
+    pub(super) fn fence_updated(&mut self, node: usize, incarnation: u64, change: u64) {
         let state = &mut self.nodes[node];
         let now = state.clock.now(self.now);
         let Some(guard) = state.guard.as_mut().filter(|guard| guard.incarnation == incarnation) else { return };
-        guard.requests.fence_is(change);
+        guard.requests.fence_applied(change);
         let is_next = guard.closing.front().is_some_and(|(closing, _)| *closing == change);
         if is_next && let Some((_, group)) = guard.closing.pop_front() {
             state.kernel.close(&group, now);
-            guard.answers.push_back(LeaseEvent::Closed(group));
+            guard.results.push_back(LeaseEvent::Closed(group));
         }
-        self.go_on(node);
+        self.run_guard(node);
     }
 
     /// A random request duration, and whether it exceeds what the guard allows for.
-    fn kernel_takes(&mut self) -> (Nanos, bool) {
-        let (hangs, slowly) = (self.options.kernel_failures && self.dice.chance(4), self.dice.chance(20));
+    fn kernel_latency(&mut self) -> (Nanos, bool) {
+        let (hangs, slowly) = (self.options.kernel_failures && self.rng.chance(4), self.rng.chance(20));
         let longest = if hangs {
             HUNG
         } else if slowly {
@@ -123,17 +123,17 @@ impl World {
         } else {
             QUICK
         };
-        (self.dice.below(longest), hangs || slowly)
+        (self.rng.below(longest), hangs || slowly)
     }
 
     /// Starts the next kernel request, unless one is pending or the guard is paused.
-    fn ask_kernel(&mut self, node: usize) {
+    fn start_kernel_request(&mut self, node: usize) {
         let now = self.nodes[node].clock.now(self.now);
-        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused && guard.doing.is_none()) else { return };
+        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused && guard.in_progress.is_none()) else { return };
         while let Some(effect) = guard.requests.take() {
             let addresses = match &effect {
                 Effect::Install { group, until, .. } if now >= *until => {
-                    guard.answers.push_back(LeaseEvent::InstallLapsed(group.clone()));
+                    guard.results.push_back(LeaseEvent::InstallExpired(group.clone()));
                     continue;
                 }
                 Effect::Install { places, .. } | Effect::Remove { places, .. } => places.len() as u64,
@@ -145,16 +145,16 @@ impl World {
                 | Effect::Advertise { .. } => continue,
             };
             let incarnation = guard.incarnation;
-            let (takes, slowly) = self.kernel_takes();
-            let takes = takes + self.nodes[node].kernel.pace * addresses;
+            let (latency, slowly) = self.kernel_latency();
+            let latency = latency + self.nodes[node].kernel.per_address_latency * addresses;
             if let Some(guard) = self.nodes[node].guard.as_mut() {
-                guard.doing = Some(Doing { effect, begun: now, slowly });
+                guard.in_progress = Some(KernelRequest { effect, begun: now, is_slow: slowly });
             }
-            return self.after(takes, Event::KernelDone(node, incarnation));
+            return self.after(latency, Event::KernelDone(node, incarnation));
         }
     }
 
-    fn speak(&mut self, node: usize, to: NodeId, message: LeaseMessage) {
+    fn send_or_lie(&mut self, node: usize, to: NodeId, message: LeaseMessage) {
         let message = if self.liar == Some(node) { self.lie(node, message) } else { message };
         self.send(node, to, message);
     }
@@ -163,10 +163,10 @@ impl World {
     pub(super) fn kernel_done(&mut self, node: usize, incarnation: u64) {
         let now = self.nodes[node].clock.now(self.now);
         let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.incarnation == incarnation) else { return };
-        let Some(doing) = guard.doing.take() else { return };
+        let Some(doing) = guard.in_progress.take() else { return };
         // An install that began before the lease expired still takes effect.
         let is_late = matches!(doing.effect, Effect::Install { until, .. } if now >= until);
-        if doing.slowly || is_late {
+        if doing.is_slow || is_late {
             guard.steady_since = guard.steady_since.max(now);
         }
         let answer = match doing.effect.clone() {
@@ -180,15 +180,15 @@ impl World {
             | Effect::Advertise { .. } => return,
         };
         if let Some(guard) = self.nodes[node].guard.as_mut() {
-            guard.answers.push_back(answer);
+            guard.results.push_back(answer);
         }
-        self.go_on(node);
+        self.run_guard(node);
     }
 
     /// A request that is pending when the guard dies may still take effect.
-    pub(super) fn done_for_the_dead(&mut self, node: usize) {
-        let doing = self.nodes[node].guard.as_mut().and_then(|guard| guard.doing.take());
-        if let Some(doing) = doing.filter(|_| self.dice.chance(500))
+    pub(super) fn finish_orphaned_request(&mut self, node: usize) {
+        let doing = self.nodes[node].guard.as_mut().and_then(|guard| guard.in_progress.take());
+        if let Some(doing) = doing.filter(|_| self.rng.chance(500))
             && let Effect::Install { group, places, stale, .. } = doing.effect.clone()
         {
             self.install(node, group, &places, &stale, &doing);
@@ -201,21 +201,21 @@ impl World {
         group: VipName,
         places: &BTreeSet<Placement>,
         stale: &BTreeSet<Placement>,
-        doing: &Doing,
+        doing: &KernelRequest,
     ) -> LeaseEvent {
         let Effect::Install { until, .. } = doing.effect else { return LeaseEvent::Tick };
         let lasts_for = lifetime(until - doing.begun);
-        let fails = self.options.kernel_failures && self.dice.chance(2);
+        let fails = self.options.kernel_failures && self.rng.chance(2);
         // Addresses are added one at a time, and none after the lease has expired.
         let lapses = self.nodes[node].clock.now(self.now) >= until;
-        let done = if fails || lapses { self.dice.below(places.len() as u64 + 1) as usize } else { places.len() };
+        let done = if fails || lapses { self.rng.below(places.len() as u64 + 1) as usize } else { places.len() };
         for (_, address) in places.iter().take(done) {
-            let early = Duration::from_nanos(self.dice.below(EARLY));
+            let early = Duration::from_nanos(self.rng.below(EARLY));
             let now = self.nodes[node].clock.now(self.now);
             let by = self.nodes[node].guard.as_ref().map_or(0, |guard| guard.incarnation);
             let lasts = (now + lasts_for).saturating_sub(early);
-            let entry = OnInterface { by, group: group.clone(), lease_until: until, lasts, refused_at: None, closed_at: None };
-            if self.nodes[node].kernel.put_on(*address, entry, now) {
+            let entry = InstalledAddress { by, group: group.clone(), lease_until: until, expires_at: lasts, refused_at: None, closed_at: None };
+            if self.nodes[node].kernel.add(*address, entry, now) {
                 self.takeovers.push((self.now, node));
             }
             self.check_holders(*address);
@@ -224,26 +224,26 @@ impl World {
             return LeaseEvent::InstallFailed { group, why: "no".to_owned() };
         }
         if done < places.len() {
-            return LeaseEvent::InstallLapsed(group);
+            return LeaseEvent::InstallExpired(group);
         }
-        let left = if self.take_off(node, stale) { BTreeSet::new() } else { stale.clone() };
-        LeaseEvent::Installed { group, lasts: doing.begun + lasts_for, left }
+        let left = if self.remove_addresses(node, stale) { BTreeSet::new() } else { stale.clone() };
+        LeaseEvent::Installed { group, valid_until: doing.begun + lasts_for, left }
     }
 
     fn remove(&mut self, node: usize, group: VipName, places: &BTreeSet<Placement>) -> LeaseEvent {
-        if self.take_off(node, places) { LeaseEvent::Removed(group) } else { LeaseEvent::RemovalFailed(group) }
+        if self.remove_addresses(node, places) { LeaseEvent::Removed(group) } else { LeaseEvent::RemovalFailed(group) }
     }
 
     /// Tries to remove every address. Returns true if all were removed.
-    pub(super) fn take_off(&mut self, node: usize, places: &BTreeSet<Placement>) -> bool {
+    pub(super) fn remove_addresses(&mut self, node: usize, places: &BTreeSet<Placement>) -> bool {
         let now = self.nodes[node].clock.now(self.now);
         let mut all = true;
         for (_, address) in places {
-            if self.options.kernel_failures && self.dice.chance(20) {
+            if self.options.kernel_failures && self.rng.chance(20) {
                 self.nodes[node].kernel.refuse(address, now);
                 all = false;
             } else {
-                self.nodes[node].kernel.take_off(address);
+                self.nodes[node].kernel.remove(address);
             }
         }
         all

@@ -3,12 +3,12 @@
 //! lease is abstracted: any director that reaches a majority may win it.
 
 use super::{
-    dice::Dice,
+    rng::SimRng,
     fallback_rules::{Rules, Violation},
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
-use lvs_vip::lease::{ArpSeen, Circumstances, Fallback, FallbackEffect, FallbackEvent, LeaseSide, LeaseTiming, Standing};
+use lvs_vip::lease::{ArpKind, FallbackContext, Fallback, FallbackEffect, FallbackEvent, LeaseSide, LeaseTiming, AdvertState};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Simulator time in microseconds.
@@ -18,7 +18,7 @@ const TTL: Duration = Duration::from_millis(300);
 const STEP: Micros = 1_000;
 /// The lease duration after the last renewal, and the request interval.
 const LEASE: Micros = 280_000;
-const ASKS: Micros = 75_000;
+const REQUEST_INTERVAL: Micros = 75_000;
 /// Maximum time for which two machines on one LAN may both have the VIP after the LAN changes: one
 /// renewal probe, its reply and the removal.
 pub const BOUND: Micros = 85_000;
@@ -39,13 +39,13 @@ struct Director {
     reached_at: Micros,
     /// Simulator time since which no majority has responded.
     unanswered: Option<Micros>,
-    asks_at: Micros,
+    next_request_at: Micros,
     lease_until: Option<Micros>,
     /// Set while the VIP is configured: since when, and its fallback expiry on the local clock.
-    has: Option<(Micros, BootInstant)>,
+    vip: Option<(Micros, BootInstant)>,
     /// Pending kernel requests: at the given time, add the VIP with this expiry, or remove it.
     kernel: Vec<(Micros, Option<BootInstant>)>,
-    heard_of: u64,
+    last_poll: u64,
 }
 
 impl Director {
@@ -57,13 +57,13 @@ impl Director {
 }
 
 enum Arrival {
-    Advert { from: usize, standing: Standing, fitness: Fitness },
-    Seen(ArpSeen),
+    Advert { from: usize, standing: AdvertState, fitness: Fitness },
+    Seen(ArpKind),
 }
 
 pub struct World {
     now: Micros,
-    dice: Dice,
+    dice: SimRng,
     rules: Rules,
     directors: Vec<Director>,
     /// Each director's partition on the agents' network and on the VIP's LAN.
@@ -72,7 +72,7 @@ pub struct World {
     changed: Micros,
     segments_changed: Micros,
     agents_changed: Micros,
-    under_way: BTreeMap<Micros, Vec<(usize, Arrival)>>,
+    in_flight: BTreeMap<Micros, Vec<(usize, Arrival)>>,
     both_since: Option<Micros>,
     /// Number of takeovers in fallback mode.
     pub taken: u64,
@@ -81,27 +81,27 @@ pub struct World {
 impl World {
     /// Initially every director reaches the majority.
     pub fn new(seed: u64, rules: Rules) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut dice = SimRng::new(seed);
         let count = dice.between(2, 4) as usize;
         let candidates: Vec<NodeId> = (0..count).map(|n| NodeId(n as u64)).collect();
         let directors = (0..count).map(|me| {
-            let mut fallback = Fallback::new(candidates[me], LeaseTiming::of(TTL));
+            let mut fallback = Fallback::new(candidates[me], LeaseTiming::from_ttl(TTL));
             let first = candidates.iter().copied().filter(|node| rules.rank || *node == candidates[me]);
             let others = candidates.iter().copied().filter(|node| !rules.rank && *node != candidates[me]);
-            fallback.candidates_are(first.chain(others).collect());
+            fallback.set_candidates(first.chain(others).collect());
             Director {
                 fallback,
-                fitness: Fitness::WELL,
+                fitness: Fitness::FULL,
                 drift: dice.between(0, 20_000) as i64 - 10_000,
                 offset: dice.below(1_000_000_000),
                 reaches: true,
                 reached_at: 0,
                 unanswered: None,
-                asks_at: dice.below(ASKS),
+                next_request_at: dice.below(REQUEST_INTERVAL),
                 lease_until: None,
-                has: None,
+                vip: None,
                 kernel: Vec::new(),
-                heard_of: 0,
+                last_poll: 0,
             }
         });
         let directors = directors.collect();
@@ -116,7 +116,7 @@ impl World {
             changed: 0,
             segments_changed: 0,
             agents_changed: 0,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             both_since: None,
             taken: 0,
         }
@@ -159,24 +159,24 @@ impl World {
             4 => {
                 let (all, reaches) = (self.dice.chance(600), self.dice.chance(400));
                 let one = self.dice.below(count) as usize;
-                (0..self.directors.len()).filter(|n| all || *n == one).for_each(|n| self.reach(n, reaches));
+                (0..self.directors.len()).filter(|n| all || *n == one).for_each(|n| self.set_reachable(n, reaches));
             }
             _ => {
                 let one = self.dice.below(count) as usize;
                 self.directors[one].fitness =
-                    self.dice.pick(&[Fitness::WELL, Fitness(500), Fitness::LAST_RESORT]).unwrap_or(Fitness::WELL);
+                    self.dice.pick(&[Fitness::FULL, Fitness(500), Fitness::LAST_RESORT]).unwrap_or(Fitness::FULL);
             }
         }
     }
 
-    fn reach(&mut self, node: usize, reaches: bool) {
-        let at_rest = self.dice.below(4 * ASKS);
+    fn set_reachable(&mut self, node: usize, reaches: bool) {
+        let jitter = self.dice.below(4 * REQUEST_INTERVAL);
         let director = &mut self.directors[node];
         if director.reaches && !reaches {
-            let waits = if director.lease_until.is_some() { at_rest / 4 } else { at_rest };
+            let waits = if director.lease_until.is_some() { jitter / 4 } else { jitter };
             director.unanswered = Some(self.now + waits);
         } else if !director.reaches && reaches {
-            director.asks_at = self.now + at_rest / 4;
+            director.next_request_at = self.now + jitter / 4;
             director.reached_at = self.now;
         }
         director.reaches = reaches;
@@ -184,18 +184,18 @@ impl World {
 
     fn step(&mut self) -> Result<(), Violation> {
         self.now += STEP;
-        self.ask()?;
-        while let Some(entry) = self.under_way.first_entry().filter(|entry| *entry.key() <= self.now) {
+        self.step_leases()?;
+        while let Some(entry) = self.in_flight.first_entry().filter(|entry| *entry.key() <= self.now) {
             for (to, arrival) in entry.remove() {
-                self.arrives(to, arrival);
+                self.deliver(to, arrival);
             }
         }
         for node in 0..self.directors.len() {
             self.kernel(node);
             let due = self.directors[node].fallback.deadline().is_some_and(|at| at <= self.clock(node));
-            if due || self.directors[node].heard_of != self.now / ASKS {
-                self.directors[node].heard_of = self.now / ASKS;
-                self.tell(node, FallbackEvent::Look);
+            if due || self.directors[node].last_poll != self.now / REQUEST_INTERVAL {
+                self.directors[node].last_poll = self.now / REQUEST_INTERVAL;
+                self.feed(node, FallbackEvent::Tick);
             }
         }
         self.check()
@@ -212,7 +212,7 @@ impl World {
     }
 
     /// Acquires, renews and expires leases.
-    fn ask(&mut self) -> Result<(), Violation> {
+    fn step_leases(&mut self) -> Result<(), Violation> {
         for node in 0..self.directors.len() {
             let own = self.clock(node);
             let (now, leased) = (self.now, self.directors.iter().any(|director| director.lease_until.is_some()));
@@ -222,15 +222,15 @@ impl World {
                 Some(until) if now >= until => {
                     director.lease_until = None;
                     director.queue(now, None);
-                    self.tell(node, FallbackEvent::Look);
+                    self.feed(node, FallbackEvent::Tick);
                 }
                 Some(_) => {}
-                None if director.reaches && now >= director.asks_at => {
-                    director.asks_at = now + ASKS;
+                None if director.reaches && now >= director.next_request_at => {
+                    director.next_request_at = now + REQUEST_INTERVAL;
                     let was_unanswered = director.unanswered.take().is_some();
-                    let dry = self.rules.deference && own < director.fallback.asks_dry_until();
+                    let dry = self.rules.deference && own < director.fallback.pre_vote_until();
                     if was_unanswered {
-                        self.tell(node, FallbackEvent::Look);
+                        self.feed(node, FallbackEvent::Tick);
                     }
                     if !leased && !dry {
                         self.win(node)?;
@@ -246,10 +246,10 @@ impl World {
         let mine = &self.directors[node];
         let other_could = |(other, director): (usize, &Director)| {
             let hears = self.agents[other] == self.agents[node];
-            let has_long =
-                director.has.is_some_and(|(since, _)| since + BOUND < mine.reached_at) && director.fallback.until().is_some();
+            let has_held_long =
+                director.vip.is_some_and(|(since, _)| since + BOUND < mine.reached_at) && director.fallback.until().is_some();
             let could_as_early = director.reaches && director.reached_at <= mine.reached_at;
-            other != node && hears && self.agents_changed + BOUND < mine.reached_at && has_long && could_as_early
+            other != node && hears && self.agents_changed + BOUND < mine.reached_at && has_held_long && could_as_early
         };
         let has = mine.fallback.until().is_some();
         if !has && self.directors.iter().enumerate().any(other_could) {
@@ -262,40 +262,40 @@ impl World {
         if !has {
             director.queue(now + STEP, Some(FOREVER));
         }
-        if let Some((_, until)) = &mut director.has {
+        if let Some((_, until)) = &mut director.vip {
             *until = FOREVER;
         }
-        self.tell(node, FallbackEvent::Look);
+        self.feed(node, FallbackEvent::Tick);
         Ok(())
     }
 
-    fn arrives(&mut self, to: usize, arrival: Arrival) {
+    fn deliver(&mut self, to: usize, arrival: Arrival) {
         let director = &self.directors[to];
         let holds = director.fallback.until().is_some();
         let event = match arrival {
-            Arrival::Advert { standing: Standing::Leases, .. } if !self.rules.lease => return,
-            Arrival::Advert { standing: Standing::FallsBack, .. } if !self.rules.better && holds => return,
-            Arrival::Advert { from, standing, fitness } => FallbackEvent::Advert { from: NodeId(from as u64), standing, fitness },
+            Arrival::Advert { standing: AdvertState::Leased, .. } if !self.rules.lease => return,
+            Arrival::Advert { standing: AdvertState::Fallback, .. } if !self.rules.better && holds => return,
+            Arrival::Advert { from, standing, fitness } => FallbackEvent::Advert { from: NodeId(from as u64), state: standing, fitness },
             // The guard listens to ARP only in fallback mode.
             Arrival::Seen(_) if !director.fallback.is_active() => return,
-            Arrival::Seen(ArpSeen::Claim) if holds && !self.rules.conflict || !holds && !self.rules.probe => return,
-            Arrival::Seen(seen) => FallbackEvent::Seen(seen),
+            Arrival::Seen(ArpKind::Claim) if holds && !self.rules.conflict || !holds && !self.rules.probe => return,
+            Arrival::Seen(seen) => FallbackEvent::Arp(seen),
         };
-        self.tell(to, event);
+        self.feed(to, event);
     }
 
-    fn tell(&mut self, node: usize, event: FallbackEvent) {
+    fn feed(&mut self, node: usize, event: FallbackEvent) {
         let now = self.clock(node);
         let director = &self.directors[node];
-        let removing = director.lease_until.is_none() && director.has.is_some_and(|(_, until)| until == FOREVER);
+        let removing = director.lease_until.is_none() && director.vip.is_some_and(|(_, until)| until == FOREVER);
         let lease = match director.lease_until {
             Some(_) => LeaseSide::Holds,
             None if removing => LeaseSide::Busy,
             None => LeaseSide::Free,
         };
         let unanswered = director.unanswered.filter(|since| *since <= self.now);
-        let circumstances = Circumstances {
-            may: Some(director.fitness),
+        let circumstances = FallbackContext {
+            eligible: Some(director.fitness),
             lease,
             unanswered_since: unanswered.map(|since| self.clock_at(node, since)),
             was_answered: true,
@@ -308,31 +308,31 @@ impl World {
     fn perform(&mut self, node: usize, effect: FallbackEffect) {
         let soon = self.now + self.dice.between(100, 2_000);
         match effect {
-            FallbackEffect::Send { to, standing } => {
+            FallbackEffect::Send { to, state: standing } => {
                 let (to, fitness) = (to.0 as usize, self.directors[node].fitness);
                 if self.agents[to] == self.agents[node] {
-                    self.under_way.entry(soon).or_default().push((to, Arrival::Advert { from: node, standing, fitness }));
+                    self.in_flight.entry(soon).or_default().push((to, Arrival::Advert { from: node, standing, fitness }));
                 }
             }
             FallbackEffect::Probe { .. } => {
                 for other in self.neighbours(node) {
-                    let arrives = self.now + self.dice.between(50, 500);
-                    self.under_way.entry(arrives).or_default().push((other, Arrival::Seen(ArpSeen::Probe)));
+                    let deliver = self.now + self.dice.between(50, 500);
+                    self.in_flight.entry(deliver).or_default().push((other, Arrival::Seen(ArpKind::Probe)));
                     // The kernel replies to the probe.
-                    if self.directors[other].has.is_some() {
-                        self.under_way.entry(arrives + 300).or_default().push((node, Arrival::Seen(ArpSeen::Claim)));
+                    if self.directors[other].vip.is_some() {
+                        self.in_flight.entry(deliver + 300).or_default().push((node, Arrival::Seen(ArpKind::Claim)));
                     }
                 }
             }
             FallbackEffect::Announce => {
                 for other in self.neighbours(node) {
-                    let arrives = self.now + self.dice.between(50, 500);
-                    self.under_way.entry(arrives).or_default().push((other, Arrival::Seen(ArpSeen::Claim)));
+                    let deliver = self.now + self.dice.between(50, 500);
+                    self.in_flight.entry(deliver).or_default().push((other, Arrival::Seen(ArpKind::Claim)));
                 }
             }
-            FallbackEffect::Take { until, fresh } => {
+            FallbackEffect::Hold { until, fresh } => {
                 self.taken += u64::from(fresh);
-                match &mut self.directors[node].has {
+                match &mut self.directors[node].vip {
                     Some((_, lasts)) if !fresh => *lasts = until,
                     Some(_) | None => self.directors[node].queue(soon, Some(until)),
                 }
@@ -346,19 +346,19 @@ impl World {
         let due: Vec<_> = self.directors[node].kernel.extract_if(.., |(at, _)| *at <= now).collect();
         for (_, what) in due {
             match what {
-                Some(until) => self.directors[node].has = Some((now, until)),
+                Some(until) => self.directors[node].vip = Some((now, until)),
                 None => {
-                    self.directors[node].has = None;
-                    self.tell(node, FallbackEvent::Removed);
+                    self.directors[node].vip = None;
+                    self.feed(node, FallbackEvent::Removed);
                 }
             }
         }
-        let Some((since, until)) = self.directors[node].has else { return };
+        let Some((since, until)) = self.directors[node].vip else { return };
         if own >= until {
-            self.directors[node].has = None;
+            self.directors[node].vip = None;
         } else if ANNOUNCED.iter().any(|after| since + after == now) {
             for other in self.neighbours(node) {
-                self.under_way.entry(now + 200).or_default().push((other, Arrival::Seen(ArpSeen::Claim)));
+                self.in_flight.entry(now + 200).or_default().push((other, Arrival::Seen(ArpKind::Claim)));
             }
         }
     }
@@ -368,7 +368,7 @@ impl World {
     }
 
     fn check(&mut self) -> Result<(), Violation> {
-        let having: Vec<usize> = (0..self.directors.len()).filter(|node| self.directors[*node].has.is_some()).collect();
+        let having: Vec<usize> = (0..self.directors.len()).filter(|node| self.directors[*node].vip.is_some()).collect();
         let by_lease = |node: usize| self.directors[node].lease_until.is_some();
         let pairs = || having.iter().flat_map(|a| having.iter().filter(move |b| a < *b).map(move |b| (*a, *b)));
         let both = pairs().filter(|(a, b)| self.segments[*a] == self.segments[*b]).collect::<Vec<_>>();
@@ -379,10 +379,10 @@ impl World {
             // A lease winner does not probe for another holder first.
             let no_lease = both.iter().any(|(a, b)| !by_lease(*a) && !by_lease(*b));
             if no_lease && self.now > self.segments_changed + BOUND {
-                return Err(Violation::TwoTook);
+                return Err(Violation::DoubleTakeover);
             }
             if self.now > since.max(self.segments_changed) + BOUND {
-                return Err(Violation::TwoForLong);
+                return Err(Violation::LongConflict);
             }
         }
         if self.now < self.changed + SETTLED {

@@ -24,9 +24,9 @@ impl Rules {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Violation {
     /// Two directors have the VIP on one LAN that has not changed recently.
-    TwoTook,
+    DoubleTakeover,
     /// Two directors had it for longer than [`super::fallback::BOUND`].
-    TwoForLong,
+    LongConflict,
     /// After convergence, a director without quorum neither holds the VIP nor sees a holder.
     Unserved,
     /// After convergence, a fallback holder can reach another holder.

@@ -7,16 +7,16 @@
 //! **Timely removal:** an unhindered guard has removed an address by the time its lease expires. A
 //! guard is hindered while it is paused or dead, while its kernel is slower than the reserve, and
 //! from a refused removal until the retry. Expiry applies only while the group has that address. A
-//! handed-over address must go [`LINGERS`] after the fence closed.
+//! handed-over address must go [`LINGER_TIME`] after the fence closed.
 
-use super::{TTL, Violation, kernel::OnInterface, rules::place, world::World};
+use super::{TTL, Violation, kernel::InstalledAddress, rules::placement, world::World};
 use lvs_base::clock::BootInstant;
-use lvs_vip::guard::group_state::LINGERS;
+use lvs_vip::guard::group_state::LINGER_TIME;
 use lvs_model::VipName;
 use std::{net::IpAddr, time::Duration};
 
 /// The retry delay after a refused removal, plus the time that the retry takes.
-const NEXT_TRY: Duration = Duration::from_millis(65);
+const RETRY_DELAY: Duration = Duration::from_millis(65);
 /// The reserve of the shortest simulated lease, a fifth of the usual one.
 const SHORTEST_RESERVE: Duration = Duration::from_millis(10);
 /// The largest reserve of the usual lease, reached when removals are slow.
@@ -25,12 +25,12 @@ const LONGEST_RESERVE: Duration = Duration::from_nanos(TTL / 6);
 impl World {
     /// Records the lease expiries of `node` after each step. A conflict can only begin here or when
     /// an address is added.
-    pub(super) fn note_leases(&mut self, node: usize) {
+    pub(super) fn record_leases(&mut self, node: usize) {
         let node_state = &mut self.nodes[node];
         let Some(guard) = &node_state.guard else { return };
         let mut renewed = Vec::new();
         for (address, entry) in node_state.kernel.addresses_mut().filter(|(_, entry)| entry.by == guard.incarnation) {
-            if let Some(until) = guard.leases.lease_on(&entry.group, &place(*address)).filter(|until| *until > entry.lease_until)
+            if let Some(until) = guard.leases.lease_on(&entry.group, &placement(*address)).filter(|until| *until > entry.lease_until)
             {
                 entry.lease_until = until;
                 renewed.push(*address);
@@ -43,7 +43,7 @@ impl World {
     pub(super) fn check_holders(&mut self, address: IpAddr) {
         let nodes = self.holders_of(address);
         if nodes.len() > 1 {
-            self.violated(Violation::TwoHolders, nodes, address);
+            self.report_violation(Violation::TwoHolders, nodes, address);
         }
     }
 
@@ -51,22 +51,22 @@ impl World {
     pub(super) fn check_overdue(&mut self, node: usize) {
         let (now, node_state) = (self.nodes[node].clock.now(self.now), &self.nodes[node]);
         let Some(guard) = node_state.guard.as_ref().filter(|guard| !guard.paused) else { return };
-        if guard.doing.as_ref().is_some_and(|doing| doing.slowly) {
+        if guard.in_progress.as_ref().is_some_and(|doing| doing.is_slow) {
             return;
         }
         // A slow kernel also delays the retry.
-        let is_slow = node_state.kernel.pace > 0;
+        let is_slow = node_state.kernel.per_address_latency > 0;
         let (reserve, next_try) =
-            if is_slow { (LONGEST_RESERVE, NEXT_TRY + LONGEST_RESERVE) } else { (SHORTEST_RESERVE, NEXT_TRY) };
+            if is_slow { (LONGEST_RESERVE, RETRY_DELAY + LONGEST_RESERVE) } else { (SHORTEST_RESERVE, RETRY_DELAY) };
         let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
         // An address may already belong to its next group when the previous one last refreshes it.
         let has_another = |address: &IpAddr, group: &VipName| {
             let held = guard.leases.claims().held;
             held.iter().any(|(name, places)| name != group && places.iter().any(|(_, held)| held == address))
         };
-        let is_late = |entry: &OnInterface| match entry.closed_at {
+        let is_late = |entry: &InstalledAddress| match entry.closed_at {
             // The guard counts from when it learns that the fence is closed.
-            Some(at) => now >= at + LINGERS + LONGEST_RESERVE && guard.steady_since <= at,
+            Some(at) => now >= at + LINGER_TIME + LONGEST_RESERVE && guard.steady_since <= at,
             None => now >= entry.lease_until && !was_hindered(entry.lease_until),
         };
         let left = node_state.kernel.addresses(now).find(|(address, entry)| {
@@ -75,7 +75,7 @@ impl World {
         });
         if let Some((address, _)) = left {
             let address = *address;
-            self.violated(Violation::LeftOn, vec![node], address);
+            self.report_violation(Violation::AddressOutlivedLease, vec![node], address);
         }
     }
 
@@ -104,6 +104,6 @@ mod tests {
 
     #[test]
     fn shortest_reserve_matches_the_agent() {
-        assert_eq!(LeaseTiming::of(Duration::from_nanos(TTL / 5)).removal, SHORTEST_RESERVE);
+        assert_eq!(LeaseTiming::from_ttl(Duration::from_nanos(TTL / 5)).removal, SHORTEST_RESERVE);
     }
 }

@@ -7,41 +7,41 @@ use lvs_model::VipName;
 use std::{collections::BTreeMap, net::IpAddr};
 
 #[derive(Clone, Debug)]
-pub struct OnInterface {
+pub struct InstalledAddress {
     /// The guard incarnation that added it.
     pub by: u64,
     pub group: VipName,
     /// The group's last known lease expiry, on the node's clock.
     pub lease_until: BootInstant,
     /// When the kernel expires the address.
-    pub lasts: BootInstant,
+    pub expires_at: BootInstant,
     /// When the kernel last refused to remove it.
     pub refused_at: Option<BootInstant>,
     /// When the fence closed for a handover, which stops the node from answering for it.
     pub closed_at: Option<BootInstant>,
 }
 
-impl OnInterface {
+impl InstalledAddress {
     /// True if the node answers for the address under a lease that is unexpired on its clock.
     pub fn is_leased(&self, now: BootInstant) -> bool {
-        now < self.lease_until && now < self.lasts && self.closed_at.is_none()
+        now < self.lease_until && now < self.expires_at && self.closed_at.is_none()
     }
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     /// Extra latency per address in a request.
-    pub pace: Nanos,
-    addresses: BTreeMap<IpAddr, OnInterface>,
+    pub per_address_latency: Nanos,
+    addresses: BTreeMap<IpAddr, InstalledAddress>,
 }
 
 impl Kernel {
     /// Adds or refreshes an address. Returns true if it was absent.
-    pub fn put_on(&mut self, address: IpAddr, entry: OnInterface, now: BootInstant) -> bool {
-        self.addresses.insert(address, entry).is_none_or(|before| before.lasts <= now)
+    pub fn add(&mut self, address: IpAddr, entry: InstalledAddress, now: BootInstant) -> bool {
+        self.addresses.insert(address, entry).is_none_or(|before| before.expires_at <= now)
     }
 
-    pub fn take_off(&mut self, address: &IpAddr) {
+    pub fn remove(&mut self, address: &IpAddr) {
         self.addresses.remove(address);
     }
 
@@ -62,15 +62,15 @@ impl Kernel {
     }
 
     /// The unexpired addresses.
-    pub fn addresses(&self, now: BootInstant) -> impl Iterator<Item = (&IpAddr, &OnInterface)> {
-        self.addresses.iter().filter(move |(_, entry)| now < entry.lasts)
+    pub fn addresses(&self, now: BootInstant) -> impl Iterator<Item = (&IpAddr, &InstalledAddress)> {
+        self.addresses.iter().filter(move |(_, entry)| now < entry.expires_at)
     }
 
-    pub fn addresses_mut(&mut self) -> impl Iterator<Item = (&IpAddr, &mut OnInterface)> {
+    pub fn addresses_mut(&mut self) -> impl Iterator<Item = (&IpAddr, &mut InstalledAddress)> {
         self.addresses.iter_mut()
     }
 
-    pub fn get(&self, address: &IpAddr, now: BootInstant) -> Option<&OnInterface> {
-        self.addresses.get(address).filter(|entry| now < entry.lasts)
+    pub fn get(&self, address: &IpAddr, now: BootInstant) -> Option<&InstalledAddress> {
+        self.addresses.get(address).filter(|entry| now < entry.expires_at)
     }
 }

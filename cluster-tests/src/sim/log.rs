@@ -2,7 +2,7 @@
 //! rules for voter changes (docs/internals/lease.md). Multi-message exchanges take one step here,
 //! but which node has stored what, and when a leader may proceed, follow Raft.
 
-use super::{Nanos, node::listens_at};
+use super::{Nanos, node::guard_address};
 use lvs_model::{NodeId, LeaseMembership, MembershipId};
 use lvs_vip::lease::majority_of_each;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub struct LogRuleToggles {
     /// A joint membership completes only to its new set.
     pub completes_forward: bool,
     /// The guard learns of an entry before the node acknowledges it.
-    pub order_of_knowing: bool,
+    pub guard_learns_first: bool,
 }
 
 impl LogRuleToggles {
@@ -34,7 +34,7 @@ impl LogRuleToggles {
         one_at_a_time: true,
         own_term: true,
         completes_forward: true,
-        order_of_knowing: true,
+        guard_learns_first: true,
     };
 }
 
@@ -222,7 +222,7 @@ impl MembershipLog {
     }
 
     /// Passes the leader's commit index to `follower`.
-    pub fn heard_commit(&mut self, leader: usize, follower: usize) {
+    pub fn learn_commit(&mut self, leader: usize, follower: usize) {
         let known = self.replicas[leader].known_committed.min(self.replicas[follower].entries.len());
         let same = self.replicas[leader].entries[..known] == self.replicas[follower].entries[..known];
         if same {
@@ -251,7 +251,7 @@ pub fn membership_of(entries: &[Entry]) -> LeaseMembership {
     let entry = &entries[index];
     let id = MembershipId { term: entry.term, leader: entry.leader, index: index as u64 };
     let voters = entry.sets.clone().unwrap_or_default();
-    let addresses = voters.iter().flatten().map(|node| (*node, listens_at(*node))).collect();
+    let addresses = voters.iter().flatten().map(|node| (*node, guard_address(*node))).collect();
     LeaseMembership { id, voters, addresses }
 }
 

@@ -6,7 +6,7 @@
 //! separate simulations of fallback mode and of health verdicts.
 
 pub mod chaos;
-pub mod dice;
+pub mod rng;
 mod driver;
 pub mod fallback;
 pub mod fallback_rules;
@@ -73,13 +73,13 @@ pub enum Violation {
     /// Two nodes have the same address under unexpired leases.
     TwoHolders,
     /// An unhindered guard left an address on its interface after its lease expired.
-    LeftOn,
+    AddressOutlivedLease,
 }
 
 /// The details of a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Violated {
-    pub what: Violation,
+pub struct ViolationReport {
+    pub kind: Violation,
     pub at: Nanos,
     pub nodes: Vec<usize>,
     pub address: IpAddr,

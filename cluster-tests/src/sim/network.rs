@@ -1,6 +1,6 @@
 //! The simulated network: cut links, loss, delay, duplication and reordering.
 
-use super::{Nanos, TTL, dice::Dice};
+use super::{Nanos, TTL, rng::SimRng};
 use std::collections::BTreeSet;
 
 /// Current network conditions.
@@ -26,26 +26,26 @@ impl Network {
     }
 
     /// Makes datagrams from earlier leases likely to arrive during later ones.
-    pub fn late(&mut self) {
+    pub fn add_stragglers(&mut self) {
         (self.duplicates, self.stragglers, self.straggle) = (300, 100, 3 * TTL);
     }
 
     /// The delay of each delivered copy of a datagram.
-    pub fn fate(&self, from: usize, to: usize, dice: &mut Dice) -> Vec<Nanos> {
+    pub fn delivery_delays(&self, from: usize, to: usize, rng: &mut SimRng) -> Vec<Nanos> {
         if from == to {
             return vec![TTL / 30_000];
         }
-        if self.cut.contains(&(from, to)) || dice.chance(self.loss) {
+        if self.cut.contains(&(from, to)) || rng.chance(self.loss) {
             return Vec::new();
         }
-        let copies = if dice.chance(self.duplicates) { 2 } else { 1 };
-        (0..copies).map(|copy| self.time_under_way(copy > 0, dice)).collect()
+        let copies = if rng.chance(self.duplicates) { 2 } else { 1 };
+        (0..copies).map(|copy| self.latency(copy > 0, rng)).collect()
     }
 
-    fn time_under_way(&self, duplicate: bool, dice: &mut Dice) -> Nanos {
-        let usual = dice.between(self.delay / 20, self.delay);
-        let straggles = duplicate || dice.chance(self.stragglers);
-        usual + if straggles { dice.below(self.straggle + 1) } else { 0 }
+    fn latency(&self, duplicate: bool, rng: &mut SimRng) -> Nanos {
+        let usual = rng.between(self.delay / 20, self.delay);
+        let straggles = duplicate || rng.chance(self.stragglers);
+        usual + if straggles { rng.below(self.straggle + 1) } else { 0 }
     }
 
     /// True if both directions work, as a Raft connection requires.
@@ -54,21 +54,21 @@ impl Network {
     }
 
     /// Changes one condition at random.
-    pub fn change(&mut self, nodes: usize, dice: &mut Dice) {
-        match dice.below(10) {
+    pub fn change(&mut self, nodes: usize, rng: &mut SimRng) {
+        match rng.below(10) {
             0..=2 => self.cut.clear(),
-            3 => self.isolate(dice.below(nodes as u64) as usize, nodes),
-            4 => self.split(nodes, dice),
+            3 => self.isolate(rng.below(nodes as u64) as usize, nodes),
+            4 => self.split(nodes, rng),
             5 => {
-                let (from, to) = (dice.below(nodes as u64) as usize, dice.below(nodes as u64) as usize);
+                let (from, to) = (rng.below(nodes as u64) as usize, rng.below(nodes as u64) as usize);
                 self.cut.insert((from, to));
             }
-            6 => self.loss = dice.pick(&[0, 0, 20, 100, 300]).unwrap_or(0),
-            7 => self.duplicates = dice.pick(&[0, 50, 300]).unwrap_or(0),
-            8 => self.delay = dice.pick(&[TTL / 300, TTL / 300, TTL / 60, TTL / 10, TTL / 3]).unwrap_or(TTL),
+            6 => self.loss = rng.pick(&[0, 0, 20, 100, 300]).unwrap_or(0),
+            7 => self.duplicates = rng.pick(&[0, 50, 300]).unwrap_or(0),
+            8 => self.delay = rng.pick(&[TTL / 300, TTL / 300, TTL / 60, TTL / 10, TTL / 3]).unwrap_or(TTL),
             _ => {
-                self.stragglers = dice.pick(&[0, 20, 100, 300]).unwrap_or(0);
-                self.straggle = dice.pick(&[TTL / 4, TTL, 3 * TTL]).unwrap_or(TTL);
+                self.stragglers = rng.pick(&[0, 20, 100, 300]).unwrap_or(0);
+                self.straggle = rng.pick(&[TTL / 4, TTL, 3 * TTL]).unwrap_or(TTL);
             }
         }
     }
@@ -81,8 +81,8 @@ impl Network {
         }
     }
 
-    fn split(&mut self, nodes: usize, dice: &mut Dice) {
-        let sides: Vec<bool> = (0..nodes).map(|_| dice.chance(500)).collect();
+    fn split(&mut self, nodes: usize, rng: &mut SimRng) {
+        let sides: Vec<bool> = (0..nodes).map(|_| rng.chance(500)).collect();
         for (from, to) in (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))) {
             if sides[from] != sides[to] {
                 self.cut.insert((from, to));

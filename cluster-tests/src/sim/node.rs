@@ -50,12 +50,12 @@ impl DriftingClock {
 
 /// The kernel request in progress. The guard's thread issues one at a time.
 #[derive(Clone, Debug)]
-pub struct Doing {
+pub struct KernelRequest {
     pub effect: Effect,
     /// On the node's clock.
     pub begun: BootInstant,
     /// The request exceeds the holder's reserve.
-    pub slowly: bool,
+    pub is_slow: bool,
 }
 
 /// The guard process, which loses all state when it exits.
@@ -64,7 +64,7 @@ pub struct Guard {
     pub incarnation: u64,
     pub leases: Leases,
     /// How far the wall clock, which numbers the rounds, has stepped back.
-    pub lost: Nanos,
+    pub clock_step_back: Nanos,
     /// While paused, input queues in `inbox`.
     pub paused: bool,
     /// The guard is shutting down.
@@ -72,9 +72,9 @@ pub struct Guard {
     pub inbox: VecDeque<LeaseEvent>,
     /// Kernel requests not yet started.
     pub requests: KernelQueue<Effect>,
-    pub doing: Option<Doing>,
+    pub in_progress: Option<KernelRequest>,
     /// Kernel results awaiting the next turn.
-    pub answers: VecDeque<LeaseEvent>,
+    pub results: VecDeque<LeaseEvent>,
     /// The sequence number and completion time of the last fence update.
     pub fence: (u64, Nanos),
     /// Groups whose handover waits for a fence update, with its sequence number.
@@ -82,7 +82,7 @@ pub struct Guard {
     /// Since when the guard has been unhindered.
     pub steady_since: BootInstant,
     /// Arrival time of the last delayed membership update. Only used with `guard_learns_first` off.
-    pub told_at: Nanos,
+    pub last_update_at: Nanos,
     /// The current alarm. Alarms at other times are for deadlines that have moved.
     pub tick_at: Option<Nanos>,
 }
@@ -119,35 +119,35 @@ impl Node {
     }
 
     /// `clock_step_back` is how far the wall clock has stepped back.
-    pub fn start_guard(&mut self, now: Nanos, lost: Nanos, options: &Options) {
+    pub fn start_guard(&mut self, now: Nanos, clock_step_back: Nanos, options: &Options) {
         self.starts += 1;
         let (started, life) = (self.clock.now(now), self.starts << 16);
         self.guard = Some(Guard {
             incarnation: self.starts,
             leases: Leases::with_toggles(self.id, TimingProfile::Lan, started, life, options.product),
-            lost,
+            clock_step_back,
             paused: false,
             stopping: false,
             inbox: VecDeque::new(),
             requests: KernelQueue::default(),
-            doing: None,
-            answers: VecDeque::new(),
+            in_progress: None,
+            results: VecDeque::new(),
             fence: (0, now),
             closing: VecDeque::new(),
             steady_since: started,
-            told_at: now,
+            last_update_at: now,
             tick_at: None,
         });
     }
 
     /// True if the guard responds to its worker.
-    pub fn answers(&self) -> bool {
+    pub fn is_responsive(&self) -> bool {
         self.guard.as_ref().is_some_and(|guard| !guard.paused)
     }
 
     /// True if the guard is responsive and has no kernel request pending.
     pub fn is_idle(&self) -> bool {
-        self.answers() && self.guard.as_ref().is_some_and(|guard| guard.doing.is_none())
+        self.is_responsive() && self.guard.as_ref().is_some_and(|guard| guard.in_progress.is_none())
     }
 
     pub fn has_worker(&self) -> bool {
@@ -156,18 +156,18 @@ impl Node {
 
     /// The guard's boot and wall clocks.
     pub fn moment(&self, now: Nanos) -> Moment {
-        let lost = self.guard.as_ref().map_or(0, |guard| guard.lost);
-        let unix = Duration::from_nanos((1_000 * TTL + now).saturating_sub(lost));
+        let clock_step_back = self.guard.as_ref().map_or(0, |guard| guard.clock_step_back);
+        let unix = Duration::from_nanos((1_000 * TTL + now).saturating_sub(clock_step_back));
         Moment { now: self.clock.now(now), unix }
     }
 }
 
-pub fn listens_at(node: NodeId) -> SocketAddr {
+pub fn guard_address(node: NodeId) -> SocketAddr {
     let last = u8::try_from(node.0 + 1).unwrap_or(u8::MAX);
     SocketAddr::from(([10, 0, 0, last], 7401))
 }
 
 /// The inverse of [`guard_address`].
-pub fn who_listens_at(address: SocketAddr) -> NodeId {
-    [LIAR].into_iter().chain((0..254).map(NodeId)).find(|node| listens_at(*node) == address).unwrap_or(LIAR)
+pub fn node_at(address: SocketAddr) -> NodeId {
+    [LIAR].into_iter().chain((0..254).map(NodeId)).find(|node| guard_address(*node) == address).unwrap_or(LIAR)
 }

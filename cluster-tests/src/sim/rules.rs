@@ -3,10 +3,10 @@
 
 use super::{
     TTL,
-    dice::Dice,
+    rng::SimRng,
     world::{Event, World},
 };
-use lvs_vip::guard::{leases::LeaseEvent, placement::Placement, protocol::GroupOrder};
+use lvs_vip::guard::{leases::LeaseEvent, placement::Placement, protocol::GroupSpec};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
 use std::{collections::BTreeSet, net::IpAddr};
@@ -19,15 +19,15 @@ const POOL: u8 = 3;
 /// All revisions of the configuration.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    revisions: Vec<Vec<GroupOrder>>,
+    revisions: Vec<Vec<GroupSpec>>,
 }
 
 impl Rules {
-    pub fn new(first: Vec<GroupOrder>) -> Self {
+    pub fn new(first: Vec<GroupSpec>) -> Self {
         Self { revisions: vec![first] }
     }
 
-    pub fn at(&self, revision: usize) -> &[GroupOrder] {
+    pub fn at(&self, revision: usize) -> &[GroupSpec] {
         &self.revisions[revision]
     }
 
@@ -40,29 +40,29 @@ impl Rules {
         self.at(self.newest()).iter().flat_map(|order| &order.group.addresses).copied().collect()
     }
 
-    fn add(&mut self, next: Vec<GroupOrder>) {
+    fn add(&mut self, next: Vec<GroupSpec>) {
         self.revisions.push(next);
     }
 }
 
 /// One group with one address, for scripted tests. It has no services, so its address is removed
 /// before the lease is released.
-pub fn one_group(candidates: &[usize]) -> Vec<GroupOrder> {
-    vec![GroupOrder { packets: Packets::Stop, ..order(0, [address(0, 0)].into(), candidates) }]
+pub fn one_group(candidates: &[usize]) -> Vec<GroupSpec> {
+    vec![GroupSpec { packets: Packets::Stop, ..order(0, [address(0, 0)].into(), candidates) }]
 }
 
 /// Up to three groups, with one or two addresses each.
-pub fn some_groups(nodes: usize, dice: &mut Dice) -> Vec<GroupOrder> {
-    let groups = dice.between(1, 3) as usize;
-    (0..groups).map(|group| order(group, some_addresses(group, dice), &some_candidates(nodes, dice))).collect()
+pub fn random_groups(nodes: usize, rng: &mut SimRng) -> Vec<GroupSpec> {
+    let groups = rng.between(1, 3) as usize;
+    (0..groups).map(|group| order(group, random_addresses(group, rng), &random_candidates(nodes, rng))).collect()
 }
 
-pub fn place(address: IpAddr) -> Placement {
+pub fn placement(address: IpAddr) -> Placement {
     (INTERFACE.to_owned(), address)
 }
 
 /// The third group has no services.
-fn order(group: usize, addresses: BTreeSet<IpAddr>, candidates: &[usize]) -> GroupOrder {
+fn order(group: usize, addresses: BTreeSet<IpAddr>, candidates: &[usize]) -> GroupSpec {
     let has_services = group < 2;
     let group = VipGroup {
         name: name(NAMES[group]),
@@ -74,7 +74,7 @@ fn order(group: usize, addresses: BTreeSet<IpAddr>, candidates: &[usize]) -> Gro
         routing: Default::default(),
         preference: Default::default(),
     };
-    GroupOrder {
+    GroupSpec {
         group,
         candidates: candidates.iter().map(|node| NodeId(*node as u64)).collect(),
         packets: if has_services { Packets::Forward } else { Packets::Stop },
@@ -92,17 +92,17 @@ fn address(group: usize, host: u8) -> IpAddr {
     IpAddr::from([192, 0, group, 10 + host])
 }
 
-fn some_addresses(group: usize, dice: &mut Dice) -> BTreeSet<IpAddr> {
+fn random_addresses(group: usize, rng: &mut SimRng) -> BTreeSet<IpAddr> {
     let mut hosts: Vec<u8> = (0..POOL).collect();
-    dice.shuffle(&mut hosts);
-    hosts.truncate(dice.between(1, 2) as usize);
+    rng.shuffle(&mut hosts);
+    hosts.truncate(rng.between(1, 2) as usize);
     hosts.into_iter().map(|host| address(group, host)).collect()
 }
 
-fn some_candidates(nodes: usize, dice: &mut Dice) -> Vec<usize> {
+fn random_candidates(nodes: usize, rng: &mut SimRng) -> Vec<usize> {
     let mut candidates: Vec<usize> = (0..nodes).collect();
-    dice.shuffle(&mut candidates);
-    candidates.truncate(dice.between(2, 3) as usize);
+    rng.shuffle(&mut candidates);
+    candidates.truncate(rng.between(2, 3) as usize);
     candidates
 }
 
@@ -111,18 +111,18 @@ impl World {
     pub fn change_rules(&mut self) {
         let mut next = self.rules.at(self.rules.newest()).to_vec();
         let nodes = self.nodes.len();
-        let moves = self.options.rule_changes && self.dice.chance(700);
-        match self.dice.below(10) {
-            _ if moves => move_addresses(&mut next, &mut self.dice),
+        let moves = self.options.rule_changes && self.rng.chance(700);
+        match self.rng.below(10) {
+            _ if moves => move_addresses(&mut next, &mut self.rng),
             0..=4 => {
-                if let Some(order) = one_of(&mut next, &mut self.dice) {
+                if let Some(order) = one_of(&mut next, &mut self.rng) {
                     order.candidates =
-                        some_candidates(nodes, &mut self.dice).into_iter().map(|node| NodeId(node as u64)).collect();
+                        random_candidates(nodes, &mut self.rng).into_iter().map(|node| NodeId(node as u64)).collect();
                 }
             }
             5..=6 => {
-                let group = self.dice.below(3) as usize;
-                let fresh = some_addresses(group, &mut self.dice);
+                let group = self.rng.below(3) as usize;
+                let fresh = random_addresses(group, &mut self.rng);
                 let is_free = !next
                     .iter()
                     .any(|order| !order.group.addresses.is_disjoint(&fresh) && order.group.name != name(NAMES[group]));
@@ -131,87 +131,87 @@ impl World {
                 }
             }
             7 => {
-                let gone = self.dice.below(next.len() as u64) as usize;
+                let gone = self.rng.below(next.len() as u64) as usize;
                 if gone < next.len() {
                     next.remove(gone);
                 }
             }
-            _ => self.bring_back(&mut next),
+            _ => self.add_group(&mut next),
         }
         self.apply_rules(next);
     }
 
     /// Adds a new or previously removed group.
-    fn bring_back(&mut self, next: &mut Vec<GroupOrder>) {
-        let group = self.dice.below(3) as usize;
-        let back = order(group, some_addresses(group, &mut self.dice), &some_candidates(self.nodes.len(), &mut self.dice));
+    fn add_group(&mut self, next: &mut Vec<GroupSpec>) {
+        let group = self.rng.below(3) as usize;
+        let back = order(group, random_addresses(group, &mut self.rng), &random_candidates(self.nodes.len(), &mut self.rng));
         let is_free =
-            |order: &GroupOrder| order.group.name != back.group.name && order.group.addresses.is_disjoint(&back.group.addresses);
+            |order: &GroupSpec| order.group.name != back.group.name && order.group.addresses.is_disjoint(&back.group.addresses);
         if next.iter().all(is_free) {
             next.push(back);
         }
     }
 
     /// Publishes a revision, which reaches each node after a random delay.
-    pub fn apply_rules(&mut self, next: Vec<GroupOrder>) {
+    pub fn apply_rules(&mut self, next: Vec<GroupSpec>) {
         self.rules.add(next);
         let revision = self.rules.newest();
-        let slowest = self.dice.pick(&[TTL / 30, TTL / 3, 3 * TTL, 10 * TTL]).unwrap_or(TTL);
+        let slowest = self.rng.pick(&[TTL / 30, TTL / 3, 3 * TTL, 10 * TTL]).unwrap_or(TTL);
         for node in 0..self.nodes.len() {
-            let delay = self.dice.below(slowest);
+            let delay = self.rng.below(slowest);
             self.after(delay, Event::Rules(node, revision));
         }
     }
 
     /// Lets a node that was cut off catch up.
-    pub(super) fn hear_of_newest_rules(&mut self, node: usize) {
-        let (delay, revision) = (self.dice.below(TTL), self.rules.newest());
+    pub(super) fn catch_up_rules(&mut self, node: usize) {
+        let (delay, revision) = (self.rng.below(TTL), self.rules.newest());
         self.after(delay, Event::Rules(node, revision));
     }
 
     /// Delivers a revision to the worker of `node`, which forwards it to the guard.
-    pub(super) fn hear_rules(&mut self, node: usize, revision: usize) {
-        if self.nodes[node].has_worker() && !self.deaf.contains(&node) && revision > self.nodes[node].revision {
+    pub(super) fn receive_rules(&mut self, node: usize, revision: usize) {
+        if self.nodes[node].has_worker() && !self.raft_partitioned.contains(&node) && revision > self.nodes[node].revision {
             self.nodes[node].revision = revision;
-            if self.dice.chance(50) {
-                self.tell_rules_without_interface(node);
+            if self.rng.chance(50) {
+                self.send_groups_without_interface(node);
             } else {
-                self.tell_rules(node);
+                self.send_groups(node);
             }
         }
     }
 
     /// Sends the worker's current groups to its guard.
-    pub fn tell_rules(&mut self, node: usize) {
-        let orders = self.rules.at(self.nodes[node].revision).to_vec();
-        self.input(node, LeaseEvent::Groups(orders));
+    pub fn send_groups(&mut self, node: usize) {
+        let specs = self.rules.at(self.nodes[node].revision).to_vec();
+        self.input(node, LeaseEvent::Groups(specs));
     }
 
     /// Like [`Self::send_groups`], but one group's interface is missing, so this node is not its
     /// candidate.
-    fn tell_rules_without_interface(&mut self, node: usize) {
-        let mut orders = self.rules.at(self.nodes[node].revision).to_vec();
+    fn send_groups_without_interface(&mut self, node: usize) {
+        let mut specs = self.rules.at(self.nodes[node].revision).to_vec();
         let me = self.nodes[node].id;
-        let lacking = self.dice.below(orders.len() as u64) as usize;
-        orders.iter_mut().skip(lacking).take(1).for_each(|order| order.candidates.retain(|candidate| *candidate != me));
-        self.input(node, LeaseEvent::Groups(orders));
+        let lacking = self.rng.below(specs.len() as u64) as usize;
+        specs.iter_mut().skip(lacking).take(1).for_each(|order| order.candidates.retain(|candidate| *candidate != me));
+        self.input(node, LeaseEvent::Groups(specs));
     }
 }
 
-fn one_of<'a>(orders: &'a mut [GroupOrder], dice: &mut Dice) -> Option<&'a mut GroupOrder> {
-    let at = dice.below(orders.len() as u64) as usize;
-    orders.get_mut(at)
+fn one_of<'a>(specs: &'a mut [GroupSpec], rng: &mut SimRng) -> Option<&'a mut GroupSpec> {
+    let at = rng.below(specs.len() as u64) as usize;
+    specs.get_mut(at)
 }
 
 /// Renames a group, splits one, or moves an address to another group. A group left empty is
 /// removed.
-fn move_addresses(orders: &mut Vec<GroupOrder>, dice: &mut Dice) {
+fn move_addresses(specs: &mut Vec<GroupSpec>, rng: &mut SimRng) {
     let free: Vec<VipName> =
-        NAMES.iter().map(|free| name(free)).filter(|free| orders.iter().all(|order| order.group.name != *free)).collect();
-    let fresh = free.get(dice.below(free.len() as u64) as usize).cloned();
-    let kind = dice.below(3);
-    let other = dice.below(orders.len() as u64) as usize;
-    let Some(from) = one_of(orders, dice) else { return };
+        NAMES.iter().map(|free| name(free)).filter(|free| specs.iter().all(|order| order.group.name != *free)).collect();
+    let fresh = free.get(rng.below(free.len() as u64) as usize).cloned();
+    let kind = rng.below(3);
+    let other = rng.below(specs.len() as u64) as usize;
+    let Some(from) = one_of(specs, rng) else { return };
     let Some(moved) = from.group.addresses.first().copied() else { return };
     match (kind, fresh) {
         (0, Some(fresh)) => from.group.name = fresh,
@@ -219,12 +219,12 @@ fn move_addresses(orders: &mut Vec<GroupOrder>, dice: &mut Dice) {
             let mut split = from.clone();
             from.group.addresses.remove(&moved);
             (split.group.name, split.group.addresses) = (fresh, [moved].into());
-            orders.push(split);
+            specs.push(split);
         }
         _ => {
             from.group.addresses.remove(&moved);
-            orders[other].group.addresses.insert(moved);
-            orders.retain(|order| !order.group.addresses.is_empty());
+            specs[other].group.addresses.insert(moved);
+            specs.retain(|order| !order.group.addresses.is_empty());
         }
     }
 }

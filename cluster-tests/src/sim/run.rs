@@ -1,10 +1,10 @@
 //! Runs one seed: a fault phase, healing, and then timed takeovers under good conditions.
 
 use super::{
-    Nanos, Options, TTL, Violated,
-    dice::Dice,
+    Nanos, Options, TTL, ViolationReport,
+    rng::SimRng,
     network::Network,
-    rules::some_groups,
+    rules::random_groups,
     world::{Event, World},
 };
 use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
@@ -22,7 +22,7 @@ const HOLDER_WITHIN_TTLS_AFTER_FAILURES: u64 = 14;
 
 /// The statistics of one run.
 #[derive(Clone, Debug, Default)]
-pub struct Findings {
+pub struct RunStats {
     /// Events handled.
     pub steps: u64,
     /// Addresses added during the fault phase.
@@ -43,35 +43,35 @@ pub struct Findings {
 #[derive(Clone, Debug)]
 pub enum Failure {
     /// A safety violation.
-    Unsafe(Violated),
+    Unsafe(ViolationReport),
     /// A liveness failure, with a description of what was awaited.
     NoHolder(&'static str),
 }
 
-pub fn run_seed(seed: u64, options: Options) -> Result<Findings, Failure> {
+pub fn run_seed(seed: u64, options: Options) -> Result<RunStats, Failure> {
     run_world(&mut random_world(seed, options))
 }
 
-pub fn run_world(world: &mut World) -> Result<Findings, Failure> {
+pub fn run_world(world: &mut World) -> Result<RunStats, Failure> {
     let options = world.options;
     chaos(world)?;
     let installs = world.takeovers.len() as u64;
-    let mut findings = Findings { installs, ..Findings::default() };
+    let mut stats = RunStats { installs, ..RunStats::default() };
     let healing_began = world.now;
     heal(world);
     let bound = if options.kernel_failures { HOLDER_WITHIN_TTLS_AFTER_FAILURES } else { HOLDER_WITHIN_TTLS };
     all_held(world, None, bound, "a holder after healing")?;
-    findings.healed = world.now - healing_began;
-    findings.takeover = measure_takeover(world)?;
-    findings.handover = measure_handover(world)?;
-    findings.steps = world.steps;
-    findings.revisions = world.rules.newest() as u64;
-    findings.log_entries = (0..world.nodes.len()).map(|node| world.log.len(node) as u64).max().unwrap_or(0);
-    Ok(findings)
+    stats.healed = world.now - healing_began;
+    stats.takeover = measure_takeover(world)?;
+    stats.handover = measure_handover(world)?;
+    stats.steps = world.steps;
+    stats.revisions = world.rules.newest() as u64;
+    stats.log_entries = (0..world.nodes.len()).map(|node| world.log.len(node) as u64).max().unwrap_or(0);
+    Ok(stats)
 }
 
 /// Runs only the fault phase, to search for violations. Returns the number of steps.
-pub fn run_chaos(seed: u64, options: Options) -> Result<u64, Violated> {
+pub fn run_chaos(seed: u64, options: Options) -> Result<u64, ViolationReport> {
     let mut world = random_world(seed, options);
     match chaos(&mut world) {
         Err(Failure::Unsafe(found)) => Err(found),
@@ -80,53 +80,53 @@ pub fn run_chaos(seed: u64, options: Options) -> Result<u64, Violated> {
 }
 
 pub fn random_world(seed: u64, options: Options) -> World {
-    let mut dice = Dice::new(seed);
-    let count = dice.between(3, 6) as usize;
-    let voters: BTreeSet<NodeId> = (0..dice.between(3, 5).min(count as u64)).map(NodeId).collect();
-    let groups = some_groups(count, &mut dice);
-    let liar = dice.below(voters.len() as u64) as usize;
-    let mut world = World::new(count, vec![voters], groups, options, dice);
+    let mut rng = SimRng::new(seed);
+    let count = rng.between(3, 6) as usize;
+    let voters: BTreeSet<NodeId> = (0..rng.between(3, 5).min(count as u64)).map(NodeId).collect();
+    let groups = random_groups(count, &mut rng);
+    let liar = rng.below(voters.len() as u64) as usize;
+    let mut world = World::new(count, vec![voters], groups, options, rng);
     world.liar = options.lying_voter.then_some(liar);
     // At this latency six addresses take longer than the default reserve.
-    let pace = if world.dice.chance(300) { TTL / 75 } else { 0 };
-    world.nodes.iter_mut().for_each(|node| node.kernel.pace = pace);
+    let pace = if world.rng.chance(300) { TTL / 75 } else { 0 };
+    world.nodes.iter_mut().for_each(|node| node.kernel.per_address_latency = pace);
     world
 }
 
 fn chaos(world: &mut World) -> Result<(), Failure> {
     let end = world.now + world.options.chaos_ttls * TTL;
-    let between_mishaps = world.dice.pick(&[TTL / 8, TTL / 3, TTL, 3 * TTL]).unwrap_or(TTL);
-    let between_raft = world.dice.pick(&[TTL / 40, TTL / 10, TTL / 3]).unwrap_or(TTL);
-    world.elections = world.dice.pick(&[0, 1, 5]).unwrap_or(1);
-    if world.dice.chance(500) {
-        world.network.late();
+    let fault_interval = world.rng.pick(&[TTL / 8, TTL / 3, TTL, 3 * TTL]).unwrap_or(TTL);
+    let between_raft = world.rng.pick(&[TTL / 40, TTL / 10, TTL / 3]).unwrap_or(TTL);
+    world.elections = world.rng.pick(&[0, 1, 5]).unwrap_or(1);
+    if world.rng.chance(500) {
+        world.network.add_stragglers();
     }
-    let (mut mishap, mut raft) = (2 * TTL, TTL);
+    let (mut next_fault, mut raft) = (2 * TTL, TTL);
     while world.now < end {
-        world.run_until(mishap.min(raft));
-        safe(world)?;
-        if world.now >= mishap {
-            world.mishap();
-            mishap += world.dice.below(2 * between_mishaps) + 1;
+        world.run_until(next_fault.min(raft));
+        check_safety(world)?;
+        if world.now >= next_fault {
+            world.inject_fault();
+            next_fault += world.rng.below(2 * fault_interval) + 1;
         }
         if world.now >= raft {
             if world.options.changes {
-                world.raft_work();
+                world.raft_step();
             }
-            raft += world.dice.below(2 * between_raft) + 1;
+            raft += world.rng.below(2 * between_raft) + 1;
         }
     }
-    safe(world)
+    check_safety(world)
 }
 
-fn safe(world: &World) -> Result<(), Failure> {
+fn check_safety(world: &World) -> Result<(), Failure> {
     world.violation.clone().map_or(Ok(()), |found| Err(Failure::Unsafe(found)))
 }
 
 /// Removes all faults and lets Raft settle.
 fn heal(world: &mut World) {
     world.network = Network::calm();
-    world.deaf.clear();
+    world.raft_partitioned.clear();
     world.options.kernel_failures = false;
     let nodes = world.nodes.len();
     for node in 0..nodes {
@@ -136,7 +136,7 @@ fn heal(world: &mut World) {
         }
         world.start_guard(node);
         if let Some(guard) = world.nodes[node].guard.as_mut() {
-            guard.leases.set_timing(LeaseTiming::of(Duration::from_nanos(TTL)));
+            guard.leases.set_timing(LeaseTiming::from_ttl(Duration::from_nanos(TTL)));
         }
     }
     // Workers start within half a TTL, and retiring holders have released by then.
@@ -153,8 +153,8 @@ fn heal(world: &mut World) {
     for node in 0..nodes {
         world.nodes[node].revision = world.rules.newest();
         let groups = world.rules.at(world.rules.newest()).to_vec();
-        let well = LeaseEvent::Fitness(BTreeMap::new());
-        for input in [LeaseEvent::Return, LeaseEvent::Groups(groups), LeaseEvent::Ready(true), well, LeaseEvent::Tended(true)] {
+        let healthy = LeaseEvent::Fitness(BTreeMap::new());
+        for input in [LeaseEvent::Resume, LeaseEvent::Groups(groups), LeaseEvent::Ready(true), healthy, LeaseEvent::WorkerAlive(true)] {
             world.input(node, input);
         }
     }
@@ -206,7 +206,7 @@ fn all_held(world: &mut World, not_on: Option<usize>, ttls: u64, what: &'static 
     let addresses = world.rules.addresses();
     while world.now < start + ttls * TTL {
         world.run_until(world.now + TTL / 1000);
-        safe(world)?;
+        check_safety(world)?;
         if addresses.iter().all(|address| world.holders_of(*address).iter().any(|holder| Some(*holder) != not_on)) {
             return Ok(world.now - start);
         }
@@ -237,15 +237,15 @@ fn measure_handover(world: &mut World) -> Result<Option<Nanos>, Failure> {
     let Some(holder) = settled_holder(world)? else { return Ok(None) };
     let names = world.rules.at(world.rules.newest()).iter().map(|order| (order.group.name.clone(), Fitness(300)));
     let unfit = LeaseEvent::Fitness(names.collect());
-    let unfit = if world.dice.chance(500) { LeaseEvent::Ready(false) } else { unfit };
+    let unfit = if world.rng.chance(500) { LeaseEvent::Ready(false) } else { unfit };
     world.input(holder, unfit);
     all_held(world, Some(holder), 3, "a holder after a handover").map(Some)
 }
 
 /// A holder, at a random moment after the cluster has been stable for a while.
 fn settled_holder(world: &mut World) -> Result<Option<usize>, Failure> {
-    let rest = 13 * TTL + world.dice.below(TTL);
+    let rest = 13 * TTL + world.rng.below(TTL);
     world.run_until(world.now + rest);
-    safe(world)?;
+    check_safety(world)?;
     Ok(world.holders().first().copied())
 }

@@ -1,15 +1,15 @@
 //! The simulated cluster and its event queue.
 
 use super::{
-    Nanos, Options, TTL, Violated, Violation,
-    dice::Dice,
+    Nanos, Options, TTL, ViolationReport, Violation,
+    rng::SimRng,
     liar::LIAR,
     log::{Entry, MembershipLog, Sets, membership_of},
     network::Network,
-    node::{DriftingClock, Node, listens_at},
+    node::{DriftingClock, Node, guard_address},
     rules::Rules,
 };
-use lvs_vip::{guard::{leases::LeaseEvent, protocol::GroupOrder}, lease::LeaseMessage};
+use lvs_vip::{guard::{leases::LeaseEvent, protocol::GroupSpec}, lease::LeaseMessage};
 use lvs_model::{NodeId, LeaseMembership};
 use std::{
     cmp::Reverse,
@@ -42,7 +42,7 @@ pub enum Event {
     /// The guard's kernel request completes.
     KernelDone(usize, u64),
     /// The guard's fence update with this sequence number completes.
-    FenceIs(usize, u64, u64),
+    FenceUpdated(usize, u64, u64),
     /// This worker start completes and initialises the guard.
     WorkerUp(usize, u64),
     /// A configuration revision reaches the worker.
@@ -82,7 +82,7 @@ impl Ord for Due {
 #[derive(Debug)]
 pub struct World {
     pub now: Nanos,
-    pub dice: Dice,
+    pub rng: SimRng,
     pub network: Network,
     pub log: MembershipLog,
     pub rules: Rules,
@@ -92,19 +92,19 @@ pub struct World {
     pub steps: u64,
     pub options: Options,
     /// The first violation.
-    pub violation: Option<Violated>,
+    pub violation: Option<ViolationReport>,
     /// The time and node of every address install.
     pub takeovers: Vec<(Nanos, usize)>,
     /// The lying voter, if any.
     pub liar: Option<usize>,
     /// Nodes cut off from Raft while their guards still communicate.
-    pub deaf: BTreeSet<usize>,
+    pub raft_partitioned: BTreeSet<usize>,
     /// Percentage of Raft actions that are elections.
     pub elections: u64,
     /// Selects datagrams to hold back, for scripted tests.
-    pub swallow: Option<fn(usize, usize, &LeaseMessage) -> bool>,
+    pub intercept: Option<fn(usize, usize, &LeaseMessage) -> bool>,
     /// The held-back datagrams, which the test delivers later.
-    pub swallowed: Vec<Event>,
+    pub intercepted: Vec<Event>,
     queue: BinaryHeap<Reverse<Due>>,
     order: u64,
 }
@@ -112,16 +112,16 @@ pub struct World {
 impl World {
     /// Starts `nodes` nodes at time 0 on a fault-free network, with the initial `voters` and
     /// `rules`.
-    pub fn new(nodes: usize, voters: Sets, rules: Vec<GroupOrder>, options: Options, mut dice: Dice) -> Self {
+    pub fn new(nodes: usize, voters: Sets, rules: Vec<GroupSpec>, options: Options, mut rng: SimRng) -> Self {
         let make = |id| {
-            let clock = DriftingClock::new(0, dice.below(1_000 * TTL), dice.between(995_000, 1_005_000));
+            let clock = DriftingClock::new(0, rng.below(1_000 * TTL), rng.between(995_000, 1_005_000));
             Node::new(id, clock)
         };
         let nodes: Vec<Node> = (0..nodes).map(make).collect();
         let log = MembershipLog::new(nodes.len(), voters, 2 * TTL, options.log);
         let mut world = Self {
             now: 0,
-            dice,
+            rng,
             network: Network::calm(),
             log,
             rules: Rules::new(rules),
@@ -131,10 +131,10 @@ impl World {
             violation: None,
             takeovers: Vec::new(),
             liar: None,
-            deaf: BTreeSet::new(),
+            raft_partitioned: BTreeSet::new(),
             elections: 5,
-            swallow: None,
-            swallowed: Vec::new(),
+            intercept: None,
+            intercepted: Vec::new(),
             queue: BinaryHeap::new(),
             order: 0,
         };
@@ -156,23 +156,23 @@ impl World {
             let Some(Reverse(due)) = self.queue.pop() else { break };
             self.now = due.at;
             self.steps += 1;
-            self.happen(due.event);
+            self.handle(due.event);
         }
         self.now = self.now.max(end);
     }
 
     /// Records a violation, unless there already is one.
-    pub(super) fn violated(&mut self, what: Violation, nodes: Vec<usize>, address: IpAddr) {
+    pub(super) fn report_violation(&mut self, what: Violation, nodes: Vec<usize>, address: IpAddr) {
         if self.violation.is_none() {
-            self.violation = Some(Violated { what, at: self.now, nodes, address, steps: self.steps });
+            self.violation = Some(ViolationReport { kind: what, at: self.now, nodes, address, steps: self.steps });
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Arrive { to, from, message } => {
                 self.check_overdue(to);
-                self.input(to, LeaseEvent::Heard { from, source: listens_at(from), messages: vec![message] });
+                self.input(to, LeaseEvent::Received { from, source: guard_address(from), messages: vec![message] });
             }
             Event::For { node, incarnation, input } => {
                 if self.runs(node, incarnation) {
@@ -184,13 +184,13 @@ impl World {
                 if self.runs(node, incarnation)
                     && self.nodes[node].guard.as_ref().is_some_and(|guard| guard.tick_at == Some(self.now))
                 {
-                    self.go_on(node);
+                    self.run_guard(node);
                 }
             }
             Event::KernelDone(node, incarnation) => self.kernel_done(node, incarnation),
-            Event::FenceIs(node, incarnation, change) => self.fence_is(node, incarnation, change),
+            Event::FenceUpdated(node, incarnation, change) => self.fence_updated(node, incarnation, change),
             Event::WorkerUp(node, start) => self.worker_up(node, start),
-            Event::Rules(node, revision) => self.hear_rules(node, revision),
+            Event::Rules(node, revision) => self.receive_rules(node, revision),
             Event::Start(node) => self.start_guard(node),
             Event::Stop(node, incarnation) => self.end_guard(node, incarnation),
             Event::Resume(node) => self.resume(node),
@@ -206,15 +206,15 @@ impl World {
         if self.nodes[node].guard.is_some() {
             return;
         }
-        let lost = if self.dice.chance(100) { self.dice.below(20 * TTL) } else { 0 };
+        let lost = if self.rng.chance(100) { self.rng.below(20 * TTL) } else { 0 };
         let (now, options) = (self.now, self.options);
         self.nodes[node].start_guard(now, lost, &options);
         // Kernels before 5.18 cannot tag addresses, and a power loss may lose the list of them. The
         // guard then finds nothing.
-        if options.product.removal_at_start && self.dice.chance(700) {
+        if options.product.removal_at_start && self.rng.chance(700) {
             self.nodes[node].kernel.clear();
         }
-        let delay = self.dice.below(TTL / 2);
+        let delay = self.rng.below(TTL / 2);
         self.start_worker(node, delay);
     }
 
@@ -229,7 +229,7 @@ impl World {
         self.nodes[node].worker = false;
         self.log.crashed(node);
         if down > WORKER_GRACE {
-            self.for_guard(node, WORKER_GRACE, LeaseEvent::Tended(false));
+            self.schedule_input(node, WORKER_GRACE, LeaseEvent::WorkerAlive(false));
         }
         self.start_worker(node, down);
     }
@@ -240,19 +240,19 @@ impl World {
         }
         self.nodes[node].worker = true;
         let membership = self.log.effective(node);
-        let members = self.nodes.iter().map(|member| (member.id, listens_at(member.id))).collect();
+        let members = self.nodes.iter().map(|member| (member.id, guard_address(member.id))).collect();
         for input in
-            [LeaseEvent::Members(members), LeaseEvent::Return, LeaseEvent::Membership(membership), LeaseEvent::Tended(true)]
+            [LeaseEvent::Members(members), LeaseEvent::Resume, LeaseEvent::Membership(membership), LeaseEvent::WorkerAlive(true)]
         {
             self.input(node, input);
         }
-        self.tell_rules(node);
+        self.send_groups(node);
         self.input(node, LeaseEvent::Ready(true));
-        self.hear_of_newest_rules(node);
+        self.catch_up_rules(node);
     }
 
     /// Schedules input for the current guard incarnation.
-    pub fn for_guard(&mut self, node: usize, delay: Nanos, input: LeaseEvent) {
+    pub fn schedule_input(&mut self, node: usize, delay: Nanos, input: LeaseEvent) {
         if let Some(incarnation) = self.nodes[node].guard.as_ref().map(|guard| guard.incarnation) {
             self.after(delay, Event::For { node, incarnation, input });
         }
@@ -260,15 +260,15 @@ impl World {
 
     /// Kills the guard and the worker. With `power`, the kernel state is lost too.
     pub fn crash(&mut self, node: usize, power: bool) {
-        self.done_for_the_dead(node);
+        self.finish_orphaned_request(node);
         self.nodes[node].guard = None;
         self.nodes[node].worker = false;
         self.nodes[node].worker_starts += 1;
         self.log.crashed(node);
         if power {
             self.nodes[node].kernel.clear();
-            let rate = self.dice.between(995_000, 1_005_000);
-            self.nodes[node].clock = DriftingClock::new(self.now, self.dice.below(TTL), rate);
+            let rate = self.rng.between(995_000, 1_005_000);
+            self.nodes[node].clock = DriftingClock::new(self.now, self.rng.below(TTL), rate);
         }
     }
 
@@ -281,7 +281,7 @@ impl World {
             return self.after(TTL / 30, Event::Stop(node, incarnation));
         }
         let left = self.nodes[node].guard.as_ref().map(|guard| guard.leases.places()).unwrap_or_default();
-        self.take_off(node, &left);
+        self.remove_addresses(node, &left);
         self.crash(node, false);
     }
 
@@ -299,16 +299,16 @@ impl World {
         let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.paused) else { return };
         guard.paused = false;
         guard.steady_since = now;
-        self.go_on(node);
+        self.run_guard(node);
     }
 
     /// Queues input for the guard, and runs it if it is not paused.
     pub fn input(&mut self, node: usize, input: LeaseEvent) {
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
-        if guard.inbox.len() < SOCKET_DEPTH || !matches!(input, LeaseEvent::Heard { .. }) {
+        if guard.inbox.len() < SOCKET_DEPTH || !matches!(input, LeaseEvent::Received { .. }) {
             guard.inbox.push_back(input);
         }
-        self.go_on(node);
+        self.run_guard(node);
     }
 
     /// Sends a datagram from the guard of `from`.
@@ -320,10 +320,10 @@ impl World {
         if to == LIAR {
             return;
         }
-        if self.swallow.is_some_and(|wanted| wanted(from, receiver, &message)) {
-            return self.swallowed.push(Event::Arrive { to: receiver, from: NodeId(from as u64), message });
+        if self.intercept.is_some_and(|wanted| wanted(from, receiver, &message)) {
+            return self.intercepted.push(Event::Arrive { to: receiver, from: NodeId(from as u64), message });
         }
-        for delay in self.network.fate(from, receiver, &mut self.dice) {
+        for delay in self.network.delivery_delays(from, receiver, &mut self.rng) {
             self.after(delay, Event::Arrive { to: receiver, from: NodeId(from as u64), message: message.clone() });
         }
     }
@@ -336,13 +336,13 @@ impl World {
             return false;
         }
         if membership != self.log.effective(node) {
-            if self.options.log.order_of_knowing {
-                if !self.nodes[node].answers() {
+            if self.options.log.guard_learns_first {
+                if !self.nodes[node].is_responsive() {
                     return false;
                 }
                 self.input(node, LeaseEvent::Membership(membership));
             } else {
-                self.tell_late(node, membership);
+                self.send_membership_late(node, membership);
             }
         }
         self.log.store(node, entries);
@@ -350,11 +350,11 @@ impl World {
     }
 
     /// Delays the membership update to the guard, as happens with `guard_learns_first` off.
-    fn tell_late(&mut self, node: usize, membership: LeaseMembership) {
-        let lag = self.dice.below(10 * TTL);
+    fn send_membership_late(&mut self, node: usize, membership: LeaseMembership) {
+        let lag = self.rng.below(10 * TTL);
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
-        guard.told_at = guard.told_at.max(self.now + lag);
-        let delay = guard.told_at - self.now;
-        self.for_guard(node, delay, LeaseEvent::Membership(membership));
+        guard.last_update_at = guard.last_update_at.max(self.now + lag);
+        let delay = guard.last_update_at - self.now;
+        self.schedule_input(node, delay, LeaseEvent::Membership(membership));
     }
 }

@@ -113,22 +113,22 @@ fn with_known_changes(text: &str) -> String {
 
 /// Lists where `current` lacks something that `recorded` has. Extra fields are allowed. `is_same`
 /// compares leaf values.
-pub fn losses(place: &str, recorded: &Value, today: &Value, is_same: fn(&Value, &Value) -> bool) -> Vec<String> {
-    match (recorded, today) {
-        (Value::Object(recorded), Value::Object(today)) => {
-            let of_field = |(key, value)| match today.get(key) {
-                Some(todays) => losses(&format!("{place}.{key}"), value, todays, is_same),
+pub fn losses(place: &str, recorded: &Value, current: &Value, is_same: fn(&Value, &Value) -> bool) -> Vec<String> {
+    match (recorded, current) {
+        (Value::Object(recorded), Value::Object(current)) => {
+            let of_field = |(key, value)| match current.get(key) {
+                Some(current_value) => losses(&format!("{place}.{key}"), value, current_value, is_same),
                 None => vec![format!("{place}.{key} is gone")],
             };
             recorded.iter().flat_map(of_field).collect()
         }
-        (Value::Array(recorded), Value::Array(today)) if recorded.len() == today.len() => recorded
+        (Value::Array(recorded), Value::Array(current)) if recorded.len() == current.len() => recorded
             .iter()
-            .zip(today)
-            .flat_map(|(recorded, today)| losses(&format!("{place}[]"), recorded, today, is_same))
+            .zip(current)
+            .flat_map(|(recorded, current)| losses(&format!("{place}[]"), recorded, current, is_same))
             .collect(),
-        _ if is_same(recorded, today) => Vec::new(),
-        _ => vec![format!("{place} was {recorded} and is {today}")],
+        _ if is_same(recorded, current) => Vec::new(),
+        _ => vec![format!("{place} was {recorded} and is {current}")],
     }
 }
 

@@ -13,7 +13,7 @@ use lvs_worker::{own_counters_task::ZeroCounters, own_vips_task::MoveVip, verify
 use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
 use lvs_dataplane::kernel::sync_message::SyncedConnection;
 use lvs_model::{codec, state::Command};
-use lvs_cluster::{members::{AuthorityKeyOf, CertifyRequest, JoinRequest, SignedJoin}, rpc::{AnswerFrame, Ask, ParcelBody, QuestionFrame, hello::{Hello, Welcome}}, raft::message::{Propose, WhoVotes}};
+use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, JoinRequest, SignedJoin}, rpc::{RpcResponse, Rpc, BulkRequest, RpcRequest, hello::{Hello, Accepted}}, raft::message::{Propose, GetVoters}};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -48,21 +48,21 @@ pub struct Kind {
 pub fn kinds() -> Vec<Kind> {
     let mut kinds = vec![
         generated::<Hello>("hello"),
-        generated::<Welcome>("welcome"),
-        generated::<QuestionFrame>("request-frame"),
-        generated::<AnswerFrame>("response-frame"),
+        generated::<Accepted>("welcome"),
+        generated::<RpcRequest>("request-frame"),
+        generated::<RpcResponse>("response-frame"),
         generated::<Command>("command"),
         generated::<JoinRequest>("join-body"),
         generated::<Vec<SyncedConnection>>("connections"),
         generated::<(ClockStamp, Vec<LeaseMessage>)>("lease"),
     ];
     kinds.extend(topic::<Propose>("propose"));
-    kinds.extend(topic::<WhoVotes>("voters"));
+    kinds.extend(topic::<GetVoters>("voters"));
     kinds.extend(topic::<SignedJoin>("join"));
     kinds.extend(topic::<CertifyRequest>("certify"));
-    kinds.extend(topic::<AuthorityKeyOf>("authority-key"));
-    kinds.extend(topic::<ParcelBody>("parcel"));
-    kinds.extend(topic::<verify::Question>("machine"));
+    kinds.extend(topic::<FetchAuthorityKey>("authority-key"));
+    kinds.extend(topic::<BulkRequest>("parcel"));
+    kinds.extend(topic::<verify::MachineQuery>("machine"));
     kinds.extend(topic::<MoveVip>("switchover"));
     kinds.extend(topic::<ZeroCounters>("zero-counters"));
     // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.
@@ -89,11 +89,11 @@ pub fn record() -> String {
     lines
 }
 
-fn topic<Q: Ask + 'static>(name: &str) -> [Kind; 3] {
+fn topic<Q: Rpc + 'static>(name: &str) -> [Kind; 3] {
     [
         exact(&format!("{name}-topic"), vec![encode(&Q::TOPIC)]),
         generated::<Q>(&format!("{name}-request")),
-        generated::<Q::Answer>(&format!("{name}-response")),
+        generated::<Q::Response>(&format!("{name}-response")),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! Connects to an agent and performs one HTTP exchange.
 
 use super::error::ClientError;
-use crate::MAX_ANSWER_BYTES;
+use crate::MAX_RESPONSE_BYTES;
 use lvs_transport::{certificate::Subject, io::handshake::{self, TlsStream}, tls::Credentials};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
@@ -46,14 +46,14 @@ impl AgentEndpoint {
         match self {
             AgentEndpoint::Socket(socket) => {
                 let stream = UnixStream::connect(socket).await.map_err(|source| match source.kind() {
-                    io::ErrorKind::PermissionDenied => ClientError::NotAllowed(socket.clone()),
+                    io::ErrorKind::PermissionDenied => ClientError::PermissionDenied(socket.clone()),
                     _ => ClientError::NotReachable { socket: socket.clone(), source },
                 })?;
-                over(stream, request).await.map_err(|error| ClientError::Protocol(error.to_string()))?
+                send_request(stream, request).await.map_err(|error| ClientError::Protocol(error.to_string()))?
             }
             AgentEndpoint::Remote(server) => {
                 let stream = server.connect().await?;
-                over(stream, request).await.map_err(|error| server.broken(&error))?
+                send_request(stream, request).await.map_err(|error| server.classify_error(&error))?
             }
         }
     }
@@ -63,24 +63,24 @@ impl RemoteAgent {
     async fn connect(&self) -> Result<TlsStream, ClientError> {
         let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
         // The binary is statically linked, so it resolves only names that libc finds in files.
-        let nameless = |error: io::Error| io::Error::new(error.kind(), format!("{error}; use its IP address instead"));
-        let addresses = lookup_host(&self.name).await.map_err(|error| unreachable(nameless(error)))?;
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
+        let add_hint = |error: io::Error| io::Error::new(error.kind(), format!("{error}; use its IP address instead"));
+        let addresses = lookup_host(&self.name).await.map_err(|error| unreachable(add_hint(error)))?;
+        let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
         for address in addresses.take(MAX_ADDRESSES) {
             match timeout(CONNECT_DEADLINE, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return self.shake_hands(stream).await,
-                Ok(Err(error)) => last = error,
-                Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
+                Ok(Ok(stream)) => return self.tls_handshake(stream).await,
+                Ok(Err(error)) => last_error = error,
+                Err(_) => last_error = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
             }
         }
-        Err(unreachable(last))
+        Err(unreachable(last_error))
     }
 
-    async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream, ClientError> {
+    async fn tls_handshake(&self, stream: TcpStream) -> Result<TlsStream, ClientError> {
         let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
-        let shaken = timeout(CONNECT_DEADLINE, handshake::connect(stream, &self.credentials)).await;
-        let shaken = shaken.map_err(|_| unreachable(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")))?;
-        let (stream, certificate) = shaken.map_err(|error| match error.kind() {
+        let result = timeout(CONNECT_DEADLINE, handshake::connect(stream, &self.credentials)).await;
+        let result = result.map_err(|_| unreachable(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")))?;
+        let (stream, certificate) = result.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => self.not_trusted(error.to_string()),
             _ => unreachable(error),
         })?;
@@ -93,13 +93,13 @@ impl RemoteAgent {
         }
     }
 
-    fn not_trusted(&self, why: String) -> ClientError {
-        ClientError::NotTrusted { server: self.name.clone(), why }
+    fn not_trusted(&self, reason: String) -> ClientError {
+        ClientError::NotTrusted { server: self.name.clone(), reason }
     }
 
     /// Classifies a failed exchange. In TLS 1.3, the client learns only now that the server
     /// rejected its certificate.
-    fn broken(&self, error: &hyper::Error) -> ClientError {
+    fn classify_error(&self, error: &hyper::Error) -> ClientError {
         let mut cause = error.source();
         let io = loop {
             match cause {
@@ -124,24 +124,24 @@ impl RemoteAgent {
 }
 
 /// The outer error is a transport error; the inner one comes from the agent.
-async fn over<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+async fn send_request<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     stream: S,
     request: Request<Full<Bytes>>,
 ) -> Result<Result<Bytes, ClientError>, hyper::Error> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let driver = tokio::spawn(connection);
-    let answer = sender.send_request(request).await?;
-    let code = answer.status();
-    let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
+    let response = sender.send_request(request).await?;
+    let code = response.status();
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     driver.abort();
     Ok(match body {
         Err(error) => Err(ClientError::Protocol(error.to_string())),
         Ok(body) if code == StatusCode::OK => Ok(body.to_bytes()),
-        Ok(body) => Err(refused(code, &body.to_bytes())),
+        Ok(body) => Err(parse_error(code, &body.to_bytes())),
     })
 }
 
-fn refused(code: StatusCode, bytes: &[u8]) -> ClientError {
+fn parse_error(code: StatusCode, bytes: &[u8]) -> ClientError {
     match serde_json::from_slice(bytes) {
         Ok(body) => ClientError::Refused { code: code.as_u16(), body },
         Err(_) => ClientError::Protocol(format!("HTTP status {code} without an error message")),

@@ -15,7 +15,7 @@ pub enum ClientError {
     },
     /// Only root may use the socket.
     #[error("permission denied on the agent's socket {}: run this as root", .0.display())]
-    NotAllowed(PathBuf),
+    PermissionDenied(PathBuf),
     /// The remote agent cannot be reached.
     #[error("cannot reach the agent at {server}: is `[api] listen` set in its agent.toml?")]
     ServerNotReachable {
@@ -24,15 +24,15 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The remote agent's certificate is not trusted, or it does not accept this client's certificate.
-    #[error("TLS authentication with the agent at {server} failed: {why}")]
+    #[error("TLS authentication with the agent at {server} failed: {reason}")]
     NotTrusted {
         server: String,
         /// The side that rejected the certificate, and the reason.
-        why: String,
+        reason: String,
     },
     /// The agent accepted the connection but did not respond.
     #[error("the agent did not respond within {} s", .0.as_secs())]
-    NoAnswer(Duration),
+    Timeout(Duration),
     /// The response does not follow the protocol.
     #[error("invalid response from the agent: {0}")]
     Protocol(String),

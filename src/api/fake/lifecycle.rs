@@ -1,7 +1,7 @@
 //! Fake upgrade, backup and recovery: a fully upgraded cluster with quorum.
 
 use super::Fake;
-use crate::{AdminError, BackupAnswer, FinishAnswer, LifecycleAdmin, RecoverAnswer, UpgradeStatus};
+use crate::{AdminError, BackupResponse, FinishResponse, LifecycleAdmin, RecoverResponse, UpgradeStatus};
 use lvs_cluster::members::Backup;
 use lvs_model::Level;
 use async_trait::async_trait;
@@ -13,21 +13,21 @@ impl LifecycleAdmin for Fake {
     }
 
     async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
-        self.inside()?;
+        self.require_cluster()?;
         Ok(UpgradeStatus { level: Level::MAX, max_level: Level::MAX, nodes: Vec::new() })
     }
 
-    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError> {
-        self.inside()?;
-        Ok(FinishAnswer { level: Level::MAX, changed: false })
+    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
+        self.require_cluster()?;
+        Ok(FinishResponse { level: Level::MAX, changed: false })
     }
 
-    async fn backup(&self) -> Result<BackupAnswer, AdminError> {
-        self.inside()?;
-        Ok(BackupAnswer::new(b"secret", true))
+    async fn backup(&self) -> Result<BackupResponse, AdminError> {
+        self.require_cluster()?;
+        Ok(BackupResponse::new(b"secret", true))
     }
 
-    async fn recover(&self, _backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {
+    async fn recover(&self, _backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
         Err(AdminError::Refused("the cluster has a quorum".to_owned()))
     }
 }

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::SecurityAdmin;
-use crate::{ApplyRequest, Client, ClientError, IdentityRequest, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
+use crate::{ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::tls::{Presented, Trust};
+use lvs_transport::tls::{TlsIdentity, Trust};
 use lvs_model::{Access, Role, Roles};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -17,16 +17,16 @@ async fn start(fake: &Arc<Fake>) -> SocketAddr {
     address
 }
 
-fn client(address: SocketAddr, presented: Option<Presented>, trusts: &Fake) -> Client {
+fn client(address: SocketAddr, presented: Option<TlsIdentity>, trusts: &Fake) -> Client {
     let credentials = Credentials::new(presented, Trust::Authorities(vec![trusts.authority.certificate().to_vec()])).unwrap();
     Client::remote(RemoteAgent { name: address.to_string(), credentials })
 }
 
 /// Creates a one-hour certificate from this cluster's CA, issued `ago` in the past.
-fn certificate(fake: &Fake, name: &str, access: Access, ago: Duration) -> Presented {
+fn certificate(fake: &Fake, name: &str, access: Access, ago: Duration) -> TlsIdentity {
     let (lifetime, now) = (Duration::from_secs(3600), BootClock.unix_now() - ago);
-    let (leaf, key) = fake.authority.make_identity("c1", &name.parse().unwrap(), access, lifetime, now).unwrap();
-    Presented { chain: vec![leaf.der], key }
+    let (leaf, key) = fake.authority.issue_identity("c1", &name.parse().unwrap(), access, lifetime, now).unwrap();
+    TlsIdentity { chain: vec![leaf.der], key }
 }
 
 /// Creates a client with a registered identity.
@@ -34,16 +34,16 @@ async fn registered(fake: &Fake, address: SocketAddr, name: &str, access: Access
     client(address, Some(identity(fake, name, access).await), fake)
 }
 
-async fn identity(fake: &Fake, name: &str, access: Access) -> Presented {
+async fn identity(fake: &Fake, name: &str, access: Access) -> TlsIdentity {
     let request = IdentityRequest { name: name.parse().unwrap(), access, ttl_s: 3600 };
-    let bundle = fake.make_identity(request).await.unwrap().bundle;
+    let bundle = fake.create_identity(request).await.unwrap().bundle;
     // Concurrent tests use the same identity name.
     let file = std::env::temp_dir().join(format!("lvs-agent-{}-{name}-{:x}.pem", std::process::id(), rand::random::<u64>()));
     std::fs::write(&file, bundle).unwrap();
     let (mut chain, key) = lvs_transport::io::files::external(&file, &file).unwrap();
     std::fs::remove_file(&file).unwrap();
     chain.truncate(1);
-    Presented { chain, key }
+    TlsIdentity { chain, key }
 }
 
 fn apply_request(text: &str) -> ApplyRequest {
@@ -54,16 +54,16 @@ fn token_request() -> TokenRequest {
     TokenRequest { ttl_s: 3600, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() }
 }
 
-fn refusal<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> (u16, String) {
-    match answer.unwrap_err() {
+fn refusal<T: std::fmt::Debug>(response: Result<T, ClientError>) -> (u16, String) {
+    match response.unwrap_err() {
         ClientError::Refused { code, body } => (code, body.error),
         other => panic!("{other}"),
     }
 }
 
-fn distrust<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> String {
-    match answer.unwrap_err() {
-        ClientError::NotTrusted { why, .. } => why,
+fn trust_error<T: std::fmt::Debug>(response: Result<T, ClientError>) -> String {
+    match response.unwrap_err() {
+        ClientError::NotTrusted { reason, .. } => reason,
         other => panic!("{other}"),
     }
 }
@@ -72,19 +72,19 @@ fn distrust<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> String {
 async fn read_only_identity_cannot_change() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
-    let looker = registered(&fake, address, "grafana", Access::ReadOnly).await;
-    assert!(looker.status().await.unwrap().cluster.is_some());
-    assert_eq!(looker.version().await.unwrap(), Version::this());
-    assert!(looker.export().await.unwrap().contains("revision 0"));
-    let (code, why) = refusal(looker.apply(&apply_request(WEB)).await);
-    assert_eq!((code, why.contains("grafana has read-only access")), (403, true), "{why}");
+    let reader = registered(&fake, address, "grafana", Access::ReadOnly).await;
+    assert!(reader.status().await.unwrap().cluster.is_some());
+    assert_eq!(reader.version().await.unwrap(), Version::current());
+    assert!(reader.export().await.unwrap().contains("revision 0"));
+    let (code, reason) = refusal(reader.apply(&apply_request(WEB)).await);
+    assert_eq!((code, reason.contains("grafana has read-only access")), (403, true), "{reason}");
     assert_eq!(fake.rules.lock().unwrap().0, 0);
-    assert_eq!(refusal(looker.make_token(&token_request()).await).0, 403);
-    assert_eq!(refusal(looker.tokens().await).0, 403);
-    assert_eq!(refusal(looker.identities().await).0, 403);
-    assert_eq!(refusal(looker.remove_node(&"r3".parse().unwrap()).await).0, 403);
-    assert_eq!(refusal(looker.allow_node(&"r3".parse().unwrap()).await).0, 403);
-    assert_eq!(refusal(looker.leave(&LeaveRequest::default()).await).0, 403);
+    assert_eq!(refusal(reader.create_token(&token_request()).await).0, 403);
+    assert_eq!(refusal(reader.tokens().await).0, 403);
+    assert_eq!(refusal(reader.identities().await).0, 403);
+    assert_eq!(refusal(reader.remove_node(&"r3".parse().unwrap()).await).0, 403);
+    assert_eq!(refusal(reader.allow_node(&"r3".parse().unwrap()).await).0, 403);
+    assert_eq!(refusal(reader.leave(&LeaveRequest::default()).await).0, 403);
     assert!(fake.tokens().await.unwrap().is_empty());
 }
 
@@ -109,12 +109,12 @@ async fn remote_admin_cannot_use_local_only_routes() {
     let address = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     assert_eq!(admin.apply(&apply_request(WEB)).await.unwrap().revision, 1);
-    let token = admin.make_token(&token_request()).await.unwrap();
+    let token = admin.create_token(&token_request()).await.unwrap();
     admin.revoke_token(token.status.id).await.unwrap();
     assert_eq!(refusal(admin.revoke_token(token.status.id).await).0, 409);
     admin.remove_node(&"r3".parse().unwrap()).await.unwrap();
     admin.allow_node(&"r3".parse().unwrap()).await.unwrap();
-    let request = JoinOrder { seeds: vec!["10.0.0.11:7400".parse().unwrap()], token: None };
+    let request = JoinClusterRequest { seeds: vec!["10.0.0.11:7400".parse().unwrap()], token: None };
     assert_eq!(refusal(admin.join(&request).await).0, 403);
     assert_eq!(refusal(admin.leave(&LeaveRequest::default()).await).0, 403);
     assert_eq!(refusal(admin.withdraw().await).0, 403);
@@ -130,8 +130,8 @@ async fn revocation_applies_to_the_next_request() {
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     admin.status().await.unwrap();
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
-    let (code, why) = refusal(admin.status().await);
-    assert_eq!((code, why.as_str()), (403, "the certificate of ann was revoked"));
+    let (code, reason) = refusal(admin.status().await);
+    assert_eq!((code, reason.as_str()), (403, "the certificate of ann was revoked"));
     // Signed by the CA, but not registered.
     let unknown = client(address, Some(certificate(&fake, "bob", Access::Admin, Duration::ZERO)), &fake);
     assert_eq!(refusal(unknown.status().await).0, 403);
@@ -141,15 +141,15 @@ async fn revocation_applies_to_the_next_request() {
 async fn missing_certificate_gets_401_with_a_hint() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
-    let stranger = client(address, None, &fake);
-    for (code, why) in [
-        refusal(stranger.status().await),
-        refusal(stranger.version().await),
-        refusal(stranger.leave(&LeaveRequest::default()).await),
-        refusal(stranger.apply(&apply_request(&"x".repeat(1 << 20))).await),
+    let anonymous = client(address, None, &fake);
+    for (code, reason) in [
+        refusal(anonymous.status().await),
+        refusal(anonymous.version().await),
+        refusal(anonymous.leave(&LeaveRequest::default()).await),
+        refusal(anonymous.apply(&apply_request(&"x".repeat(1 << 20))).await),
     ] {
         assert_eq!(code, 401);
-        assert!(why.contains("lvs-agent identity create"), "{why}");
+        assert!(reason.contains("lvs-agent identity create"), "{reason}");
     }
 }
 
@@ -158,14 +158,14 @@ async fn both_sides_reject_another_clusters_certificate() {
     let (fake, other) = (Arc::new(Fake::default()), Fake::default());
     let address = start(&fake).await;
     let foreign = client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
-    let why = distrust(foreign.status().await);
-    assert!(why.contains("refuses our certificate"), "{why}");
+    let reason = trust_error(foreign.status().await);
+    assert!(reason.contains("refuses our certificate"), "{reason}");
     let misled = client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), &other);
-    let why = distrust(misled.status().await);
-    assert!(why.contains("another cluster's CA"), "{why}");
+    let reason = trust_error(misled.status().await);
+    assert!(reason.contains("another cluster's CA"), "{reason}");
     let late = client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::from_secs(7200))), &fake);
-    let why = distrust(late.status().await);
-    assert!(why.contains("expired"), "{why}");
+    let reason = trust_error(late.status().await);
+    assert!(reason.contains("expired"), "{reason}");
 }
 
 #[tokio::test]
@@ -181,9 +181,9 @@ async fn oversized_body_gets_413() {
 async fn connection_failures_are_not_trust_errors() {
     let fake = Fake::default();
     // Bound but not listening, so that no other test takes the port.
-    let nobody = tokio::net::TcpSocket::new_v4().unwrap();
-    nobody.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = nobody.local_addr().unwrap();
+    let unlistened = tokio::net::TcpSocket::new_v4().unwrap();
+    unlistened.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = unlistened.local_addr().unwrap();
     assert!(matches!(client(address, None, &fake).status().await, Err(ClientError::ServerNotReachable { .. })));
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
@@ -195,21 +195,21 @@ async fn connection_failures_are_not_trust_errors() {
 async fn slow_clients_are_disconnected() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
-    let begun = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let mut idle = TcpStream::connect(address).await.unwrap();
-    let mut answer = Vec::new();
-    let _ = idle.read_to_end(&mut answer).await;
-    assert_eq!(answer, b"", "no response without a handshake");
-    assert!(begun.elapsed() >= HANDSHAKE_DEADLINE, "{:?}", begun.elapsed());
+    let mut response = Vec::new();
+    let _ = idle.read_to_end(&mut response).await;
+    assert_eq!(response, b"", "no response without a handshake");
+    assert!(started.elapsed() >= HANDSHAKE_DEADLINE, "{:?}", started.elapsed());
 
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
     let credentials = Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust).unwrap();
     let (mut slow, _) = handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
-    let begun = tokio::time::Instant::now();
-    let _ = slow.read_to_end(&mut answer).await;
-    assert!(!String::from_utf8_lossy(&answer).contains("200 OK"));
-    assert!(begun.elapsed() >= READ_DEADLINE, "{:?}", begun.elapsed());
+    let started = tokio::time::Instant::now();
+    let _ = slow.read_to_end(&mut response).await;
+    assert!(!String::from_utf8_lossy(&response).contains("200 OK"));
+    assert!(started.elapsed() >= READ_DEADLINE, "{:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -225,15 +225,15 @@ async fn revocation_during_a_request_rejects_it() {
         body.len()
     );
     stream.write_all(head.as_bytes()).await.unwrap();
-    let mut go_on = [0; 25];
-    stream.read_exact(&mut go_on).await.unwrap();
-    assert!(go_on.starts_with(b"HTTP/1.1 100"), "the head should be accepted: {}", String::from_utf8_lossy(&go_on));
+    let mut interim = [0; 25];
+    stream.read_exact(&mut interim).await.unwrap();
+    assert!(interim.starts_with(b"HTTP/1.1 100"), "the head should be accepted: {}", String::from_utf8_lossy(&interim));
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
     stream.write_all(body.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    let answer = String::from_utf8_lossy(&answer);
-    assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("was revoked"), "{answer}");
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    let response = String::from_utf8_lossy(&response);
+    assert!(response.starts_with("HTTP/1.1 403") && response.contains("was revoked"), "{response}");
     assert!(fake.tokens().await.unwrap().is_empty());
 }
 
@@ -246,27 +246,27 @@ async fn one_address_cannot_take_all_slots() {
         idle.push(TcpStream::connect(address).await.unwrap());
     }
     let mut one_more = TcpStream::connect(address).await.unwrap();
-    let mut answer = Vec::new();
-    let _ = one_more.read_to_end(&mut answer).await;
-    assert_eq!(answer, b"", "closed at once");
+    let mut response = Vec::new();
+    let _ = one_more.read_to_end(&mut response).await;
+    assert_eq!(response, b"", "closed at once");
     let elsewhere = tokio::net::TcpSocket::new_v4().unwrap();
     elsewhere.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     let mut elsewhere = elsewhere.connect(address).await.unwrap();
     elsewhere.write_all(b"not tls, but it is read and answered with an alert\r\n\r\n").await.unwrap();
-    let _ = elsewhere.read_to_end(&mut answer).await;
-    assert!(!answer.is_empty(), "another address should still get a slot");
+    let _ = elsewhere.read_to_end(&mut response).await;
+    assert!(!response.is_empty(), "another address should still get a slot");
 }
 
 #[tokio::test]
 async fn response_reaches_a_client_that_writes_first() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
-    let mut rude = TcpStream::connect(address).await.unwrap();
+    let mut eager = TcpStream::connect(address).await.unwrap();
     let line = b"POST /v1/apply HTTP/1.1\r\n";
-    rude.write_all(&line.repeat((8 << 20) / line.len())).await.expect("closing over unread bytes would reset the connection");
-    let mut answer = Vec::new();
-    rude.read_to_end(&mut answer).await.unwrap();
-    assert_eq!(answer.first(), Some(&21), "a TLS alert");
+    eager.write_all(&line.repeat((8 << 20) / line.len())).await.expect("closing over unread bytes would reset the connection");
+    let mut response = Vec::new();
+    eager.read_to_end(&mut response).await.unwrap();
+    assert_eq!(response.first(), Some(&21), "a TLS alert");
 }
 
 #[tokio::test]
@@ -278,7 +278,7 @@ async fn oversized_head_gets_431() {
     let (mut stream, _) = handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     let head = format!("GET /v1/status HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n", "x".repeat(2 * MAX_HEAD_BYTES));
     stream.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    assert!(String::from_utf8_lossy(&answer).starts_with("HTTP/1.1 431"), "{}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    assert!(String::from_utf8_lossy(&response).starts_with("HTTP/1.1 431"), "{}", String::from_utf8_lossy(&response));
 }

@@ -1,29 +1,29 @@
 //! Handlers for `verify` and the IPVS routes.
 
-use super::{Api, JsonBody, UrlQuery, look};
-use crate::{CHANGE_DEADLINE, failure::FailureResponse, ipvs::{NodeIpvs, NodeTable, NodeZeroed, WhichIpvs, ZeroRequest}, message::WhichNode, verification::Verification};
+use super::{Api, JsonBody, UrlQuery, slow_read};
+use crate::{CHANGE_DEADLINE, failure::FailureResponse, ipvs::{NodeIpvs, NodeTable, NodeZeroed, IpvsStateQuery, ZeroRequest}, message::NodeQuery, verification::Verification};
 use axum::{
     Json,
     extract::{Query, State},
 };
 
-pub(super) async fn verify(State(api): State<Api>, which: UrlQuery<WhichNode>) -> Result<Json<Verification>, FailureResponse> {
-    let Query(WhichNode { node }) = which?;
-    look(api.admin.verify(node)).await.map(Json)
+pub(super) async fn verify(State(api): State<Api>, query: UrlQuery<NodeQuery>) -> Result<Json<Verification>, FailureResponse> {
+    let Query(NodeQuery { node }) = query?;
+    slow_read(api.admin.verify(node)).await.map(Json)
 }
 
-pub(super) async fn ipvs(State(api): State<Api>, which: UrlQuery<WhichNode>) -> Result<Json<Vec<NodeTable>>, FailureResponse> {
-    let Query(WhichNode { node }) = which?;
-    look(api.admin.ipvs(node)).await.map(Json)
+pub(super) async fn ipvs(State(api): State<Api>, query: UrlQuery<NodeQuery>) -> Result<Json<Vec<NodeTable>>, FailureResponse> {
+    let Query(NodeQuery { node }) = query?;
+    slow_read(api.admin.ipvs(node)).await.map(Json)
 }
 
 pub(super) async fn ipvs_state(
     State(api): State<Api>,
-    which: UrlQuery<WhichIpvs>,
+    query: UrlQuery<IpvsStateQuery>,
 ) -> Result<Json<Vec<NodeIpvs>>, FailureResponse> {
-    let Query(which) = which?;
-    let wanted = which.wanted();
-    look(api.admin.ipvs_state(which.node, wanted)).await.map(Json)
+    let Query(query) = query?;
+    let wanted = query.wanted();
+    slow_read(api.admin.ipvs_state(query.node, wanted)).await.map(Json)
 }
 
 pub(super) async fn zero_counters(

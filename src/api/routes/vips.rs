@@ -1,7 +1,7 @@
 //! Handlers for switchover and node maintenance.
 
-use super::{Api, JsonBody, UrlQuery, look};
-use crate::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest, WhichGroup, failure::FailureResponse, switchover_deadline};
+use super::{Api, JsonBody, UrlQuery, slow_read};
+use crate::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest, GroupQuery, failure::FailureResponse, switchover_deadline};
 use axum::{
     Json,
     extract::{Query, State},
@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(super) async fn switch_over(
     State(api): State<Api>,
     body: JsonBody<SwitchoverRequest>,
-) -> Result<Json<SwitchoverAnswer>, FailureResponse> {
+) -> Result<Json<SwitchoverResponse>, FailureResponse> {
     let Json(request) = body?;
     let (admin, deadline) = (api.admin.clone(), deadline(&api).await);
     api.change(deadline, async move { admin.switch_over(request).await }).await.map(Json)
@@ -20,7 +20,7 @@ pub(super) async fn switch_over(
 pub(super) async fn maintain_node(
     State(api): State<Api>,
     body: JsonBody<NodeMaintenanceRequest>,
-) -> Result<Json<NodeMaintenanceAnswer>, FailureResponse> {
+) -> Result<Json<NodeMaintenanceResponse>, FailureResponse> {
     let Json(request) = body?;
     let (admin, deadline) = (api.admin.clone(), deadline(&api).await);
     api.change(deadline, async move { admin.maintain_node(request).await }).await.map(Json)
@@ -28,10 +28,10 @@ pub(super) async fn maintain_node(
 
 pub(super) async fn next_holder(
     State(api): State<Api>,
-    which: UrlQuery<WhichGroup>,
+    query: UrlQuery<GroupQuery>,
 ) -> Result<Json<Option<NextHolder>>, FailureResponse> {
-    let Query(WhichGroup { group }) = which?;
-    look(api.admin.next_holder(group)).await.map(Json)
+    let Query(GroupQuery { group }) = query?;
+    slow_read(api.admin.next_holder(group)).await.map(Json)
 }
 
 /// Allows time for every VIP group to move. Outside a cluster the request fails immediately anyway.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{MembersAdmin, SecurityAdmin};
-use crate::{AdminError, ApplyAnswer, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
+use crate::{AdminError, ApplyResponse, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
 use lvs_model::{Access, IdentityName, Role, Roles, state::{RuleSet, Warning}};
 use axum::http::StatusCode;
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};
@@ -10,11 +10,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
-fn start(place: &SocketDir, fake: &Arc<Fake>) -> (Client, CancellationToken, tokio::task::JoinHandle<()>) {
-    let listener = AdminListener::bind(&place.socket()).unwrap();
+fn start(dir: &SocketDir, fake: &Arc<Fake>) -> (Client, CancellationToken, tokio::task::JoinHandle<()>) {
+    let listener = AdminListener::bind(&dir.socket()).unwrap();
     let shutdown = CancellationToken::new();
     let server = tokio::spawn(serve(listener, fake.clone(), shutdown.clone()));
-    (Client::new(place.socket()), shutdown, server)
+    (Client::new(dir.socket()), shutdown, server)
 }
 
 fn plan_request(text: &str) -> PlanRequest {
@@ -25,8 +25,8 @@ fn apply_request(text: &str, base_revision: Option<u64>) -> ApplyRequest {
     ApplyRequest { file_name: "c.toml".to_owned(), text: text.to_owned(), base_revision, prune: false, strict: false }
 }
 
-fn refusal<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> (u16, ErrorBody) {
-    match answer.unwrap_err() {
+fn refusal<T: std::fmt::Debug>(response: Result<T, ClientError>) -> (u16, ErrorBody) {
+    match response.unwrap_err() {
         ClientError::Refused { code, body } => (code, body),
         other => panic!("{other}"),
     }
@@ -40,45 +40,45 @@ fn body(error: &str) -> ErrorBody {
 async fn raw(socket: &Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test]
 async fn plan_apply_and_export_round_trip() {
-    let (place, fake) = (SocketDir::new("apply"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("apply"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let plan = client.plan(&plan_request(WEB)).await.unwrap();
     assert_eq!((plan.revision, plan.changes.len()), (0, 1));
     let notes = fake.status.lock().unwrap().notes.clone();
     assert_eq!((notes.len(), &plan.notes), (1, &notes));
     let service = "[[service]]\nname = \"http\"\nvip = \"web\"\nport = [80, 443]\npersistence = {}\n";
-    let parted = client.plan(&plan_request(&format!("{WEB}{service}"))).await.unwrap().notes;
-    assert!(parted.len() == 2 && parted[0].starts_with("service http: each port"), "{parted:?}");
-    let answer = client.apply(&apply_request(WEB, Some(plan.revision))).await.unwrap();
+    let multi_port_notes = client.plan(&plan_request(&format!("{WEB}{service}"))).await.unwrap().notes;
+    assert!(multi_port_notes.len() == 2 && multi_port_notes[0].starts_with("service http: each port"), "{multi_port_notes:?}");
+    let response = client.apply(&apply_request(WEB, Some(plan.revision))).await.unwrap();
     assert_eq!(
-        answer,
-        ApplyAnswer { revision: 1, changed: true, changes: plan.changes, warnings: Vec::new(), notes: notes.clone() }
+        response,
+        ApplyResponse { revision: 1, changed: true, changes: plan.changes, warnings: Vec::new(), notes: notes.clone() }
     );
     let exported = client.export().await.unwrap();
     assert!(exported.starts_with("# lvs-agent cluster file, exported at revision 1\n"), "{exported}");
     let again = client.apply(&apply_request(&exported, None)).await.unwrap();
-    assert_eq!(again, ApplyAnswer { revision: 1, changed: false, changes: Vec::new(), warnings: Vec::new(), notes });
+    assert_eq!(again, ApplyResponse { revision: 1, changed: false, changes: Vec::new(), warnings: Vec::new(), notes });
 }
 
 #[tokio::test]
 async fn next_holder_reports_synced_connections() {
-    let (place, fake) = (SocketDir::new("next-holder"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("next-holder"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let next = client.next_holder(&"web".parse().unwrap()).await.unwrap().unwrap();
     assert_eq!((next.node.as_str(), next.connections.known, next.connections.open), ("d2", Some(818), 820));
 }
 
 #[tokio::test]
 async fn strict_apply_with_warnings_changes_nothing() {
-    let (place, fake) = (SocketDir::new("strict"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("strict"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let warning = Warning::ServerIsNoMember {
         service: "http".parse().unwrap(),
         server: "r9".parse().unwrap(),
@@ -100,8 +100,8 @@ async fn strict_apply_with_warnings_changes_nothing() {
 
 #[tokio::test]
 async fn invalid_file_is_refused_with_all_problems() {
-    let (place, fake) = (SocketDir::new("wrong"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("wrong"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let (code, body) = refusal(client.apply(&apply_request(&format!("{WEB}colour = 1\nport = 2\n"), None)).await);
     assert_eq!((code, body.error.as_str(), body.details.len()), (422, "c.toml has 2 problems", 2));
     assert!(body.details[0].starts_with("c.toml:5:1: [[vip]] has no key `colour`"), "{body:?}");
@@ -110,34 +110,34 @@ async fn invalid_file_is_refused_with_all_problems() {
 
 #[tokio::test]
 async fn errors_map_to_http_statuses() {
-    let (place, fake) = (SocketDir::new("codes"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("codes"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     assert_eq!(refusal(client.init(&InitRequest::default()).await).0, 409);
-    let (code, body) = refusal(client.join(&JoinOrder::default()).await);
+    let (code, body) = refusal(client.join(&JoinClusterRequest::default()).await);
     assert_eq!((code, body.details), (502, vec!["10.0.0.11:7400: connection refused".to_owned()]));
     assert_eq!(refusal(client.leave(&LeaveRequest::default()).await).0, 503);
     let (code, body) = refusal(client.apply(&apply_request(WEB, Some(9))).await);
     assert_eq!(code, 409);
     assert!(body.error.contains("revision 0, the change was made for revision 9"), "{body:?}");
-    let socket = place.socket();
+    let socket = dir.socket();
     assert!(raw(&socket, "GET /v2 HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 404"));
     assert!(raw(&socket, "GET /v1/apply HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 405"));
     let unknown_field = "{\"file_name\":\"a\",\"text\":\"\",\"base\":1}";
     let post = |body: &str, length: usize| {
         format!("POST /v1/apply HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}")
     };
-    let answer = raw(&socket, &post(unknown_field, unknown_field.len())).await;
-    assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("unknown field `base`"), "{answer}");
+    let response = raw(&socket, &post(unknown_field, unknown_field.len())).await;
+    assert!(response.starts_with("HTTP/1.1 400") && response.contains("unknown field `base`"), "{response}");
     let long = format!("\"{}", "x".repeat(MAX_REQUEST_BYTES));
     assert!(raw(&socket, &post(&long, long.len())).await.starts_with("HTTP/1.1 413"));
 }
 
 #[tokio::test]
 async fn token_node_key_and_identity_routes_work() {
-    let (place, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
-    let token = client.make_token(&TokenRequest { ttl_s: 60, uses: 2, roles: roles.clone() }).await.unwrap();
+    let token = client.create_token(&TokenRequest { ttl_s: 60, uses: 2, roles: roles.clone() }).await.unwrap();
     assert_eq!((token.status.uses_left, &token.status.roles), (2, &roles));
     assert_eq!(client.tokens().await.unwrap(), std::slice::from_ref(&token.status));
     client.revoke_token(token.status.id).await.unwrap();
@@ -147,14 +147,14 @@ async fn token_node_key_and_identity_routes_work() {
     client.remove_node(&"r3".parse().unwrap()).await.unwrap();
     assert_eq!(refusal(client.remove_node(&"r3".parse().unwrap()).await), (409, body("no node named r3")));
     client.allow_node(&"r3".parse().unwrap()).await.unwrap();
-    let (code, said) = refusal(client.allow_node(&"r3".parse().unwrap()).await);
-    assert_eq!((code, said.error.contains("r3 is not barred")), (409, true), "{said:?}");
+    let (code, error) = refusal(client.allow_node(&"r3".parse().unwrap()).await);
+    assert_eq!((code, error.error.contains("r3 is not barred")), (409, true), "{error:?}");
     client.rotate_keys().await.unwrap();
     client.rotate_authority().await.unwrap();
     assert_eq!(refusal(client.rotate_authority().await).0, 409);
     let name: IdentityName = "grafana".parse().unwrap();
     let request = IdentityRequest { name: name.clone(), access: Access::ReadOnly, ttl_s: 60 };
-    let made = client.make_identity(&request).await.unwrap();
+    let made = client.create_identity(&request).await.unwrap();
     assert!(made.bundle.contains("PRIVATE KEY"));
     assert_eq!(client.identities().await.unwrap(), [made.status]);
     client.revoke_identity(&name).await.unwrap();
@@ -163,47 +163,47 @@ async fn token_node_key_and_identity_routes_work() {
 
 #[tokio::test]
 async fn out_of_range_values_are_refused() {
-    let (place, fake) = (SocketDir::new("bounds"), Arc::new(Fake::default()));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("bounds"), Arc::new(Fake::default()));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let roles = Roles::new([Role::Witness]).unwrap();
     for (ttl_s, uses) in [(59, 1), (30 * 86_400 + 1, 1), (60, 0), (60, 1001), (u64::MAX, u32::MAX)] {
         let request = TokenRequest { ttl_s, uses, roles: roles.clone() };
-        assert_eq!(refusal(client.make_token(&request).await).0, 422, "{request:?}");
+        assert_eq!(refusal(client.create_token(&request).await).0, 422, "{request:?}");
     }
     let identity = |ttl_s| IdentityRequest { name: "a".parse().unwrap(), access: Access::Admin, ttl_s };
     for ttl_s in [0, 366 * 86_400] {
-        assert_eq!(refusal(client.make_identity(&identity(ttl_s)).await).0, 422);
+        assert_eq!(refusal(client.create_identity(&identity(ttl_s)).await).0, 422);
     }
-    let ask = |method: &str, path: &str, body: &str| {
+    let build_request = |method: &str, path: &str, body: &str| {
         let length = body.len();
         format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}")
     };
     for (request, code) in [
-        (ask("PUT", "/v1/nodes/r3/roles", "{\"roles\":[]}"), 400),
-        (ask("PUT", "/v1/nodes/r3/roles", "{\"roles\":[\"king\"]}"), 400),
-        (ask("PUT", "/v1/nodes/R3/roles", "{\"roles\":[\"witness\"]}"), 400),
-        (ask("DELETE", "/v1/nodes/..%2F..%2Fleave", ""), 400),
-        (ask("DELETE", "/v1/tokens/123", ""), 400),
-        (ask("POST", "/v1/tokens/123", ""), 405),
-        (ask("GET", "/v1/nodes/r3", ""), 405),
-        (ask("POST", "/v1/nodes/R3/allow", ""), 400),
-        (ask("DELETE", "/v1/nodes/r3/allow", ""), 405),
+        (build_request("PUT", "/v1/nodes/r3/roles", "{\"roles\":[]}"), 400),
+        (build_request("PUT", "/v1/nodes/r3/roles", "{\"roles\":[\"king\"]}"), 400),
+        (build_request("PUT", "/v1/nodes/R3/roles", "{\"roles\":[\"witness\"]}"), 400),
+        (build_request("DELETE", "/v1/nodes/..%2F..%2Fleave", ""), 400),
+        (build_request("DELETE", "/v1/tokens/123", ""), 400),
+        (build_request("POST", "/v1/tokens/123", ""), 405),
+        (build_request("GET", "/v1/nodes/r3", ""), 405),
+        (build_request("POST", "/v1/nodes/R3/allow", ""), 400),
+        (build_request("DELETE", "/v1/nodes/r3/allow", ""), 405),
     ] {
-        let answer = raw(&place.socket(), &request).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {code}")), "{request}\n{answer}");
-        assert!(answer.contains("\"error\":"), "{answer}");
+        let response = raw(&dir.socket(), &request).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {code}")), "{request}\n{response}");
+        assert!(response.contains("\"error\":"), "{response}");
     }
     assert!(fake.tokens().await.unwrap().is_empty() && fake.identities().await.unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn status_outside_a_cluster_gives_the_next_step() {
-    let (place, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
-    let (client, _shutdown, _server) = start(&place, &fake);
+    let (dir, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    let (client, _shutdown, _server) = start(&dir, &fake);
     let status = client.status().await.unwrap();
     assert_eq!((status.cluster, status.problems), (None, vec![AdminError::NotInCluster.to_string()]));
     assert_eq!(refusal(client.export().await).0, 409);
-    assert_eq!(client.version().await.unwrap(), Version::this());
+    assert_eq!(client.version().await.unwrap(), Version::current());
 }
 
 const SOON: Duration = Duration::from_millis(20);
@@ -234,28 +234,28 @@ async fn timed_out_change_releases_the_lock() {
 
 #[tokio::test]
 async fn only_a_stale_socket_is_replaced() {
-    let (place, fake) = (SocketDir::new("stale"), Arc::new(Fake::default()));
-    let (_client, shutdown, server) = start(&place, &fake);
-    assert!(matches!(AdminListener::bind(&place.socket()), Err(BindError::InUse(_))));
+    let (dir, fake) = (SocketDir::new("stale"), Arc::new(Fake::default()));
+    let (_client, shutdown, server) = start(&dir, &fake);
+    assert!(matches!(AdminListener::bind(&dir.socket()), Err(BindError::InUse(_))));
     shutdown.cancel();
     server.await.unwrap();
-    assert!(!place.socket().exists(), "the socket is removed at shutdown");
+    assert!(!dir.socket().exists(), "the socket is removed at shutdown");
     // A dead agent leaves its socket behind.
-    drop(std::os::unix::net::UnixListener::bind(place.socket()).unwrap());
-    assert!(matches!(Client::new(place.socket()).status().await, Err(ClientError::NotReachable { .. })));
-    let listener = AdminListener::bind(&place.socket()).unwrap();
-    assert_eq!(std::fs::metadata(place.socket()).unwrap().permissions().mode() & 0o777, 0o600);
+    drop(std::os::unix::net::UnixListener::bind(dir.socket()).unwrap());
+    assert!(matches!(Client::new(dir.socket()).status().await, Err(ClientError::NotReachable { .. })));
+    let listener = AdminListener::bind(&dir.socket()).unwrap();
+    assert_eq!(std::fs::metadata(dir.socket()).unwrap().permissions().mode() & 0o777, 0o600);
     drop(listener);
-    std::fs::write(place.socket(), "precious").unwrap();
-    assert!(matches!(AdminListener::bind(&place.socket()), Err(BindError::NotASocket(_))));
-    assert_eq!(std::fs::read_to_string(place.socket()).unwrap(), "precious");
+    std::fs::write(dir.socket(), "precious").unwrap();
+    assert!(matches!(AdminListener::bind(&dir.socket()), Err(BindError::NotASocket(_))));
+    assert_eq!(std::fs::read_to_string(dir.socket()).unwrap(), "precious");
 }
 
 #[tokio::test]
 async fn shutdown_does_not_wait_for_slow_clients() {
-    let (place, fake) = (SocketDir::new("dawdle"), Arc::new(Fake::default()));
-    let (_client, shutdown, server) = start(&place, &fake);
-    let mut slow = UnixStream::connect(place.socket()).await.unwrap();
+    let (dir, fake) = (SocketDir::new("dawdle"), Arc::new(Fake::default()));
+    let (_client, shutdown, server) = start(&dir, &fake);
+    let mut slow = UnixStream::connect(dir.socket()).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
     shutdown.cancel();
     timeout(Duration::from_secs(30), server).await.expect("it must not wait for the client").unwrap();

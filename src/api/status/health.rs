@@ -24,7 +24,7 @@ pub enum Health {
 
 impl Health {
     /// Returns the health that corresponds to the worst of `conditions`.
-    pub fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
+    pub fn from_conditions<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
         match conditions.into_iter().map(|condition| condition.severity).max() {
             Some(Severity::Critical) => Self::Critical,
             Some(Severity::Warning) => Self::Warning,
@@ -38,10 +38,10 @@ impl Status {
     pub fn add(&mut self, problem: &dyn Problem, since_unix_ms: u64) {
         let condition = Condition::local(problem, &self.this, since_unix_ms);
         self.add_line(&condition);
-        let place = self.conditions.partition_point(|other| other.severity >= condition.severity);
-        self.conditions.insert(place, condition);
+        let index = self.conditions.partition_point(|other| other.severity >= condition.severity);
+        self.conditions.insert(index, condition);
         if self.cluster.is_some() {
-            self.health = Health::of(&self.conditions);
+            self.health = Health::from_conditions(&self.conditions);
         }
     }
 
@@ -51,8 +51,8 @@ impl Status {
         lines.push(condition.to_string());
     }
 
-    pub(super) fn with_no_member(mut self, why: &AdminError) -> Self {
-        self.conditions = vec![Condition::local(&NoMember(why), &self.this, unix_ms(BootClock.unix_now()))];
+    pub(super) fn with_no_member(mut self, reason: &AdminError) -> Self {
+        self.conditions = vec![Condition::local(&NoMember(reason), &self.this, unix_ms(BootClock.unix_now()))];
         self
     }
 }

@@ -68,7 +68,7 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         check_weight: None,
         own_weight: None,
         own_check: None,
-        state: Pool::In,
+        state: Rotation::In,
         verdict: VerdictStatus::Up,
         verdict_age_ms: None,
         why: "3 of 3 checkers report up".to_owned(),
@@ -95,7 +95,7 @@ pub fn status() -> Status {
         ..server("r1", 21, vec![vote("d1", ObservationStatus::Down, "timeout after 500ms", true), up("d2"), up("r2")])
     };
     let r2 = ServerStatus {
-        state: Pool::Out,
+        state: Rotation::Out,
         verdict: VerdictStatus::Down,
         verdict_age_ms: Some(133_000),
         why: "2 of 3 checkers report down: connection refused".to_owned(),
@@ -111,7 +111,7 @@ pub fn status() -> Status {
         )
     };
     let r3 = ServerStatus {
-        state: Pool::Out,
+        state: Rotation::Out,
         verdict: VerdictStatus::Undecided,
         why: "waiting for r3 to configure the VIP".to_owned(),
         in_place: false,
@@ -156,7 +156,7 @@ pub fn status() -> Status {
             could_hold: Some(vec![name("d2")]),
             cannot_hold: [].into(),
             moved_off: Vec::new(),
-            less_fit: vec![LessFitDirector { node: name("d2"), fitness: 333, why: "reaches 1 of 3 servers of http".to_owned() }],
+            less_fit: vec![DegradedDirector { node: name("d2"), fitness: 333, why: "reaches 1 of 3 servers of http".to_owned() }],
             in_place: vec![name("r1"), name("r2")],
             missing: vec![MissingVip { node: name("r3"), why: "its agent is unreachable".to_owned() }],
             vrrp: None,

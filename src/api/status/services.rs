@@ -72,7 +72,7 @@ pub enum VipProbeState {
 /// Whether a server is in rotation, that is, receives new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Pool {
+pub enum Rotation {
     In,
     Out,
 }
@@ -120,7 +120,7 @@ pub struct ServerStatus {
     /// A one-line summary of its own health check, which overrides the service's.
     #[serde(default)]
     pub own_check: Option<String>,
-    pub state: Pool,
+    pub state: Rotation,
     pub verdict: VerdictStatus,
     /// Time since the verdict last changed, if known.
     #[serde(default)]

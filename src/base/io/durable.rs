@@ -10,24 +10,24 @@ use std::{
 
 /// A failed file operation.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {doing} {}", path.display())]
-pub struct FileFault {
+#[error("cannot {operation} {}", path.display())]
+pub struct FileIoError {
     /// `read`, `write` or `remove`.
-    pub doing: &'static str,
+    pub operation: &'static str,
     pub path: PathBuf,
     #[source]
     pub source: io::Error,
 }
 
-fn failed(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileFault {
-    move |source| FileFault { doing, path: path.to_owned(), source }
+fn file_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileIoError {
+    move |source| FileIoError { operation, path: path.to_owned(), source }
 }
 
 /// Replaces the file atomically and returns once the new content is on disk.
 ///
 /// # Errors
 /// Any I/O error. The old content is then intact.
-pub fn write(path: &Path, content: &[u8]) -> Result<(), FileFault> {
+pub fn write(path: &Path, content: &[u8]) -> Result<(), FileIoError> {
     replace(path, content, 0o600)
 }
 
@@ -35,33 +35,33 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), FileFault> {
 ///
 /// # Errors
 /// Any I/O error. The old content is then intact.
-pub fn write_for_all(path: &Path, content: &[u8]) -> Result<(), FileFault> {
+pub fn write_world_readable(path: &Path, content: &[u8]) -> Result<(), FileIoError> {
     replace(path, content, 0o644)
 }
 
-fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileFault> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(".new");
-    let unfinished = Path::new(&unfinished);
+fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileIoError> {
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push(".new");
+    let temp_path = Path::new(&temp_path);
     let write = || {
         // An interrupted write may have left a temporary file. Create the new one exclusively, so
         // that a planted symlink is never followed.
-        if_there(fs::remove_file(unfinished))?;
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(unfinished)?;
+        ignore_not_found(fs::remove_file(temp_path))?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(temp_path)?;
         file.write_all(content)?;
         file.set_permissions(fs::Permissions::from_mode(mode))?;
         file.sync_all()?;
-        fs::rename(unfinished, path)?;
+        fs::rename(temp_path, path)?;
         sync_parent(path)
     };
-    write().map_err(failed("write", path))
+    write().map_err(file_error("write", path))
 }
 
 /// Reads a file of at most `limit` bytes. Returns `None` if it does not exist.
 ///
 /// # Errors
 /// Any I/O error, or the file exceeds `limit`.
-pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileFault> {
+pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileIoError> {
     let read = || {
         let mut content = Vec::new();
         File::open(path)?.take(limit + 1).read_to_end(&mut content)?;
@@ -73,7 +73,7 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileFault> {
     match read() {
         Ok(content) => Ok(Some(content)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed("read", path)(error)),
+        Err(error) => Err(file_error("read", path)(error)),
     }
 }
 
@@ -81,8 +81,8 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileFault> {
 ///
 /// # Errors
 /// Any I/O error.
-pub fn remove(path: &Path) -> Result<(), FileFault> {
-    if_there(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(failed("remove", path))
+pub fn remove(path: &Path) -> Result<(), FileIoError> {
+    ignore_not_found(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(file_error("remove", path))
 }
 
 /// Syncs the parent directory, which makes a created or removed name durable.
@@ -98,7 +98,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Any other error.
-pub fn if_there(result: io::Result<()>) -> io::Result<()> {
+pub fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(read(&path, 3).unwrap().as_deref(), Some(&b"new"[..]));
         assert_eq!(read(&path, 2).unwrap_err().source.kind(), io::ErrorKind::FileTooLarge);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        write_for_all(&path, b"new").unwrap();
+        write_world_readable(&path, b"new").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
         assert!(!dir.join("record.new").exists());
         remove(&path).unwrap();

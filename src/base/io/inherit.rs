@@ -9,9 +9,9 @@ use std::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotInherited {
     #[error("no file descriptor was inherited")]
-    NotThere,
+    Unset,
     #[error("the inherited file descriptor is not open")]
-    Unusable,
+    NotOpen,
 }
 
 /// Clears close-on-exec on `fd`. This is a single system call, so it is safe between fork and exec.
@@ -32,11 +32,11 @@ pub unsafe fn keep_open(fd: RawFd) -> io::Result<()> {
 /// # Errors
 /// The variable is unset or names no open descriptor.
 pub fn take(variable: &str) -> Result<OwnedFd, NotInherited> {
-    let text = std::env::var(variable).map_err(|_| NotInherited::NotThere)?;
-    let number = text.parse::<RawFd>().ok().filter(|fd| *fd > 2).ok_or(NotInherited::Unusable)?;
+    let text = std::env::var(variable).map_err(|_| NotInherited::Unset)?;
+    let number = text.parse::<RawFd>().ok().filter(|fd| *fd > 2).ok_or(NotInherited::NotOpen)?;
     // SAFETY: borrowed only to test whether it is open; calls on a closed descriptor just fail.
     let borrowed = unsafe { BorrowedFd::borrow_raw(number) };
-    fcntl_getfd(borrowed).and_then(|_| fcntl_setfd(borrowed, FdFlags::CLOEXEC)).map_err(|_| NotInherited::Unusable)?;
+    fcntl_getfd(borrowed).and_then(|_| fcntl_setfd(borrowed, FdFlags::CLOEXEC)).map_err(|_| NotInherited::NotOpen)?;
     // SAFETY: it is open, the parent passed it for this purpose, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }

@@ -9,7 +9,7 @@ use std::{ffi::c_void, hint::black_box, io, ptr};
 /// The kernel maps 64 kB around each page fault, but never across the end of a mapping. All
 /// processes share one binary, so without splitting each function would pull in fifteen pages of
 /// unrelated code.
-const PIECE_BYTES: usize = 8 << 10;
+const CHUNK_BYTES: usize = 8 << 10;
 /// Spare heap that is pre-faulted at startup and never released.
 const HEAP_BYTES: usize = 256 << 10;
 /// Spare heap for each additional thread.
@@ -19,25 +19,25 @@ const STACK_BYTES: usize = 64 << 10;
 /// Larger allocations get their own mapping, which is unmapped on free. This is glibc's maximum
 /// (`HEAP_MAX_SIZE / 2`).
 #[cfg(target_env = "gnu")]
-const MAPPED_BYTES: libc::c_int = 32 << 20;
+const MMAP_THRESHOLD_BYTES: libc::c_int = 32 << 20;
 /// Free heap kept for reuse. It equals glibc's initial value, but setting it stops glibc from
 /// raising it dynamically (mallopt(3)).
 #[cfg(target_env = "gnu")]
-const FREE_BYTES: libc::c_int = 128 << 10;
+const TRIM_THRESHOLD_BYTES: libc::c_int = 128 << 10;
 /// With larger pages `madvise` rejects the unaligned ranges, and the kernel's defaults apply.
 const PAGE_BYTES: usize = 4096;
 
 /// Drops the binary's resident pages. Pages that are still needed fault back in.
-pub fn forget_program() {
+pub fn drop_program_pages() {
     for segment in program_segments() {
         // Best effort: extra resident memory is harmless.
-        let _ = segment.forget();
+        let _ = segment.drop_pages();
     }
 }
 
 /// Splits the binary's mappings so that it is paged in in small chunks. Each chunk costs 200 bytes
 /// of kernel memory and slows down `fork`, so avoid this in a process that spawns often.
-pub fn load_in_small_pieces() {
+pub fn split_program_mappings() {
     for segment in program_segments() {
         let _ = segment.split();
     }
@@ -46,18 +46,18 @@ pub fn load_in_small_pieces() {
 /// Makes the allocator return free memory to the kernel. By default glibc has one arena per thread
 /// and retains more after large frees, which doubled the memory of a worker with thousands of
 /// servers. Call this before starting any thread.
-pub fn give_back_heap() {
+pub fn configure_allocator() {
     #[cfg(target_env = "gnu")]
     // SAFETY: changes allocator settings before any other thread exists.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, FREE_BYTES);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES);
     }
 }
 
 /// Returns free pages in the middle of the heap to the kernel (malloc_trim(3)). A change to
 /// thousands of servers briefly needs much more memory than its result.
-pub fn give_back_free() {
+pub fn trim_heap() {
     #[cfg(target_env = "gnu")]
     // SAFETY: `malloc_trim` may be called at any time.
     unsafe {
@@ -82,7 +82,7 @@ pub fn lock() -> io::Result<()> {
 }
 
 /// Pre-faults spare heap and stack for the calling thread.
-pub fn make_room() {
+pub fn prefault_thread() {
     touch_heap(THREAD_HEAP_BYTES);
     touch_stack();
 }
@@ -110,8 +110,8 @@ impl Segment {
     }
 
     fn split(&self) -> io::Result<()> {
-        for offset in (0..self.bytes).step_by(2 * PIECE_BYTES) {
-            let bytes = PIECE_BYTES.min(self.bytes - offset);
+        for offset in (0..self.bytes).step_by(2 * CHUNK_BYTES) {
+            let bytes = CHUNK_BYTES.min(self.bytes - offset);
             // Adjacent mappings with different flags are not merged. `MADV_DONTDUMP` has no other
             // effect, since the agent never dumps core. SAFETY: whole pages of this program's own
             // mapping, whose contents do not change.
@@ -120,7 +120,7 @@ impl Segment {
         Ok(())
     }
 
-    fn forget(&self) -> io::Result<()> {
+    fn drop_pages(&self) -> io::Result<()> {
         // SAFETY: the segment is read-only and has no relocations, so its pages are re-read from
         // the file unchanged.
         unsafe { madvise(self.at(0), self.bytes, Advice::LinuxDontNeed)? };
@@ -129,10 +129,10 @@ impl Segment {
 }
 
 fn program_segments() -> Vec<Segment> {
-    unsafe extern "C" fn add(info: *mut libc::dl_phdr_info, _size: usize, found: *mut c_void) -> libc::c_int {
+    unsafe extern "C" fn add(info: *mut libc::dl_phdr_info, _size: usize, segments: *mut c_void) -> libc::c_int {
         // SAFETY: both pointers are valid during the call (dl_iterate_phdr(3)); the second is the
         // vector passed below.
-        let (info, found) = unsafe { (&*info, &mut *found.cast::<Vec<Segment>>()) };
+        let (info, segments) = unsafe { (&*info, &mut *segments.cast::<Vec<Segment>>()) };
         // SAFETY: the loader provides `dlpi_phnum` headers.
         let headers = unsafe { std::slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
         for header in headers.iter().filter(|header| header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0) {
@@ -141,15 +141,15 @@ fn program_segments() -> Vec<Segment> {
             let begin = info.dlpi_addr.wrapping_add(header.p_vaddr) as usize;
             let aligned = begin.next_multiple_of(PAGE_BYTES);
             let bytes = (header.p_memsz as usize).saturating_sub(aligned - begin);
-            found.push(Segment { begin: aligned, bytes: bytes / PAGE_BYTES * PAGE_BYTES });
+            segments.push(Segment { begin: aligned, bytes: bytes / PAGE_BYTES * PAGE_BYTES });
         }
         0
     }
-    let mut found = Vec::new();
+    let mut segments = Vec::new();
     // SAFETY: the callback gets the pointer type it expects, and has exclusive access to the
     // vector.
-    unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut found).cast()) };
-    found
+    unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut segments).cast()) };
+    segments
 }
 
 /// Stops the allocator from releasing memory, which might have to be faulted back in at a bad time.
@@ -158,7 +158,7 @@ fn keep_heap() {
     // SAFETY: changes allocator settings before any other thread exists.
     unsafe {
         libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
-        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
     }
     touch_heap(HEAP_BYTES);
 }
@@ -200,8 +200,8 @@ mod tests {
         // Needs its own process: concurrent tests would fault the pages back in.
         let test = "io::memory::tests::a_start_is_forgotten";
         let output = Command::new(std::env::current_exe().unwrap()).args(["--exact", test, "--ignored"]).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && said.contains("1 passed"), "{said}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
     }
 
     #[test]
@@ -214,8 +214,8 @@ mod tests {
             black_box(bytes.iter().step_by(PAGE_BYTES).fold(0_u8, |sum, byte| sum.wrapping_add(*byte)));
         }
         let before = program_kb();
-        load_in_small_pieces();
-        forget_program();
+        split_program_mappings();
+        drop_program_pages();
         let after = program_kb();
         assert!(after < before, "{before} kB before, {after} kB after");
         assert_eq!("1 2 3".split(' ').map(|word| word.parse::<u32>().unwrap()).sum::<u32>(), 6);

@@ -29,7 +29,7 @@ pub const SCRIPT_RUNNER: [NeededCapability; 3] = [
 ];
 
 /// The kernel's default limit on locked memory (`MLOCK_LIMIT` in `include/uapi/linux/resource.h`).
-const ORDINARY_LOCKED_BYTES: u64 = 8 << 20;
+const DEFAULT_MEMLOCK_BYTES: u64 = 8 << 20;
 
 /// Failure to drop privileges. This is fatal: the agent never runs with more than it needs.
 #[derive(Debug, thiserror::Error)]
@@ -38,9 +38,9 @@ pub enum PrivilegeError {
     #[error("cannot drop capabilities: {0}")]
     Capabilities(String),
     /// `no_new_privs`, core dumps or dumpability could not be set.
-    #[error("cannot {doing}")]
+    #[error("cannot {operation}")]
     Process {
-        doing: &'static str,
+        operation: &'static str,
         #[source]
         source: io::Error,
     },
@@ -54,15 +54,15 @@ impl From<CapsError> for PrivilegeError {
 
 /// Lowers the real-time and locked-memory limits, which a service manager may have raised for the
 /// guard. Child processes inherit the result.
-pub fn take_back_limits() {
-    let lower = |resource, most: u64| {
+pub fn lower_limits() {
+    let lower = |resource, max: u64| {
         let limit = getrlimit(resource);
-        let lower = |of: Option<u64>| Some(of.map_or(most, |of| of.min(most)));
+        let lower = |of: Option<u64>| Some(of.map_or(max, |of| of.min(max)));
         // Lowering a limit needs no privilege.
         let _ = setrlimit(resource, Rlimit { current: lower(limit.current), maximum: lower(limit.maximum) });
     };
     lower(Resource::Rtprio, 0);
-    lower(Resource::Memlock, ORDINARY_LOCKED_BYTES);
+    lower(Resource::Memlock, DEFAULT_MEMLOCK_BYTES);
 }
 
 /// Lifts the locked-memory limit, so that locking needs no capability. Returns true on success.
@@ -73,7 +73,7 @@ pub fn unlimit_locked_memory() -> bool {
 
 /// Raises the open-file limit to its hard maximum. Each probe needs a socket, and the usual soft
 /// limit only exists for programs that use `select`.
-pub fn allow_many_files() {
+pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     // Raising the soft limit to the hard limit needs no privilege.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
@@ -96,11 +96,11 @@ pub fn missing(needs: &[NeededCapability]) -> Result<Option<NeededCapability>, P
 ///
 /// # Errors
 /// A privilege cannot be dropped. The caller must exit.
-pub fn give_up(needs: &[NeededCapability], besides: &[Capability]) -> Result<(), PrivilegeError> {
-    hide_memory()?;
+pub fn drop_privileges(needs: &[NeededCapability], extra: &[Capability]) -> Result<(), PrivilegeError> {
+    disable_dumps()?;
     set_no_new_privs(true).map_err(process("set no_new_privs"))?;
     let had = caps::read(None, CapSet::Permitted)?;
-    let wanted: CapsHashSet = needs.iter().map(|(capability, _)| *capability).chain(besides.iter().copied()).collect();
+    let wanted: CapsHashSet = needs.iter().map(|(capability, _)| *capability).chain(extra.iter().copied()).collect();
     let kept: CapsHashSet = wanted.intersection(&had).copied().collect();
     narrow_bounding_set(&wanted, &had)?;
     caps::clear(None, CapSet::Ambient)?;
@@ -110,12 +110,12 @@ pub fn give_up(needs: &[NeededCapability], besides: &[Capability]) -> Result<(),
     for (capability, without) in needs.iter().filter(|(capability, _)| !kept.contains(capability)) {
         tracing::warn!(%capability, without, "capability is missing: run the agent as root");
     }
-    tracing::debug!(kept = listed(&kept), "dropped all other capabilities");
+    tracing::debug!(kept = format_set(&kept), "dropped all other capabilities");
     Ok(())
 }
 
 /// Disables core dumps and ptrace.
-fn hide_memory() -> Result<(), PrivilegeError> {
+fn disable_dumps() -> Result<(), PrivilegeError> {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     setrlimit(Resource::Core, none).map_err(process("disable core dumps"))?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(process("disable ptrace"))
@@ -137,11 +137,11 @@ fn narrow_bounding_set(wanted: &CapsHashSet, had: &CapsHashSet) -> Result<(), Pr
     Ok(())
 }
 
-fn process(doing: &'static str) -> impl FnOnce(rustix::io::Errno) -> PrivilegeError {
-    move |errno| PrivilegeError::Process { doing, source: errno.into() }
+fn process(operation: &'static str) -> impl FnOnce(rustix::io::Errno) -> PrivilegeError {
+    move |errno| PrivilegeError::Process { operation, source: errno.into() }
 }
 
-fn listed(capabilities: &CapsHashSet) -> String {
+fn format_set(capabilities: &CapsHashSet) -> String {
     let mut names: Vec<String> = capabilities.iter().map(ToString::to_string).collect();
     names.sort();
     names.join(" ")
@@ -181,7 +181,7 @@ mod tests {
             return;
         }
         let had = caps::read(None, CapSet::Permitted).unwrap();
-        give_up(&AGENT, &[Capability::CAP_IPC_LOCK]).unwrap();
+        drop_privileges(&AGENT, &[Capability::CAP_IPC_LOCK]).unwrap();
         assert_eq!(missing(&SCRIPT_RUNNER).unwrap(), Some(SCRIPT_RUNNER[0]));
         let ours = std::fs::read_to_string("/proc/thread-self/status").unwrap();
         let childs = Command::new("cat").arg("/proc/self/status").output().unwrap().stdout;
@@ -189,19 +189,19 @@ mod tests {
         let wanted: CapsHashSet = AGENT.iter().map(|(capability, _)| *capability).chain([Capability::CAP_IPC_LOCK]).collect();
         let kept = mask(&wanted.intersection(&had).copied().collect());
         let narrowed = had.contains(&Capability::CAP_SETPCAP);
-        for (whose, text) in [("ours", &ours), ("a child's", &childs)] {
+        for (owner, text) in [("ours", &ours), ("a child's", &childs)] {
             let status = status(text);
             for set in ["CapPrm", "CapEff"] {
-                assert_eq!(hex(status[set]) & !kept, 0, "{whose} {set} {}", status[set]);
+                assert_eq!(hex(status[set]) & !kept, 0, "{owner} {set} {}", status[set]);
             }
-            assert_eq!((status["CapInh"], status["CapAmb"]), ("0000000000000000", "0000000000000000"), "{whose}");
-            assert!(!narrowed || hex(status["CapBnd"]) & !mask(&wanted) == 0, "{whose} {}", status["CapBnd"]);
-            assert_eq!(status["NoNewPrivs"], "1", "{whose}");
+            assert_eq!((status["CapInh"], status["CapAmb"]), ("0000000000000000", "0000000000000000"), "{owner}");
+            assert!(!narrowed || hex(status["CapBnd"]) & !mask(&wanted) == 0, "{owner} {}", status["CapBnd"]);
+            assert_eq!(status["NoNewPrivs"], "1", "{owner}");
         }
         assert_eq!(hex(status(&ours)["CapEff"]), kept);
         assert_eq!(getrlimit(Resource::Core), Rlimit { current: Some(0), maximum: Some(0) });
         assert_eq!(rustix::process::dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
         // Dropping again is harmless.
-        give_up(&AGENT, &[]).unwrap();
+        drop_privileges(&AGENT, &[]).unwrap();
     }
 }

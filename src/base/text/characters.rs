@@ -22,7 +22,7 @@ pub fn escape(text: &str, pick: impl Fn(char) -> bool) -> Cow<'_, str> {
 
 /// Escapes unsafe and invisible characters, for a message that quotes a user's text.
 pub fn visible(text: &str) -> Cow<'_, str> {
-    escape(text, |c| Suspect::of(c).is_some_and(|suspect| suspect.is_invisible()))
+    escape(text, |c| Suspect::classify(c).is_some_and(|suspect| suspect.is_invisible()))
 }
 
 /// A character that word processors, web pages and input methods put into pasted text.
@@ -30,16 +30,16 @@ pub fn visible(text: &str) -> Cow<'_, str> {
 /// It is displayed as its name, its code point and the remedy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Suspect {
-    found: char,
+    character: char,
     name: &'static str,
     /// The ASCII character that it resembles.
-    meant: Option<char>,
+    lookalike: Option<char>,
 }
 
 impl Suspect {
     /// Classifies one character.
-    pub fn of(found: char) -> Option<Self> {
-        let (name, meant) = match found {
+    pub fn classify(found: char) -> Option<Self> {
+        let (name, lookalike) = match found {
             ' '..='~' => return None,
             '\u{201c}'..='\u{201f}' | '«' | '»' => ("curly quotes", Some('"')),
             '\u{2018}'..='\u{201b}' => ("curly quotes", Some('\'')),
@@ -58,32 +58,32 @@ impl Suspect {
             _ if is_unsafe(found) => ("a control character", None),
             _ => return None,
         };
-        Some(Self { found, name, meant })
+        Some(Self { character: found, name, lookalike })
     }
 
     /// Finds the first one in a text, with its byte offset. Tabs and line ends do not count.
     pub fn find(text: &str) -> Option<(usize, Self)> {
-        text.char_indices().filter(|(_, c)| !matches!(c, '\t' | '\r' | '\n')).find_map(|(at, c)| Some((at, Self::of(c)?)))
+        text.char_indices().filter(|(_, c)| !matches!(c, '\t' | '\r' | '\n')).find_map(|(at, c)| Some((at, Self::classify(c)?)))
     }
 
     /// The ASCII character that it resembles, if any.
-    pub fn meant(self) -> Option<char> {
-        self.meant
+    pub fn lookalike(self) -> Option<char> {
+        self.lookalike
     }
 
     fn is_invisible(self) -> bool {
-        self.found != char::REPLACEMENT_CHARACTER && matches!(self.meant, None | Some(' '))
+        self.character != char::REPLACEMENT_CHARACTER && matches!(self.lookalike, None | Some(' '))
     }
 }
 
 impl fmt::Display for Suspect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, code) = (self.name, u32::from(self.found));
-        match self.meant {
-            _ if self.found == char::REPLACEMENT_CHARACTER => write!(f, "{name}: save the file as UTF-8"),
+        let (name, code) = (self.name, u32::from(self.character));
+        match self.lookalike {
+            _ if self.character == char::REPLACEMENT_CHARACTER => write!(f, "{name}: save the file as UTF-8"),
             None => write!(f, "{name} (U+{code:04X}): remove it"),
             Some(' ') => write!(f, "{name} (U+{code:04X}): type a plain space instead"),
-            Some(meant) => write!(f, "{name} (U+{code:04X}): type `{meant}` instead"),
+            Some(lookalike) => write!(f, "{name} (U+{code:04X}): type `{lookalike}` instead"),
         }
     }
 }

@@ -47,9 +47,9 @@ fn since(text: &str) -> Result<Since, String> {
         return Ok(Since::Ago(ago));
     }
     // Missing date parts default to zero, and a missing offset to UTC.
-    let ends = ["", "Z", ":00Z", "T00:00:00Z"];
+    let suffixes = ["", "Z", ":00Z", "T00:00:00Z"];
     let text = text.trim().replacen(' ', "T", 1);
-    let at = ends.iter().find_map(|end| OffsetDateTime::parse(&format!("{text}{end}"), &Rfc3339).ok());
+    let at = suffixes.iter().find_map(|suffix| OffsetDateTime::parse(&format!("{text}{suffix}"), &Rfc3339).ok());
     let unix_ms = at.and_then(|at| u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok());
     unix_ms
         .map(Since::At)
@@ -93,8 +93,8 @@ mod tests {
         {
             assert_eq!(at(text), Ok(1_797_724_800_000), "{text}");
         }
-        for wrong in ["", "soon", "10", "2026-13-20", "2026-12-20T25:00", "1969-12-20"] {
-            assert!(since(wrong).is_err(), "{wrong}");
+        for invalid in ["", "soon", "10", "2026-13-20", "2026-12-20T25:00", "1969-12-20"] {
+            assert!(since(invalid).is_err(), "{invalid}");
         }
         assert_eq!(Since::Ago(DAY).unix_ms(DAY + Duration::from_millis(7)), 7);
     }

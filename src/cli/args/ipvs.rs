@@ -24,11 +24,11 @@ pub enum IpvsCommand {
 
 impl IpvsCommand {
     /// Returns true if `--node` or `--all` is given, so that the agent is needed.
-    pub fn is_of_nodes(&self) -> bool {
+    pub fn needs_agent(&self) -> bool {
         match self {
-            IpvsCommand::List(how) => how.node.is_some() || how.all,
-            IpvsCommand::Save(how) => how.node.is_some(),
-            IpvsCommand::Zero(how) => how.node.is_some() || how.all,
+            IpvsCommand::List(args) => args.node.is_some() || args.all,
+            IpvsCommand::Save(args) => args.node.is_some(),
+            IpvsCommand::Zero(args) => args.node.is_some() || args.all,
             IpvsCommand::Restore(_) => false,
         }
     }

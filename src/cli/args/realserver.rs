@@ -1,6 +1,6 @@
 //! Arguments of `realserver-script`.
 
-use crate::realserver::{Os, TunnelKind, Way};
+use crate::realserver::{Os, TunnelKind, ForwardMethod};
 use clap::Args as ClapArgs;
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ pub struct RealserverScriptArgs {
     pub vip: Vec<IpAddr>,
     /// Forwarding method, as `forward` in the cluster file.
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
-    pub forward: Way,
+    pub forward: ForwardMethod,
     /// With --forward tun: the encapsulation, as `tunnel` in the cluster file [default: ipip].
     #[arg(long, value_enum, ignore_case = true)]
     pub tunnel: Option<TunnelKind>,

@@ -43,7 +43,7 @@ fn check_help(definition: &mut clap::Command, path: &str) {
 
 #[test]
 fn weight_and_drain_reject_conflicting_options() {
-    for (line, is_right) in [
+    for (line, is_valid) in [
         ("weight r1 5", true),
         ("weight r1 --reset", true),
         ("weight r1", false),
@@ -55,13 +55,13 @@ fn weight_and_drain_reject_conflicting_options() {
         ("drain r1 --wait --timeout soon", false),
         ("drain r+1", false),
     ] {
-        assert_eq!(command(&format!("lvs-agent {line}")).is_ok(), is_right, "{line}");
+        assert_eq!(command(&format!("lvs-agent {line}")).is_ok(), is_valid, "{line}");
     }
 }
 
 #[test]
 fn ipvs_selects_services_like_ipvsadm() {
-    for (line, is_right) in [
+    for (line, is_valid) in [
         ("list -t 10.0.0.100:80 --stats --all", true),
         ("list -u 10.0.0.100:53 --conn --node d1", true),
         ("list --sctp-service [2001:db8::1]:9000 --rate", true),
@@ -78,7 +78,7 @@ fn ipvs_selects_services_like_ipvsadm() {
         ("list -t 10.0.0.100:80 --daemon", false),
         ("zero --all --node d1", false),
     ] {
-        assert_eq!(command(&format!("lvs-agent ipvs {line}")).is_ok(), is_right, "{line}");
+        assert_eq!(command(&format!("lvs-agent ipvs {line}")).is_ok(), is_valid, "{line}");
     }
 }
 
@@ -89,15 +89,15 @@ fn configure_requires_only_roles() {
         Ok(other) => panic!("{other:?}"),
         Err(error) => Err(error.to_string()),
     };
-    let least = configure("--roles director").unwrap();
-    assert_eq!((least.address, least.interface, least.seeds.len(), least.force), (None, None, 0, false));
+    let minimal = configure("--roles director").unwrap();
+    assert_eq!((minimal.address, minimal.interface, minimal.seeds.len(), minimal.force), (None, None, 0, false));
     let all = "--roles real-server,director --address 10.0.0.11 --interface eth0 --node d1 --zone z1 --seeds 10.0.0.12,10.0.0.13:7500 \
                --timing wan --force --json --no-service --dry-run";
     let all = configure(&all.split_whitespace().collect::<Vec<_>>().join(" ")).unwrap();
     assert_eq!(all.roles.to_string(), "director, real-server");
     assert_eq!(all.address, Some("10.0.0.11:7400".parse().unwrap()));
     assert_eq!(all.seeds, ["10.0.0.12:7400".parse().unwrap(), "10.0.0.13:7500".parse().unwrap()]);
-    for (wrong, why) in [
+    for (invalid, expected) in [
         ("", "--roles <ROLES>"),
         ("--roles king", "`king` is not a role"),
         ("--roles director --address d1", "host names are not looked up"),
@@ -106,8 +106,8 @@ fn configure_requires_only_roles() {
         ("--roles director --interface lo", "not on `lo`"),
         ("--roles director --timing slow", "use fast, lan or wan"),
     ] {
-        let error = configure(wrong).map(|args| panic!("{args:?}")).unwrap_or_else(|error: String| error);
-        assert!(error.contains(why), "{wrong}: {error}");
+        let error = configure(invalid).map(|args| panic!("{args:?}")).unwrap_or_else(|error: String| error);
+        assert!(error.contains(expected), "{invalid}: {error}");
     }
 }
 
@@ -140,7 +140,7 @@ fn token_create_defaults_and_limits() {
     assert_eq!(create("lvs-agent token create"), Ok((3600, 1, "real-server".to_owned())));
     let all = "lvs-agent token create --ttl 30d --uses 1000 --roles witness,director";
     assert_eq!(create(all), Ok((30 * 86_400, 1000, "director, witness".to_owned())));
-    for (wrong, why) in [
+    for (invalid, expected) in [
         ("--ttl 59s", "use 1m to 30d"),
         ("--ttl 31d", "use 1m to 30d"),
         ("--ttl 99999999999999d", "not a duration"),
@@ -150,8 +150,8 @@ fn token_create_defaults_and_limits() {
         ("--roles king", "`king` is not a role"),
         ("--roles ,", "is not a role"),
     ] {
-        let error = create(&format!("lvs-agent token create {wrong}")).unwrap_err();
-        assert!(error.contains(why), "{wrong}: {error}");
+        let error = create(&format!("lvs-agent token create {invalid}")).unwrap_err();
+        assert!(error.contains(expected), "{invalid}: {error}");
     }
 }
 
@@ -173,8 +173,8 @@ fn server_option_is_global_and_needs_a_port() {
     let server = |line: &str| Args::try_parse_from(line.split(' ')).map(|args| args.remote.server).map_err(|_| ());
     assert_eq!(server("lvs-agent --server d1.example.org:7443 status"), Ok(Some("d1.example.org:7443".to_owned())));
     assert_eq!(server("lvs-agent token list --server [::1]:7443"), Ok(Some("[::1]:7443".to_owned())));
-    for wrong in ["d1", ":7443", "d1:0", "d1:x", "d1:70000"] {
-        assert_eq!(server(&format!("lvs-agent --server {wrong} status")), Err(()), "{wrong}");
+    for invalid in ["d1", ":7443", "d1:0", "d1:x", "d1:70000"] {
+        assert_eq!(server(&format!("lvs-agent --server {invalid} status")), Err(()), "{invalid}");
     }
 }
 

@@ -8,13 +8,13 @@ pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, Comma
     let (file_name, text) = cluster_file(&args.file)?;
     let ApplyArgs { if_revision, prune, strict, .. } = *args;
     let request = ApplyRequest { file_name, text, base_revision: if_revision, prune, strict };
-    let answer = client.apply(&request).await?;
+    let response = client.apply(&request).await?;
     if args.json {
-        print_json(&answer)?;
+        print_json(&response)?;
     } else {
-        terminal::print(&render::applied(&answer, palette()))?;
-        terminal::warn(&render::warnings(&answer.warnings, &request.file_name, &request.text));
-        terminal::warn(&render::notes(&answer.notes, &answer.changes));
+        terminal::print(&render::applied(&response, palette()))?;
+        terminal::warn(&render::warnings(&response.warnings, &request.file_name, &request.text));
+        terminal::warn(&render::notes(&response.notes, &response.changes));
     }
     Ok(Exit::Ok)
 }

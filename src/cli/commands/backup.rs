@@ -17,10 +17,10 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
         let line = "a backup is binary and contains private keys: give a file name, or redirect stdout and omit --json";
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
-    let answer = client.backup().await.map_err(too_old)?;
-    let file = answer.file().unwrap_or_default();
+    let response = client.backup().await.map_err(too_old)?;
+    let file = response.file().unwrap_or_default();
     let Backup { state, .. } = Backup::decode(&file).map_err(|error| failed(format!("the agent's response {error}")))?;
-    if !answer.quorum {
+    if !response.quorum {
         terminal::warn("warning: this director has no quorum, so another node may have newer state\n");
     }
     if to_stdout {

@@ -1,20 +1,20 @@
 //! `lvs-agent check`: runs a cluster file's health checks once, from this machine.
 
 use super::{cluster_file, palette, print_json};
-use lvs_base::{errors::with_sources, io::privilege::{AGENT, give_up}, tasks::Tasks};
-use crate::{Args, CommandFailure, Exit, args::{CheckArgs, LogArgs}, render::{self, Probed}, terminal};
+use lvs_base::{errors::with_sources, io::privilege::{AGENT, drop_privileges}, tasks::Tasks};
+use crate::{Args, CommandFailure, Exit, args::{CheckArgs, LogArgs}, render::{self, CheckResult}, terminal};
 use lvs_model::{config::cluster, Check, CheckKind, ServerName, ServerSelector, ServiceName, state::{RuleSet, Target}, verdict::check_address};
 use lvs_vip::guard::{RunnerCommand, io::runner};
-use lvs_health::{hysteresis::Grade, io::{probe, script::ScriptRunner}};
+use lvs_health::{hysteresis::ProbeOutcome, io::{probe, script_client::ScriptRunner}};
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
 
-const AT_A_TIME: usize = 64;
+const CONCURRENCY: usize = 64;
 
 /// One health check of one server.
-struct Question<'a> {
+struct CheckJob<'a> {
     target: Target,
     address: SocketAddr,
     check: &'a Check,
@@ -35,44 +35,44 @@ struct ProbedJson<'a> {
     weight: Option<u16>,
 }
 
-pub(super) async fn run(args: &Args, how: &CheckArgs) -> Result<Exit, CommandFailure> {
-    let (file, text) = cluster_file(&how.file)?;
+pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFailure> {
+    let (file, text) = cluster_file(&opts.file)?;
     let rules = cluster::parse(&file, &text)?;
-    let questions = questions(&rules, how.real_server.as_ref());
-    if questions.is_empty() {
-        let whose = how.real_server.as_ref().map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
-        let line = format!("{file} has no {whose} with a health check: add [service.check]");
+    let select_checks = select_checks(&rules, opts.real_server.as_ref());
+    if select_checks.is_empty() {
+        let subject = opts.real_server.as_ref().map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
+        let line = format!("{file} has no {subject} with a health check: add [service.check]");
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let (tasks, stop) = (Tasks::default(), CancellationToken::new());
-    let runs_scripts = questions.iter().any(|question| matches!(question.check.kind, CheckKind::Script { .. }));
+    let runs_scripts = select_checks.iter().any(|job| matches!(job.check.kind, CheckKind::Script { .. }));
     let scripts = if runs_scripts { script_runner(args, &tasks, &stop) } else { ScriptRunner::off() };
     // Drop to the agent's privileges, so that a check passes here only if it would pass there.
-    give_up(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
-    let probes = answers(questions, &scripts).await;
+    drop_privileges(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
+    let probes = run_checks(select_checks, &scripts).await;
     stop.cancel();
-    if how.json {
+    if opts.json {
         print_json(&probes.iter().map(json).collect::<Vec<_>>())?;
     } else {
-        terminal::print(&render::probed(&probes, palette()))?;
+        terminal::print(&render::check_results(&probes, palette()))?;
     }
-    Ok(if probes.iter().all(|probe| probe.result.grade == Grade::Passed) { Exit::Ok } else { Exit::Failed })
+    Ok(if probes.iter().all(|probe| probe.result.outcome == ProbeOutcome::Passed) { Exit::Ok } else { Exit::Failed })
 }
 
-fn questions<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<Question<'a>> {
-    let meant = rules
+fn select_checks<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<CheckJob<'a>> {
+    let selected = rules
         .checked_targets()
-        .filter(|(_, service, server)| of.is_none_or(|of| of.is_meant(&service.name, &server.name, server.address)));
-    let questions = meant.flat_map(|(target, service, server)| {
-        let are_several = service.checks_of(server).count() > 1;
-        service.checks_of(server).enumerate().map(move |(nth, check)| Question {
+        .filter(|(_, service, server)| of.is_none_or(|of| of.matches(&service.name, &server.name, server.address)));
+    let select_checks = selected.flat_map(|(target, service, server)| {
+        let has_several = service.checks_of(server).count() > 1;
+        service.checks_of(server).enumerate().map(move |(nth, check)| CheckJob {
             target: target.clone(),
             address: check_address(service, server, check),
             check,
-            called: are_several.then(|| check.called(nth)),
+            called: has_several.then(|| check.label(nth)),
         })
     });
-    questions.collect()
+    select_checks.collect()
 }
 
 /// Starts a script runner process, as the agent does. If that fails, warns and returns a disabled
@@ -92,24 +92,24 @@ pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken
 }
 
 /// Runs the checks concurrently and returns the results in input order.
-async fn answers(questions: Vec<Question<'_>>, scripts: &ScriptRunner) -> Vec<Probed> {
-    let probes = questions.into_iter().map(|Question { target, address, check, called }| async move {
+async fn run_checks(select_checks: Vec<CheckJob<'_>>, scripts: &ScriptRunner) -> Vec<CheckResult> {
+    let probes = select_checks.into_iter().map(|CheckJob { target, address, check, called }| async move {
         let mut result = probe(scripts, &target, address, check).await;
         if let Some(called) = called {
-            result.what = result.what.labelled(called);
+            result.reason = result.reason.labelled(called);
         }
-        Probed { target, address, result }
+        CheckResult { target, address, result }
     });
-    stream::iter(probes).buffered(AT_A_TIME).collect().await
+    stream::iter(probes).buffered(CONCURRENCY).collect().await
 }
 
-fn json(Probed { target, address, result }: &Probed) -> ProbedJson<'_> {
+fn json(CheckResult { target, address, result }: &CheckResult) -> ProbedJson<'_> {
     ProbedJson {
         service: &target.service,
         server: &target.server,
         address: *address,
-        result: render::outcome(result.grade),
-        reason: result.what.to_string(),
+        result: render::outcome(result.outcome),
+        reason: result.reason.to_string(),
         // Rounded to the microsecond.
         took_ms: (result.took.as_secs_f64() * 1e6).round() / 1e3,
         weight: result.weight.map(|weight| weight.0),
@@ -138,18 +138,18 @@ mod tests {
              [[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n",
             directory.display()
         );
-        let rules = cluster::parse("c.toml", &text).unwrap_or_else(|why| panic!("{}", why.lines().join("\n")));
-        let asked = |of: &str| questions(&rules, Some(&of.parse().unwrap())).len();
-        assert_eq!((asked("r1"), asked("http/r2"), asked("10.0.0.22"), asked("unasked/r1")), (1, 1, 1, 0));
-        let probes = answers(questions(&rules, None), &ScriptRunner::off()).await;
+        let rules = cluster::parse("c.toml", &text).unwrap_or_else(|error| panic!("{}", error.lines().join("\n")));
+        let count = |of: &str| select_checks(&rules, Some(&of.parse().unwrap())).len();
+        assert_eq!((count("r1"), count("http/r2"), count("10.0.0.22"), count("unasked/r1")), (1, 1, 1, 0));
+        let probes = run_checks(select_checks(&rules, None), &ScriptRunner::off()).await;
         std::fs::remove_dir_all(&directory).unwrap();
-        let told: Vec<String> = probes
+        let results: Vec<String> = probes
             .iter()
             .map(json)
-            .map(|told| format!("{}/{} {} {} {:?}", told.service, told.server, told.address, told.result, told.weight))
+            .map(|results| format!("{}/{} {} {} {:?}", results.service, results.server, results.address, results.result, results.weight))
             .collect();
-        let of_r3 = ["http/r3 10.0.0.23:80 passed Some(7)", "http/r3 10.0.0.23:81 failed None"];
-        assert_eq!(told, ["http/r1 10.0.0.21:80 failed None", "http/r2 10.0.0.22:80 passed Some(7)", of_r3[0], of_r3[1]]);
-        assert!(probes[3].result.what.to_string().starts_with("check 2 (file): "), "{}", probes[3].result.what);
+        let r3_results = ["http/r3 10.0.0.23:80 passed Some(7)", "http/r3 10.0.0.23:81 failed None"];
+        assert_eq!(results, ["http/r1 10.0.0.21:80 failed None", "http/r2 10.0.0.22:80 passed Some(7)", r3_results[0], r3_results[1]]);
+        assert!(probes[3].result.reason.to_string().starts_with("check 2 (file): "), "{}", probes[3].result.reason);
     }
 }

@@ -5,35 +5,35 @@ mod modules;
 mod service;
 mod table_size;
 
-use super::{only_here, print_json};
+use super::{require_local, print_json};
 use lvs_api::Client;
 use lvs_base::errors::with_sources;
 use crate::{Args, CommandFailure, Exit, args::ConfigureArgs, render::{self, Configured, ServiceOutcome}, terminal::{self, Progress}};
-use lvs_model::{config::{AgentConfig, agent::{DEFAULT_DATA_DIR, DEFAULT_FILE}, agent_file::{AgentFile, short}, parse_agent, value::DEFAULT_PORT}, Role};
-use lvs_dataplane::kernel::{Family, io::{address::Addresses, own_address::listed_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
+use lvs_model::{config::{AgentConfig, agent::{DEFAULT_DATA_DIR, DEFAULT_FILE}, agent_file::{AgentFile, short_address}, parse_agent, value::DEFAULT_PORT}, Role};
+use lvs_dataplane::kernel::{Family, io::{address::Addresses, own_address::primary_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
 use lvs_cluster::members::NodeIdentity;
-use file::FormerFile;
+use file::ExistingFile;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
-pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, CommandFailure> {
-    only_here(args, "configure")?;
+pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, CommandFailure> {
+    require_local(args, "configure")?;
     let path = args.config_path();
-    let chosen = address(how).await?;
-    let wanted = wanted(how, &chosen);
+    let chosen = address(opts).await?;
+    let wanted = wanted(opts, &chosen);
     // Parse the text as the agent will, so that we never write an invalid file.
     let config = parse_agent(&path, &wanted.text())?;
     // A new file always sets the name, but an existing one is not replaced just for that.
     let text = AgentFile { node: Some(config.node.clone()), ..wanted.clone() }.text();
-    let former = FormerFile::read(&path)?;
-    let change = former.change(&path, &wanted, how.force)?;
-    let config = if change.is_none() { former.config.clone().unwrap_or(config) } else { config };
+    let existing = ExistingFile::read(&path)?;
+    let change = existing.change(&path, &wanted, opts.force)?;
+    let config = if change.is_none() { existing.config.clone().unwrap_or(config) } else { config };
 
     let mut warnings = chosen.warnings;
-    let member_of = member(how, &config, former.config.as_ref(), &mut warnings)?;
-    if let Some(lost) = change.as_ref().and_then(|change| former.lost(&text, change)) {
+    let member_of = current_cluster(opts, &config, existing.config.as_ref(), &mut warnings)?;
+    if let Some(lost) = change.as_ref().and_then(|change| existing.dropped_keys(&text, change)) {
         warnings.push(lost);
     }
     let mut done = Configured {
@@ -42,31 +42,31 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
         roles: config.roles.clone(),
         address: config.address,
         interface: chosen.interface.clone(),
-        taken_from: chosen.taken_from,
-        written: change.is_some() && !how.dry_run,
-        backup: change.as_ref().and_then(|change| change.backup.clone()).filter(|_| !how.dry_run),
+        taken_from: chosen.origin,
+        written: change.is_some() && !opts.dry_run,
+        backup: change.as_ref().and_then(|change| change.backup.clone()).filter(|_| !opts.dry_run),
         service: ServiceOutcome::LeftAlone,
         member_of,
         warnings,
     };
-    if how.dry_run {
-        return dry(how, &done, &text, change.is_some());
+    if opts.dry_run {
+        return dry_run_report(opts, &done, &text, change.is_some());
     }
     if let Some(change) = &change {
-        former.replace(&path, &text, change)?;
+        existing.replace(&path, &text, change)?;
     }
-    let mut why = None;
-    if !how.no_service {
+    let mut reason = None;
+    if !opts.no_service {
         let client = Client::new(args.socket.clone().unwrap_or(config.socket));
-        let unit_reads_it = path == Path::new(DEFAULT_FILE);
-        if unit_reads_it && how.roles.has(Role::Director) {
+        let is_default_path = path == Path::new(DEFAULT_FILE);
+        if is_default_path && opts.roles.has(Role::Director) {
             done.warnings.extend(table_size::configure());
         }
-        if unit_reads_it && service::is_systemds() {
-            done.warnings.extend(modules::load(&how.roles));
+        if is_default_path && service::has_systemd() {
+            done.warnings.extend(modules::load(&opts.roles));
         }
-        match service::take_up(&client, unit_reads_it, done.written, &mut Progress::begin()).await {
-            Ok((outcome, not_started)) => (done.service, why) = (outcome, not_started),
+        match service::start(&client, is_default_path, done.written, &mut Progress::begin()).await {
+            Ok((outcome, not_started)) => (done.service, reason) = (outcome, not_started),
             Err(mut failure) => {
                 if done.written {
                     failure.lines.push(format!("{} was written; fix the error and run `configure` again", path.display()));
@@ -75,35 +75,35 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
             }
         }
     }
-    if let (Some(why), None) = (&why, &chosen.interface) {
-        done.warnings.push(format!("the agent is running but waiting: {why}"));
-        return told(how, &done);
+    if let (Some(reason), None) = (&reason, &chosen.interface) {
+        done.warnings.push(format!("the agent is running but waiting: {reason}"));
+        return report(opts, &done);
     }
-    told(how, &done)?;
-    match why {
-        Some(why) => Err(CommandFailure::new(Exit::NotStarted, format!("the agent is running, but its node cannot start: {why}"))),
+    report(opts, &done)?;
+    match reason {
+        Some(reason) => Err(CommandFailure::new(Exit::NotStarted, format!("the agent is running, but its node cannot start: {reason}"))),
         None => Ok(Exit::Ok),
     }
 }
 
 /// Chooses this node's address from the machine's current interfaces.
-async fn address(how: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
-    let unread = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
-    let network = Addresses::open().map_err(unread)?.host_network().await.map_err(unread)?;
+async fn address(opts: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
+    let read_error = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
+    let network = Addresses::open().map_err(read_error)?.host_network().await.map_err(read_error)?;
     let wanted = WantedAddress {
-        address: how.address.map(|address| address.ip()),
+        address: opts.address.map(|address| address.ip()),
         // All nodes of a cluster use the same address family.
-        family: how.seeds.first().map(|seed| Family::of(&seed.ip())),
-        interface: how.interface.as_ref().map(|name| listed_name(name).unwrap_or_else(|| name.clone())),
-        interface_of_vips: how.roles.has(Role::Director),
+        family: opts.seeds.first().map(|seed| Family::of(&seed.ip())),
+        interface: opts.interface.as_ref().map(|name| primary_name(name).unwrap_or_else(|| name.clone())),
+        is_vip_interface: opts.roles.has(Role::Director),
     };
-    choose(&network, &wanted).map_err(|none| no_address(how, none))
+    choose(&network, &wanted).map_err(|none| no_address(opts, none))
 }
 
 /// Explains why no address was chosen and suggests command lines.
-fn no_address(how: &ConfigureArgs, none: NoAddress) -> CommandFailure {
-    let roles = how.roles.to_string().replace(", ", ",");
-    let mut lines = vec![none.why];
+fn no_address(opts: &ConfigureArgs, none: NoAddress) -> CommandFailure {
+    let roles = opts.roles.to_string().replace(", ", ",");
+    let mut lines = vec![none.reason];
     if none.candidates.is_empty() {
         lines.push(format!("give the address explicitly: lvs-agent configure --roles {roles} --address ADDRESS"));
     } else {
@@ -114,29 +114,29 @@ fn no_address(how: &ConfigureArgs, none: NoAddress) -> CommandFailure {
     CommandFailure { exit: Exit::Invalid, lines }
 }
 
-fn wanted(how: &ConfigureArgs, chosen: &ChosenAddress) -> AgentFile {
-    let port = how.address.map_or(DEFAULT_PORT, |address| address.port());
+fn wanted(opts: &ConfigureArgs, chosen: &ChosenAddress) -> AgentFile {
+    let port = opts.address.map_or(DEFAULT_PORT, |address| address.port());
     AgentFile {
-        roles: how.roles.clone(),
+        roles: opts.roles.clone(),
         address: SocketAddr::new(chosen.address, port),
-        node: how.node.clone(),
-        seeds: how.seeds.clone(),
+        node: opts.node.clone(),
+        seeds: opts.seeds.clone(),
         // The key names the interface for VIPs, so it applies only to directors.
-        interface: how.interface.clone().filter(|_| how.roles.has(Role::Director)),
-        zone: how.zone.clone(),
-        timing: how.timing,
+        interface: opts.interface.clone().filter(|_| opts.roles.has(Role::Director)),
+        zone: opts.zone.clone(),
+        timing: opts.timing,
     }
 }
 
 /// Returns the ID of the cluster that this node already belongs to, if any. Warns about settings
 /// that conflict with that membership.
-fn member(
-    how: &ConfigureArgs,
+fn current_cluster(
+    opts: &ConfigureArgs,
     config: &AgentConfig,
-    former: Option<&AgentConfig>,
+    existing: Option<&AgentConfig>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<String>, CommandFailure> {
-    let data_dir = former.map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |former| former.data_dir.clone());
+    let data_dir = existing.map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |existing| existing.data_dir.clone());
     let identity = NodeIdentity::load(&data_dir).map_err(|error| {
         CommandFailure::new(Exit::Failed, format!("cannot determine whether this node is in a cluster: {}", with_sources(&error)))
     })?;
@@ -147,43 +147,43 @@ fn member(
             "this node is named {name} in cluster {id} and cannot be renamed to {}: pass --node {name}, or run `lvs-agent leave` first",
             config.node
         );
-        if !how.force {
+        if !opts.force {
             return Err(CommandFailure::new(Exit::Refused, line));
         }
         warnings.push(line);
     }
-    if former.is_none_or(|former| former.roles != config.roles) {
+    if existing.is_none_or(|existing| existing.roles != config.roles) {
         let roles = config.roles.to_string().replace(", ", ",");
         warnings.push(format!(
             "{name} is a member of cluster {id}, whose record of its roles takes precedence: run `lvs-agent node set-roles {name} --roles {roles}` on a director"
         ));
     }
-    if let Some(former) = former.filter(|former| former.address != config.address) {
-        let (before, now) = (short(former.address), short(config.address));
+    if let Some(existing) = existing.filter(|existing| existing.address != config.address) {
+        let (before, now) = (short_address(existing.address), short_address(config.address));
         warnings.push(format!("at its next start, {name} will notify cluster {id} of its move from {before} to {now}"));
     }
     Ok(Some(identity.cluster_id))
 }
 
 /// Prints the file that would be written on stdout, and the commentary on stderr.
-fn dry(how: &ConfigureArgs, done: &Configured, text: &str, would_write: bool) -> Result<Exit, CommandFailure> {
-    if how.json {
-        return told(how, done);
+fn dry_run_report(opts: &ConfigureArgs, done: &Configured, text: &str, would_write: bool) -> Result<Exit, CommandFailure> {
+    if opts.json {
+        return report(opts, done);
     }
     let path = done.config.display();
     let end = if would_write { format!("would write {path}:\n") } else { format!("{path} already has these settings:\n") };
-    terminal::warn(&format!("{}{end}", render::configuration_taken(done)));
-    terminal::warn(&render::warned(&done.warnings));
+    terminal::warn(&format!("{}{end}", render::chosen_settings(done)));
+    terminal::warn(&render::warning_lines(&done.warnings));
     terminal::print(text)?;
     Ok(Exit::Ok)
 }
 
-fn told(how: &ConfigureArgs, done: &Configured) -> Result<Exit, CommandFailure> {
-    if how.json {
+fn report(opts: &ConfigureArgs, done: &Configured) -> Result<Exit, CommandFailure> {
+    if opts.json {
         print_json(done)?;
     } else {
         terminal::print(&render::configured(done))?;
-        terminal::warn(&render::warned(&done.warnings));
+        terminal::warn(&render::warning_lines(&done.warnings));
     }
     Ok(Exit::Ok)
 }

@@ -4,39 +4,39 @@ use super::{palette, print_json};
 use lvs_api::Client;
 use crate::{CommandFailure, Exit, args::EventsArgs, render, terminal};
 use lvs_base::clock::{BootClock, Clock, unix_ms};
-use lvs_events::{EventHistory, News};
+use lvs_events::{EventHistory, SeenEvents};
 use lvs_model::Event;
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 use tokio::time::sleep;
 
 /// Poll interval for `--follow`.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Each poll looks back this far, because events can arrive late from a node that has a slow clock
 /// or was unreachable.
-const LATE: Duration = Duration::from_secs(60);
+const LOOKBACK: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, CommandFailure> {
-    let begin = args.since.unix_ms(BootClock.unix_now());
-    let (mut news, mut warned) = (News::default(), BTreeSet::new());
-    let first = client.events(begin).await?;
-    show(args, news.of(&first.events))?;
+    let start = args.since.unix_ms(BootClock.unix_now());
+    let (mut seen, mut warned) = (SeenEvents::default(), BTreeSet::new());
+    let first = client.events(start).await?;
+    show(args, seen.filter_new(&first.events))?;
     warn(&first, &mut warned);
     if !args.follow {
         return Ok(Exit::Ok);
     }
-    let mut reader_is_gone = pin!(terminal::reader_is_gone());
+    let mut reader_is_gone = pin!(terminal::stdout_closed());
     loop {
         // Both branches are cancel-safe.
         tokio::select! {
             () = &mut reader_is_gone => return Ok(Exit::Ok),
-            () = sleep(EVERY) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
-        let from = BootClock.unix_now().saturating_sub(LATE);
-        let from = unix_ms(from).max(begin);
+        let from = BootClock.unix_now().saturating_sub(LOOKBACK);
+        let from = unix_ms(from).max(start);
         // Keep going while the agent is down, so that a restart can be watched.
         match client.events(from).await {
             Ok(next) => {
-                show(args, news.of(&next.events))?;
+                show(args, seen.filter_new(&next.events))?;
                 warn(&next, &mut warned);
             }
             Err(error) => {
@@ -50,8 +50,8 @@ pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, Comm
 }
 
 fn show(args: &EventsArgs, events: Vec<Event>) -> Result<(), CommandFailure> {
-    let is_meant = |event: &Event| args.kind.is_empty() || args.kind.iter().any(|selector| selector.is_meant(event.kind));
-    for event in events.iter().filter(|event| is_meant(event)) {
+    let is_selected = |event: &Event| args.kind.is_empty() || args.kind.iter().any(|selector| selector.matches(event.kind));
+    for event in events.iter().filter(|event| is_selected(event)) {
         if args.json {
             print_json(event)?;
         } else {

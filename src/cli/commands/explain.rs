@@ -1,6 +1,6 @@
 //! `lvs-agent explain`: explains the state of a real server or VIP group.
 
-use super::{of_member, palette, print_json, status::counted};
+use super::{require_member, palette, print_json, status::status_with_connections};
 use lvs_api::{Client, NextHolder, status::{ServerStatus, ServiceStatus, Status, VipStatus}};
 use crate::{CommandFailure, Exit, args::ExplainArgs, render, terminal};
 use lvs_base::clock::{BootClock, Clock, unix_ms};
@@ -11,13 +11,13 @@ use std::{net::IpAddr, time::Duration};
 use tokio::time::timeout;
 
 /// Number of recent changes shown for a server.
-const CHANGES: usize = 10;
+const MAX_CHANGES: usize = 10;
 /// Number of recent events shown for a VIP group. One switchover produces three: the request, the
 /// release and the takeover.
-const MOVES: usize = 6;
+const MAX_MOVES: usize = 6;
 /// Timeout for the optional history, so that it cannot hold up the rest of the output. The agent
 /// waits 2 s for a member that has just died.
-const TOLD_WITHIN: Duration = Duration::from_secs(5);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One element of the `--json` output.
 #[derive(Debug, Serialize)]
@@ -45,16 +45,16 @@ enum Explained<'a> {
 }
 
 pub(super) async fn run(client: &Client, args: &ExplainArgs) -> Result<Exit, CommandFailure> {
-    let of = &args.what;
-    let status = of_member(counted(client, of.service.as_ref()).await?)?;
-    let (servers, vip) = (matching(&status, of), group(&status, of));
+    let selector = &args.what;
+    let status = require_member(status_with_connections(client, selector.service.as_ref()).await?)?;
+    let (servers, vip) = (matching(&status, selector), group(&status, selector));
     if servers.is_empty() && vip.is_none() {
-        return Err(CommandFailure::new(Exit::Invalid, unknown(&status, of)));
+        return Err(CommandFailure::new(Exit::Invalid, not_found(&status, selector)));
     }
     let (history, next) = tokio::join!(history(client, vip.is_some()), next_holder(client, vip));
-    let of_servers = history.as_ref().map(of_servers);
-    let told = |(service, server)| (service, server, of_servers.as_ref().map(|events| changes(events, service, server)));
-    let servers: Vec<_> = servers.into_iter().map(told).collect();
+    let server_events = history.as_ref().map(server_events);
+    let listed_events = |(service, server)| (service, server, server_events.as_ref().map(|events| changes(events, service, server)));
+    let servers: Vec<_> = servers.into_iter().map(listed_events).collect();
     let vip = vip.map(|vip| (vip, notes(&status, &vip.name), history.as_ref().map(|history| moves(history, &vip.name))));
     if args.json {
         let servers = servers.into_iter().map(|(service, server, changes)| Explained::Server {
@@ -80,25 +80,25 @@ pub(super) async fn run(client: &Client, args: &ExplainArgs) -> Result<Exit, Com
 
 /// Fetches the event history. Warns about missing members only for a VIP group, since every member
 /// records server events.
-async fn history(client: &Client, is_of_vip: bool) -> Option<EventHistory> {
-    let history = timeout(TOLD_WITHIN, client.events(0)).await.ok()?.ok()?;
+async fn history(client: &Client, is_vip: bool) -> Option<EventHistory> {
+    let history = timeout(HISTORY_TIMEOUT, client.events(0)).await.ok()?.ok()?;
     // Truncation drops only old events, which are not needed here.
     let history = EventHistory { partial_before_unix_ms: None, ..history };
-    let missing = if is_of_vip { render::missing_events(&history) } else { Vec::new() };
+    let missing = if is_vip { render::missing_events(&history) } else { Vec::new() };
     missing.iter().for_each(|line| terminal::warn(&format!("warning: {line}\n")));
     Some(history)
 }
 
 /// Fetches the director that would take over, with its connection counts.
 async fn next_holder(client: &Client, vip: Option<&VipStatus>) -> Option<NextHolder> {
-    timeout(TOLD_WITHIN, client.next_holder(&vip?.name)).await.ok()?.ok()?
+    timeout(HISTORY_TIMEOUT, client.next_holder(&vip?.name)).await.ok()?.ok()?
 }
 
 /// Returns the latest moves of a VIP group, newest first.
 fn moves<'a>(history: &'a EventHistory, vip: &VipName) -> Vec<&'a Event> {
     let is_move = |kind| matches!(kind, EventKind::VipTaken | EventKind::VipReleased | EventKind::VipMoved);
-    let of_vip = history.events.iter().rev().filter(|event| is_move(event.kind) && event.subject == vip.as_str());
-    of_vip.take(MOVES).collect()
+    let vip_events = history.events.iter().rev().filter(|event| is_move(event.kind) && event.subject == vip.as_str());
+    vip_events.take(MAX_MOVES).collect()
 }
 
 /// Returns the informational conditions about a VIP group.
@@ -108,35 +108,35 @@ fn notes<'a>(status: &'a Status, vip: &VipName) -> Vec<&'a str> {
 }
 
 /// Finds the VIP group with this name or address, unless the selector names a service.
-fn group<'a>(status: &'a Status, of: &ServerSelector) -> Option<&'a VipStatus> {
-    let (text, address) = (of.server(), of.server().parse::<IpAddr>().ok());
-    let is_meant = |vip: &&VipStatus| {
+fn group<'a>(status: &'a Status, selector: &ServerSelector) -> Option<&'a VipStatus> {
+    let (text, address) = (selector.server(), selector.server().parse::<IpAddr>().ok());
+    let is_match = |vip: &&VipStatus| {
         vip.name.as_str().eq_ignore_ascii_case(text) || address.is_some_and(|address| vip.addresses.contains(&address))
     };
-    status.vips.iter().filter(|_| of.service.is_none()).find(is_meant)
+    status.vips.iter().filter(|_| selector.service.is_none()).find(is_match)
 }
 
-fn matching<'a>(status: &'a Status, of: &ServerSelector) -> Vec<(&'a ServiceStatus, &'a ServerStatus)> {
+fn matching<'a>(status: &'a Status, selector: &ServerSelector) -> Vec<(&'a ServiceStatus, &'a ServerStatus)> {
     let all = status.services.iter().flat_map(|service| service.servers.iter().map(move |server| (service, server)));
-    all.filter(|(service, server)| of.is_meant(&service.name, &server.name, server.address.ip())).collect()
+    all.filter(|(service, server)| selector.matches(&service.name, &server.name, server.address.ip())).collect()
 }
 
 /// Returns all events about servers, newest first, each with the selector of its subject.
-fn of_servers(history: &EventHistory) -> Vec<(ServerSelector, &Event)> {
-    let changes = history.events.iter().rev().filter(|event| event.kind.is_of_server());
+fn server_events(history: &EventHistory) -> Vec<(ServerSelector, &Event)> {
+    let changes = history.events.iter().rev().filter(|event| event.kind.is_server_event());
     changes.filter_map(|event| Some((event.subject.parse().ok()?, event))).collect()
 }
 
 /// Returns the latest `events` that concern one server.
 fn changes<'a>(events: &[(ServerSelector, &'a Event)], service: &ServiceStatus, server: &ServerStatus) -> Vec<&'a Event> {
-    let of_it = events.iter().filter(|(named, _)| named.is_meant(&service.name, &server.name, server.address.ip()));
-    of_it.map(|(_, event)| *event).take(CHANGES).collect()
+    let matches = events.iter().filter(|(named, _)| named.matches(&service.name, &server.name, server.address.ip()));
+    matches.map(|(_, event)| *event).take(MAX_CHANGES).collect()
 }
 
-fn unknown(status: &Status, of: &ServerSelector) -> String {
+fn not_found(status: &Status, selector: &ServerSelector) -> String {
     let listed: usize = status.services.iter().map(|service| service.servers.len()).sum();
-    let server = of.server();
-    match &of.service {
+    let server = selector.server();
+    match &selector.service {
         Some(service) => format!("service {service} has no server {server}: see `lvs-agent status --service {service}`"),
         None if listed < status.counts.servers => {
             format!("no server {server} is out of rotation, and the cluster is too large to list the others: use SERVICE/{server}")
@@ -153,17 +153,17 @@ mod tests {
     #[test]
     fn selector_matches_name_address_and_service() {
         let status = sample::status();
-        let found = |of: &str| matching(&status, &of.parse().unwrap()).into_iter().map(|(_, server)| server.name.to_string());
-        for of in ["r1", "10.0.0.21", "http/r1"] {
-            assert_eq!(found(of).collect::<Vec<_>>(), ["r1"]);
+        let found = |selector: &str| matching(&status, &selector.parse().unwrap()).into_iter().map(|(_, server)| server.name.to_string());
+        for selector in ["r1", "10.0.0.21", "http/r1"] {
+            assert_eq!(found(selector).collect::<Vec<_>>(), ["r1"]);
         }
         assert_eq!(found("another/r1").count(), 0);
-        let group = |of: &str| group(&status, &of.parse().unwrap()).map(|vip| vip.name.to_string());
+        let group = |selector: &str| group(&status, &selector.parse().unwrap()).map(|vip| vip.name.to_string());
         assert_eq!(
             ["web", "10.0.0.100", "http/web", "r1"].map(group),
             [Some("web".to_owned()), Some("web".to_owned()), None, None]
         );
-        assert!(unknown(&status, &"r9".parse().unwrap()).starts_with("no server or VIP group named r9"));
+        assert!(not_found(&status, &"r9".parse().unwrap()).starts_with("no server or VIP group named r9"));
     }
 
     #[test]
@@ -172,8 +172,8 @@ mod tests {
         let mut events: Vec<Event> = (0..9).map(|n| event(n, EventKind::VipTaken, "web")).collect();
         events.extend([event(9, EventKind::VipMoved, "web-2"), event(10, EventKind::ServerDown, "web")]);
         let history = EventHistory { events, ..EventHistory::default() };
-        let told: Vec<u64> = moves(&history, &"web".parse().unwrap()).iter().map(|event| event.unix_ms).collect();
-        assert_eq!(told, [8, 7, 6, 5, 4, 3]);
+        let listed_events: Vec<u64> = moves(&history, &"web".parse().unwrap()).iter().map(|event| event.unix_ms).collect();
+        assert_eq!(listed_events, [8, 7, 6, 5, 4, 3]);
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
         let (service, server) = matching(&status, &"r1".parse().unwrap())[0];
         let event =
             |(at, (kind, subject)): (u64, (EventKind, &str))| Event::new(at.to_string(), at, &node, kind, subject, "text");
-        let told = [
+        let listed_events = [
             (EventKind::ServerDown, "http/r1"),
             (EventKind::ServerDown, "http/r2"),
             (EventKind::ServerDown, "50 more servers"),
@@ -192,9 +192,9 @@ mod tests {
             (EventKind::ServerMaintained, "10.0.0.21"),
             (EventKind::ServerUp, "another/r1"),
         ];
-        let mut history = EventHistory { events: (0..).zip(told).map(event).collect(), ..EventHistory::default() };
+        let mut history = EventHistory { events: (0..).zip(listed_events).map(event).collect(), ..EventHistory::default() };
         let found = |history: &EventHistory| -> Vec<u64> {
-            changes(&of_servers(history), service, server).iter().map(|event| event.unix_ms).collect()
+            changes(&server_events(history), service, server).iter().map(|event| event.unix_ms).collect()
         };
         assert_eq!(found(&history), [6, 5, 0]);
         history.events.extend((10..30).map(|at| event((at, (EventKind::ServerUp, "http/r1")))));

@@ -1,6 +1,6 @@
 //! `lvs-agent export`: prints the cluster configuration as a cluster file.
 
-use lvs_api::{Client, LEFT_OUT};
+use lvs_api::{Client, OMITTED_PREFIX};
 use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
 use std::{
     fs::OpenOptions,
@@ -16,20 +16,20 @@ pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, Comm
         Some(path) => write(path, &text)
             .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))?,
     }
-    warn_of_overrides(&text);
+    warn_about_overrides(&text);
     Ok(Exit::Ok)
 }
 
 /// Warns about overrides that the export omits. The file's header lists them all.
-fn warn_of_overrides(text: &str) {
+fn warn_about_overrides(text: &str) {
     const SHOWN: usize = 10;
-    let left_out: Vec<&str> =
-        text.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix(LEFT_OUT)).collect();
-    if left_out.is_empty() {
+    let omitted: Vec<&str> =
+        text.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix(OMITTED_PREFIX)).collect();
+    if omitted.is_empty() {
         return;
     }
-    let lines: String = left_out.iter().take(SHOWN).map(|line| format!("  {line}\n")).collect();
-    let more = if left_out.len() > SHOWN { format!("  and {} more\n", left_out.len() - SHOWN) } else { String::new() };
+    let lines: String = omitted.iter().take(SHOWN).map(|line| format!("  {line}\n")).collect();
+    let more = if omitted.len() > SHOWN { format!("  and {} more\n", omitted.len() - SHOWN) } else { String::new() };
     terminal::warn(&format!(
         "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
     ));

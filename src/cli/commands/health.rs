@@ -17,12 +17,12 @@ struct Report {
 }
 
 /// Prints one line whatever happens, since a monitoring system shows only standard output.
-pub(super) async fn run(args: &Args, how: &HealthArgs) -> ExitCode {
-    let report = match status(args, how).await {
-        Ok(status) => Report::of(status, how.service.as_ref()),
+pub(super) async fn run(args: &Args, opts: &HealthArgs) -> ExitCode {
+    let report = match status(args, opts).await {
+        Ok(status) => Report::from_status(status, opts.service.as_ref()),
         Err(failure) => Report::unknown(failure.lines.join("; ")),
     };
-    let printed = match how.json {
+    let printed = match opts.json {
         true => print_json(&report),
         false => terminal::print(&render::plugin_line(report.health, &report.summary, &report.conditions)),
     };
@@ -30,7 +30,7 @@ pub(super) async fn run(args: &Args, how: &HealthArgs) -> ExitCode {
 }
 
 /// Reports wrong arguments as unknown: their usual exit code, 2, would mean critical.
-pub(in crate) fn wrong_usage(error: &clap::Error) -> ExitCode {
+pub(in crate) fn usage_error(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     // The exit code says the same if the line cannot be printed.
     let _ = terminal::print(&render::plugin_line(Health::Unknown, text.lines().next().unwrap_or_default(), &[]));
@@ -46,9 +46,9 @@ fn exit_code(health: Health) -> ExitCode {
     })
 }
 
-async fn status(args: &Args, how: &HealthArgs) -> Result<Status, CommandFailure> {
-    let late = |_| CommandFailure::new(Exit::NoQuorum, format!("the agent did not respond within {:?}", how.timeout));
-    Ok(timeout(how.timeout, client(args)?.status_of(how.service.as_ref())).await.map_err(late)??)
+async fn status(args: &Args, opts: &HealthArgs) -> Result<Status, CommandFailure> {
+    let timed_out = |_| CommandFailure::new(Exit::NoQuorum, format!("the agent did not respond within {:?}", opts.timeout));
+    Ok(timeout(opts.timeout, client(args)?.status_of(opts.service.as_ref())).await.map_err(timed_out)??)
 }
 
 impl Report {
@@ -56,7 +56,7 @@ impl Report {
         Self { health: Health::Unknown, summary, conditions: Vec::new() }
     }
 
-    fn of(mut status: Status, service: Option<&ServiceName>) -> Self {
+    fn from_status(mut status: Status, service: Option<&ServiceName>) -> Self {
         if let Some(name) = service.filter(|_| status.health != Health::Unknown) {
             let listed = status.services.iter().find(|listed| listed.name.matches(name));
             let Some((name, vip)) = listed.map(|listed| (listed.name.clone(), listed.vip.clone())) else {
@@ -67,7 +67,7 @@ impl Report {
                 Scope::Vip => condition.subject == vip.as_str(),
                 Scope::Cluster | Scope::Node => true,
             });
-            status.health = Health::of(&status.conditions);
+            status.health = Health::from_conditions(&status.conditions);
         }
         let summary = render::health_summary(&status);
         status.conditions.retain(|condition| condition.severity > Severity::Info);
@@ -91,20 +91,20 @@ mod tests {
     #[test]
     fn service_filter_ignores_other_services_but_not_nodes() {
         let own = sample::status().services[0].name.clone();
-        assert_eq!(Report::of(with_another_service_down(), None).health, Health::Critical);
-        assert_eq!(Report::of(with_another_service_down(), Some(&own)).health, Health::Warning);
+        assert_eq!(Report::from_status(with_another_service_down(), None).health, Health::Critical);
+        assert_eq!(Report::from_status(with_another_service_down(), Some(&own)).health, Health::Warning);
     }
 
     #[test]
     fn misspelt_service_is_unknown() {
-        assert_eq!(Report::of(sample::status(), Some(&"nosuch".parse().unwrap())).health, Health::Unknown);
+        assert_eq!(Report::from_status(sample::status(), Some(&"nosuch".parse().unwrap())).health, Health::Unknown);
     }
 
     #[test]
     fn agent_without_conditions_is_unknown() {
         let mut json = serde_json::to_value(sample::status()).unwrap();
         json.as_object_mut().unwrap().retain(|key, _| key != "health" && key != "conditions");
-        let report = Report::of(serde_json::from_value(json).unwrap(), None);
+        let report = Report::from_status(serde_json::from_value(json).unwrap(), None);
         assert!(report.health == Health::Unknown && report.summary.contains("upgrade"), "{report:?}");
     }
 }

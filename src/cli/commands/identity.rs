@@ -1,7 +1,7 @@
 //! `lvs-agent identity`: manages client certificates for the remote API.
 
 use super::{palette, print_json, print_table};
-use lvs_api::{Client, IdentityMade, IdentityRequest};
+use lvs_api::{Client, CreatedIdentity, IdentityRequest};
 use crate::{CommandFailure, Exit, args::{IdentityCommand, IdentityCreateArgs}, render, terminal};
 use std::{
     fs::{File, OpenOptions},
@@ -45,9 +45,9 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
     }
     let path = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.pem", args.name)));
     // Create the file first: if it could not be written later, the key would be lost.
-    let file = if path == Path::new("-") { None } else { Some(Unfinished::create(&path)?) };
+    let file = if path == Path::new("-") { None } else { Some(PendingFile::create(&path)?) };
     let request = IdentityRequest { name: args.name.clone(), access: args.access(), ttl_s: args.ttl.as_secs() };
-    let IdentityMade { bundle, status } = client.make_identity(&request).await?;
+    let CreatedIdentity { bundle, status } = client.create_identity(&request).await?;
     let bundle = Zeroizing::new(bundle);
     let Some(file) = file else { return terminal::print(&bundle) };
     file.finish(&bundle)?;
@@ -63,12 +63,12 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
 }
 
 /// A new file with mode 0600. It is deleted on drop unless it was finished.
-struct Unfinished<'a> {
+struct PendingFile<'a> {
     path: &'a Path,
     file: Option<File>,
 }
 
-impl<'a> Unfinished<'a> {
+impl<'a> PendingFile<'a> {
     fn create(path: &'a Path) -> Result<Self, CommandFailure> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let file = file.map_err(|error| match error.kind() {
@@ -76,20 +76,20 @@ impl<'a> Unfinished<'a> {
                 let line = format!("{} already exists: move it away, or choose another file with --output", path.display());
                 CommandFailure::new(Exit::Invalid, line)
             }
-            _ => unwritable(path, &error),
+            _ => write_error(path, &error),
         })?;
         Ok(Self { path, file: Some(file) })
     }
 
     fn finish(mut self, text: &str) -> Result<(), CommandFailure> {
         let written = self.file.as_mut().map_or(Ok(()), |file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-        written.map_err(|error| unwritable(self.path, &error))?;
+        written.map_err(|error| write_error(self.path, &error))?;
         self.file = None;
         Ok(())
     }
 }
 
-impl Drop for Unfinished<'_> {
+impl Drop for PendingFile<'_> {
     fn drop(&mut self) {
         if self.file.is_some() {
             // A leftover empty file is harmless.
@@ -98,6 +98,6 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> CommandFailure {
+fn write_error(path: &Path, error: &io::Error) -> CommandFailure {
     CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
 }

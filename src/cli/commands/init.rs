@@ -6,11 +6,11 @@ use crate::{CommandFailure, Exit, args::InitArgs, render, terminal};
 use lvs_model::Level;
 
 pub(super) async fn run(client: &Client, args: &InitArgs) -> Result<Exit, CommandFailure> {
-    let made = client.init(&InitRequest { level: args.level.map(Level) }).await?;
+    let response = client.init(&InitRequest { level: args.level.map(Level) }).await?;
     if args.json {
-        print_json(&made)?;
+        print_json(&response)?;
     } else {
-        terminal::print(&render::founded(&made))?;
+        terminal::print(&render::cluster_created(&response))?;
     }
     Ok(Exit::Ok)
 }

@@ -1,7 +1,7 @@
 //! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
 use super::print_json;
-use lvs_api::{Client, ClientError, JoinAnswer, JoinOrder, Status};
+use lvs_api::{Client, ClientError, JoinClusterResponse, JoinClusterRequest, Status};
 use crate::{CommandFailure, Exit, args::JoinArgs, terminal::{self, Progress}};
 use lvs_model::config::io::read_text;
 use lvs_transport::token::{BadToken, JoinToken};
@@ -15,15 +15,15 @@ const POLL: Duration = Duration::from_millis(250);
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
 
 pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, CommandFailure> {
-    let request = JoinOrder { seeds: args.seeds.clone(), token: token(args)? };
+    let request = JoinClusterRequest { seeds: args.seeds.clone(), token: token(args)? };
     let mut progress = Progress::begin();
     let seeds: Vec<String> = args.seeds.iter().map(ToString::to_string).collect();
-    let whom = if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
-    progress.step(&format!("contacting {whom}"));
-    let joined = ask(client, &request, &mut progress).await?;
+    let targets = if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
+    progress.step(&format!("contacting {targets}"));
+    let joined = send_join(client, &request, &mut progress).await?;
     progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
     let revision = wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
-    let JoinAnswer { cluster_id, node } = joined;
+    let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
         print_json(&serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision }))?;
     } else {
@@ -51,24 +51,24 @@ fn token(args: &JoinArgs) -> Result<Option<Zeroizing<String>>, CommandFailure> {
     Ok(Some(token.text()))
 }
 
-async fn ask(client: &Client, request: &JoinOrder, progress: &mut Progress) -> Result<JoinAnswer, ClientError> {
-    let answer = client.join(request);
-    tokio::pin!(answer);
+async fn send_join(client: &Client, request: &JoinClusterRequest, progress: &mut Progress) -> Result<JoinClusterResponse, ClientError> {
+    let response = client.join(request);
+    tokio::pin!(response);
     let mut reminder = interval(Duration::from_secs(5));
     reminder.tick().await;
     loop {
         // Cancel-safe: the request is pinned outside the loop, and a tick carries no data.
         tokio::select! {
-            answer = &mut answer => return answer,
-            _ = reminder.tick() => progress.again("still trying"),
+            response = &mut response => return response,
+            _ = reminder.tick() => progress.repeat("still trying"),
         }
     }
 }
 
-async fn wait_for_rules(client: &Client, patience: Duration, progress: &mut Progress) -> Result<u64, CommandFailure> {
-    let deadline = Instant::now() + patience;
+async fn wait_for_rules(client: &Client, timeout: Duration, progress: &mut Progress) -> Result<u64, CommandFailure> {
+    let deadline = Instant::now() + timeout;
     loop {
-        let stage = JoinProgress::of(&client.status().await?);
+        let stage = JoinProgress::from_status(&client.status().await?);
         match &stage {
             JoinProgress::Done { revision } => return Ok(*revision),
             waiting => progress.step(&waiting.to_string()),
@@ -76,7 +76,7 @@ async fn wait_for_rules(client: &Client, patience: Duration, progress: &mut Prog
         if Instant::now() >= deadline {
             let line = format!(
                 "the node has joined but is not ready after {} s ({stage}); it keeps trying, see `lvs-agent status`",
-                patience.as_secs()
+                timeout.as_secs()
             );
             return Err(CommandFailure::new(Exit::NoQuorum, line));
         }
@@ -97,7 +97,7 @@ enum JoinProgress {
 }
 
 impl JoinProgress {
-    fn of(status: &Status) -> Self {
+    fn from_status(status: &Status) -> Self {
         let Some(cluster) = &status.cluster else { return JoinProgress::WaitingForLog };
         match status.nodes.iter().find(|node| node.name == status.this) {
             None => JoinProgress::WaitingForOwnEntry,
@@ -128,12 +128,12 @@ mod tests {
     #[test]
     fn join_is_done_once_the_configuration_is_applied() {
         let mut status = sample::status();
-        assert_eq!(JoinProgress::of(&status), JoinProgress::Done { revision: 7 });
+        assert_eq!(JoinProgress::from_status(&status), JoinProgress::Done { revision: 7 });
         status.nodes[0].revision = 5;
-        assert_eq!(JoinProgress::of(&status), JoinProgress::WaitingForRules { have: 5, want: 7 });
+        assert_eq!(JoinProgress::from_status(&status), JoinProgress::WaitingForRules { have: 5, want: 7 });
         status.nodes.remove(0);
-        assert_eq!(JoinProgress::of(&status), JoinProgress::WaitingForOwnEntry);
+        assert_eq!(JoinProgress::from_status(&status), JoinProgress::WaitingForOwnEntry);
         status.cluster = None;
-        assert_eq!(JoinProgress::of(&status), JoinProgress::WaitingForLog);
+        assert_eq!(JoinProgress::from_status(&status), JoinProgress::WaitingForLog);
     }
 }

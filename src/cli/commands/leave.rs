@@ -1,12 +1,12 @@
 //! `lvs-agent leave`: removes this node from its cluster.
 
-use super::{inside, print_json};
+use super::{member_status, print_json};
 use lvs_api::{Client, ClientError, LeaveRequest, UNCONFIRMED};
 use crate::{CommandFailure, Exit, args::LeaveArgs, terminal::{self, Progress}};
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
     let LeaveArgs { force, yes, json } = *args;
-    let before = inside(client).await?;
+    let before = member_status(client).await?;
     let (node, id) = (&before.this, before.cluster.map(|cluster| cluster.id));
     let mut progress = Progress::begin();
     progress.step(if force {
@@ -17,14 +17,14 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
     match client.leave(&LeaveRequest { force, confirmed: yes }).await {
         // The agent would allow it, but wants the consequences confirmed first.
         Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
-            let lost = body.error;
-            let otherwise = format!("{lost}; pass --yes to remove {node} anyway");
-            if !terminal::confirm(&format!("{lost}. Leave anyway?"), &otherwise)? {
+            let consequence = body.error;
+            let no_terminal_hint = format!("{consequence}; pass --yes to remove {node} anyway");
+            if !terminal::confirm(&format!("{consequence}. Leave anyway?"), &no_terminal_hint)? {
                 return Err(CommandFailure::new(Exit::Failed, format!("{node} is still a member")));
             }
             client.leave(&LeaveRequest { force, confirmed: true }).await?;
         }
-        answer => answer?,
+        result => result?,
     }
     if json {
         print_json(&serde_json::json!({ "node": node, "cluster_id": id, "others_told": !force }))?;

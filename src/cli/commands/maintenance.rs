@@ -2,10 +2,10 @@
 
 use super::{
     print_json,
-    servers::{Drained, TIMEOUT, until_drained},
-    switchover::{counted_down, held_by},
+    servers::{Drained, TIMEOUT, wait_until_drained},
+    switchover::{with_progress, held_by},
 };
-use lvs_api::{Client, NodeMaintenanceAnswer, NodeMaintenanceRequest, ServerOfService, Status};
+use lvs_api::{Client, NodeMaintenanceResponse, NodeMaintenanceRequest, ServerOfService, Status};
 use crate::{CommandFailure, Exit, args::{MaintenanceArgs, MaintenanceSwitch}, render, terminal::{self, Progress}};
 use lvs_model::{DurationText, NodeName, Role};
 use std::time::Duration;
@@ -18,28 +18,28 @@ pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit,
     let request = NodeMaintenanceRequest { node: args.node.clone(), on, force: args.force };
     let node = args.node.as_ref();
     let groups = if on { held_by(client, node).await? } else { 0 };
-    let answer = client.maintain_node(&request, groups);
-    let answer = counted_down(client, node, groups, &mut Progress::begin(), answer).await?;
-    terminal::warn(&render::consequences(&answer.warnings));
+    let response = client.maintain_node(&request, groups);
+    let response = with_progress(client, node, groups, &mut Progress::begin(), response).await?;
+    terminal::warn(&render::consequences(&response.warnings));
     if args.json {
-        print_json(&answer)?
+        print_json(&response)?
     } else {
-        terminal::print(&said(&answer))?
+        terminal::print(&summary(&response))?
     }
-    let within = args.timeout.unwrap_or(TIMEOUT);
-    if args.wait && on && !answer.servers.is_empty() {
-        let NodeMaintenanceAnswer { node, servers, log_index, .. } = &answer;
-        let drained = Drained { named: node.as_str(), servers, log_index: *log_index };
-        return until_drained(client, drained, 0, within, args.json).await;
+    let timeout = args.timeout.unwrap_or(TIMEOUT);
+    if args.wait && on && !response.servers.is_empty() {
+        let NodeMaintenanceResponse { node, servers, log_index, .. } = &response;
+        let drained = Drained { label: node.as_str(), servers, log_index: *log_index };
+        return wait_until_drained(client, drained, 0, timeout, args.json).await;
     }
     if args.wait && !on {
-        until_back(client, &answer.node, within).await?;
+        wait_until_ready(client, &response.node, timeout).await?;
     }
     Ok(Exit::Ok)
 }
 
-fn said(answer: &NodeMaintenanceAnswer) -> String {
-    let NodeMaintenanceAnswer { node, on, moves, servers, .. } = answer;
+fn summary(response: &NodeMaintenanceResponse) -> String {
+    let NodeMaintenanceResponse { node, on, moves, servers, .. } = response;
     let server = |ServerOfService { service, server }: &ServerOfService| format!("{service}/{server}");
     let servers = servers.iter().map(server).collect::<Vec<_>>().join(", ");
     let end = match (on, servers.is_empty()) {
@@ -54,26 +54,26 @@ fn said(answer: &NodeMaintenanceAnswer) -> String {
 }
 
 /// Waits until a director can hold a VIP group again. Returns immediately for other roles.
-async fn until_back(client: &Client, node: &NodeName, within: Duration) -> Result<(), CommandFailure> {
-    let (begun, mut progress) = (Instant::now(), Progress::begin());
+async fn wait_until_ready(client: &Client, node: &NodeName, timeout: Duration) -> Result<(), CommandFailure> {
+    let (started, mut progress) = (Instant::now(), Progress::begin());
     loop {
         // The worker may be restarting, so retry any error until the timeout.
-        if client.status().await.is_ok_and(|status| is_back(&status, node)) {
+        if client.status().await.is_ok_and(|status| is_ready(&status, node)) {
             return Ok(());
         }
-        let waits = format!("{node} cannot hold a VIP group yet: see `lvs-agent status`");
-        if begun.elapsed() >= within {
-            let line = format!("{node} is back in service, but after {}: {waits}", DurationText(within));
+        let message = format!("{node} cannot hold a VIP group yet: see `lvs-agent status`");
+        if started.elapsed() >= timeout {
+            let line = format!("{node} is back in service, but after {}: {message}", DurationText(timeout));
             return Err(CommandFailure::new(Exit::NoQuorum, line));
         }
-        progress.step(&waits);
+        progress.step(&message);
         sleep(POLL).await;
     }
 }
 
-fn is_back(status: &Status, node: &NodeName) -> bool {
-    let directs = status.nodes.iter().any(|known| known.name == *node && known.roles.has(Role::Director));
-    let holds = |could: &Option<Vec<NodeName>>| could.as_ref().is_none_or(|could| could.contains(node));
-    let one = status.vips.iter().any(|vip| vip.holder.as_ref() == Some(node) || holds(&vip.could_hold));
-    !directs || status.vips.is_empty() || one
+fn is_ready(status: &Status, node: &NodeName) -> bool {
+    let is_director = status.nodes.iter().any(|known| known.name == *node && known.roles.has(Role::Director));
+    let can_hold = |could: &Option<Vec<NodeName>>| could.as_ref().is_none_or(|could| could.contains(node));
+    let can_hold_any = status.vips.iter().any(|vip| vip.holder.as_ref() == Some(node) || can_hold(&vip.could_hold));
+    !is_director || status.vips.is_empty() || can_hold_any
 }

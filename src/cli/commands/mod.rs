@@ -35,7 +35,7 @@ use super::{
     Args, CliCommand, CommandFailure, Exit,
     args::{CaCommand, KeysCommand, NotifyCommand, RealserverScriptArgs},
     fail,
-    realserver::{Wanted, script},
+    realserver::{ScriptSpec, script},
     render::Palette,
     terminal,
 };
@@ -51,15 +51,15 @@ use std::{
 
 /// Runs a command and returns its exit code.
 pub fn run(args: &Args) -> ExitCode {
-    let ended = tokio::runtime::Builder::new_current_thread()
+    let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot start: {error}")))
         .and_then(|runtime| match &args.command {
-            CliCommand::Health(how) => Ok(runtime.block_on(health::run(args, how))),
+            CliCommand::Health(opts) => Ok(runtime.block_on(health::run(args, opts))),
             _ => runtime.block_on(dispatch(args)).map(ExitCode::from),
         });
-    ended.unwrap_or_else(|failure| fail(&failure))
+    result.unwrap_or_else(|failure| fail(&failure))
 }
 
 async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
@@ -68,53 +68,53 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             Err(CommandFailure::new(Exit::Failed, "internal error: this command is not handled here"))
         }
         CliCommand::Plan(plan) if plan.offline => plan::offline(plan),
-        CliCommand::Configure(how) => configure::run(args, how).await,
-        CliCommand::RealserverScript(how) => realserver_script(how),
-        CliCommand::Check(how) => {
-            only_here(args, "check")?;
-            check::run(args, how).await
+        CliCommand::Configure(opts) => configure::run(args, opts).await,
+        CliCommand::RealserverScript(opts) => realserver_script(opts),
+        CliCommand::Check(opts) => {
+            require_local(args, "check")?;
+            check::run(args, opts).await
         }
-        CliCommand::Notify(NotifyCommand::Test(how)) => {
-            only_here(args, "notify test")?;
-            notify::test(args, how).await
+        CliCommand::Notify(NotifyCommand::Test(opts)) => {
+            require_local(args, "notify test")?;
+            notify::test(args, opts).await
         }
-        CliCommand::Ipvs(command) if command.is_of_nodes() => ipvs::run(command, Some(&client(args)?)).await,
+        CliCommand::Ipvs(command) if command.needs_agent() => ipvs::run(command, Some(&client(args)?)).await,
         CliCommand::Ipvs(command) => {
-            only_here(args, "ipvs")?;
+            require_local(args, "ipvs")?;
             ipvs::run(command, None).await
         }
-        CliCommand::Init(init) => init::run(&here(args, "init")?, init).await,
-        CliCommand::Join(join) => join::run(&here(args, "join")?, join).await,
-        CliCommand::Leave(leave) => leave::run(&here(args, "leave")?, leave).await,
+        CliCommand::Init(init) => init::run(&local_client(args, "init")?, init).await,
+        CliCommand::Join(join) => join::run(&local_client(args, "join")?, join).await,
+        CliCommand::Leave(leave) => leave::run(&local_client(args, "leave")?, leave).await,
         CliCommand::Withdraw(withdraw) => {
-            let (client, data_dir) = whatever_agent_toml_says(args, "withdraw")?;
+            let (client, data_dir) = local_client_lenient(args, "withdraw")?;
             withdraw::run(&client, &data_dir, withdraw).await
         }
-        CliCommand::Switchover(how) => switchover::run(&client(args)?, how).await,
-        CliCommand::Maintenance(how) => maintenance::run(&client(args)?, how).await,
+        CliCommand::Switchover(opts) => switchover::run(&client(args)?, opts).await,
+        CliCommand::Maintenance(opts) => maintenance::run(&client(args)?, opts).await,
         CliCommand::Restart(restart) => {
-            let (client, data_dir) = whatever_agent_toml_says(args, "restart")?;
+            let (client, data_dir) = local_client_lenient(args, "restart")?;
             restart::run(&client, &data_dir, restart).await
         }
         CliCommand::Upgrade(command) => upgrade::run(&client(args)?, command).await,
-        CliCommand::Backup(how) => backup::run(&here(args, "backup")?, how).await,
-        CliCommand::Recover(how) => recover::run(&here(args, "recover")?, how).await,
+        CliCommand::Backup(opts) => backup::run(&local_client(args, "backup")?, opts).await,
+        CliCommand::Recover(opts) => recover::run(&local_client(args, "recover")?, opts).await,
         CliCommand::Status(status) => status::run(&client(args)?, status).await,
-        CliCommand::Events(how) => events::run(&client(args)?, how).await,
-        CliCommand::Explain(how) => explain::run(&client(args)?, how).await,
-        CliCommand::Drain(how) => servers::drain(&client(args)?, how).await,
-        CliCommand::Disable(which) => servers::disable(&client(args)?, which).await,
-        CliCommand::Enable(which) => servers::enable(&client(args)?, which).await,
-        CliCommand::Weight(how) => servers::weight(&client(args)?, how).await,
-        CliCommand::Verify(how) => verify::run(&client(args)?, how).await,
+        CliCommand::Events(opts) => events::run(&client(args)?, opts).await,
+        CliCommand::Explain(opts) => explain::run(&client(args)?, opts).await,
+        CliCommand::Drain(opts) => servers::drain(&client(args)?, opts).await,
+        CliCommand::Disable(selection) => servers::disable(&client(args)?, selection).await,
+        CliCommand::Enable(selection) => servers::enable(&client(args)?, selection).await,
+        CliCommand::Weight(opts) => servers::weight(&client(args)?, opts).await,
+        CliCommand::Verify(opts) => verify::run(&client(args)?, opts).await,
         CliCommand::Plan(plan) => plan::run(&client(args)?, plan).await,
         CliCommand::Apply(apply) => apply::run(&client(args)?, apply).await,
         CliCommand::Export(export) => export::run(&client(args)?, export).await,
         CliCommand::Node(command) => node::run(&client(args)?, command).await,
         CliCommand::Token(command) => token::run(&client(args)?, command).await,
         CliCommand::Identity(command) => identity::run(&client(args)?, command).await,
-        CliCommand::Keys(KeysCommand::Rotate(how)) => rotate::run(&client(args)?, rotate::RotationSubject::Key, how).await,
-        CliCommand::Ca(CaCommand::Rotate(how)) => rotate::run(&client(args)?, rotate::RotationSubject::Authority, how).await,
+        CliCommand::Keys(KeysCommand::Rotate(opts)) => rotate::run(&client(args)?, rotate::RotationSubject::Key, opts).await,
+        CliCommand::Ca(CaCommand::Rotate(opts)) => rotate::run(&client(args)?, rotate::RotationSubject::Authority, opts).await,
         CliCommand::Version(version) => version::run(client(args), version).await,
     }
 }
@@ -128,12 +128,12 @@ fn client(args: &Args) -> Result<Client, CommandFailure> {
 }
 
 /// Returns a client for the local agent. Fails if `--server` is given.
-fn here(args: &Args, command: &str) -> Result<Client, CommandFailure> {
-    only_here(args, command)?;
+fn local_client(args: &Args, command: &str) -> Result<Client, CommandFailure> {
+    require_local(args, command)?;
     Ok(Client::new(socket(args)?))
 }
 
-fn only_here(args: &Args, command: &str) -> Result<(), CommandFailure> {
+fn require_local(args: &Args, command: &str) -> Result<(), CommandFailure> {
     if args.remote.server.is_none() {
         return Ok(());
     }
@@ -141,16 +141,16 @@ fn only_here(args: &Args, command: &str) -> Result<(), CommandFailure> {
     Err(CommandFailure::new(Exit::Invalid, line))
 }
 
-fn realserver_script(how: &RealserverScriptArgs) -> Result<Exit, CommandFailure> {
-    let wanted = Wanted {
-        os: how.os,
-        way: how.forward,
-        vips: how.vip.clone(),
-        gateway: how.gateway,
-        tunnel: how.tunnel,
-        tunnel_port: how.tunnel_port,
+fn realserver_script(opts: &RealserverScriptArgs) -> Result<Exit, CommandFailure> {
+    let wanted = ScriptSpec {
+        os: opts.os,
+        method: opts.forward,
+        vips: opts.vip.clone(),
+        gateway: opts.gateway,
+        tunnel: opts.tunnel,
+        tunnel_port: opts.tunnel_port,
     };
-    terminal::print(&script(&wanted).map_err(|why| CommandFailure::new(Exit::Invalid, why))?)?;
+    terminal::print(&script(&wanted).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?)?;
     Ok(Exit::Ok)
 }
 
@@ -168,7 +168,7 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
 
 /// Returns the local client and data directory for commands that package scripts run. These must
 /// work even with a broken agent.toml, so this warns and falls back to the default paths.
-fn whatever_agent_toml_says(args: &Args, command: &str) -> Result<(Client, PathBuf), CommandFailure> {
+fn local_client_lenient(args: &Args, command: &str) -> Result<(Client, PathBuf), CommandFailure> {
     let (socket, data_dir) = match load_agent(&args.config_path()) {
         Ok(config) => (config.socket, config.data_dir),
         Err(LoadError::Read { .. }) if args.config.is_none() => (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into()),
@@ -180,19 +180,19 @@ fn whatever_agent_toml_says(args: &Args, command: &str) -> Result<(Client, PathB
         Err(error) => return Err(error.into()),
     };
     let given = Args { socket: Some(args.socket.clone().unwrap_or(socket)), ..args.clone() };
-    Ok((here(&given, command)?, data_dir))
+    Ok((local_client(&given, command)?, data_dir))
 }
 
 /// Returns the agent's status. Fails unless the agent is a running cluster member.
-async fn inside(client: &Client) -> Result<Status, CommandFailure> {
-    of_member(client.status().await?)
+async fn member_status(client: &Client) -> Result<Status, CommandFailure> {
+    require_member(client.status().await?)
 }
 
 /// Fails unless `status` comes from a running cluster member.
-fn of_member(status: Status) -> Result<Status, CommandFailure> {
+fn require_member(status: Status) -> Result<Status, CommandFailure> {
     match (&status.cluster, &status.not_started) {
         (Some(_), _) => Ok(status),
-        (None, Some(why)) => Err(CommandFailure::new(Exit::NotStarted, AdminError::NotStarted(why.clone()).to_string())),
+        (None, Some(reason)) => Err(CommandFailure::new(Exit::NotStarted, AdminError::NotStarted(reason.clone()).to_string())),
         (None, None) => Err(CommandFailure::new(Exit::Refused, AdminError::NotInCluster.to_string())),
     }
 }
@@ -225,8 +225,8 @@ fn print_json(value: &impl serde::Serialize) -> Result<(), CommandFailure> {
 }
 
 /// Prints a table, or a placeholder if it is empty.
-fn print_table(text: &str, nothing: &str) -> Result<(), CommandFailure> {
-    if text.is_empty() { terminal::print(&format!("{nothing}\n")) } else { terminal::print(text) }
+fn print_table(text: &str, placeholder: &str) -> Result<(), CommandFailure> {
+    if text.is_empty() { terminal::print(&format!("{placeholder}\n")) } else { terminal::print(text) }
 }
 
 /// Returns a palette that uses colours only if stdout supports them.

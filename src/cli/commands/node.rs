@@ -1,6 +1,6 @@
 //! `lvs-agent node`: lists and manages members.
 
-use super::{inside, palette, print_json, print_table};
+use super::{member_status, palette, print_json, print_table};
 use lvs_api::Client;
 use crate::{CommandFailure, Exit, args::{NodeCommand, NodeRemoveArgs}, render, terminal};
 use lvs_model::NodeName;
@@ -8,7 +8,7 @@ use lvs_model::NodeName;
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {
         NodeCommand::List(args) => {
-            let status = inside(client).await?;
+            let status = member_status(client).await?;
             if args.json {
                 print_json(&status.nodes)?;
             } else {
@@ -40,15 +40,15 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
 }
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
-    let status = inside(client).await?;
-    let foreign = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
+    let status = member_status(client).await?;
+    let external_ca = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
     let member = |name: &NodeName| status.nodes.iter().find(|node| node.name == *name);
     let mut names: Vec<&NodeName> = args.names.iter().collect();
     // Remove unreachable voters first: each removal lowers the quorum that the next one needs.
     names.sort_by_key(|name| (member(name).map(|node| (node.reachable, !node.voter)), *name));
     names.dedup();
     // Report an unknown name before prompting or removing anything.
-    if let Some(name) = names.iter().find(|name| member(name).is_none() && !foreign) {
+    if let Some(name) = names.iter().find(|name| member(name).is_none() && !external_ca) {
         return Err(CommandFailure::new(Exit::Refused, format!("no node named {name}: see `lvs-agent node list`")));
     }
     if names.len() > 1 && names.contains(&&status.this) {
@@ -56,8 +56,8 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let listed = |names: &[&NodeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    let back = if foreign { "`lvs-agent node allow`" } else { "a join token" };
-    let question = format!("Remove {} from the cluster permanently? Rejoining requires {back}.", listed(&names));
+    let rejoin_needs = if external_ca { "`lvs-agent node allow`" } else { "a join token" };
+    let question = format!("Remove {} from the cluster permanently? Rejoining requires {rejoin_needs}.", listed(&names));
     if !args.yes && !terminal::confirm(&question, "pass --yes to confirm the removal")? {
         return Err(CommandFailure::new(Exit::Failed, "no node was removed"));
     }
@@ -68,7 +68,7 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
             failure
         })?;
         let bar = format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
-        let bar = if foreign { bar } else { String::new() };
+        let bar = if external_ca { bar } else { String::new() };
         if args.json {
             print_json(&serde_json::json!({ "removed": name }))?;
         } else if member(name).is_none() {

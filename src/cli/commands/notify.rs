@@ -1,25 +1,25 @@
 //! `lvs-agent notify test`: sends a test message to each receiver of agent.toml.
 
 use super::{check::script_runner, palette, print_json};
-use lvs_base::{errors::with_sources, io::privilege::{AGENT, give_up}, tasks::Tasks};
+use lvs_base::{errors::with_sources, io::privilege::{AGENT, drop_privileges}, tasks::Tasks};
 use crate::{Args, CommandFailure, Exit, args::NotifyTestArgs, render::{self, ReceiverTest}, terminal};
 use lvs_model::{config::load_agent, EventReceiver, NotifyTarget};
 use lvs_events::delivery::{Sender, send_test};
-use lvs_health::io::script::ScriptRunner;
+use lvs_health::io::script_client::ScriptRunner;
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-pub(super) async fn test(args: &Args, how: &NotifyTestArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn test(args: &Args, opts: &NotifyTestArgs) -> Result<Exit, CommandFailure> {
     let path = args.config_path();
     let config = load_agent(&path)?;
-    let missing = |which: &str| {
-        CommandFailure::new(Exit::Invalid, format!("{} has no [[notify]]{which} with `script`, `url` or `smtp`", path.display()))
+    let missing = |suffix: &str| {
+        CommandFailure::new(Exit::Invalid, format!("{} has no [[notify]]{suffix} with `script`, `url` or `smtp`", path.display()))
     };
-    if let Some(number) = how.numbers.iter().find(|number| config.notify.iter().all(|target| target.number != **number)) {
+    if let Some(number) = opts.numbers.iter().find(|number| config.notify.iter().all(|target| target.number != **number)) {
         return Err(missing(&format!(" number {number}")));
     }
     let targets: Vec<&NotifyTarget> =
-        config.notify.iter().filter(|target| how.numbers.is_empty() || how.numbers.contains(&target.number)).collect();
+        config.notify.iter().filter(|target| opts.numbers.is_empty() || opts.numbers.contains(&target.number)).collect();
     if targets.is_empty() {
         return Err(missing(""));
     }
@@ -27,7 +27,7 @@ pub(super) async fn test(args: &Args, how: &NotifyTestArgs) -> Result<Exit, Comm
     let runs_scripts = targets.iter().any(|target| matches!(target.receiver, EventReceiver::Script(_)));
     let scripts = if runs_scripts { script_runner(args, &tasks, &stop) } else { ScriptRunner::off() };
     // A file that the agent may not read must fail here too.
-    give_up(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
+    drop_privileges(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
     let test = async |target: &NotifyTarget| {
         let sender = Sender::new(&target.receiver, &scripts, config.address.ip());
         let error = send_test(sender, &config.node, target.timeout).await.err();
@@ -35,7 +35,7 @@ pub(super) async fn test(args: &Args, how: &NotifyTestArgs) -> Result<Exit, Comm
     };
     let results = join_all(targets.into_iter().map(test)).await;
     stop.cancel();
-    if how.json {
+    if opts.json {
         print_json(&results)?;
     } else {
         terminal::print(&render::receiver_tests(&results, palette()))?;

@@ -29,9 +29,9 @@ pub(super) fn offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
     let rules = cluster::parse_to_apply(&file_name, &text, args.prune)?;
     let parts = [
-        counted(rules.vips.len(), "VIP group"),
-        counted(rules.services.len(), "service"),
-        counted(rules.targets().count(), "server"),
+        plural(rules.vips.len(), "VIP group"),
+        plural(rules.services.len(), "service"),
+        plural(rules.targets().count(), "server"),
     ];
     terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
     let mut warnings = if args.prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
@@ -40,6 +40,6 @@ pub(super) fn offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
     Ok(Exit::Ok)
 }
 
-fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+fn plural(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

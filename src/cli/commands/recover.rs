@@ -16,9 +16,9 @@ use zeroize::Zeroizing;
 
 const POLL: Duration = Duration::from_millis(250);
 /// Time allowed for the worker to restart and elect itself leader.
-const LEADS_WITHIN: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The other nodes get this long to show up before they are listed as missing.
-const OTHERS_WITHIN: Duration = Duration::from_secs(5);
+const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, CommandFailure> {
     let (file, source) = match &args.from {
@@ -31,14 +31,14 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     }
     let mut progress = Progress::begin();
     progress.step(&format!("recovering from {source}"));
-    let answer = client.recover(&RecoverRequest::confirmed(file.as_ref().map(|file| file.as_slice()))).await.map_err(too_old)?;
+    let response = client.recover(&RecoverRequest::confirmed(file.as_ref().map(|file| file.as_slice()))).await.map_err(too_old)?;
     progress.step("waiting for the other nodes");
     let missing = missing_nodes(client).await?;
     if args.json {
-        let (cluster_id, node, revision) = (answer.cluster_id, answer.node, answer.revision);
+        let (cluster_id, node, revision) = (response.cluster_id, response.node, response.revision);
         print_json(&serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision, "unreachable": missing }))?;
     } else {
-        terminal::print(&render::recovered(&answer, &missing))?;
+        terminal::print(&render::recovered(&response, &missing))?;
     }
     Ok(Exit::Ok)
 }
@@ -63,18 +63,18 @@ fn read(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Backup), CommandFailure> {
 
 /// Waits until the recovered cluster has a leader, and returns the unreachable members.
 async fn missing_nodes(client: &Client) -> Result<Vec<NodeName>, CommandFailure> {
-    let (begun, mut led_since) = (Instant::now(), None);
-    while begun.elapsed() < LEADS_WITHIN {
+    let (started, mut leader_since) = (Instant::now(), None);
+    while started.elapsed() < LEADER_TIMEOUT {
         let has_quorum = |status: &Status| status.cluster.as_ref().is_some_and(|cluster| cluster.quorum);
         if let Some(status) = client.status().await.ok().filter(has_quorum) {
             let missing: Vec<NodeName> = status.nodes.into_iter().filter(|node| !node.reachable).map(|node| node.name).collect();
-            if missing.is_empty() || led_since.get_or_insert_with(Instant::now).elapsed() >= OTHERS_WITHIN {
+            if missing.is_empty() || leader_since.get_or_insert_with(Instant::now).elapsed() >= PEERS_TIMEOUT {
                 return Ok(missing);
             }
         }
         sleep(POLL).await;
     }
-    let seconds = LEADS_WITHIN.as_secs();
+    let seconds = LEADER_TIMEOUT.as_secs();
     let line = format!("the recovered state is on disk, but this node is not the leader after {seconds} s: see `lvs-agent status`");
     Err(CommandFailure::new(Exit::Failed, line))
 }

@@ -3,7 +3,7 @@
 use lvs_api::RemoteAgent;
 use lvs_base::errors::with_sources;
 use crate::{CommandFailure, Exit, args::RemoteArgs};
-use lvs_transport::{io::files, tls::{Credentials, Presented, Trust}};
+use lvs_transport::{io::files, tls::{Credentials, TlsIdentity, Trust}};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
 pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, CommandFailure> {
@@ -25,7 +25,7 @@ pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, Comma
         }
         None => roots,
     };
-    let presented = Presented { chain, key };
+    let presented = TlsIdentity { chain, key };
     let credentials = Credentials::new(Some(presented), Trust::Authorities(trusted));
     let credentials = credentials.map_err(|error| invalid(format!("{}: {error}", cert.display())))?;
     Ok(RemoteAgent { name: name.to_owned(), credentials })

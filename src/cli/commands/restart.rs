@@ -7,49 +7,49 @@ mod service;
 use super::print_json;
 use lvs_api::{Client, ClientError, Status, SwitchoverRequest, Version};
 use crate::{CommandFailure, Exit, args::RestartArgs, terminal::{self, Progress}};
-use decide::{Spared, how_to_go_back, may_mix, not_back, spared, worker_first};
+use decide::{RestartSafety, rollback_advice, check_compatible, not_ready, restart_safety, check_guard_channel};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(250);
 /// Time for the new director to copy the connections, unless there are very many.
-const COPIED_WITHIN: Duration = Duration::from_secs(1);
+const CONNECTION_COPY_TIME: Duration = Duration::from_secs(1);
 /// HTTP status from an agent too old to have the route.
-const UNKNOWN: u16 = 404;
+const NOT_FOUND: u16 = 404;
 
 pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) -> Result<Exit, CommandFailure> {
     let (agent, before) = (client.version().await?, client.status().await?);
-    let this = Version::this();
+    let this = Version::current();
     let mut restart = Restart { client, args, agent, before, progress: Progress::begin(), steps: Vec::new(), replaced: false };
-    let by_systemd = service::runs_the_guard(data_dir).await;
+    let by_systemd = service::manages_guard(data_dir).await;
     if restart.before.cluster.is_some() {
         if !args.force {
-            may_mix(&this, &restart.agent, &restart.before).map_err(|why| CommandFailure::new(Exit::Refused, why))?;
+            check_compatible(&this, &restart.agent, &restart.before).map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
         }
-        restart.wait_until_spared().await?;
-        match worker_first(&this, &restart.agent) {
+        restart.wait_until_safe().await?;
+        match check_guard_channel(&this, &restart.agent) {
             Ok(()) => restart.replace_worker().await?,
-            Err(why) => restart.progress.step(&format!("cannot restart the worker separately: {why}")),
+            Err(reason) => restart.progress.step(&format!("cannot restart the worker separately: {reason}")),
         }
     }
     match by_systemd {
         Ok(()) => {
             if restart.replaced {
-                restart.wait_until_spared().await?;
+                restart.wait_until_safe().await?;
             } else {
                 restart.move_vips().await;
             }
             restart.restart_guard().await?;
         }
-        Err(why) if restart.replaced => restart.progress.step(&format!("not restarting the guard: {why}")),
-        Err(why) => {
+        Err(reason) if restart.replaced => restart.progress.step(&format!("not restarting the guard: {reason}")),
+        Err(reason) => {
             let line = format!(
-                "nothing was restarted, because systemd does not manage this agent ({why}): restart it the way it was started"
+                "nothing was restarted, because systemd does not manage this agent ({reason}): restart it the way it was started"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
     }
-    restart.tell().await?;
+    restart.report().await?;
     Ok(Exit::Ok)
 }
 
@@ -69,33 +69,33 @@ struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         Duration::from_secs(self.args.timeout.into())
     }
 
-    fn done(&mut self, step: &'static str, begun: Instant) {
-        self.steps.push((step, begun.elapsed()));
+    fn record_step(&mut self, step: &'static str, started: Instant) {
+        self.steps.push((step, started.elapsed()));
     }
 
-    async fn wait_until_spared(&mut self) -> Result<(), CommandFailure> {
-        let begun = Instant::now();
+    async fn wait_until_safe(&mut self) -> Result<(), CommandFailure> {
+        let started = Instant::now();
         while !self.args.force {
             let last = match self.client.status().await {
-                Ok(status) => match spared(&status, begun.elapsed()) {
-                    Spared::Yes => break,
-                    Spared::NotYet(waits) => waits.join("; "),
-                    Spared::Never(why) => {
-                        let line = format!("{}: {why}; use --force to restart anyway", self.undone());
+                Ok(status) => match restart_safety(&status, started.elapsed()) {
+                    RestartSafety::Safe => break,
+                    RestartSafety::NotYet(waits) => waits.join("; "),
+                    RestartSafety::Never(reason) => {
+                        let line = format!("{}: {reason}; use --force to restart anyway", self.abort_summary());
                         return Err(CommandFailure::new(Exit::Refused, line));
                     }
                 },
-                Err(error) if is_passing(&error) => error.to_string(),
+                Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Err(error.into()),
             };
-            if begun.elapsed() >= self.patience() {
+            if started.elapsed() >= self.timeout() {
                 let line = format!(
                     "{}: after {} s, still waiting for {last}; use --force to skip the wait",
-                    self.undone(),
+                    self.abort_summary(),
                     self.args.timeout
                 );
                 return Err(CommandFailure::new(Exit::NoQuorum, line));
@@ -103,35 +103,35 @@ impl Restart<'_> {
             self.progress.step(&format!("waiting for {last}"));
             sleep(POLL).await;
         }
-        self.done("waited until the restart was safe", begun);
+        self.record_step("waited until the restart was safe", started);
         Ok(())
     }
 
-    fn undone(&self) -> &'static str {
+    fn abort_summary(&self) -> &'static str {
         if self.replaced { "the worker was restarted, but not the guard" } else { "nothing was restarted" }
     }
 
     async fn replace_worker(&mut self) -> Result<(), CommandFailure> {
-        let begun = Instant::now();
+        let started = Instant::now();
         self.progress.step("restarting the worker; the guard keeps its VIPs");
         match self.client.restart_worker().await {
             Ok(()) => {}
-            Err(ClientError::Refused { code: UNKNOWN, .. }) => {
+            Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
                 self.progress.step("the agent is too old to restart its worker separately");
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
         }
         self.replaced = true;
-        self.wait_until_back(begun)
+        self.wait_until_back(started)
             .await
-            .map_err(|last| CommandFailure::new(Exit::Failed, how_to_go_back(&self.agent, &last, self.args.timeout)))?;
-        self.done("worker restarted", begun);
-        let runs = self.client.version().await?.version;
-        let this = Version::this().version;
-        if runs != this {
+            .map_err(|last| CommandFailure::new(Exit::Failed, rollback_advice(&self.agent, &last, self.args.timeout)))?;
+        self.record_step("worker restarted", started);
+        let running = self.client.version().await?.version;
+        let this = Version::current().version;
+        if running != this {
             let line = format!(
-                "the new worker is lvs-agent {runs}, but this binary is {this}: the service runs a different binary, so the guard was not restarted"
+                "the new worker is lvs-agent {running}, but this binary is {this}: the service runs a different binary, so the guard was not restarted"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
@@ -148,24 +148,24 @@ impl Restart<'_> {
         }
         self.progress.step("moving the VIPs to other directors");
         match self.client.switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held).await {
-            Ok(_) => sleep(COPIED_WITHIN).await,
+            Ok(_) => sleep(CONNECTION_COPY_TIME).await,
             Err(error) => self.progress.step(&format!("the VIPs will move when the agent stops: {error}")),
         }
     }
 
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {
         // Note the current worker's PID, to recognise its successor.
-        let asked = self.client.version().await;
-        self.agent.pid = asked.map_or(self.agent.pid, |now| now.pid);
-        let begun = Instant::now();
+        let current = self.client.version().await;
+        self.agent.pid = current.map_or(self.agent.pid, |now| now.pid);
+        let started = Instant::now();
         self.progress.step("restarting the service; it hands its VIPs over first");
-        let failed = |why: String| {
-            let line = format!("the agent did not come back: {why}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`");
+        let failed = |reason: String| {
+            let line = format!("the agent did not come back: {reason}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`");
             CommandFailure::new(Exit::Failed, line)
         };
         service::restart().await.map_err(failed)?;
-        self.wait_until_back(begun).await.map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
-        self.done("guard and worker restarted", begun);
+        self.wait_until_back(started).await.map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
+        self.record_step("guard and worker restarted", started);
         Ok(())
     }
 
@@ -173,14 +173,14 @@ impl Restart<'_> {
     ///
     /// # Errors
     /// The last unmet condition.
-    async fn wait_until_back(&mut self, begun: Instant) -> Result<(), String> {
+    async fn wait_until_back(&mut self, started: Instant) -> Result<(), String> {
         loop {
-            let last = match self.looks_back(begun.elapsed()).await {
+            let last = match self.check_ready(started.elapsed()).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(lacks)) => lacks,
+                Ok(Some(unmet)) => unmet,
                 Err(error) => error.to_string(),
             };
-            if begun.elapsed() >= self.patience() {
+            if started.elapsed() >= self.timeout() {
                 return Err(last);
             }
             self.progress.step(&format!("waiting: {last}"));
@@ -188,32 +188,32 @@ impl Restart<'_> {
         }
     }
 
-    async fn looks_back(&self, waited: Duration) -> Result<Option<String>, ClientError> {
-        let answers = self.client.version().await?;
+    async fn check_ready(&self, waited: Duration) -> Result<Option<String>, ClientError> {
+        let responding = self.client.version().await?;
         // An old agent reports no PID. systemd has restarted it and waited for it, so assume it is
         // new.
-        if answers.pid.is_some() && answers.pid == self.agent.pid {
+        if responding.pid.is_some() && responding.pid == self.agent.pid {
             return Ok(Some("the old worker is still responding".to_owned()));
         }
-        Ok(not_back(&self.before, &self.client.status().await?, waited))
+        Ok(not_ready(&self.before, &self.client.status().await?, waited))
     }
 
-    async fn tell(&self) -> Result<(), CommandFailure> {
+    async fn report(&self) -> Result<(), CommandFailure> {
         let (now, status) = (self.client.version().await?.version, self.client.status().await?);
         let guard = status.guard_version.unwrap_or_else(|| "unknown".to_owned());
-        let (node, former) = (&status.this, &self.agent.version);
+        let (node, previous) = (&status.this, &self.agent.version);
         let all = self.steps.iter().any(|(step, _)| step.starts_with("guard"));
         if self.args.json {
             let steps = self.steps.iter().map(
                 |(step, took)| serde_json::json!({ "step": step, "ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) }),
             );
             return print_json(&serde_json::json!({
-                "node": node, "former_version": former, "version": now, "guard_version": guard,
+                "node": node, "former_version": previous, "version": now, "guard_version": guard,
                 "restarted": if all { "all" } else { "worker" }, "steps": steps.collect::<Vec<_>>(),
             }));
         }
         let mut text = if all {
-            format!("{node} now runs lvs-agent {now} in guard and worker (was {former})\n")
+            format!("{node} now runs lvs-agent {now} in guard and worker (was {previous})\n")
         } else {
             format!(
                 "the worker now runs lvs-agent {now}; the guard still runs {guard}: restart it the way it was started\n"
@@ -227,6 +227,6 @@ impl Restart<'_> {
 }
 
 /// Returns true for errors from an agent that is busy or between workers.
-fn is_passing(error: &ClientError) -> bool {
-    matches!(error, ClientError::NotReachable { .. } | ClientError::NoAnswer(_) | ClientError::Protocol(_))
+fn is_transient(error: &ClientError) -> bool {
+    matches!(error, ClientError::NotReachable { .. } | ClientError::Timeout(_) | ClientError::Protocol(_))
 }

@@ -1,6 +1,6 @@
 //! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
-use super::{inside, print_json};
+use super::{member_status, print_json};
 use lvs_api::{Client, ClientError, IdentityStatus, status::SecurityStatus};
 use crate::{CommandFailure, Exit, args::RotateArgs, terminal::{self, Progress}};
 use std::time::Duration;
@@ -16,35 +16,35 @@ pub(super) enum RotationSubject {
     Authority,
 }
 
-pub(super) async fn run(client: &Client, what: RotationSubject, args: &RotateArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(client: &Client, subject: RotationSubject, args: &RotateArgs) -> Result<Exit, CommandFailure> {
     let before = security(client).await?;
-    let ending = if what == RotationSubject::Authority { client.identities().await.unwrap_or_default() } else { Vec::new() };
-    match what {
+    let expiring = if subject == RotationSubject::Authority { client.identities().await.unwrap_or_default() } else { Vec::new() };
+    match subject {
         RotationSubject::Key => client.rotate_keys().await?,
         RotationSubject::Authority => client.rotate_authority().await?,
     }
-    let after = if args.no_wait { None } else { Some(watch(client, what, &before, args).await?) };
+    let after = if args.no_wait { None } else { Some(watch(client, subject, &before, args).await?) };
     if args.json {
         print_json(&after.unwrap_or(security(client).await?))?;
         return Ok(Exit::Ok);
     }
-    let name = what.name();
+    let name = subject.name();
     match after {
         None => terminal::print(&format!("started rotating the {name}: `lvs-agent status` shows the progress\n"))?,
-        Some(after) => terminal::print(&format!("rotated the {name}: {} is in use\n", what.current(&after)))?,
+        Some(after) => terminal::print(&format!("rotated the {name}: {} is in use\n", subject.current(&after)))?,
     }
-    remind(&ending)?;
+    print_expiring(&expiring)?;
     Ok(Exit::Ok)
 }
 
 async fn security(client: &Client) -> Result<SecurityStatus, CommandFailure> {
-    let cluster = inside(client).await?.cluster;
+    let cluster = member_status(client).await?.cluster;
     Ok(cluster.map(|cluster| cluster.security).expect("a member has a cluster status"))
 }
 
 /// Lists the remote identities that expire with the old CA.
-fn remind(ending: &[IdentityStatus]) -> Result<(), CommandFailure> {
-    let names: Vec<String> = ending.iter().map(|known| known.name.to_string()).collect();
+fn print_expiring(expiring: &[IdentityStatus]) -> Result<(), CommandFailure> {
+    let names: Vec<String> = expiring.iter().map(|known| known.name.to_string()).collect();
     match names.is_empty() {
         true => Ok(()),
         false => terminal::print(&format!(
@@ -56,7 +56,7 @@ fn remind(ending: &[IdentityStatus]) -> Result<(), CommandFailure> {
 
 async fn watch(
     client: &Client,
-    what: RotationSubject,
+    subject: RotationSubject,
     before: &SecurityStatus,
     args: &RotateArgs,
 ) -> Result<SecurityStatus, CommandFailure> {
@@ -66,28 +66,28 @@ async fn watch(
         let last = match client.status().await {
             Ok(status) => {
                 let now = status.cluster.map(|cluster| cluster.security).unwrap_or_default();
-                match what.stage(before, &now) {
+                match subject.stage(before, &now) {
                     None => return Ok(now),
                     Some(stage) => stage,
                 }
             }
             // The agent may be restarting or busy.
             Err(
-                error @ (ClientError::NotReachable { .. } | ClientError::ServerNotReachable { .. } | ClientError::NoAnswer(_)),
+                error @ (ClientError::NotReachable { .. } | ClientError::ServerNotReachable { .. } | ClientError::Timeout(_)),
             ) => error.to_string(),
             // A CA rotation invalidates a remote administrator's own certificate and trusted CA.
-            Err(error) => return Err(goes_on(what, &CommandFailure::from(error).lines.join("; "))),
+            Err(error) => return Err(stopped_waiting(subject, &CommandFailure::from(error).lines.join("; "))),
         };
         progress.step(&last);
         if Instant::now() >= deadline {
-            return Err(goes_on(what, &format!("not finished within {} s: {last}", args.timeout)));
+            return Err(stopped_waiting(subject, &format!("not finished within {} s: {last}", args.timeout)));
         }
         sleep(POLL).await;
     }
 }
 
-fn goes_on(what: RotationSubject, why: &str) -> CommandFailure {
-    let line = format!("the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {why}", what.name());
+fn stopped_waiting(subject: RotationSubject, reason: &str) -> CommandFailure {
+    let line = format!("the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {reason}", subject.name());
     CommandFailure::new(Exit::NoQuorum, line)
 }
 
@@ -118,14 +118,14 @@ impl RotationSubject {
 
     /// Describes the progress, or returns `None` once the rotation is finished.
     fn stage(self, before: &SecurityStatus, now: &SecurityStatus) -> Option<String> {
-        let (former, current, others) = (self.current(before), self.current(now), self.others(now));
-        let words = match (former == current, others.is_empty()) {
+        let (previous, current, others) = (self.current(before), self.current(now), self.others(now));
+        let text = match (previous == current, others.is_empty()) {
             (true, true) => format!("waiting for the new {} to reach this node", self.name()),
             (true, false) => format!("distributing {} to all nodes", others.join(", ")),
             (false, false) => format!("{current} is in use, {} is still accepted", others.join(", ")),
             (false, true) => return None,
         };
-        Some(now.rotating.as_ref().map_or(words.clone(), |rotating| format!("{words} ({rotating})")))
+        Some(now.rotating.as_ref().map_or(text.clone(), |rotating| format!("{text} ({rotating})")))
     }
 }
 

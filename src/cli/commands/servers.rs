@@ -1,7 +1,7 @@
 //! `lvs-agent drain`, `disable`, `enable` and `weight`: overrides for real servers.
 
 use super::print_json;
-use lvs_api::{Client, MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, ServerOfService};
+use lvs_api::{Client, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, ServerOfService};
 use crate::{CommandFailure, Exit, args::{DrainArgs, ServersArgs, WeightArgs}, render, terminal::{self, Progress}};
 use lvs_model::{DurationText, MaintenanceChange, Weight};
 use std::time::Duration;
@@ -10,26 +10,26 @@ use tokio::time::{Instant, sleep};
 /// Minimum pause between polls of the directors.
 const POLL: Duration = Duration::from_millis(500);
 /// Large tables are slow to read, so pause for this multiple of the last poll's duration.
-const REST: u32 = 4;
+const BACKOFF_FACTOR: u32 = 4;
 /// Default timeout for `--wait`. Longer than the five minutes for which IPVS keeps a UDP flow.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, CommandFailure> {
-    let answer = change(client, &args.of, MaintenanceChange::Drain).await?;
-    tell(&args.of, &answer, "is drained: it gets no new connections")?;
+    let response = change(client, &args.of, MaintenanceChange::Drain).await?;
+    report(&args.of, &response, "is drained: it gets no new connections")?;
     if !args.wait {
         return Ok(Exit::Ok);
     }
-    let named = args.of.real_server.to_string();
-    let drained = Drained { named: &named, servers: &answer.servers, log_index: answer.log_index };
-    until_drained(client, drained, args.until_conns.unwrap_or(0), args.timeout.unwrap_or(TIMEOUT), args.of.json).await
+    let label = args.of.real_server.to_string();
+    let drained = Drained { label: &label, servers: &response.servers, log_index: response.log_index };
+    wait_until_drained(client, drained, args.until_conns.unwrap_or(0), args.timeout.unwrap_or(TIMEOUT), args.of.json).await
 }
 
 /// Servers that have just been drained.
 #[derive(Clone, Copy)]
 pub(super) struct Drained<'a> {
     /// The name that the operator used, for messages.
-    pub named: &'a str,
+    pub label: &'a str,
     pub servers: &'a [ServerOfService],
     /// Raft log index of the drain.
     pub log_index: u64,
@@ -37,52 +37,52 @@ pub(super) struct Drained<'a> {
 
 /// Waits until at most `max_remaining` connections are left, or the timeout passes. `is_json`
 /// suppresses the final message.
-pub(super) async fn until_drained(
+pub(super) async fn wait_until_drained(
     client: &Client,
     drained: Drained<'_>,
-    may_stay: u64,
-    within: Duration,
+    max_remaining: u64,
+    timeout: Duration,
     is_json: bool,
 ) -> Result<Exit, CommandFailure> {
-    let (begun, mut progress) = (Instant::now(), Progress::begin());
+    let (started, mut progress) = (Instant::now(), Progress::begin());
     loop {
-        let asked = Instant::now();
-        let left = match client.maintained().await {
+        let polled_at = Instant::now();
+        let left = match client.list_maintenance().await {
             Ok(list) if list.log_index < drained.log_index => {
                 "the agent has just started and has not applied the drain yet".to_owned()
             }
             Ok(list) => {
-                let remaining = Remaining::of(&list, drained.servers).map_err(|why| CommandFailure::new(Exit::Failed, why))?;
-                if remaining.is_settled && remaining.connections.is_some_and(|count| count <= may_stay) {
+                let remaining = Remaining::from_list(&list, drained.servers).map_err(|reason| CommandFailure::new(Exit::Failed, reason))?;
+                if remaining.is_settled && remaining.connections.is_some_and(|count| count <= max_remaining) {
                     if !is_json {
-                        terminal::print(&format!("{}\n", remaining.told))?;
+                        terminal::print(&format!("{}\n", remaining.summary))?;
                     }
                     return Ok(Exit::Ok);
                 }
-                remaining.told
+                remaining.summary
             }
             // The worker may be restarting, so retry any error until the timeout.
             Err(error) => error.to_string(),
         };
         progress.step(&left);
-        let rest = within.saturating_sub(begun.elapsed());
-        if rest.is_zero() {
-            let line = format!("{} stays drained, but after {}: {left}", drained.named, DurationText(within));
-            return Err(CommandFailure::new(Exit::Connected, line));
+        let time_left = timeout.saturating_sub(started.elapsed());
+        if time_left.is_zero() {
+            let line = format!("{} stays drained, but after {}: {left}", drained.label, DurationText(timeout));
+            return Err(CommandFailure::new(Exit::ConnectionsRemain, line));
         }
-        sleep(POLL.max(asked.elapsed() * REST).min(rest)).await;
+        sleep(POLL.max(polled_at.elapsed() * BACKOFF_FACTOR).min(time_left)).await;
     }
 }
 
 pub(super) async fn disable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
-    let answer = change(client, args, MaintenanceChange::Disable).await?;
-    tell(args, &answer, "is disabled and removed from IPVS")
+    let response = change(client, args, MaintenanceChange::Disable).await?;
+    report(args, &response, "is disabled and removed from IPVS")
 }
 
 pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
-    let answer = change(client, args, MaintenanceChange::Enable).await?;
-    tell_each(args, &answer, |server| {
-        if answer.drained_by_node.contains(server) {
+    let response = change(client, args, MaintenanceChange::Enable).await?;
+    report_each(args, &response, |server| {
+        if response.drained_by_node.contains(server) {
             "stays drained while its node is in maintenance: see `lvs-agent maintenance off`"
         } else {
             "is enabled: it gets new connections once it is healthy"
@@ -97,31 +97,31 @@ pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, C
         }
         None => (MaintenanceChange::ResetWeight, "has its configured weight again".to_owned()),
     };
-    let answer = change(client, &args.of, change_to).await?;
-    tell(&args.of, &answer, &done)
+    let response = change(client, &args.of, change_to).await?;
+    report(&args.of, &response, &done)
 }
 
 /// Makes the change and prints its warnings immediately, before any `--wait`.
-async fn change(client: &Client, args: &ServersArgs, change: MaintenanceChange) -> Result<MaintenanceAnswer, CommandFailure> {
-    let server = args.selector().map_err(|why| CommandFailure::new(Exit::Invalid, why))?;
-    let answer = client.maintain(&MaintenanceRequest { server, change }).await?;
-    terminal::warn(&render::consequences(&answer.warnings));
-    Ok(answer)
+async fn change(client: &Client, args: &ServersArgs, change: MaintenanceChange) -> Result<MaintenanceResponse, CommandFailure> {
+    let server = args.selector().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    let response = client.maintain(&MaintenanceRequest { server, change }).await?;
+    terminal::warn(&render::consequences(&response.warnings));
+    Ok(response)
 }
 
-fn tell(args: &ServersArgs, answer: &MaintenanceAnswer, done: &str) -> Result<Exit, CommandFailure> {
-    tell_each(args, answer, |_| done)
+fn report(args: &ServersArgs, response: &MaintenanceResponse, done: &str) -> Result<Exit, CommandFailure> {
+    report_each(args, response, |_| done)
 }
 
-fn tell_each<'a>(
+fn report_each<'a>(
     args: &ServersArgs,
-    answer: &MaintenanceAnswer,
+    response: &MaintenanceResponse,
     done: impl Fn(&ServerOfService) -> &'a str,
 ) -> Result<Exit, CommandFailure> {
     if args.json {
-        print_json(answer)?;
+        print_json(response)?;
     } else {
-        let lines = answer.servers.iter().map(|one| format!("{}/{} {}\n", one.service, one.server, done(one)));
+        let lines = response.servers.iter().map(|one| format!("{}/{} {}\n", one.service, one.server, done(one)));
         terminal::print(&lines.collect::<String>())?;
     }
     Ok(Exit::Ok)
@@ -134,13 +134,13 @@ struct Remaining {
     connections: Option<u64>,
     /// True once no director sends them new connections.
     is_settled: bool,
-    told: String,
+    summary: String,
 }
 
 impl Remaining {
     /// # Errors
     /// The drain was cancelled in the meantime.
-    fn of(list: &MaintenanceList, servers: &[ServerOfService]) -> Result<Self, String> {
+    fn from_list(list: &MaintenanceList, servers: &[ServerOfService]) -> Result<Self, String> {
         let mut drained: Vec<&MaintainedServer> = Vec::new();
         for server in servers {
             let found = list.servers.iter().find(|known| known.of == *server && known.maintenance.state.is_some());
@@ -153,22 +153,22 @@ impl Remaining {
         let connections: Option<u64> = drained.iter().map(|server| server.maintenance.connections).sum();
         let is_settled = !drained.iter().any(|server| server.takes_new);
         let persistent: u64 = drained.iter().map(|server| server.persistent).sum();
-        let mut told = match connections {
+        let mut summary = match connections {
             Some(1) => "1 connection remains".to_owned(),
             Some(count) => format!("{count} connections remain"),
             None => format!("some directors did not respond: {}", list.silent.join("; ")),
         };
         if !is_settled {
-            told += ", and a director is still sending new ones";
+            summary += ", and a director is still sending new ones";
         }
         if persistent > 0 {
-            told += &format!(", {persistent} persistent clients may return");
+            summary += &format!(", {persistent} persistent clients may return");
         }
         if !list.unheard.is_empty() {
-            let unheard: Vec<&str> = list.unheard.iter().map(|node| node.as_str()).collect();
-            told += &format!("; not counting unreachable {}", unheard.join(", "));
+            let unreachable: Vec<&str> = list.unheard.iter().map(|node| node.as_str()).collect();
+            summary += &format!("; not counting unreachable {}", unreachable.join(", "));
         }
-        Ok(Self { connections, is_settled, told })
+        Ok(Self { connections, is_settled, summary })
     }
 }
 
@@ -193,15 +193,15 @@ mod tests {
             log_index: 0,
             silent: vec!["d1: gone".to_owned()],
         };
-        let told = |server| Remaining::of(&list(server), std::slice::from_ref(&of)).unwrap();
+        let summary = |server| Remaining::from_list(&list(server), std::slice::from_ref(&of)).unwrap();
         let without = "; not counting unreachable d2";
         assert_eq!(
-            told(server(Some(1), false)),
-            Remaining { connections: Some(1), is_settled: true, told: format!("1 connection remains{without}") }
+            summary(server(Some(1), false)),
+            Remaining { connections: Some(1), is_settled: true, summary: format!("1 connection remains{without}") }
         );
-        assert!(!told(server(Some(0), true)).is_settled);
-        assert_eq!(told(server(None, false)).told, format!("some directors did not respond: d1: gone{without}"));
-        let ended = Remaining::of(&MaintenanceList::default(), &[of]).unwrap_err();
+        assert!(!summary(server(Some(0), true)).is_settled);
+        assert_eq!(summary(server(None, false)).summary, format!("some directors did not respond: d1: gone{without}"));
+        let ended = Remaining::from_list(&MaintenanceList::default(), &[of]).unwrap_err();
         assert!(ended.starts_with("http/r1 is no longer drained"), "{ended}");
     }
 }

@@ -11,50 +11,50 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 /// Timeout for counting the connections of drained servers.
-const COUNTED_WITHIN: Duration = Duration::from_secs(2);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {
     match args.watch {
         None => once(client, args).await,
-        Some(every) if args.json => follow_json(client, args, every).await,
-        Some(every) => follow(client, args, every).await,
+        Some(interval) if args.json => follow_json(client, args, interval).await,
+        Some(interval) => follow(client, args, interval).await,
     }
 }
 
 /// Fetches the status, and adds the connection counts of drained servers from the directors.
-pub(super) async fn counted(client: &Client, service: Option<&ServiceName>) -> Result<Status, ClientError> {
+pub(super) async fn status_with_connections(client: &Client, service: Option<&ServiceName>) -> Result<Status, ClientError> {
     let mut status = client.status_of(service).await?;
     let servers = status.services.iter_mut().flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
     let mut drained: Vec<(ServerOfService, &mut MaintenanceStatus)> = servers
         .filter_map(|(service, server)| {
-            let said = server.maintenance.as_mut().filter(|said| said.state == Some(Halt::Drained))?;
-            Some((ServerOfService { service: service.clone(), server: server.name.clone() }, said))
+            let maintenance = server.maintenance.as_mut().filter(|maintenance| maintenance.state == Some(Halt::Drained))?;
+            Some((ServerOfService { service: service.clone(), server: server.name.clone() }, maintenance))
         })
         .collect();
     if drained.is_empty() {
         return Ok(status);
     }
     // Unresponsive directors must not delay the rest of the status.
-    if let Ok(Ok(list)) = timeout(COUNTED_WITHIN, client.maintained()).await {
-        for (server, said) in &mut drained {
+    if let Ok(Ok(list)) = timeout(COUNT_TIMEOUT, client.list_maintenance()).await {
+        for (server, maintenance) in &mut drained {
             let known = list.servers.iter().find(|known| known.of == *server);
-            said.connections = known.and_then(|known| known.maintenance.connections);
+            maintenance.connections = known.and_then(|known| known.maintenance.connections);
         }
     }
     Ok(status)
 }
 
 async fn once(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {
-    let status = counted(client, args.service.as_ref()).await?;
+    let status = status_with_connections(client, args.service.as_ref()).await?;
     if args.json {
         print_json(&status)?;
     } else {
-        terminal::print(&shown(&status, args))?;
+        terminal::print(&render_text(&status, args))?;
     }
     Ok(Exit::Ok)
 }
 
-fn shown(status: &Status, args: &StatusArgs) -> String {
+fn render_text(status: &Status, args: &StatusArgs) -> String {
     if args.matrix && status.cluster.is_some() {
         render::matrix(status, palette())
     } else {
@@ -62,22 +62,22 @@ fn shown(status: &Status, args: &StatusArgs) -> String {
     }
 }
 
-async fn follow_json(client: &Client, args: &StatusArgs, every: Duration) -> Result<Exit, CommandFailure> {
+async fn follow_json(client: &Client, args: &StatusArgs, interval: Duration) -> Result<Exit, CommandFailure> {
     loop {
-        print_json(&counted(client, args.service.as_ref()).await?)?;
-        sleep(every).await;
+        print_json(&status_with_connections(client, args.service.as_ref()).await?)?;
+        sleep(interval).await;
     }
 }
 
 /// Keeps going while the agent is down, so that a restart can be watched.
-async fn follow(client: &Client, args: &StatusArgs, every: Duration) -> Result<Exit, CommandFailure> {
+async fn follow(client: &Client, args: &StatusArgs, interval: Duration) -> Result<Exit, CommandFailure> {
     let in_place = stdout().is_terminal();
     if in_place {
         terminal::clear()?;
     }
     loop {
-        let text = match counted(client, args.service.as_ref()).await {
-            Ok(status) => shown(&status, args),
+        let text = match status_with_connections(client, args.service.as_ref()).await {
+            Ok(status) => render_text(&status, args),
             Err(error) => format!("{}\n", CommandFailure::from(error).lines.join("\n")),
         };
         if in_place {
@@ -85,6 +85,6 @@ async fn follow(client: &Client, args: &StatusArgs, every: Duration) -> Result<E
         } else {
             terminal::print(&format!("{text}\n"))?;
         }
-        sleep(every).await;
+        sleep(interval).await;
     }
 }

@@ -12,27 +12,27 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Retry interval for `--wait`.
 const POLL: Duration = Duration::from_millis(500);
 /// Interval between progress updates.
-const LOOK: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// HTTP statuses that `--wait` retries: refused by the cluster's state, and no quorum.
-const PASSING: [u16; 2] = [409, 503];
+const RETRYABLE: [u16; 2] = [409, 503];
 
 pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, CommandFailure> {
     let request = SwitchoverRequest { group: args.group.clone(), to: args.to.clone(), force: args.force };
     let groups = if args.group.is_some() { 1 } else { held_by(client, None).await? };
-    let (begun, within, mut progress) = (Instant::now(), args.timeout.unwrap_or(TIMEOUT), Progress::begin());
-    let answer = loop {
-        match counted_down(client, None, groups, &mut progress, client.switch_over(&request, groups)).await {
-            Err(ClientError::Refused { code, body }) if args.wait && PASSING.contains(&code) && begun.elapsed() < within => {
+    let (started, timeout, mut progress) = (Instant::now(), args.timeout.unwrap_or(TIMEOUT), Progress::begin());
+    let response = loop {
+        match with_progress(client, None, groups, &mut progress, client.switch_over(&request, groups)).await {
+            Err(ClientError::Refused { code, body }) if args.wait && RETRYABLE.contains(&code) && started.elapsed() < timeout => {
                 progress.step(&body.error);
                 sleep(POLL).await;
             }
-            answered => break answered?,
+            result => break result?,
         }
     };
     if args.json {
-        print_json(&answer)?
+        print_json(&response)?
     } else {
-        terminal::print(&render::moves(&answer.moves))?
+        terminal::print(&render::moves(&response.moves))?
     }
     Ok(Exit::Ok)
 }
@@ -45,7 +45,7 @@ pub(super) async fn held_by(client: &Client, node: Option<&NodeName>) -> Result<
 }
 
 /// Awaits `moved`. Moving many groups takes minutes, so on a terminal this shows how many are left.
-pub(super) async fn counted_down<T>(
+pub(super) async fn with_progress<T>(
     client: &Client,
     node: Option<&NodeName>,
     groups: usize,
@@ -58,7 +58,7 @@ pub(super) async fn counted_down<T>(
     }
     loop {
         let counted = async {
-            sleep(LOOK).await;
+            sleep(PROGRESS_INTERVAL).await;
             held_by(client, node).await
         };
         // Cancel-safe: the move is pinned outside the loop, and the count is requested again.

@@ -14,24 +14,24 @@ pub(super) const UNIT: &str = "lvs-agent.service";
 ///
 /// # Errors
 /// It could not be run, timed out or failed. A failure includes the first line of its stderr.
-pub(super) async fn done(words: &[&str], limit: Duration) -> Result<String, String> {
-    let output = run(words, limit).await?;
+pub(super) async fn run_checked(argv: &[&str], limit: Duration) -> Result<String, String> {
+    let output = run(argv, limit).await?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.trim().lines().next().unwrap_or("no error message").trim_end_matches('.').to_owned();
-    Err(format!("`systemctl {}` failed: {said}", words.join(" ")))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr.trim().lines().next().unwrap_or("no error message").trim_end_matches('.').to_owned();
+    Err(format!("`systemctl {}` failed: {stderr}", argv.join(" ")))
 }
 
 /// Runs systemctl and returns its output, whatever the exit status.
 ///
 /// # Errors
 /// It could not be run, or timed out.
-pub(super) async fn run(words: &[&str], limit: Duration) -> Result<Output, String> {
-    let line = format!("`systemctl {}`", words.join(" "));
+pub(super) async fn run(argv: &[&str], limit: Duration) -> Result<Output, String> {
+    let line = format!("`systemctl {}`", argv.join(" "));
     let mut command = Command::new("systemctl");
-    command.args(["--no-pager", "--no-ask-password"]).args(words).kill_on_drop(true).stdin(Stdio::null());
+    command.args(["--no-pager", "--no-ask-password"]).args(argv).kill_on_drop(true).stdin(Stdio::null());
     match timeout(limit, command.output()).await {
         Ok(Ok(output)) => Ok(output),
         Ok(Err(error)) => Err(format!("cannot run {line}: {}", with_sources(&error))),

@@ -12,104 +12,104 @@ use tokio_util::sync::CancellationToken;
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
 /// Runs a command line, without the program name, against the agent in `dir`.
-async fn exit(place: &SocketDir, line: &str) -> Exit {
-    let words = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([place.socket().display().to_string()]);
-    let args = Args::try_parse_from(words.chain(line.split(' ').map(str::to_owned))).unwrap();
+async fn exit(dir: &SocketDir, line: &str) -> Exit {
+    let argv = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([dir.socket().display().to_string()]);
+    let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
     dispatch(&args).await.unwrap_or_else(|failure| failure.exit)
 }
 
 #[tokio::test]
 async fn commands_exit_as_documented() {
-    let (place, fake) = (SocketDir::new("commands"), Arc::new(Fake::default()));
-    assert_eq!(exit(&place, "status").await, Exit::NotReachable);
-    assert_eq!(exit(&place, "version --json").await, Exit::Ok, "version needs no agent");
-    let listener = AdminListener::bind(&place.socket()).unwrap();
+    let (dir, fake) = (SocketDir::new("commands"), Arc::new(Fake::default()));
+    assert_eq!(exit(&dir, "status").await, Exit::NotReachable);
+    assert_eq!(exit(&dir, "version --json").await, Exit::Ok, "version needs no agent");
+    let listener = AdminListener::bind(&dir.socket()).unwrap();
     tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
 
     let file = |name: &str, text: &str| {
-        let path = place.socket().with_file_name(name);
+        let path = dir.socket().with_file_name(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
     let (good, bad) = (file("good.toml", WEB), file("bad.toml", "colour = 1\n"));
-    assert_eq!(exit(&place, &format!("plan --exit-code {good}")).await, Exit::Changes);
-    assert_eq!(exit(&place, &format!("plan {good}")).await, Exit::Ok);
-    assert_eq!(exit(&place, &format!("plan {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("plan --offline {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("check {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("check {good}")).await, Exit::Invalid, "the file has no health checks");
-    assert_eq!(exit(&place, &format!("apply {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("apply {good}.missing")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("apply --if-revision 9 {good}")).await, Exit::Refused);
+    assert_eq!(exit(&dir, &format!("plan --exit-code {good}")).await, Exit::Changes);
+    assert_eq!(exit(&dir, &format!("plan {good}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("plan {bad}")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("plan --offline {bad}")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("check {bad}")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("check {good}")).await, Exit::Invalid, "the file has no health checks");
+    assert_eq!(exit(&dir, &format!("apply {bad}")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("apply {good}.missing")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("apply --if-revision 9 {good}")).await, Exit::Refused);
     assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing was applied");
-    assert_eq!(exit(&place, &format!("apply --if-revision 0 {good}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("apply --if-revision 0 {good}")).await, Exit::Ok);
     assert_eq!(fake.rules.lock().unwrap().0, 1);
-    let exported = place.socket().with_file_name("exported.toml").display().to_string();
-    assert_eq!(exit(&place, &format!("export --output {exported}")).await, Exit::Ok);
+    let exported = dir.socket().with_file_name("exported.toml").display().to_string();
+    assert_eq!(exit(&dir, &format!("export --output {exported}")).await, Exit::Ok);
     assert_eq!(std::fs::metadata(&exported).unwrap().permissions().mode() & 0o777, 0o600, "the file may contain keys");
-    assert_eq!(exit(&place, &format!("plan --exit-code --json {exported}")).await, Exit::Ok, "an export has no changes");
-    assert_eq!(exit(&place, "init").await, Exit::Refused);
-    assert_eq!(exit(&place, "join").await, Exit::NoQuorum);
-    assert_eq!(exit(&place, "leave").await, Exit::NoQuorum);
-    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "no other node is contacted");
-    assert_eq!(exit(&place, "leave --force --json").await, Exit::Ok);
-    assert_eq!(exit(&place, "withdraw").await, Exit::Ok);
-    assert_eq!(exit(&place, "withdraw --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("plan --exit-code --json {exported}")).await, Exit::Ok, "an export has no changes");
+    assert_eq!(exit(&dir, "init").await, Exit::Refused);
+    assert_eq!(exit(&dir, "join").await, Exit::NoQuorum);
+    assert_eq!(exit(&dir, "leave").await, Exit::NoQuorum);
+    assert_eq!(exit(&dir, "leave --force").await, Exit::Ok, "no other node is contacted");
+    assert_eq!(exit(&dir, "leave --force --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, "withdraw").await, Exit::Ok);
+    assert_eq!(exit(&dir, "withdraw --json").await, Exit::Ok);
     fake.gate.notify_one();
-    assert_eq!(exit(&place, "join 10.0.0.11").await, Exit::Ok);
+    assert_eq!(exit(&dir, "join 10.0.0.11").await, Exit::Ok);
     assert_eq!(*fake.joined_with.lock().unwrap(), None);
-    assert_eq!(exit(&place, "status --json").await, Exit::Ok);
-    assert_eq!(exit(&place, "status").await, Exit::Ok);
+    assert_eq!(exit(&dir, "status --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, "status").await, Exit::Ok);
 }
 
 #[tokio::test]
 async fn drain_wait_has_its_own_timeout_exit_code() {
-    let (place, fake) = (SocketDir::new("drain"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "drain r9").await, Exit::Invalid);
-    assert_eq!(exit(&place, "drain http/r1 --service mail").await, Exit::Invalid);
-    assert_eq!(exit(&place, "drain r1 --wait --json").await, Exit::Ok);
+    let (dir, fake) = (SocketDir::new("drain"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "drain r9").await, Exit::Invalid);
+    assert_eq!(exit(&dir, "drain http/r1 --service mail").await, Exit::Invalid);
+    assert_eq!(exit(&dir, "drain r1 --wait --json").await, Exit::Ok);
     fake.connections.store(3, std::sync::atomic::Ordering::SeqCst);
-    assert_eq!(exit(&place, "drain r1").await, Exit::Ok, "without --wait it returns immediately");
-    assert_eq!(exit(&place, "drain r1 --wait --until-conns 3").await, Exit::Ok);
-    assert_eq!(exit(&place, "drain r1 --wait --until-conns 2 --timeout 1s").await, Exit::Connected);
-    let is_drained = |fake: &Fake| fake.maintenance.lock().unwrap().values().all(|said| said.halt.is_some());
+    assert_eq!(exit(&dir, "drain r1").await, Exit::Ok, "without --wait it returns immediately");
+    assert_eq!(exit(&dir, "drain r1 --wait --until-conns 3").await, Exit::Ok);
+    assert_eq!(exit(&dir, "drain r1 --wait --until-conns 2 --timeout 1s").await, Exit::ConnectionsRemain);
+    let is_drained = |fake: &Fake| fake.maintenance.lock().unwrap().values().all(|expected| expected.halt.is_some());
     assert!(is_drained(&fake), "it stays drained");
     for line in ["disable 10.0.0.21", "undrain r1", "weight r1 5", "weight r1 --reset"] {
-        assert_eq!(exit(&place, line).await, Exit::Ok, "{line}");
+        assert_eq!(exit(&dir, line).await, Exit::Ok, "{line}");
     }
     assert!(!is_drained(&fake));
 }
 
 #[tokio::test]
 async fn switchover_and_maintenance_exit_codes() {
-    let (place, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "switchover").await, Exit::Refused);
-    assert_eq!(exit(&place, "switchover --wait --timeout 1s").await, Exit::Refused, "no director becomes available");
+    let (dir, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "switchover").await, Exit::Refused);
+    assert_eq!(exit(&dir, "switchover --wait --timeout 1s").await, Exit::Refused, "no director becomes available");
     for line in ["switchover --to d2", "switchover web --to d1 --json", "maintenance on --wait", "maintenance on d2 --json"] {
-        assert_eq!(exit(&place, line).await, Exit::Ok, "{line}");
+        assert_eq!(exit(&dir, line).await, Exit::Ok, "{line}");
     }
-    let kept_empty = |fake: &Fake| -> Vec<String> {
+    let in_maintenance = |fake: &Fake| -> Vec<String> {
         let status = fake.status.lock().unwrap();
         status.nodes.iter().filter(|node| node.maintenance_since_unix_s.is_some()).map(|node| node.name.to_string()).collect()
     };
-    assert_eq!(kept_empty(&fake), ["d1", "d2"]);
-    assert_eq!(exit(&place, "maintenance off d1 --wait").await, Exit::Ok);
-    assert_eq!(kept_empty(&fake), ["d2"]);
+    assert_eq!(in_maintenance(&fake), ["d1", "d2"]);
+    assert_eq!(exit(&dir, "maintenance off d1 --wait").await, Exit::Ok);
+    assert_eq!(in_maintenance(&fake), ["d2"]);
 }
 
 #[tokio::test]
 async fn warnings_fail_only_with_strict() {
-    let (place, fake) = (SocketDir::new("warnings"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    let file = place.socket().with_file_name("web.toml");
+    let (dir, fake) = (SocketDir::new("warnings"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    let file = dir.socket().with_file_name("web.toml");
     std::fs::write(&file, WEB).unwrap();
     let file = file.display();
-    assert_eq!(exit(&place, &format!("plan --strict {file}")).await, Exit::Ok, "there are no warnings");
+    assert_eq!(exit(&dir, &format!("plan --strict {file}")).await, Exit::Ok, "there are no warnings");
     let (vip, address) = ("web".parse().unwrap(), "10.0.0.100".parse().unwrap());
     fake.warnings.lock().unwrap().push(Warning::VipIsAHostsAddress { vip, address, node: "r1".parse().unwrap() });
-    for (line, end) in [
+    for (line, expected_exit) in [
         ("plan", Exit::Ok),
         ("plan --exit-code", Exit::Changes),
         ("plan --strict", Exit::Refused),
@@ -117,80 +117,80 @@ async fn warnings_fail_only_with_strict() {
         ("apply --strict", Exit::Refused),
         ("apply --strict --json", Exit::Refused),
     ] {
-        assert_eq!(exit(&place, &format!("{line} {file}")).await, end, "{line}");
+        assert_eq!(exit(&dir, &format!("{line} {file}")).await, expected_exit, "{line}");
     }
     assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing was applied");
-    assert_eq!(exit(&place, &format!("apply {file}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("apply {file}")).await, Exit::Ok);
     assert_eq!(fake.rules.lock().unwrap().0, 1);
 }
 
-fn serve(place: &SocketDir, fake: &Arc<Fake>) {
-    let listener = AdminListener::bind(&place.socket()).unwrap();
+fn serve(dir: &SocketDir, fake: &Arc<Fake>) {
+    let listener = AdminListener::bind(&dir.socket()).unwrap();
     tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
 }
 
 #[tokio::test]
 async fn ipvs_zero_targets_the_named_nodes() {
-    let (place, fake) = (SocketDir::new("zero"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "ipvs zero --all").await, Exit::Ok);
-    assert_eq!(exit(&place, "ipvs zero -t 10.0.0.100:80 --node d1").await, Exit::Ok);
-    assert_eq!(exit(&place, "ipvs zero -t 10.0.0.100:nosuch --node d1").await, Exit::Invalid);
-    let failed = failure(&place, "ipvs zero -f 8 --node d2").await;
+    let (dir, fake) = (SocketDir::new("zero"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "ipvs zero --all").await, Exit::Ok);
+    assert_eq!(exit(&dir, "ipvs zero -t 10.0.0.100:80 --node d1").await, Exit::Ok);
+    assert_eq!(exit(&dir, "ipvs zero -t 10.0.0.100:nosuch --node d1").await, Exit::Invalid);
+    let failed = failure(&dir, "ipvs zero -f 8 --node d2").await;
     assert_eq!((failed.exit, &failed.lines[..]), (Exit::Failed, &["cannot zero the counters on d2: no IPVS".to_owned()][..]));
 }
 
 #[tokio::test]
 async fn join_token_is_read_from_argument_or_file() {
-    let (place, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
-    serve(&place, &fake);
+    let (dir, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
     let request = TokenRequest { ttl_s: 60, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() };
-    let secret = fake.make_token(request).await.unwrap().token;
+    let secret = fake.create_token(request).await.unwrap().token;
     let token = secret.as_str();
-    let file = place.socket().with_file_name("token");
+    let file = dir.socket().with_file_name("token");
     std::fs::write(&file, format!("{token}\n")).unwrap();
-    for how in [format!("--token {token}"), format!("--token-file {}", file.display())] {
+    for option in [format!("--token {token}"), format!("--token-file {}", file.display())] {
         fake.gate.notify_one();
-        assert_eq!(exit(&place, &format!("join 10.0.0.11 {how} --json")).await, Exit::Ok);
+        assert_eq!(exit(&dir, &format!("join 10.0.0.11 {option} --json")).await, Exit::Ok);
         assert_eq!(fake.joined_with.lock().unwrap().take().as_ref(), Some(&secret));
     }
     std::fs::write(&file, &token[..token.len() - 1]).unwrap();
-    for wrong in [format!("--token {token}x"), format!("--token-file {}", file.display()), "--token secret".to_owned()] {
-        assert_eq!(exit(&place, &format!("join 10.0.0.11 {wrong}")).await, Exit::Invalid, "{wrong}");
+    for invalid in [format!("--token {token}x"), format!("--token-file {}", file.display()), "--token secret".to_owned()] {
+        assert_eq!(exit(&dir, &format!("join 10.0.0.11 {invalid}")).await, Exit::Invalid, "{invalid}");
     }
-    assert_eq!(exit(&place, "join 10.0.0.11 --token-file /nowhere").await, Exit::Invalid);
+    assert_eq!(exit(&dir, "join 10.0.0.11 --token-file /nowhere").await, Exit::Invalid);
     assert_eq!(*fake.joined_with.lock().unwrap(), None, "a malformed token is never sent");
 }
 
 #[tokio::test]
 async fn security_commands_exit_as_documented() {
-    let (place, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "token create --uses 3 --ttl 2d --roles director,real-server").await, Exit::Ok);
-    assert_eq!(exit(&place, "token list").await, Exit::Ok);
+    let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "token create --uses 3 --ttl 2d --roles director,real-server").await, Exit::Ok);
+    assert_eq!(exit(&dir, "token list").await, Exit::Ok);
     let id = fake.tokens().await.unwrap()[0].id;
-    assert_eq!(exit(&place, &format!("token revoke {id}")).await, Exit::Ok);
-    assert_eq!(exit(&place, &format!("token revoke {id}")).await, Exit::Refused);
-    assert_eq!(exit(&place, "node list").await, Exit::Ok);
-    assert_eq!(exit(&place, "node rename-roles r3 --roles witness").await, Exit::Ok);
-    assert_eq!(exit(&place, "node remove r3 --yes").await, Exit::Ok);
-    assert_eq!(exit(&place, "node remove r3 --yes --json").await, Exit::Refused);
-    assert_eq!(exit(&place, "node list").await, Exit::Ok);
-    assert_eq!(exit(&place, "node allow r3 --json").await, Exit::Ok);
-    assert_eq!(exit(&place, "node allow r3").await, Exit::Refused, "r3 is no longer barred");
-    assert_eq!(exit(&place, "keys rotate --json").await, Exit::Ok);
-    assert_eq!(exit(&place, "ca rotate --no-wait").await, Exit::Ok);
-    assert_eq!(exit(&place, "ca rotate").await, Exit::Refused, "a rotation is in progress");
-    assert_eq!(exit(&place, "init").await, Exit::Refused);
-    let (place, fake) = (SocketDir::new("founder"), Arc::new(Fake { outside: true, ..Fake::default() }));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "init --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("token revoke {id}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("token revoke {id}")).await, Exit::Refused);
+    assert_eq!(exit(&dir, "node list").await, Exit::Ok);
+    assert_eq!(exit(&dir, "node rename-roles r3 --roles witness").await, Exit::Ok);
+    assert_eq!(exit(&dir, "node remove r3 --yes").await, Exit::Ok);
+    assert_eq!(exit(&dir, "node remove r3 --yes --json").await, Exit::Refused);
+    assert_eq!(exit(&dir, "node list").await, Exit::Ok);
+    assert_eq!(exit(&dir, "node allow r3 --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, "node allow r3").await, Exit::Refused, "r3 is no longer barred");
+    assert_eq!(exit(&dir, "keys rotate --json").await, Exit::Ok);
+    assert_eq!(exit(&dir, "ca rotate --no-wait").await, Exit::Ok);
+    assert_eq!(exit(&dir, "ca rotate").await, Exit::Refused, "a rotation is in progress");
+    assert_eq!(exit(&dir, "init").await, Exit::Refused);
+    let (dir, fake) = (SocketDir::new("founder"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "init --json").await, Exit::Ok);
 }
 
 /// Runs a command that is expected to fail.
-async fn failure(place: &SocketDir, line: &str) -> CommandFailure {
-    let words = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([place.socket().display().to_string()]);
-    let args = Args::try_parse_from(words.chain(line.split(' ').map(str::to_owned))).unwrap();
+async fn failure(dir: &SocketDir, line: &str) -> CommandFailure {
+    let argv = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([dir.socket().display().to_string()]);
+    let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
     dispatch(&args).await.unwrap_err()
 }
 
@@ -208,19 +208,19 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn commands_outside_a_cluster_fail_alike() {
-    let (place, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
-    serve(&place, &fake);
-    let file = place.socket().with_file_name("web.toml");
+    let (dir, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    serve(&dir, &fake);
+    let file = dir.socket().with_file_name("web.toml");
     std::fs::write(&file, WEB).unwrap();
-    let output = place.socket().with_file_name("output");
+    let output = dir.socket().with_file_name("output");
     let lines = every_command(&file.display().to_string(), &output.display().to_string());
     let has_line = |name: &str| lines.iter().any(|line| *line == name || line.starts_with(&format!("{name} ")));
-    let asks_an_agent = |command: &&clap::Command| {
+    let needs_agent = |command: &&clap::Command| {
         !command.is_hide_set()
             && !["run", "configure", "check", "notify", "ipvs", "realserver-script", "recover", "health"]
                 .contains(&command.get_name())
     };
-    for command in Args::command().get_subcommands().filter(asks_an_agent) {
+    for command in Args::command().get_subcommands().filter(needs_agent) {
         let inner: Vec<String> =
             command.get_subcommands().map(|inner| format!("{} {}", command.get_name(), inner.get_name())).collect();
         let names = if inner.is_empty() { vec![command.get_name().to_owned()] } else { inner };
@@ -231,21 +231,21 @@ async fn commands_outside_a_cluster_fail_alike() {
         .iter()
         .filter(|line| !["init", "join", "withdraw", "restart", "status", "version"].contains(&line.split(' ').next().unwrap()))
     {
-        let failed = failure(&place, line).await;
-        let said = ["not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"];
-        assert_eq!((failed.exit, &failed.lines[..]), (Exit::Refused, &said.map(str::to_owned)[..]), "{line}");
+        let failed = failure(&dir, line).await;
+        let expected = ["not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"];
+        assert_eq!((failed.exit, &failed.lines[..]), (Exit::Refused, &expected.map(str::to_owned)[..]), "{line}");
     }
     assert!(!output.exists(), "a failed command leaves no file");
-    assert_eq!(exit(&place, "status").await, Exit::Ok, "status works outside a cluster");
-    assert_eq!(exit(&place, "withdraw").await, Exit::Ok, "there is nothing to withdraw");
+    assert_eq!(exit(&dir, "status").await, Exit::Ok, "status works outside a cluster");
+    assert_eq!(exit(&dir, "withdraw").await, Exit::Ok, "there is nothing to withdraw");
 }
 
 #[tokio::test]
 async fn empty_file_needs_prune() {
-    let (place, fake) = (SocketDir::new("empty"), Arc::new(Fake::default()));
-    serve(&place, &fake);
+    let (dir, fake) = (SocketDir::new("empty"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
     let file = |name: &str, text: &str| {
-        let path = place.socket().with_file_name(name);
+        let path = dir.socket().with_file_name(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -255,89 +255,89 @@ async fn empty_file_needs_prune() {
         for line in
             ["plan", "plan --json", "plan --exit-code", "plan --offline", "apply", "apply --json", "apply --if-revision 0"]
         {
-            let failed = failure(&place, &format!("{line} {empty}")).await;
+            let failed = failure(&dir, &format!("{line} {empty}")).await;
             assert_eq!((failed.exit, failed.lines.len()), (Exit::Invalid, 2), "{line}");
             assert!(failed.lines[1].starts_with(&format!("{empty}:1:1: the file has no [[vip]]")), "{line}: {:?}", failed.lines);
             assert!(failed.lines[1].contains("--prune"), "{line}: {:?}", failed.lines);
         }
         assert_eq!(fake.rules.lock().unwrap().0, rules);
-        assert_eq!(exit(&place, &format!("apply {good}")).await, Exit::Ok);
+        assert_eq!(exit(&dir, &format!("apply {good}")).await, Exit::Ok);
     }
-    assert_eq!(exit(&place, &format!("plan --prune --exit-code {empty}")).await, Exit::Changes);
-    assert_eq!(exit(&place, &format!("plan --prune --offline {empty}")).await, Exit::Ok);
-    assert_eq!(exit(&place, &format!("apply --prune {empty}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("plan --prune --exit-code {empty}")).await, Exit::Changes);
+    assert_eq!(exit(&dir, &format!("plan --prune --offline {empty}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("apply --prune {empty}")).await, Exit::Ok);
     assert!(fake.rules.lock().unwrap().1.vips.is_empty(), "everything was deleted");
     let exported = file("exported.toml", "");
-    assert_eq!(exit(&place, &format!("export --output {exported}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("export --output {exported}")).await, Exit::Ok);
     assert!(std::fs::read_to_string(&exported).unwrap().contains("--prune"), "an empty export mentions --prune");
 }
 
 #[tokio::test]
 async fn only_node_needs_yes_to_leave() {
-    let (place, fake) = (SocketDir::new("only"), Arc::new(Fake::default()));
+    let (dir, fake) = (SocketDir::new("only"), Arc::new(Fake::default()));
     fake.status.lock().unwrap().nodes.truncate(1);
-    serve(&place, &fake);
+    serve(&dir, &fake);
     for line in ["leave", "leave --json"] {
         // `cargo test` in a terminal would prompt.
         if io::stdin().is_terminal() {
             break;
         }
-        let failed = failure(&place, line).await;
+        let failed = failure(&dir, line).await;
         assert_eq!(failed.exit, Exit::Invalid);
-        let said = failed.lines.join(" ");
+        let expected = failed.lines.join(" ");
         assert!(
-            said.contains("this is the only node; pass --yes to ") && said.contains("no terminal to prompt on"),
-            "{said}"
+            expected.contains("this is the only node; pass --yes to ") && expected.contains("no terminal to prompt on"),
+            "{expected}"
         );
     }
-    assert_eq!(exit(&place, "leave --yes").await, Exit::Ok);
-    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "no prompt is needed");
+    assert_eq!(exit(&dir, "leave --yes").await, Exit::Ok);
+    assert_eq!(exit(&dir, "leave --force").await, Exit::Ok, "no prompt is needed");
 }
 
 #[tokio::test(start_paused = true)]
 async fn rotation_timeout_exits_with_no_quorum() {
-    let (place, fake) = (SocketDir::new("rotation"), Arc::new(Fake::default()));
-    serve(&place, &fake);
-    assert_eq!(exit(&place, "ca rotate --timeout 30").await, Exit::NoQuorum);
+    let (dir, fake) = (SocketDir::new("rotation"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    assert_eq!(exit(&dir, "ca rotate --timeout 30").await, Exit::NoQuorum);
 }
 
 #[tokio::test]
 async fn identity_file_is_enough_for_remote_use() {
-    let (place, fake) = (SocketDir::new("remote"), Arc::new(Fake::default()));
-    serve(&place, &fake);
+    let (dir, fake) = (SocketDir::new("remote"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = listener.local_addr().unwrap();
     tokio::spawn(lvs_api::serve_remote(listener, fake.credentials(), fake.clone(), fake.clone(), CancellationToken::new()));
-    let file = |name: &str| place.socket().with_file_name(name).display().to_string();
+    let file = |name: &str| dir.socket().with_file_name(name).display().to_string();
     let (ann, eve) = (file("ann.pem"), file("eve.pem"));
-    assert_eq!(exit(&place, &format!("identity create ann --admin --output {ann}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("identity create ann --admin --output {ann}")).await, Exit::Ok);
     assert_eq!(std::fs::metadata(&ann).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(exit(&place, &format!("identity create ann --output {ann}")).await, Exit::Invalid, "nothing is overwritten");
+    assert_eq!(exit(&dir, &format!("identity create ann --output {ann}")).await, Exit::Invalid, "nothing is overwritten");
     let remote = |line: &str| format!("--server {server} --cert {ann} {line}");
-    assert_eq!(exit(&place, &remote("status")).await, Exit::Ok);
-    assert_eq!(exit(&place, &remote(&format!("identity create eve --read-only --json --output {eve}"))).await, Exit::Ok);
-    assert_eq!(exit(&place, &remote("token create")).await, Exit::Ok);
-    assert_eq!(exit(&place, &remote("leave")).await, Exit::Invalid, "leave is local only");
-    assert_eq!(exit(&place, &remote("withdraw")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("--server {server} status")).await, Exit::Invalid, "no certificate");
-    assert_eq!(exit(&place, &format!("--server {server} --cert {ann} --ca {ann}.none status")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("--server {server} --cert {eve} export")).await, Exit::Ok);
-    assert_eq!(exit(&place, &format!("--server {server} --cert {eve} keys rotate")).await, Exit::Refused);
-    assert_eq!(exit(&place, &format!("--server localhost:{} --cert {eve} status", server.port())).await, Exit::Ok);
-    assert_eq!(exit(&place, "identity revoke eve").await, Exit::Ok);
-    assert_eq!(exit(&place, &format!("--server {server} --cert {eve} status")).await, Exit::Refused);
+    assert_eq!(exit(&dir, &remote("status")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &remote(&format!("identity create eve --read-only --json --output {eve}"))).await, Exit::Ok);
+    assert_eq!(exit(&dir, &remote("token create")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &remote("leave")).await, Exit::Invalid, "leave is local only");
+    assert_eq!(exit(&dir, &remote("withdraw")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("--server {server} status")).await, Exit::Invalid, "no certificate");
+    assert_eq!(exit(&dir, &format!("--server {server} --cert {ann} --ca {ann}.none status")).await, Exit::Invalid);
+    assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} export")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} keys rotate")).await, Exit::Refused);
+    assert_eq!(exit(&dir, &format!("--server localhost:{} --cert {eve} status", server.port())).await, Exit::Ok);
+    assert_eq!(exit(&dir, "identity revoke eve").await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} status")).await, Exit::Refused);
     let other = Fake::default();
     let ca = file("other.pem");
-    std::fs::write(&ca, files::bundle(&[], other.authority.certificate(), &[])).unwrap();
-    assert_eq!(exit(&place, &format!("--server {server} --cert {ann} --ca {ca} status")).await, Exit::Refused, "wrong ca");
-    assert_eq!(exit(&place, &format!("--server 127.0.0.1:1 --cert {ann} status")).await, Exit::NotReachable);
+    std::fs::write(&ca, files::identity_bundle(&[], other.authority.certificate(), &[])).unwrap();
+    assert_eq!(exit(&dir, &format!("--server {server} --cert {ann} --ca {ca} status")).await, Exit::Refused, "wrong ca");
+    assert_eq!(exit(&dir, &format!("--server 127.0.0.1:1 --cert {ann} status")).await, Exit::NotReachable);
 }
 
 #[tokio::test]
 async fn failed_identity_create_leaves_no_file() {
-    let place = SocketDir::new("unmade");
-    let file = place.socket().parent().unwrap().with_file_name("nobody.pem");
+    let dir = SocketDir::new("unmade");
+    let file = dir.socket().parent().unwrap().with_file_name("nobody.pem");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-    assert_eq!(exit(&place, &format!("identity create nobody --output {}", file.display())).await, Exit::NotReachable);
+    assert_eq!(exit(&dir, &format!("identity create nobody --output {}", file.display())).await, Exit::NotReachable);
     assert!(!file.exists());
 }

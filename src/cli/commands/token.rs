@@ -34,20 +34,20 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
 
 async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFailure> {
     let TokenCreateArgs { ttl, uses, roles, json } = args;
-    let made = client.make_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() }).await?;
+    let created = client.create_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() }).await?;
     if *json {
-        return print_json(&made);
+        return print_json(&created);
     }
     // The token exists now, so print it even if the member list is unavailable.
     let seeds = client.status().await.map(|status| seeds(&status)).unwrap_or_default();
-    terminal::print(&render::token(&made, &seeds))
+    terminal::print(&render::token(&created, &seeds))
 }
 
 /// Picks the seeds to print: the responding node, then other directors, then other nodes.
 fn seeds(status: &Status) -> Vec<SocketAddr> {
-    let mut heard: Vec<_> = status.nodes.iter().filter(|node| node.reachable).collect();
-    heard.sort_by_key(|node| (node.name != status.this, !node.roles.has(Role::Director)));
-    heard.iter().take(SEEDS).map(|node| node.address).collect()
+    let mut reachable: Vec<_> = status.nodes.iter().filter(|node| node.reachable).collect();
+    reachable.sort_by_key(|node| (node.name != status.this, !node.roles.has(Role::Director)));
+    reachable.iter().take(SEEDS).map(|node| node.address).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `lvs-agent upgrade`: shows or raises the compatibility level.
 
 use super::{palette, print_json};
-use lvs_api::{Client, ClientError, FinishAnswer};
+use lvs_api::{Client, ClientError, FinishResponse};
 use crate::{CommandFailure, Exit, args::UpgradeCommand, render, terminal};
 
 pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exit, CommandFailure> {
@@ -11,13 +11,13 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exi
             if args.json { print_json(&status)? } else { terminal::print(&render::upgrade(&status, palette()))? }
         }
         UpgradeCommand::Finish(args) => match client.finish_upgrade().await.map_err(too_old)? {
-            answer if args.json => print_json(&answer)?,
-            FinishAnswer { level, changed: true } => {
+            response if args.json => print_json(&response)?,
+            FinishResponse { level, changed: true } => {
                 terminal::print(&format!(
                     "upgrade finished: the cluster is at level {level}, and older versions can no longer run in it\n"
                 ))?;
             }
-            FinishAnswer { level, changed: false } => terminal::print(&format!("the cluster is already at level {level}\n"))?,
+            FinishResponse { level, changed: false } => terminal::print(&format!("the cluster is already at level {level}\n"))?,
         },
     }
     Ok(Exit::Ok)

@@ -6,7 +6,7 @@ use crate::{CommandFailure, Exit, args::VersionArgs, terminal};
 
 /// Succeeds even without an agent, since this binary's version is always known.
 pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionArgs) -> Result<Exit, CommandFailure> {
-    let this = Version::this();
+    let this = Version::current();
     let agent = match client {
         Ok(client) => client.version().await.map_err(|error| error.to_string()),
         Err(failure) => Err(failure.lines.join("\n  ")),
@@ -26,8 +26,8 @@ pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionAr
         }))?;
     } else {
         let running = match agent {
-            Ok(agent) => format!("{} is running{}{}", agent.version, commit(&agent), apart(agent.formats.as_ref())),
-            Err(why) => why,
+            Ok(agent) => format!("{} is running{}{}", agent.version, commit(&agent), format_differences(agent.formats.as_ref())),
+            Err(error_text) => error_text,
         };
         terminal::print(&format!("lvs-agent {}{}\nagent: {running}\n", this.version, commit(&this)))?;
     }
@@ -39,9 +39,9 @@ fn commit(version: &Version) -> String {
 }
 
 /// Describes how the agent's formats differ from this binary's.
-fn apart(agent: Option<&Formats>) -> String {
+fn format_differences(agent: Option<&Formats>) -> String {
     match agent.map(Formats::unsupported) {
-        Some(apart) if !apart.is_empty() => format!(", which differs in {}", apart.join(", ")),
+        Some(format_differences) if !format_differences.is_empty() => format!(", which differs in {}", format_differences.join(", ")),
         Some(_) | None => String::new(),
     }
 }
@@ -52,11 +52,11 @@ mod tests {
 
     #[test]
     fn format_differences_are_listed() {
-        let former: Version = serde_json::from_str("{\"version\":\"0.0.9\"}").unwrap();
-        assert_eq!((former.version.as_str(), former.formats), ("0.0.9", None));
-        assert_eq!(apart(None), "");
-        assert_eq!(apart(Some(&Formats::this())), "");
-        let other = Formats { snapshot: 0, ..Formats::this() };
-        assert!(apart(Some(&other)).starts_with(", which differs in snapshots ("), "{}", apart(Some(&other)));
+        let older: Version = serde_json::from_str("{\"version\":\"0.0.9\"}").unwrap();
+        assert_eq!((older.version.as_str(), older.formats), ("0.0.9", None));
+        assert_eq!(format_differences(None), "");
+        assert_eq!(format_differences(Some(&Formats::current())), "");
+        let other = Formats { snapshot: 0, ..Formats::current() };
+        assert!(format_differences(Some(&other)).starts_with(", which differs in snapshots ("), "{}", format_differences(Some(&other)));
     }
 }

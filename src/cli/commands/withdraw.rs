@@ -2,7 +2,7 @@
 //! records in the data directory.
 
 use super::print_json;
-use lvs_api::{Client, ClientError, WithdrawAnswer};
+use lvs_api::{Client, ClientError, WithdrawResponse};
 use lvs_base::errors::with_sources;
 use crate::{CommandFailure, Exit, args::WithdrawArgs, terminal::{self, Progress}};
 use lvs_vip::guard::{self, DataDirLock, LockError};
@@ -11,27 +11,27 @@ use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Time to wait for a worker while the guard is running. The guard restarts it within 5 s.
-const WORKER_COMES: Duration = Duration::from_secs(15);
+const WORKER_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(250);
 
 /// HTTP status from an agent too old to have the route.
-const UNKNOWN: u16 = 404;
+const NOT_FOUND: u16 = 404;
 
 pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -> Result<Exit, CommandFailure> {
     let mut progress = Progress::begin();
     progress.step("taking this node out of service and reverting the agent's changes");
-    let deadline = Instant::now() + WORKER_COMES;
+    let deadline = Instant::now() + WORKER_TIMEOUT;
     let (agent, changes) = loop {
         match client.withdraw().await {
-            Ok(answer) => break (Some(answer.clone()), answer.changes),
+            Ok(response) => break (Some(response.clone()), response.changes),
             Err(ClientError::NotReachable { .. }) => {}
-            Err(ClientError::Refused { code: UNKNOWN, .. }) => return Err(older()),
+            Err(ClientError::Refused { code: NOT_FOUND, .. }) => return Err(too_old_error()),
             Err(error) => return Err(error.into()),
         }
-        match without_agent(data_dir).await? {
-            Here::Done(changes) => break (None, changes),
-            Here::GuardRuns(guard) if Instant::now() >= deadline => return Err(no_worker(&guard)),
-            Here::GuardRuns(_) => progress.step("the guard is running; waiting for its worker"),
+        match clean_up_locally(data_dir).await? {
+            LocalCleanup::Done(changes) => break (None, changes),
+            LocalCleanup::GuardRuns(guard) if Instant::now() >= deadline => return Err(no_worker(&guard)),
+            LocalCleanup::GuardRuns(_) => progress.step("the guard is running; waiting for its worker"),
         }
         sleep(POLL).await;
     };
@@ -43,15 +43,15 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -
             "node": node, "withdrawn": withdrawn, "agent_runs": running, "changes": changes, "warnings": warnings,
         }))?;
     } else {
-        terminal::print(&format!("{}\n", said(agent.as_ref(), changes)))?;
+        terminal::print(&format!("{}\n", summary(agent.as_ref(), changes)))?;
     }
     agent.iter().flat_map(|agent| &agent.warnings).for_each(|line| terminal::warn(&format!("warning: {line}\n")));
     Ok(Exit::Ok)
 }
 
-fn said(agent: Option<&WithdrawAnswer>, changes: usize) -> String {
+fn summary(agent: Option<&WithdrawResponse>, changes: usize) -> String {
     match (agent, changes) {
-        (Some(WithdrawAnswer { node, withdrawn: true, .. }), _) => format!(
+        (Some(WithdrawResponse { node, withdrawn: true, .. }), _) => format!(
             "{node} is withdrawn and its kernel settings are restored. It is still a member; `systemctl restart lvs-agent` or a reboot returns it to service"
         ),
         (Some(_), 0) => "nothing to withdraw: this node is not in a cluster".to_owned(),
@@ -62,7 +62,7 @@ fn said(agent: Option<&WithdrawAnswer>, changes: usize) -> String {
 }
 
 /// The result of cleaning up without an agent.
-enum Here {
+enum LocalCleanup {
     /// The number of changes reverted.
     Done(usize),
     /// A guard holds the data directory's lock.
@@ -70,30 +70,30 @@ enum Here {
 }
 
 /// Reverts the agent's changes while holding its lock, so that no agent starts meanwhile.
-async fn without_agent(data_dir: &Path) -> Result<Here, CommandFailure> {
+async fn clean_up_locally(data_dir: &Path) -> Result<LocalCleanup, CommandFailure> {
     let failed = |error: &dyn std::error::Error| CommandFailure::new(Exit::Failed, with_sources(error));
     if !data_dir.is_dir() {
-        return Ok(Here::Done(0));
+        return Ok(LocalCleanup::Done(0));
     }
     let _lock = match DataDirLock::take(data_dir) {
         Ok(lock) => lock,
-        Err(taken @ LockError::Taken { .. }) => return Ok(Here::GuardRuns(taken)),
+        Err(taken @ LockError::Taken { .. }) => return Ok(LocalCleanup::GuardRuns(taken)),
         Err(error) => return Err(failed(&error)),
     };
-    let swept = guard::sweep_left(data_dir).await.map_err(|error| failed(&error))?;
-    let put_back = reconcile::put_back(data_dir).await.map_err(|error| failed(&error))?;
-    Ok(Here::Done(swept + put_back))
+    let swept = guard::sweep_leftovers(data_dir).await.map_err(|error| failed(&error))?;
+    let reverted = reconcile::restore_kernel(data_dir).await.map_err(|error| failed(&error))?;
+    Ok(LocalCleanup::Done(swept + reverted))
 }
 
 fn no_worker(guard: &LockError) -> CommandFailure {
-    let seconds = WORKER_COMES.as_secs();
+    let seconds = WORKER_TIMEOUT.as_secs();
     let line = format!(
         "the guard is running, but its worker did not respond within {seconds} s: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again ({guard})"
     );
     CommandFailure::new(Exit::NotReachable, line)
 }
 
-fn older() -> CommandFailure {
+fn too_old_error() -> CommandFailure {
     let line = "the running agent is too old to withdraw: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again";
     CommandFailure::new(Exit::Failed, line)
 }
@@ -111,7 +111,7 @@ mod tests {
     #[tokio::test]
     async fn missing_data_dir_is_not_created() {
         let dir = dir("never").join("data");
-        assert!(matches!(without_agent(&dir).await, Ok(Here::Done(0))));
+        assert!(matches!(clean_up_locally(&dir).await, Ok(LocalCleanup::Done(0))));
         assert!(!dir.exists());
         std::fs::remove_dir_all(dir.parent().unwrap()).unwrap();
     }
@@ -120,19 +120,19 @@ mod tests {
     async fn running_guard_blocks_local_cleanup() {
         let dir = dir("raced");
         let _guard = DataDirLock::take(&dir).unwrap();
-        let Ok(Here::GuardRuns(guard)) = without_agent(&dir).await else { panic!("raced") };
-        let said = no_worker(&guard);
-        assert!(said.exit == Exit::NotReachable && said.lines[0].contains(&std::process::id().to_string()), "{said:?}");
+        let Ok(LocalCleanup::GuardRuns(guard)) = clean_up_locally(&dir).await else { panic!("raced") };
+        let summary = no_worker(&guard);
+        assert!(summary.exit == Exit::NotReachable && summary.lines[0].contains(&std::process::id().to_string()), "{summary:?}");
         std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn summary_describes_each_outcome() {
-        let agent = |withdrawn| WithdrawAnswer { node: "r1".parse().unwrap(), withdrawn, changes: 0, warnings: Vec::new() };
-        assert!(said(Some(&agent(true)), 4).starts_with("r1 is withdrawn"));
-        for nothing in [said(Some(&agent(false)), 0), said(None, 0)] {
+        let agent = |withdrawn| WithdrawResponse { node: "r1".parse().unwrap(), withdrawn, changes: 0, warnings: Vec::new() };
+        assert!(summary(Some(&agent(true)), 4).starts_with("r1 is withdrawn"));
+        for nothing in [summary(Some(&agent(false)), 0), summary(None, 0)] {
             assert!(nothing.starts_with("nothing to withdraw"), "{nothing}");
         }
-        assert!(said(None, 3).starts_with("the agent is not running; reverted"));
+        assert!(summary(None, 3).starts_with("the agent is not running; reverted"));
     }
 }

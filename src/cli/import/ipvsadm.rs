@@ -16,8 +16,8 @@ use lvs_model::{config::cluster::{MAX_SERVERS, MAX_SERVICES}, IpvsSettings, ipvs
 use lvs_dataplane::kernel::{Family, ServiceKey};
 use blocks::Branch;
 use line::{Addition, Line};
-pub use line::{Names, named_service};
-pub use rules::{Origin, rules};
+pub use line::{Resolver, named_service};
+pub use rules::{ImportOptions, rules};
 use shell::Command;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ use transcript::Transcript;
 
 /// Everything extracted from an input file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Read {
+pub struct Imported {
     pub table: Table,
     /// Global IPVS settings.
     pub settings: IpvsSettings,
@@ -39,7 +39,7 @@ pub struct Read {
     /// The interfaces on which a script configures addresses.
     pub interfaces: BTreeMap<IpAddr, String>,
     /// Skipped commands, each with its position and a description.
-    pub passed_over: Vec<String>,
+    pub skipped: Vec<String>,
     /// Caveats about information that this kind of input lacks.
     pub warnings: Vec<&'static str>,
 }
@@ -52,7 +52,7 @@ const MAX_MESSAGE_CHARS: usize = 400;
 const LIVE_TABLE: &str = "a table from a running director lacks the servers that are down, or has them with weight 0: \
      compare the result with the configuration of keepalived or ldirectord";
 const TUNNEL_TYPE: &str = "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
-const OTHER_SYNC: &str =
+const CONFLICTING_SYNC: &str =
     "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
 
 /// Parses `text`, using `file` as its name in messages. A script is not executed: the commands of
@@ -60,22 +60,22 @@ const OTHER_SYNC: &str =
 ///
 /// # Errors
 /// Every invalid rule with its position, or that the file has no rules.
-pub fn read(file: &str, text: &str, names: &Names<'_>) -> Result<Read, Vec<String>> {
-    let transcript = Transcript::of(text).map_err(|(line, why)| vec![format!("{file}:{line}: {why}")])?;
+pub fn read(file: &str, text: &str, names: &Resolver<'_>) -> Result<Imported, Vec<String>> {
+    let transcript = Transcript::parse(text).map_err(|(line, reason)| vec![format!("{file}:{line}: {reason}")])?;
     let mut reader = Reader { file, ..Reader::default() };
-    match shell::commands(&transcript.script, &mut |command| reader.take(&command, names)) {
+    match shell::commands(&transcript.script, &mut |command| reader.handle(&command, names)) {
         Ok(()) => reader.merge_arms(),
-        Err(Some((line, why))) => reader.refuse(line, why),
+        Err(Some((line, reason))) => reader.add_error(line, reason),
         Err(None) => {}
     }
     if let Some(line) = transcript.commented_rule {
-        reader.pass_over(line, "a comment: if its `#` is root's prompt, remove that from each line");
+        reader.skip(line, "a comment: if its `#` is root's prompt, remove that from each line");
     }
     if reader.problems.is_empty() && !reader.read.table.is_empty() {
         return Ok(reader.finish(&transcript));
     }
-    let is_ours = |format: &Format| matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script);
-    Err(match (Format::guess(text).map(|(_, format)| format).filter(|format| !is_ours(format)), transcript.commented_rule) {
+    let is_supported = |format: &Format| matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script);
+    Err(match (Format::guess(text).map(|(_, format)| format).filter(|format| !is_supported(format)), transcript.commented_rule) {
         (Some(Format::ClusterFile), _) => vec![format!("{file}: this is already a cluster file: pass it to `lvs-agent plan`")],
         (Some(other), _) => vec![format!("{file}: this is {other}; use the output of `ipvsadm -Sn` on the active director")],
         _ if !reader.problems.is_empty() => reader.problems,
@@ -89,7 +89,7 @@ pub fn read(file: &str, text: &str, names: &Names<'_>) -> Result<Read, Vec<Strin
 #[derive(Default)]
 struct Reader<'f> {
     file: &'f str,
-    read: Read,
+    read: Imported,
     problems: Vec<String>,
     /// The rules in `case` arms other than `start`, each with its line and the arm's label.
     in_arms: Vec<(usize, Rc<str>, Addition)>,
@@ -108,13 +108,13 @@ struct Reader<'f> {
 }
 
 impl Reader<'_> {
-    fn take(&mut self, command: &Command, names: &Names<'_>) -> ControlFlow<()> {
+    fn handle(&mut self, command: &Command, names: &Resolver<'_>) -> ControlFlow<()> {
         let Command { line, words, branch, .. } = command;
         match (line::read(words, names), branch) {
             (Ok(Line::Add(addition)), _) => {
                 self.rule_count += 1;
                 if self.rule_count > 2 * (MAX_SERVICES + MAX_SERVERS) {
-                    self.refuse(
+                    self.add_error(
                         *line,
                         &format!("too many rules: the limit is {MAX_SERVICES} services and {MAX_SERVERS} servers"),
                     );
@@ -128,18 +128,18 @@ impl Reader<'_> {
                 }
             }
             (_, Branch::Action(label)) if !program::hides_rule(words.iter().map(String::as_str)) => {
-                self.pass_over(*line, &format!("`{:.80}` belongs to `{label}`, not to `start`", words[0]));
+                self.skip(*line, &format!("`{:.80}` belongs to `{label}`, not to `start`", words[0]));
             }
             (Ok(Line::Remove(removal)), Branch::Always) if !self.has_unordered_rules => {
                 table::remove(&mut self.read.table, removal)
             }
             (Ok(Line::Remove(_)), _) => {
-                self.pass_over(*line, "a removal whose effect depends on running the script; only its additions are used")
+                self.skip(*line, "a removal whose effect depends on running the script; only its additions are used")
             }
             (Ok(Line::Other(what)), _) => {
-                self.marked.extend(program::marked(words));
-                self.read.interfaces.extend(program::placed(words));
-                self.pass_over(*line, &what);
+                self.marked.extend(program::marked_address(words));
+                self.read.interfaces.extend(program::configured_address(words));
+                self.skip(*line, &what);
             }
             // As in ipvsadm, the last setting wins.
             (Ok(Line::Timeouts(timeouts)), _) => {
@@ -148,12 +148,12 @@ impl Reader<'_> {
             }
             (Ok(Line::Synchronise(sync)), _) => {
                 if *self.read.settings.sync.get_or_insert_with(|| sync.clone()) != sync {
-                    self.pass_over(*line, OTHER_SYNC);
+                    self.skip(*line, CONFLICTING_SYNC);
                 }
             }
-            (Err(why), _) => {
+            (Err(reason), _) => {
                 self.lacks_service |= !words.iter().any(|word| word == "-r" || word.starts_with("--real-server"));
-                self.refuse(*line, &why);
+                self.add_error(*line, &reason);
             }
         }
         if self.problems.len() < MAX_LISTED { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -162,9 +162,9 @@ impl Reader<'_> {
     fn add(&mut self, line: usize, addition: Addition) {
         let is_orphan = matches!(&addition, Addition::Dest(key, ..) if !self.read.table.contains_key(key));
         if !(is_orphan && self.lacks_service)
-            && let Err(why) = table::add(&mut self.read.table, addition)
+            && let Err(reason) = table::add(&mut self.read.table, addition)
         {
-            self.refuse(line, &why);
+            self.add_error(line, &reason);
         }
     }
 
@@ -177,15 +177,15 @@ impl Reader<'_> {
             if chosen.as_ref() == Some(&label) {
                 self.add(line, addition);
             } else if !self.lacks_service && !table::has(&self.read.table, &addition) {
-                let why =
+                let reason =
                     format!("this rule under `{label}` differs from the script's other rules: remove the ones that do not apply");
-                self.refuse(line, &why);
+                self.add_error(line, &reason);
             }
         }
     }
 
-    fn finish(mut self, transcript: &Transcript) -> Read {
-        let Read { table, settings, .. } = &self.read;
+    fn finish(mut self, transcript: &Transcript) -> Imported {
+        let Imported { table, settings, .. } = &self.read;
         // Scripts also mark packets for other purposes.
         let has_service =
             |(mark, address): &(u32, IpAddr)| table.contains_key(&ServiceKey::Mark { mark: *mark, family: Family::of(address) });
@@ -194,25 +194,25 @@ impl Reader<'_> {
         self.read.marked = self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
         self.read.warnings.extend(is_live.then_some(LIVE_TABLE));
         self.read.warnings.extend(transcript.hides_tunnel_type.then_some(TUNNEL_TYPE));
-        self.read.passed_over.extend((self.unlisted > 0).then(|| format!("{} more commands", self.unlisted)));
+        self.read.skipped.extend((self.unlisted > 0).then(|| format!("{} more commands", self.unlisted)));
         self.read
     }
 
-    fn refuse(&mut self, line: usize, why: &str) {
+    fn add_error(&mut self, line: usize, reason: &str) {
         if self.problems.len() < MAX_LISTED {
-            self.problems.push(self.placed(line, why));
+            self.problems.push(self.with_position(line, reason));
         }
     }
 
-    fn pass_over(&mut self, line: usize, what: &str) {
-        if self.read.passed_over.len() < MAX_LISTED {
-            self.read.passed_over.push(self.placed(line, what));
+    fn skip(&mut self, line: usize, what: &str) {
+        if self.read.skipped.len() < MAX_LISTED {
+            self.read.skipped.push(self.with_position(line, what));
         } else {
             self.unlisted += 1;
         }
     }
 
-    fn placed(&self, line: usize, message: &str) -> String {
+    fn with_position(&self, line: usize, message: &str) -> String {
         format!("{}:{line}: {}", self.file, visible(&format!("{message:.MAX_MESSAGE_CHARS$}")))
     }
 }

@@ -1,8 +1,8 @@
 //! Renders the result of `configure`.
 
 use super::text::clean;
-use lvs_model::{config::{agent::DEFAULT_FILE, agent_file::short}, NodeName, Role, Roles};
-use lvs_dataplane::kernel::own_address::TakenFrom;
+use lvs_model::{config::{agent::DEFAULT_FILE, agent_file::short_address}, NodeName, Role, Roles};
+use lvs_dataplane::kernel::own_address::AddressSource;
 use serde::Serialize;
 use std::{
     net::SocketAddr,
@@ -39,7 +39,7 @@ pub(in crate) struct Configured {
     /// The interface that currently has the address, if any.
     pub(in crate) interface: Option<String>,
     /// How the address was chosen.
-    pub(in crate) taken_from: TakenFrom,
+    pub(in crate) taken_from: AddressSource,
     /// False if the file was up to date, or for a dry run.
     pub(in crate) written: bool,
     /// The backup of the previous file.
@@ -51,15 +51,15 @@ pub(in crate) struct Configured {
 }
 
 /// Renders the chosen node name, roles and address.
-pub(in crate) fn configuration_taken(done: &Configured) -> String {
+pub(in crate) fn chosen_settings(done: &Configured) -> String {
     let from = match (done.taken_from, &done.interface) {
-        (TakenFrom::DefaultRoute, Some(interface)) => format!("from the default route on {interface}"),
-        (TakenFrom::Interface, Some(interface)) => format!("the first address of {interface}"),
-        (TakenFrom::OnlyAddress, Some(interface)) => format!("this machine's only address, on {interface}"),
+        (AddressSource::DefaultRoute, Some(interface)) => format!("from the default route on {interface}"),
+        (AddressSource::Interface, Some(interface)) => format!("the first address of {interface}"),
+        (AddressSource::OnlyAddress, Some(interface)) => format!("this machine's only address, on {interface}"),
         (_, Some(interface)) => format!("as given, on {interface}"),
         (_, None) => "as given, not yet on any interface".to_owned(),
     };
-    format!("node {}: {}\naddress {}, {}\n", done.node, done.roles, short(done.address), clean(&from))
+    format!("node {}: {}\naddress {}, {}\n", done.node, done.roles, short_address(done.address), clean(&from))
 }
 
 pub(in crate) fn configured(done: &Configured) -> String {
@@ -72,7 +72,7 @@ pub(in crate) fn configured(done: &Configured) -> String {
     let is_default = done.config == Path::new(DEFAULT_FILE);
     let run = if is_default { "lvs-agent run".to_owned() } else { format!("lvs-agent --config {path} run") };
     let start = if is_default { "`systemctl enable lvs-agent && systemctl restart lvs-agent`" } else { "it reads a different file" };
-    let (service, runs) = match done.service {
+    let (service, is_running) = match done.service {
         ServiceOutcome::Started => ("lvs-agent.service is enabled and was started\n".to_owned(), true),
         ServiceOutcome::Restarted => ("lvs-agent.service is enabled and was restarted\n".to_owned(), true),
         ServiceOutcome::Running => ("lvs-agent.service is enabled and running\n".to_owned(), true),
@@ -83,12 +83,12 @@ pub(in crate) fn configured(done: &Configured) -> String {
         ServiceOutcome::OtherFile => (format!("lvs-agent.service reads a different file: run `{run}`\n"), false),
         ServiceOutcome::LeftAlone => (format!("lvs-agent.service was not touched: {start}\n"), false),
     };
-    format!("{}{file}{service}{}", configuration_taken(done), next(done, runs))
+    format!("{}{file}{service}{}", chosen_settings(done), next_step(done, is_running))
 }
 
 /// Renders the next step for a node that is not in a cluster.
-fn next(done: &Configured, runs: bool) -> String {
-    let when = if runs { "Next" } else { "Next, once the agent is running" };
+fn next_step(done: &Configured, is_running: bool) -> String {
+    let when = if is_running { "Next" } else { "Next, once the agent is running" };
     let join = "lvs-agent join SEED --token TOKEN";
     match (&done.member_of, done.roles.has(Role::Director)) {
         (Some(_), _) => String::new(),
@@ -98,7 +98,7 @@ fn next(done: &Configured, runs: bool) -> String {
 }
 
 /// Renders warnings, one per line.
-pub(in crate) fn warned(warnings: &[String]) -> String {
+pub(in crate) fn warning_lines(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
@@ -113,7 +113,7 @@ mod tests {
             roles: Roles::new([Role::Director]).unwrap(),
             address: "10.0.0.11:7400".parse().unwrap(),
             interface: Some("eth0".to_owned()),
-            taken_from: TakenFrom::DefaultRoute,
+            taken_from: AddressSource::DefaultRoute,
             written: true,
             backup: None,
             service: ServiceOutcome::Started,
@@ -134,7 +134,7 @@ mod tests {
         assert!(configured(&again).ends_with("agent.toml already has these settings\nlvs-agent.service is enabled and running\n"));
         let late = Configured {
             interface: None,
-            taken_from: TakenFrom::Given,
+            taken_from: AddressSource::Given,
             address: "10.0.0.11:7500".parse().unwrap(),
             roles: Roles::new([Role::Witness]).unwrap(),
             service: ServiceOutcome::NoSystemd,
@@ -146,7 +146,7 @@ mod tests {
             text.ends_with("run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED --token TOKEN\n"),
             "{text}"
         );
-        assert_eq!(warned(&done().warnings), "warning: odd?\n");
+        assert_eq!(warning_lines(&done().warnings), "warning: odd?\n");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{
     Palette,
-    text::{Tone, clean, moment},
+    text::{Tone, clean, timestamp},
 };
 use lvs_events::EventHistory;
 use lvs_model::{Event, EventKind, NodeName};
@@ -32,25 +32,25 @@ pub(in crate) fn event(event: &Event, palette: Palette) -> String {
     };
     let seen = seen_by.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let seen = if seen.is_empty() { seen } else { format!(" (seen by {seen})") };
-    let time = palette.paint(Tone::Faint, &moment(*unix_ms));
+    let time = palette.paint(Tone::Faint, &timestamp(*unix_ms));
     let kind = palette.paint(tone, &format!("{kind:<17}"));
     format!("{time} {node:<6} {kind} {}: {}{seen}\n", clean(subject), clean(text))
 }
 
 /// Describes the nodes whose events are missing, and any truncation.
 pub(in crate) fn missing_events(history: &EventHistory) -> Vec<String> {
-    let unheard =
-        history.unheard.iter().map(|unheard| format!("events from {} are missing: {}", unheard.node, clean(&unheard.why)));
+    let unreachable =
+        history.unheard.iter().map(|unreachable| format!("events from {} are missing: {}", unreachable.node, clean(&unreachable.why)));
     let partial = history.partial_before_unix_ms.map(|unix_ms| {
-        format!("too many events: those before {} are incomplete, see --since", moment(unix_ms))
+        format!("too many events: those before {} are incomplete, see --since", timestamp(unix_ms))
     });
-    unheard.chain(partial).collect()
+    unreachable.chain(partial).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_events::Unheard;
+    use lvs_events::MissingNode;
     use lvs_model::state::fixture::name;
 
     #[test]
@@ -66,11 +66,11 @@ mod tests {
 
     #[test]
     fn gaps_in_the_history_are_described() {
-        let unheard = vec![Unheard { node: name("r1"), why: "no response".to_owned() }];
-        let history = EventHistory { unheard, partial_before_unix_ms: Some(0), ..EventHistory::default() };
-        let said = missing_events(&history);
-        assert_eq!(said[0], "events from r1 are missing: no response");
-        assert!(said[1].contains("before 1970-01-01T00:00:00.000Z are incomplete"), "{said:?}");
+        let unreachable = vec![MissingNode { node: name("r1"), why: "no response".to_owned() }];
+        let history = EventHistory { unheard: unreachable, partial_before_unix_ms: Some(0), ..EventHistory::default() };
+        let lines = missing_events(&history);
+        assert_eq!(lines[0], "events from r1 are missing: no response");
+        assert!(lines[1].contains("before 1970-01-01T00:00:00.000Z are incomplete"), "{lines:?}");
         assert_eq!(missing_events(&EventHistory::default()), Vec::<String>::new());
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Palette,
     explain::entry,
     status::virtual_router,
-    switchover::carried,
+    switchover::connection_summary,
     text::{Tone, age, clean},
 };
 use lvs_api::{NextHolder, status::{VipMode, VipStatus}};
@@ -13,40 +13,40 @@ use lvs_model::NodeName;
 /// Renders a VIP group's active director, its standby directors, the connections that the `next`
 /// director has synced, and any `notes` from the status.
 pub(in crate) fn vip_explanation(vip: &VipStatus, next: Option<&NextHolder>, notes: &[&str], palette: Palette) -> String {
-    let stranger = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
-    let (tone, holder) = match (&vip.holder, stranger) {
+    let non_member = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
+    let (tone, holder) = match (&vip.holder, non_member) {
         (Some(holder), _) => (Tone::Good, format!("active on {holder}")),
-        (None, Some(stranger)) => (Tone::Good, format!("active on {stranger}, which is not a cluster member")),
+        (None, Some(non_member)) => (Tone::Good, format!("active on {non_member}, which is not a cluster member")),
         (None, None) => (Tone::Bad, "no active director".to_owned()),
     };
     let mut out = format!("VIP group {}: {}\n", vip.name, palette.paint(tone, &holder));
-    let mut say = |word: &str, text: &str| out += &entry(word, text);
-    say("reason", &why(vip));
+    let mut add = |label: &str, text: &str| out += &entry(label, text);
+    add("reason", &why(vip));
     if let Some(ms) = vip.held_ms {
-        say("held for", &age(ms));
+        add("held for", &age(ms));
     }
     if let Some(vrrp) = &vip.vrrp {
-        say("routers", &virtual_router(vrrp));
+        add("routers", &virtual_router(vrrp));
     }
     let others = others(vip);
     let lines = if others.is_empty() { vec!["there is no other director".to_owned()] } else { others };
-    list(&mut say, "standby", &lines);
-    if let Some(open) = next.and_then(|next| carried(next.connections, &next.node)) {
-        say("synced", &open);
+    list(&mut add, "standby", &lines);
+    if let Some(open) = next.and_then(|next| connection_summary(next.connections, &next.node)) {
+        add("synced", &open);
     }
     if !vip.moved_off.is_empty() {
         let from: Vec<&str> = vip.moved_off.iter().map(NodeName::as_str).collect();
         let text = format!("an operator moved it away from {}, so it will not return there automatically", from.join(", "));
-        say("manual", &text);
+        add("manual", &text);
     }
     let notes: Vec<String> = notes.iter().map(|note| clean(note)).collect();
-    list(&mut say, "notes", &notes);
+    list(&mut add, "notes", &notes);
     out
 }
 
 /// Adds several lines under one label.
-fn list(say: &mut impl FnMut(&str, &str), word: &str, lines: &[String]) {
-    lines.iter().enumerate().for_each(|(nth, line)| say(if nth == 0 { word } else { "" }, line));
+fn list(add: &mut impl FnMut(&str, &str), label: &str, lines: &[String]) {
+    lines.iter().enumerate().for_each(|(nth, line)| add(if nth == 0 { label } else { "" }, line));
 }
 
 fn why(vip: &VipStatus) -> String {
@@ -61,11 +61,11 @@ fn why(vip: &VipStatus) -> String {
 
 /// Describes each other director and whether it can take over.
 fn others(vip: &VipStatus) -> Vec<String> {
-    let could = vip.could_hold.iter().flatten().map(|node| match vip.less_fit.iter().find(|less| less.node == *node) {
-        Some(less) => format!("{node} can take over, but is degraded (fitness {} of 1000): {}", less.fitness, clean(&less.why)),
+    let candidates = vip.could_hold.iter().flatten().map(|node| match vip.less_fit.iter().find(|degraded| degraded.node == *node) {
+        Some(degraded) => format!("{node} can take over, but is degraded (fitness {} of 1000): {}", degraded.fitness, clean(&degraded.why)),
         None => format!("{node} can take over"),
     });
-    could.chain(vip.cannot_hold.iter().map(|(node, why)| format!("{node} cannot take over: {}", clean(why)))).collect()
+    candidates.chain(vip.cannot_hold.iter().map(|(node, why)| format!("{node} cannot take over: {}", clean(why)))).collect()
 }
 
 #[cfg(test)]
@@ -83,7 +83,7 @@ mod tests {
         vip.moved_off = vec![name("d2")];
         let connections = MovedConnections { open: 820, known: Some(818), opening: 0 };
         let next = NextHolder { node: name("d2"), connections };
-        let told = vip_explanation(&vip, Some(&next), &["VIP group web is on d1, which it prefers less than d2"], PLAIN);
+        let rendered = vip_explanation(&vip, Some(&next), &["VIP group web is on d1, which it prefers less than d2"], PLAIN);
         let expected = "\
 VIP group web: active on d1
   reason    lease granted by a majority of the voters, epoch 4
@@ -94,7 +94,7 @@ VIP group web: active on d1
   manual    an operator moved it away from d2, so it will not return there automatically
   notes     VIP group web is on d1, which it prefers less than d2
 ";
-        assert_eq!(told, expected);
+        assert_eq!(rendered, expected);
     }
 
     #[test]
@@ -104,12 +104,12 @@ VIP group web: active on d1
         let vrrp = Some(VrrpStatus { vrid: 51, version: 3, sync: None, routers: vec![router], other_master });
         let held = sample::status().vips.remove(0);
         let vip = VipStatus { mode: VipMode::Vrrp, holder: None, held_ms: None, epoch: None, vrrp, ..held };
-        let told = vip_explanation(&vip, None, &[], PLAIN);
+        let rendered = vip_explanation(&vip, None, &[], PLAIN);
         assert!(
-            told.starts_with("VIP group web: active on 10.0.0.9, which is not a cluster member\n  reason    elected by VRRP"),
-            "{told}"
+            rendered.starts_with("VIP group web: active on 10.0.0.9, which is not a cluster member\n  reason    elected by VRRP"),
+            "{rendered}"
         );
-        let words: Vec<&str> = told.split_whitespace().collect();
-        assert!(words.join(" ").contains("d1 BACKUP with priority 100"), "{told}");
+        let words: Vec<&str> = rendered.split_whitespace().collect();
+        assert!(words.join(" ").contains("d1 BACKUP with priority 100"), "{rendered}");
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Grid {
 }
 
 /// No column is clipped below this.
-const NARROWEST: usize = 8;
+const MIN_COLUMN_WIDTH: usize = 8;
 const GAP: usize = 2;
 /// Indentation of notes relative to their row.
 const NOTE_INDENT: usize = 2;
@@ -65,7 +65,7 @@ impl Grid {
         let gaps = GAP * widths.len().saturating_sub(1);
         while widths.iter().sum::<usize>() + gaps > available {
             match widths.iter_mut().max() {
-                Some(widest) if *widest > NARROWEST => *widest -= 1,
+                Some(widest) if *widest > MIN_COLUMN_WIDTH => *widest -= 1,
                 _ => break,
             }
         }
@@ -76,11 +76,11 @@ impl Grid {
 /// Wraps a note with a hanging indent.
 pub(super) fn note_lines(note: &Cell, indent: usize, width: usize, palette: Palette) -> Vec<String> {
     let pieces = wrap(&note.text, width - indent - 2);
-    let place = |(number, piece): (usize, &String)| {
+    let indent_piece = |(number, piece): (usize, &String)| {
         let hanging = if number == 0 { 0 } else { 2 };
         format!("{}{}", " ".repeat(indent + hanging), palette.paint(note.tone, piece))
     };
-    pieces.iter().enumerate().map(place).collect()
+    pieces.iter().enumerate().map(indent_piece).collect()
 }
 
 fn line(cells: &[Cell], widths: &[usize], indent: usize, palette: Palette) -> String {

@@ -42,7 +42,7 @@ pub struct Style {
 
 /// `ipvsadm -L`
 pub fn listing(listing: &Listing, style: &Style) -> String {
-    written(|out| {
+    build_string(|out| {
         let [_, major, minor, patch] = listing.version.to_be_bytes();
         writeln!(out, "IP Virtual Server version {major}.{minor}.{patch} (size={})", listing.table_size)?;
         out.push_str(title(style.columns));
@@ -52,7 +52,7 @@ pub fn listing(listing: &Listing, style: &Style) -> String {
 
 /// `ipvsadm -L -t VIP:PORT`
 pub fn one_service(service: &ListedService, style: &Style) -> String {
-    written(|out| {
+    build_string(|out| {
         out.push_str(title(style.columns));
         listed_service(out, service, style)
     })
@@ -61,13 +61,13 @@ pub fn one_service(service: &ListedService, style: &Style) -> String {
 /// `ipvsadm -S -n`, plus the thresholds that ipvsadm omits.
 pub fn saved(listing: &Listing) -> String {
     let names = PortNames::default();
-    written(|out| {
+    build_string(|out| {
         for service in &listing.services {
-            let called = rule_key(&service.key, &names);
-            writeln!(out, "-A {called} -s {}", rule_options(&service.options, service.key.family()))?;
+            let name_text = rule_key(&service.key, &names);
+            writeln!(out, "-A {name_text} -s {}", rule_options(&service.options, service.key.family()))?;
             for dest in &service.dests {
-                let place = endpoint(dest.key.address, dest.key.port, None, &names);
-                writeln!(out, "-a {called} -r {place} {}", rule_dest(&dest.dest))?;
+                let address_text = endpoint(dest.key.address, dest.key.port, None, &names);
+                writeln!(out, "-a {name_text} -r {address_text} {}", rule_dest(&dest.dest))?;
             }
         }
         Ok(())
@@ -109,7 +109,7 @@ pub fn connection(connection: &Connection, names: &PortNames, with_engines: bool
     format!("{protocol:<3} {expires:<6} {state:<11} {client:<18} {service:<18} {server}\n")
 }
 
-fn written(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
+fn build_string(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     let mut out = String::new();
     write(&mut out).expect("writing to a string cannot fail");
     out
@@ -139,7 +139,7 @@ fn title(columns: Columns) -> &'static str {
 }
 
 fn listed_service(out: &mut String, service: &ListedService, style: &Style) -> fmt::Result {
-    let called = match service.key {
+    let name_text = match service.key {
         ServiceKey::Address { protocol, address, port } => {
             let text =
                 format!("{:<4} {}", protocol.to_string().to_uppercase(), endpoint(address, port, Some(protocol), &style.names));
@@ -149,8 +149,8 @@ fn listed_service(out: &mut String, service: &ListedService, style: &Style) -> f
         ServiceKey::Mark { mark, family: Family::V6 } => format!("FWM  {mark} IPv6"),
     };
     match style.columns {
-        Columns::Stats | Columns::Rate => write!(out, "{called:<33}{}", counters(&service.counters, style))?,
-        _ => write!(out, "{called} {}", list_options(&service.options, service.key.family()))?,
+        Columns::Stats | Columns::Rate => write!(out, "{name_text:<33}{}", counters(&service.counters, style))?,
+        _ => write!(out, "{name_text} {}", list_options(&service.options, service.key.family()))?,
     }
     out.push('\n');
     service.dests.iter().try_for_each(|dest| listed_dest(out, &service.key, dest, style))
@@ -159,8 +159,8 @@ fn listed_service(out: &mut String, service: &ListedService, style: &Style) -> f
 fn listed_dest(out: &mut String, service: &ServiceKey, dest: &ListedDest, style: &Style) -> fmt::Result {
     let ListedDest { active, inactive, persistent, dest: properties, .. } = dest;
     let protocol = if let ServiceKey::Address { protocol, .. } = service { Some(*protocol) } else { None };
-    let place = endpoint(dest.key.address, dest.key.port, protocol, &style.names);
-    write!(out, "  -> {:<28}", cut(place, dest.key.address, DEST_WIDTH))?;
+    let address_text = endpoint(dest.key.address, dest.key.port, protocol, &style.names);
+    write!(out, "  -> {:<28}", cut(address_text, dest.key.address, DEST_WIDTH))?;
     let (weight, method) = (properties.weight, method(properties.forward));
     match style.columns {
         Columns::Plain => writeln!(out, " {method:<7} {weight:<6} {active:<10} {inactive:<10}"),
@@ -234,8 +234,8 @@ fn cut(text: String, address: IpAddr, width: usize) -> String {
 }
 
 fn flags_of(options: &ServiceOptions) -> String {
-    let scheduler = Scheduler::of_kernel(&options.scheduler).unwrap_or(Scheduler::Wlc);
-    options.scheduler_flags().texts(&scheduler).join(",")
+    let scheduler = Scheduler::from_kernel_name(&options.scheduler).unwrap_or(Scheduler::Wlc);
+    options.scheduler_flags().to_names(&scheduler).join(",")
 }
 
 /// Returns a persistent service's netmask, unless it is a host mask.

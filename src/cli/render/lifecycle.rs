@@ -4,7 +4,7 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, date},
 };
-use lvs_api::{NodeVersion, RecoverAnswer, UpgradeStatus};
+use lvs_api::{NodeVersion, RecoverResponse, UpgradeStatus};
 use lvs_cluster::members::Backup;
 use lvs_model::NodeName;
 
@@ -42,8 +42,8 @@ pub(in crate) fn backup_summary(backup: &Backup) -> String {
 }
 
 /// Renders the result of a recovery and the remaining steps.
-pub(in crate) fn recovered(answer: &RecoverAnswer, missing: &[NodeName]) -> String {
-    let RecoverAnswer { cluster_id, node, revision } = answer;
+pub(in crate) fn recovered(response: &RecoverResponse, missing: &[NodeName]) -> String {
+    let RecoverResponse { cluster_id, node, revision } = response;
     let done = format!("recovered cluster {} on {node}, at revision {revision}\n", clean(cluster_id));
     if missing.is_empty() {
         return done;

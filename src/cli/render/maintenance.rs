@@ -6,10 +6,10 @@ use lvs_model::Halt;
 
 /// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
 /// service.
-pub(super) fn halted(said: &MaintenanceStatus) -> Option<String> {
-    let state = said.state?;
-    let since = said.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
-    let connections = match (state, said.connections) {
+pub(super) fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
+    let state = maintenance.state?;
+    let since = maintenance.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
+    let connections = match (state, maintenance.connections) {
         (Halt::Disabled, _) => String::new(),
         (Halt::Drained, Some(1)) => ", 1 connection".to_owned(),
         (Halt::Drained, Some(count)) => format!(", {count} connections"),
@@ -20,20 +20,20 @@ pub(super) fn halted(said: &MaintenanceStatus) -> Option<String> {
 
 /// Renders `5 set manually since 2026-12-20 09:30 UTC, 1 in the cluster file`, or `None` if the
 /// server has its configured weight.
-pub(super) fn weighed(server: &ServerStatus) -> Option<String> {
-    let by_hand = server.maintenance.as_ref().and_then(|said| {
-        let since = said.weight_since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
-        said.weight.map(|weight| format!("{weight} set manually{since}"))
+pub(super) fn weight_override(server: &ServerStatus) -> Option<String> {
+    let manual = server.maintenance.as_ref().and_then(|maintenance| {
+        let since = maintenance.weight_since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
+        maintenance.weight.map(|weight| format!("{weight} set manually{since}"))
     });
     let own = server.own_weight.filter(|own| *own == weight(server)).map(|own| format!("{own} set by its own agent"));
-    let told = own.or(by_hand).or_else(|| server.check_weight.map(|weight| format!("{weight} set by its health check")))?;
-    Some(format!("{told}, {} in the cluster file", server.weight))
+    let text = own.or(manual).or_else(|| server.check_weight.map(|weight| format!("{weight} set by its health check")))?;
+    Some(format!("{text}, {} in the cluster file", server.weight))
 }
 
 /// Returns the effective weight, ignoring slow start.
 pub(super) fn weight(server: &ServerStatus) -> u16 {
-    let by_hand = server.maintenance.as_ref().and_then(|said| said.weight);
-    let weight = by_hand.or(server.check_weight).unwrap_or(server.weight);
+    let manual = server.maintenance.as_ref().and_then(|maintenance| maintenance.weight);
+    let weight = manual.or(server.check_weight).unwrap_or(server.weight);
     server.own_weight.map_or(weight, |own| own.min(weight))
 }
 
@@ -61,16 +61,16 @@ mod tests {
             ..MaintenanceStatus::default()
         };
         let disabled = MaintenanceStatus { state: Some(Halt::Disabled), ..drained.clone() };
-        let told = [&drained, &disabled, &MaintenanceStatus::default()].map(halted);
+        let text = [&drained, &disabled, &MaintenanceStatus::default()].map(halted);
         let since = "since 2026-11-18 11:06 UTC";
-        assert_eq!(told, [Some(format!("drained {since}, 3 connections")), Some(format!("disabled {since}")), None]);
+        assert_eq!(text, [Some(format!("drained {since}, 3 connections")), Some(format!("disabled {since}")), None]);
         let mut server = lvs_api::status::sample::status().services.remove(0).servers.remove(0);
-        assert_eq!((weighed(&server), weight(&server)), (None, 1));
+        assert_eq!((weight_override(&server), weight(&server)), (None, 1));
         server.check_weight = Some(9);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("9 set by its health check, 1 in the cluster file"), 9));
+        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("9 set by its health check, 1 in the cluster file"), 9));
         server.maintenance = Some(drained);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("5 set manually, 1 in the cluster file"), 5));
+        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("5 set manually, 1 in the cluster file"), 5));
         server.own_weight = Some(0);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("0 set by its own agent, 1 in the cluster file"), 0));
+        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("0 set by its own agent, 1 in the cluster file"), 0));
     }
 }

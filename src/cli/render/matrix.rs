@@ -10,7 +10,7 @@ use lvs_model::{NodeName, ServiceName};
 use std::collections::BTreeSet;
 
 /// Maximum checkers per table. Any others go into further tables.
-const OBSERVERS: usize = 9;
+const MAX_CHECKER_COLUMNS: usize = 9;
 
 /// `status --matrix`
 pub(in crate) fn matrix(status: &Status, palette: Palette) -> String {
@@ -23,17 +23,17 @@ pub(in crate) fn matrix(status: &Status, palette: Palette) -> String {
         return "no server is being health-checked\n".to_owned();
     }
     let observers: Vec<&NodeName> = observers.into_iter().collect();
-    let tables = observers.chunks(OBSERVERS).map(|some| {
-        let names = some.iter().map(|observer| Cell::new(Tone::Strong, observer.to_string()));
+    let tables = observers.chunks(MAX_CHECKER_COLUMNS).map(|chunk| {
+        let names = chunk.iter().map(|observer| Cell::new(Tone::Strong, observer.to_string()));
         let head = Row { cells: [Cell::from(""), "".into()].into_iter().chain(names).collect(), notes: Vec::new() };
-        let rows = servers.iter().filter(|(_, server)| server.votes.iter().any(|vote| some.contains(&&vote.observer)));
+        let rows = servers.iter().filter(|(_, server)| server.votes.iter().any(|vote| chunk.contains(&&vote.observer)));
         let rows = rows.map(|(service, server)| {
-            let found = some.iter().map(|observer| found(server.votes.iter().find(|vote| vote.observer == **observer)));
+            let found = chunk.iter().map(|observer| found(server.votes.iter().find(|vote| vote.observer == **observer)));
             let cells = [Cell::from(format!("{service}/{}", server.name)), verdict(server.verdict)];
             Row { cells: cells.into_iter().chain(found).collect(), notes: Vec::new() }
         });
         let mut headers = vec!["SERVER", "HEALTH", "CHECKERS"];
-        headers.resize(2 + some.len(), "");
+        headers.resize(2 + chunk.len(), "");
         let lines = Grid { headers, rows: std::iter::once(head).chain(rows).collect() }.lines(0, WIDTH, palette);
         lines.iter().map(|line| format!("{line}\n")).collect::<String>()
     });

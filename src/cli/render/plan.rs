@@ -1,14 +1,14 @@
 //! Renders the output of `plan` and `apply`.
 
 use super::text::{Palette, Tone, clean};
-use lvs_api::{ApplyAnswer, PlanAnswer};
-use lvs_model::{config::cluster::PartPlaces, state::{Difference, Warning}};
+use lvs_api::{ApplyResponse, PlanResponse};
+use lvs_model::{config::cluster::SourceMap, state::{Difference, Warning}};
 
 /// Maximum number of changes printed as text.
 const SHOWN_CHANGES: usize = 1000;
 
 /// Renders a plan, one line per change.
-pub(in crate) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
+pub(in crate) fn plan(plan: &PlanResponse, palette: Palette) -> String {
     if plan.changes.is_empty() {
         return format!("no changes: the cluster is at revision {}\n", plan.revision);
     }
@@ -18,19 +18,19 @@ pub(in crate) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
 }
 
 /// Renders the changes that an apply made.
-pub(in crate) fn applied(answer: &ApplyAnswer, palette: Palette) -> String {
-    if !answer.changed {
-        return format!("no changes: the cluster is at revision {}\n", answer.revision);
+pub(in crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
+    if !response.changed {
+        return format!("no changes: the cluster is at revision {}\n", response.revision);
     }
-    format!("{}applied: the cluster is at revision {}\n", lines(&answer.changes, palette), answer.revision)
+    format!("{}applied: the cluster is at revision {}\n", lines(&response.changes, palette), response.revision)
 }
 
 /// Renders warnings, one per line, each with its position in the file if known.
 pub(in crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
     // Parsing a large file again is slow, so skip it if there are no warnings.
-    let places = if warnings.is_empty() { PartPlaces::default() } else { PartPlaces::of(name, text) };
+    let places = if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(name, text) };
     let line = |warning: &Warning| {
-        let place = places.of_warning(warning).map(|place| format!("{}: ", clean(place))).unwrap_or_default();
+        let place = places.position_of(warning).map(|place| format!("{}: ", clean(place))).unwrap_or_default();
         format!("{place}warning: {}\n", clean(&warning.to_string()))
     };
     warnings.iter().map(line).collect()
@@ -38,8 +38,8 @@ pub(in crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> Strin
 
 /// Renders notes only if there are changes, so that reapplying a file stays quiet.
 pub(in crate) fn notes(notes: &[String], changes: &[Difference]) -> String {
-    let told = if changes.is_empty() { &[] } else { notes };
-    told.iter().map(|note| format!("note: {}\n", clean(note))).collect()
+    let shown = if changes.is_empty() { &[] } else { notes };
+    shown.iter().map(|note| format!("note: {}\n", clean(note))).collect()
 }
 
 fn lines(changes: &[Difference], palette: Palette) -> String {
@@ -65,10 +65,10 @@ mod tests {
 
     #[test]
     fn notes_are_shown_only_with_changes() {
-        let told = ["real servers decide".to_owned()];
-        assert_eq!(notes(&told, &[]), "");
+        let shown = ["real servers decide".to_owned()];
+        assert_eq!(notes(&shown, &[]), "");
         let changes = [Difference::Remove { what: "vip web".to_owned() }];
-        assert_eq!(notes(&told, &changes), "note: real servers decide\n");
+        assert_eq!(notes(&shown, &changes), "note: real servers decide\n");
     }
 
     #[test]
@@ -87,7 +87,7 @@ mod tests {
             configured: false,
             has: vec!["eth0\u{1b}[2J".to_owned()],
         };
-        let told = [
+        let shown = [
             Warning::NoDirectorHasInterface {
                 vip: "web".parse().unwrap(),
                 holder: Some("d2".parse().unwrap()),
@@ -101,7 +101,7 @@ mod tests {
             },
         ];
         let file = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.21\"]\ninterface = \"eth9\"\n";
-        let text = warnings(&told, "c.toml", file);
+        let text = warnings(&shown, "c.toml", file);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

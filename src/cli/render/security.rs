@@ -5,16 +5,16 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, date, day, wrap},
 };
-use lvs_api::{IdentityStatus, InitAnswer, Status, TokenMade, TokenStatus, status::{ClusterStatus, NodeStatus}};
+use lvs_api::{IdentityStatus, InitResponse, Status, CreatedToken, TokenStatus, status::{ClusterStatus, NodeStatus}};
 use lvs_model::{config::value::DEFAULT_PORT, Access, Role, Roles};
 use std::net::SocketAddr;
 
 /// Renders the result of `init`, with the `join` command for the other nodes.
-pub(in crate) fn founded(made: &InitAnswer) -> String {
-    let InitAnswer { membership, seed, token } = made;
+pub(in crate) fn cluster_created(created: &InitResponse) -> String {
+    let InitResponse { membership, seed, token } = created;
     let head = format!("created cluster {} with {} as its first member\n", membership.cluster_id, membership.node);
     match token {
-        Some(made) => format!("{head}\nNext, on every other node:\n{}", invitation(made, &[*seed])),
+        Some(created) => format!("{head}\nNext, on every other node:\n{}", join_instructions(created, &[*seed])),
         None => format!(
             "{head}\nNext, on every other node, with a certificate from your CA in its agent.toml:\n  lvs-agent join {}\n",
             seeds(&[*seed])
@@ -23,13 +23,13 @@ pub(in crate) fn founded(made: &InitAnswer) -> String {
 }
 
 /// Renders a new token with its `join` command.
-pub(in crate) fn token(made: &TokenMade, members: &[SocketAddr]) -> String {
-    let whom = if made.status.uses_left == 1 { "the new node" } else { "each new node" };
-    format!("Run this on {whom}:\n{}", invitation(made, members))
+pub(in crate) fn token(created: &CreatedToken, members: &[SocketAddr]) -> String {
+    let target = if created.status.uses_left == 1 { "the new node" } else { "each new node" };
+    format!("Run this on {target}:\n{}", join_instructions(created, members))
 }
 
-fn invitation(made: &TokenMade, members: &[SocketAddr]) -> String {
-    let TokenMade { token, status } = made;
+fn join_instructions(created: &CreatedToken, members: &[SocketAddr]) -> String {
+    let CreatedToken { token, status } = created;
     let TokenStatus { id, roles, uses_left, expires_unix_s, made_by: _ } = status;
     let nodes = match uses_left {
         1 => "one node".to_owned(),
@@ -95,12 +95,12 @@ pub(in crate) fn identities(identities: &[IdentityStatus], palette: Palette) -> 
 /// Renders a new identity with a usage example.
 pub(in crate) fn identity(identity: &IdentityStatus, file: &str) -> String {
     let IdentityStatus { name, access, certificate: _, expires_unix_s } = identity;
-    let may = match access {
+    let level = match access {
         Access::ReadOnly => "read-only access",
         Access::Admin => "admin access",
     };
     format!(
-        "{name} has remote {may} until {}\n\
+        "{name} has remote {level} until {}\n\
          its key, certificate and the cluster's CA are in {file}; keep it private. Example:\n  \
          lvs-agent --server HOST:PORT --cert {file} status\n",
         date(*expires_unix_s)
@@ -112,7 +112,7 @@ pub(in crate) fn nodes(status: &Status, palette: Palette) -> String {
     let Some(cluster) = &status.cluster else { return String::new() };
     let headers = vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTER", "VERSION", "CERTIFICATE"];
     let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster), notes: node_notes(node) });
-    shown(Grid { headers, rows: rows.collect() }, palette)
+    render_grid(Grid { headers, rows: rows.collect() }, palette)
 }
 
 /// Renders the barred names as one paragraph, or nothing if there are none.
@@ -152,10 +152,10 @@ fn node_notes(node: &NodeStatus) -> Vec<Cell> {
 
 fn table(headers: Vec<&'static str>, rows: impl Iterator<Item = Vec<Cell>>, palette: Palette) -> String {
     let rows: Vec<Row> = rows.map(|cells| Row { cells, notes: Vec::new() }).collect();
-    if rows.is_empty() { String::new() } else { shown(Grid { headers, rows }, palette) }
+    if rows.is_empty() { String::new() } else { render_grid(Grid { headers, rows }, palette) }
 }
 
-fn shown(grid: Grid, palette: Palette) -> String {
+fn render_grid(grid: Grid, palette: Palette) -> String {
     grid.lines(0, WIDTH, palette).iter().map(|line| format!("{line}\n")).collect()
 }
 

@@ -4,11 +4,11 @@ use super::{
     WIDTH,
     grid::{Cell, Grid, Row, note_lines},
     health::{first_line, info_lines, problem_lines},
-    maintenance::{halted, slow_start, weighed, weight},
-    text::{Palette, Tone, age, clean, columns, for_so_long, wrap},
+    maintenance::{halted, slow_start, weight_override, weight},
+    text::{Palette, Tone, age, clean, columns, for_duration, wrap},
 };
-use lvs_api::status::{ClusterStatus, NodeStatus, ObservationStatus, Pool, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus};
-use lvs_model::{NodeName, vip::placed};
+use lvs_api::status::{ClusterStatus, NodeStatus, ObservationStatus, Rotation, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus};
+use lvs_model::{NodeName, vip::describe_address};
 
 const INDENT: usize = 2;
 /// Position of the ZONE column, shown only if some node has a zone.
@@ -19,7 +19,7 @@ const VOTES_COLUMN: usize = 46;
 /// rotation.
 const SHOWN_SERVERS: usize = 200;
 /// Maximum dissenting votes listed per server. The JSON output has all of them.
-const SPELT_OUT: usize = 5;
+const MAX_DISSENTING_VOTES: usize = 5;
 
 pub(in crate) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
     let mut lines = vec![first_line(status, palette)];
@@ -47,10 +47,10 @@ fn texts(texts: &[String], tone: Tone, palette: Palette) -> Vec<String> {
 }
 
 fn headline(status: &Status, palette: Palette) -> Vec<String> {
-    let seen_from = format!("as seen by {}, lvs-agent {}", status.this, clean(&status.version));
+    let viewpoint = format!("as seen by {}, lvs-agent {}", status.this, clean(&status.version));
     let Some(cluster) = &status.cluster else {
-        let what = if status.not_started.is_some() { "NOT STARTED" } else { "no cluster" };
-        return wrap(&format!("{what}, {seen_from}"), WIDTH);
+        let heading = if status.not_started.is_some() { "NOT STARTED" } else { "no cluster" };
+        return wrap(&format!("{heading}, {viewpoint}"), WIDTH);
     };
     let ClusterStatus { id, revision, leader, term, voters: _, quorum, level: _, security } = cluster;
     let leader = leader.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
@@ -66,7 +66,7 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
         let text = wrap(&format!("rotating: {}", clean(rotating)), WIDTH);
         lines.extend(text.iter().map(|line| palette.paint(Tone::Warn, line)));
     }
-    lines.extend(wrap(&seen_from, WIDTH));
+    lines.extend(wrap(&viewpoint, WIDTH));
     lines.extend(status.no_fence.iter().flat_map(|why| wrap(&format!("kernel fence unavailable: {}", clean(why)), WIDTH)));
     lines
 }
@@ -74,11 +74,11 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
 /// Lists the voters, each with the reason why it votes.
 fn voters(cluster: &ClusterStatus, nodes: &[NodeStatus]) -> String {
     let why = |voter: &NodeName| nodes.iter().find(|node| node.name == *voter).map(|node| clean(&node.voter_why));
-    let word = |voter: &NodeName| match why(voter).filter(|why| !why.is_empty()) {
+    let describe = |voter: &NodeName| match why(voter).filter(|why| !why.is_empty()) {
         Some(why) => format!("{voter} ({})", why.strip_prefix("votes: ").unwrap_or(&why)),
         None => voter.to_string(),
     };
-    cluster.voters.iter().map(word).collect::<Vec<_>>().join(", ")
+    cluster.voters.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 /// Describes the gossip key and CA in use, if any.
@@ -160,7 +160,7 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
         number(vip.epoch, |epoch| epoch.to_string()).into(),
         number(vip.held_ms, age).into(),
         shown(clean(&vip.interface)).into(),
-        shown(joined(&vip.addresses.iter().map(|address| clean(&placed(address, &vip.elsewhere))).collect::<Vec<_>>())).into(),
+        shown(joined(&vip.addresses.iter().map(|address| clean(&describe_address(address, &vip.elsewhere))).collect::<Vec<_>>())).into(),
     ]
 }
 
@@ -176,8 +176,8 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
         notes.push(Cell::new(Tone::Bad, format!("several nodes claim to be active: {}", joined(&vip.holders))));
     }
     notes.extend(vip.vrrp.as_ref().map(|vrrp| Cell::new(Tone::Faint, virtual_router(vrrp))));
-    notes.extend(vip.less_fit.iter().map(|less| {
-        Cell::new(Tone::Warn, format!("{} is degraded (fitness {} of 1000): {}", less.node, less.fitness, clean(&less.why)))
+    notes.extend(vip.less_fit.iter().map(|degraded| {
+        Cell::new(Tone::Warn, format!("{} is degraded (fitness {} of 1000): {}", degraded.node, degraded.fitness, clean(&degraded.why)))
     }));
     if !vip.in_place.is_empty() {
         notes.push(Cell::new(Tone::Faint, format!("configured on {}", joined(&vip.in_place))));
@@ -211,7 +211,7 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
     let PoolCounts { services, servers, servers_in } = status.counts;
     let is_large = servers > SHOWN_SERVERS;
     let shows_all = !is_large || status.services.len() == 1;
-    let is_out = |server: &ServerStatus| server.state == Pool::Out;
+    let is_out = |server: &ServerStatus| server.state == Rotation::Out;
     let (mut lines, mut shown, mut others) = (Vec::new(), 0, 0);
     for service in status.services.iter().filter(|service| shows_all || service.servers.iter().any(is_out)) {
         if is_large && shown > 0 && shown + service.servers.len() > SHOWN_SERVERS {
@@ -234,10 +234,10 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
     let ServiceStatus { name, vip, listens, scheduler, persistence, forward, check, servers, .. } = service;
     let group = status.vips.iter().find(|group| group.name == *vip);
     let addresses = group.map_or_else(String::new, |group| format!(" ({})", joined(&group.addresses)));
-    let particulars: Vec<String> =
+    let details: Vec<String> =
         [scheduler.to_string()].into_iter().chain(persistence.clone()).chain(forward.clone()).collect();
-    let what = format!("SERVICE {name}: {listens} on {vip}{addresses}, {}", clean(&particulars.join(", ")));
-    let mut lines: Vec<String> = wrap(&what, WIDTH).iter().map(|line| palette.paint(Tone::Strong, line)).collect();
+    let heading = format!("SERVICE {name}: {listens} on {vip}{addresses}, {}", clean(&details.join(", ")));
+    let mut lines: Vec<String> = wrap(&heading, WIDTH).iter().map(|line| palette.paint(Tone::Strong, line)).collect();
     let some_have_own = servers.iter().any(|server| server.own_check.is_some());
     let check = match check {
         Some(check) => format!("check {}", clean(check)),
@@ -245,23 +245,23 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
         None => "no health check: all servers are assumed healthy".to_owned(),
     };
     lines.extend(note_lines(&Cell::new(Tone::Faint, check), INDENT, WIDTH, palette));
-    let beside = servers.iter().all(|server| columns(&votes(server)) <= VOTES_COLUMN);
+    let inline = servers.iter().all(|server| columns(&votes(server)) <= VOTES_COLUMN);
     let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "HEALTH", "VIP"];
-    if beside && (service.check.is_some() || some_have_own) {
+    if inline && (service.check.is_some() || some_have_own) {
         headers.push("VOTES");
     }
     let rows =
-        servers.iter().map(|server| Row { cells: server_cells(server, beside), notes: server_notes(server, beside, status) });
+        servers.iter().map(|server| Row { cells: server_cells(server, inline), notes: server_notes(server, inline, status) });
     lines.extend(Grid { headers, rows: rows.collect() }.lines(INDENT, WIDTH, palette));
     lines
 }
 
-fn server_cells(server: &ServerStatus, beside: bool) -> Vec<Cell> {
-    let said = server.maintenance.as_ref();
-    let state = match (said.and_then(|said| said.state), server.state) {
+fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
+    let skip = server.maintenance.as_ref();
+    let state = match (skip.and_then(|skip| skip.state), server.state) {
         (Some(halt), _) => Cell::new(Tone::Warn, halt.to_string()),
-        (None, Pool::In) => Cell::new(Tone::Good, "in"),
-        (None, Pool::Out) => Cell::new(Tone::Bad, "out"),
+        (None, Rotation::In) => Cell::new(Tone::Good, "in"),
+        (None, Rotation::Out) => Cell::new(Tone::Bad, "out"),
     };
     let verdict = match server.verdict {
         VerdictStatus::Up => Cell::new(Tone::Good, "up"),
@@ -282,19 +282,19 @@ fn server_cells(server: &ServerStatus, beside: bool) -> Vec<Cell> {
         verdict,
         vip,
     ];
-    if beside {
+    if inline {
         cells.push(votes(server).into());
     }
     cells
 }
 
 fn votes(server: &ServerStatus) -> String {
-    let word = |vote: &VoteStatus| format!("{} {}{}", vote.voter(), seen(vote.state), if vote.fresh { "" } else { " (stale)" });
-    server.votes.iter().map(word).collect::<Vec<_>>().join(", ")
+    let describe = |vote: &VoteStatus| format!("{} {}{}", vote.voter(), observation_name(vote.state), if vote.fresh { "" } else { " (stale)" });
+    server.votes.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
-fn seen(seen: ObservationStatus) -> &'static str {
-    match seen {
+fn observation_name(observation_name: ObservationStatus) -> &'static str {
+    match observation_name {
         ObservationStatus::Up => "up",
         ObservationStatus::Suspect => "suspect",
         ObservationStatus::Down => "down",
@@ -304,21 +304,21 @@ fn seen(seen: ObservationStatus) -> &'static str {
 }
 
 /// Returns the notes printed below a server's row.
-fn server_notes(server: &ServerStatus, beside: bool, status: &Status) -> Vec<Cell> {
+fn server_notes(server: &ServerStatus, inline: bool, status: &Status) -> Vec<Cell> {
     let mut notes = Vec::new();
-    if !beside && !server.votes.is_empty() {
+    if !inline && !server.votes.is_empty() {
         notes.push(format!("votes: {}", votes(server)).into());
     }
     notes.extend(server.own_check.as_ref().map(|check| Cell::new(Tone::Faint, format!("check {}", clean(check)))));
-    let said = server.maintenance.as_ref();
-    notes.extend(said.and_then(halted).map(|halted| Cell::new(Tone::Warn, halted)));
-    notes.extend(weighed(server).map(|weight| Cell::new(Tone::Warn, format!("weight {weight}"))));
+    let skip = server.maintenance.as_ref();
+    notes.extend(skip.and_then(halted).map(|halted| Cell::new(Tone::Warn, halted)));
+    notes.extend(weight_override(server).map(|weight| Cell::new(Tone::Warn, format!("weight {weight}"))));
     notes.extend(slow_start(server).map(|part| Cell::new(Tone::Plain, part)));
-    let is_halted = said.is_some_and(|said| said.state.is_some());
-    if (server.state == Pool::Out && !is_halted) || server.verdict == VerdictStatus::Down {
+    let is_halted = skip.is_some_and(|skip| skip.state.is_some());
+    if (server.state == Rotation::Out && !is_halted) || server.verdict == VerdictStatus::Down {
         notes.push(Cell::new(
             Tone::Warn,
-            format!("{}: {}", if server.state == Pool::Out { "out" } else { "in" }, clean(&server.why)),
+            format!("{}: {}", if server.state == Rotation::Out { "out" } else { "in" }, clean(&server.why)),
         ));
     }
     let differing =
@@ -331,29 +331,29 @@ fn server_notes(server: &ServerStatus, beside: bool, status: &Status) -> Vec<Cel
     notes
 }
 
-fn dissent(server: &ServerStatus, said: Option<&NodeName>) -> Vec<Cell> {
-    let against: Vec<&VoteStatus> = server
+fn dissent(server: &ServerStatus, skip: Option<&NodeName>) -> Vec<Cell> {
+    let dissenting: Vec<&VoteStatus> = server
         .votes
         .iter()
         .filter(|vote| {
             matches!(vote.state, ObservationStatus::Down | ObservationStatus::Suspect | ObservationStatus::Unable)
-                && Some(&vote.observer) != said
+                && Some(&vote.observer) != skip
         })
         .collect();
     // The server's row already has the reason, unless the checkers disagree.
-    let is_unanimous = against.iter().all(|vote| vote.state == ObservationStatus::Down && vote.reason == against[0].reason);
+    let is_unanimous = dissenting.iter().all(|vote| vote.state == ObservationStatus::Down && vote.reason == dissenting[0].reason);
     if server.verdict == VerdictStatus::Down && is_unanimous {
         return Vec::new();
     }
-    let spell = |vote: &&VoteStatus| {
-        let since = for_so_long(vote.age_ms);
-        let says = if vote.state == ObservationStatus::Unable { "cannot run the check" } else { &format!("reports {}", seen(vote.state)) };
+    let describe_vote = |vote: &&VoteStatus| {
+        let since = for_duration(vote.age_ms);
+        let state_text = if vote.state == ObservationStatus::Unable { "cannot run the check" } else { &format!("reports {}", observation_name(vote.state)) };
         let without = if vote.replaced && server.has_deciding_observers() { "; not counted" } else { "" };
-        Cell::new(Tone::Faint, format!("{} {says}{since}: {}{without}", vote.voter(), clean(&vote.reason)))
+        Cell::new(Tone::Faint, format!("{} {state_text}{since}: {}{without}", vote.voter(), clean(&vote.reason)))
     };
-    let mut notes: Vec<Cell> = against.iter().take(SPELT_OUT).map(spell).collect();
-    if against.len() > SPELT_OUT {
-        notes.push(Cell::new(Tone::Faint, format!("… and {} more", against.len() - SPELT_OUT)));
+    let mut notes: Vec<Cell> = dissenting.iter().take(MAX_DISSENTING_VOTES).map(describe_vote).collect();
+    if dissenting.len() > MAX_DISSENTING_VOTES {
+        notes.push(Cell::new(Tone::Faint, format!("… and {} more", dissenting.len() - MAX_DISSENTING_VOTES)));
     }
     notes
 }

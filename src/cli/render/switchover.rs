@@ -20,19 +20,19 @@ fn moved(MovedGroup { group, from, to, router, outage_us, confirmed_by, connecti
         Some(to) => format!("{to} has not confirmed yet: see `lvs-agent status`"),
         None => format!("confirmed by {}", confirmed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")),
     };
-    let carried = connections.zip(to.as_ref()).and_then(|(connections, to)| carried(connections, to));
-    let carried = carried.map(|said| said + "; ").unwrap_or_default();
+    let connection_summary = connections.zip(to.as_ref()).and_then(|(connections, to)| connection_summary(connections, to));
+    let connection_summary = connection_summary.map(|text| text + "; ").unwrap_or_default();
     let to = match (to, router) {
         (Some(to), _) => to.to_string(),
         (None, Some(router)) => format!("{router} (not a cluster member)"),
         (None, None) => "a VRRP router outside the cluster".to_owned(),
     };
-    format!("moved {group} from {from} to {to}: {outage}; {carried}{confirmed}\n")
+    format!("moved {group} from {from} to {to}: {outage}; {connection_summary}{confirmed}\n")
 }
 
 /// Renders `818 of 820 open connections synced to d2, and 3 still in handshake`, or `None` if there
 /// are no connections.
-pub(super) fn carried(MovedConnections { open, known, opening }: MovedConnections, to: &NodeName) -> Option<String> {
+pub(super) fn connection_summary(MovedConnections { open, known, opening }: MovedConnections, to: &NodeName) -> Option<String> {
     let opened = match known {
         _ if open == 0 => None,
         Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
@@ -41,8 +41,8 @@ pub(super) fn carried(MovedConnections { open, known, opening }: MovedConnection
         }
     };
     let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
-    let said = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
-    Some(said).filter(|said| !said.is_empty())
+    let text = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
+    Some(text).filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -62,11 +62,11 @@ mod tests {
             connections: None,
         };
         let unseen = MovedGroup { outage_us: None, confirmed_by: Vec::new(), ..seen.clone() };
-        let there = MovedGroup { from: "d2".parse().unwrap(), ..unseen.clone() };
-        let to_stranger =
+        let unmoved = MovedGroup { from: "d2".parse().unwrap(), ..unseen.clone() };
+        let to_non_member =
             MovedGroup { to: None, router: Some([10, 0, 0, 9].into()), confirmed_by: vec![seen.from.clone()], ..seen.clone() };
         assert_eq!(
-            moves(&[seen, unseen, there, to_stranger]),
+            moves(&[seen, unseen, unmoved, to_non_member]),
             "moved web from d1 to d2: ARP gap 2.4 ms, measured on d1; confirmed by d1 and d2\n\
              moved web from d1 to d2: ARP gap unknown (d1 saw no announcement); d2 has not confirmed yet: see `lvs-agent status`\n\
              web is already on d2\n\
@@ -76,12 +76,12 @@ mod tests {
 
     #[test]
     fn connection_counts_are_described() {
-        let said = |open, known, opening| carried(MovedConnections { open, known, opening }, &"d2".parse().unwrap());
+        let text = |open, known, opening| connection_summary(MovedConnections { open, known, opening }, &"d2".parse().unwrap());
         assert_eq!(
-            said(820, Some(818), 3).as_deref(),
+            text(820, Some(818), 3).as_deref(),
             Some("818 of 820 open connections synced to d2, and 3 still in handshake")
         );
-        assert!(said(820, None, 0).unwrap().starts_with("820 open connections: a planned move keeps them, a failover"));
-        assert_eq!([said(0, None, 0), said(0, Some(0), 2)], [None, Some("2 still in handshake".to_owned())]);
+        assert!(text(820, None, 0).unwrap().starts_with("820 open connections: a planned move keeps them, a failover"));
+        assert_eq!([text(0, None, 0), text(0, Some(0), 2)], [None, Some("2 still in handshake".to_owned())]);
     }
 }

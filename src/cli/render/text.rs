@@ -89,7 +89,7 @@ pub(super) fn age(ms: u64) -> String {
 }
 
 /// Formats ` for 2m 13s`, or nothing if the duration is unknown.
-pub(super) fn for_so_long(ms: Option<u64>) -> String {
+pub(super) fn for_duration(ms: Option<u64>) -> String {
     ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default()
 }
 
@@ -110,7 +110,7 @@ pub(super) fn day(unix_s: u64) -> String {
 }
 
 /// Formats Unix milliseconds as an RFC 3339 UTC timestamp.
-pub(super) fn moment(unix_ms: u64) -> String {
+pub(super) fn timestamp(unix_ms: u64) -> String {
     match utc(unix_ms / 1000) {
         Some(at) => {
             let (day, ms) = (day(unix_ms / 1000), unix_ms % 1000);

@@ -49,13 +49,13 @@ mod tests {
         let looked = [(name("d1"), 4), (name("d2"), 5)].into();
         let unprobed = [(name("dns"), "it is off".to_owned())].into();
         let plain = Palette { colours: false };
-        let told = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed }, plain);
+        let rendered = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed }, plain);
         let left_out = "d1 skipped 3 real servers: too many for one run\nservice dns was not probed through its VIP: it is off";
         assert_eq!(
-            told,
+            rendered,
             format!("r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n")
         );
-        let well = Verification { looked: [(name("d1"), 4)].into(), ..Verification::default() };
-        assert_eq!(verification(&well, plain), "no problems: 4 checks by d1\n");
+        let healthy = Verification { looked: [(name("d1"), 4)].into(), ..Verification::default() };
+        assert_eq!(verification(&healthy, plain), "no problems: 4 checks by d1\n");
     }
 }

@@ -24,13 +24,13 @@
 //! | `sig` | `COUNTER SIGNATURE`; written last on every change |
 
 mod conditions;
-mod found_up;
+mod up_bitmap;
 mod neighbours;
 mod notes;
 mod vip_probes;
 
-use super::view::{Facts, NodeState, NodeView};
-use lvs_model::{Fitness, Holding, LessFit, NodeNetwork, VipName, Weight, state::Target, verdict::{Finding, Observation}};
+use super::view::{NodeInfo, NodeState, NodeView};
+use lvs_model::{Fitness, Holding, Degraded, NodeNetwork, VipName, Weight, state::Target, verdict::{HealthState, Observation}};
 use std::collections::BTreeMap;
 
 /// chitchat never splits a value, so one above 65 kB would block all later keys of its node.
@@ -48,16 +48,16 @@ pub const SIGNATURE: &str = "sig";
 
 /// Encodes a node state. Also returns the keys that were dropped because their values are too long.
 pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
-    let facts = serde_json::to_string(&word.facts).expect("node info is serialisable");
+    let facts = serde_json::to_string(&word.info).expect("node info is serialisable");
     let mut all = BTreeMap::from([("facts".to_owned(), facts), ("rev".to_owned(), word.revision.to_string())]);
     all.extend(word.informed.then(|| (INFORMED.to_owned(), String::new())));
     all.extend(word.observations.iter().map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))));
     all.extend(word.observations.iter().filter_map(|(target, seen)| Some((format!("why/{target}"), notes::value(seen)?))));
-    all.extend(found_up::entries(&word.found_up));
+    all.extend(up_bitmap::entries(&word.up_bitmap));
     all.extend(word.in_place.iter().map(|(vip, state)| (format!("place/{vip}"), place_text(state))));
-    let why = |vip| word.obstacles.get(vip).map(String::as_str);
+    let why = |vip| word.hold_blockers.get(vip).map(String::as_str);
     all.extend(word.holding.iter().map(|(vip, holding)| (format!("hold/{vip}"), hold_text(*holding, why(vip)))));
-    all.extend(word.less_fit.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))));
+    all.extend(word.degraded.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))));
     all.extend(word.moved_off.iter().map(|vip| (format!("off/{vip}"), String::new())));
     all.extend(word.network.as_ref().map(|network| ("net".to_owned(), network_text(network))));
     let sysctls = word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
@@ -72,7 +72,7 @@ pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
 
 /// A node's parsed entries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Heard {
+pub struct ParsedState {
     /// `live` is as reported by the node itself: false only while it is stopping.
     pub view: NodeView,
     /// The first unknown or invalid key.
@@ -80,20 +80,20 @@ pub struct Heard {
 }
 
 /// Parses a node's entries.
-pub fn read<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> Heard {
-    let mut heard = Heard { view: NodeView { live: true, ..NodeView::default() }, junk: None };
+pub fn read<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> ParsedState {
+    let mut parsed = ParsedState { view: NodeView { live: true, ..NodeView::default() }, junk: None };
     for (key, value) in entries.take(MAX_KEYS) {
-        let understood = value.len() <= MAX_VALUE_BYTES && read_entry(&mut heard.view, key, value).is_some();
-        if !understood && heard.junk.is_none() {
-            heard.junk = Some(key.chars().take(MAX_REASON_CHARS).collect());
+        let is_valid = value.len() <= MAX_VALUE_BYTES && read_entry(&mut parsed.view, key, value).is_some();
+        if !is_valid && parsed.junk.is_none() {
+            parsed.junk = Some(key.chars().take(MAX_REASON_CHARS).collect());
         }
     }
-    heard
+    parsed
 }
 
 fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
     match key.split('/').collect::<Vec<_>>()[..] {
-        ["facts"] => view.facts = Some(serde_json::from_str::<Facts>(value).ok()?),
+        ["facts"] => view.info = Some(serde_json::from_str::<NodeInfo>(value).ok()?),
         ["rev"] => view.revision = value.parse().ok()?,
         [BYE] => view.live = false,
         [INFORMED] => view.informed = true,
@@ -107,26 +107,26 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
             let target = Target { service: service.parse().ok()?, server: server.parse().ok()? };
             notes::read(view.observations.get_mut(&target)?, value)?;
         }
-        ["up"] => view.found_up.numbering = found_up::read_numbering(value)?,
+        ["up"] => view.up_bitmap.index_id = up_bitmap::read_index_id(value)?,
         ["up", block] => {
-            view.found_up.blocks.insert(block.parse().ok()?, found_up::read_block(value)?);
+            view.up_bitmap.blocks.insert(block.parse().ok()?, up_bitmap::read_block(value)?);
         }
         ["place", vip] => {
             view.in_place.insert(vip.parse::<VipName>().ok()?, read_place(value)?);
         }
         ["hold", vip] => {
             let (vip, (holding, why)) = (vip.parse::<VipName>().ok()?, read_hold(value)?);
-            view.obstacles.extend(why.map(|why| (vip.clone(), why)));
+            view.hold_blockers.extend(why.map(|why| (vip.clone(), why)));
             view.holding.insert(vip, holding);
         }
         ["fit", vip] => {
-            view.less_fit.insert(vip.parse::<VipName>().ok()?, read_fit(value)?);
+            view.degraded.insert(vip.parse::<VipName>().ok()?, read_fit(value)?);
         }
         ["off", vip] => {
             view.moved_off.insert(vip.parse::<VipName>().ok()?);
         }
         ["net"] => {
-            view.network = Some(serde_json::from_str::<NodeNetwork>(value).ok().filter(NodeNetwork::may_be_told)?);
+            view.network = Some(serde_json::from_str::<NodeNetwork>(value).ok().filter(NodeNetwork::is_valid_gossip)?);
         }
         // Sorts after `net`, so the network is already set.
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
@@ -145,36 +145,36 @@ fn one_line(text: &str) -> String {
 }
 
 fn observation_text(observation: &Observation) -> String {
-    let Observation { seen, reason, weight, since_unix_ms, fingerprint } = observation;
+    let Observation { state: seen, reason, weight, since_unix_ms, fingerprint } = observation;
     let seen = match seen {
-        Finding::Up => "up",
-        Finding::Suspect => "suspect",
-        Finding::Down => "down",
-        Finding::Unable => "unable",
-        Finding::Late => "late",
+        HealthState::Up => "up",
+        HealthState::Suspect => "suspect",
+        HealthState::Down => "down",
+        HealthState::Unable => "unable",
+        HealthState::Late => "late",
     };
     let weight = weight.map(|weight| format!(":{}", weight.0)).unwrap_or_default();
     format!("{seen}{weight} {fingerprint:08x} {since_unix_ms} {}", one_line(&reason.to_string()))
 }
 
 fn read_observation(text: &str) -> Option<Observation> {
-    let mut words = text.splitn(4, ' ');
-    let first = words.next()?;
+    let mut fields = text.splitn(4, ' ');
+    let first = fields.next()?;
     let (seen, weight) = match first.split_once(':') {
         None => (first, None),
         Some((seen, weight)) => (seen, Some(Weight(weight.parse().ok()?))),
     };
     let seen = match seen {
-        "up" => Finding::Up,
-        "suspect" => Finding::Suspect,
-        "down" => Finding::Down,
-        "unable" => Finding::Unable,
-        "late" => Finding::Late,
+        "up" => HealthState::Up,
+        "suspect" => HealthState::Suspect,
+        "down" => HealthState::Down,
+        "unable" => HealthState::Unable,
+        "late" => HealthState::Late,
         _ => return None,
     };
-    let fingerprint = u32::from_str_radix(words.next()?, 16).ok()?;
-    let since_unix_ms = words.next()?.parse().ok()?;
-    Some(Observation { seen, reason: one_line(words.next()?).into(), weight, since_unix_ms, fingerprint })
+    let fingerprint = u32::from_str_radix(fields.next()?, 16).ok()?;
+    let since_unix_ms = fields.next()?.parse().ok()?;
+    Some(Observation { state: seen, reason: one_line(fields.next()?).into(), weight, since_unix_ms, fingerprint })
 }
 
 fn place_text(state: &Result<(), String>) -> String {
@@ -229,14 +229,14 @@ fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
     }
 }
 
-fn fit_text(LessFit { fitness, why }: &LessFit) -> String {
+fn fit_text(Degraded { fitness, reason: why }: &Degraded) -> String {
     format!("{fitness} {}", one_line(why))
 }
 
-fn read_fit(text: &str) -> Option<LessFit> {
+fn read_fit(text: &str) -> Option<Degraded> {
     let (fitness, why) = text.split_once(' ')?;
     let fitness = Fitness(fitness.parse().ok()?);
-    (fitness < Fitness::WELL).then(|| LessFit { fitness, why: one_line(why) })
+    (fitness < Fitness::FULL).then(|| Degraded { fitness, reason: one_line(why) })
 }
 
 fn network_text(network: &NodeNetwork) -> String {

@@ -5,17 +5,17 @@
 //! members relay it, so its node signs it. The view combines the states of all nodes. Gossip is not
 //! authoritative: its failure detector gives only a hint.
 
-mod facts;
+mod node_info;
 pub mod io;
 pub mod keys;
 pub mod local_state;
-pub mod node_state;
-mod node_states;
-mod overgrown;
+pub mod signature;
+mod verified_states;
+mod oversized;
 mod pace;
 pub mod parts;
 mod peer_key;
-pub mod refusal;
+pub mod invalid;
 mod settings;
 pub mod task;
 mod tuning;
@@ -23,7 +23,7 @@ pub mod validation;
 pub mod view;
 pub mod wire;
 
-pub use facts::{BuildFacts, ReplicaFacts};
+pub use node_info::{BuildInfo, ReplicaInfo};
 pub use settings::GossipSettings;
 pub use task::{GossipError, GossipInputs, run};
-pub use view::{ClusterView, Facts, KeyInventory, NodeState, NodeView};
+pub use view::{ClusterView, NodeInfo, KeyInventory, NodeState, NodeView};

@@ -22,47 +22,47 @@ use std::{
 const MAX_REMEMBERED: usize = 1000;
 
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct Pacer {
     /// Time after an exchange during which a SYN is redundant.
-    hold: Duration,
-    partners: BTreeMap<SocketAddr, Partner>,
+    quiet_period: Duration,
+    peers: BTreeMap<SocketAddr, PeerPace>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Partner {
+struct PeerPace {
     /// Hash of this node's digest in its last SYN.
-    asked: u64,
+    syn_digest: u64,
     /// When the peer was last found in sync, and the digest hash at that time.
-    even: Option<(BootInstant, u64)>,
+    in_sync: Option<(BootInstant, u64)>,
     /// The last SYN was skipped.
-    left_out: bool,
+    skipped: bool,
 }
 
-impl Pace {
+impl Pacer {
     /// `interval` is the time between gossip rounds.
     pub fn new(interval: Duration) -> Self {
-        Self { hold: interval / 2, partners: BTreeMap::new() }
+        Self { quiet_period: interval / 2, peers: BTreeMap::new() }
     }
 
     /// Returns true if the message should be sent.
     pub fn is_needed(&mut self, to: SocketAddr, body: &[u8], now: BootInstant) -> bool {
         let Ok(message) = Message::read(body) else { return true };
-        if self.partners.len() >= MAX_REMEMBERED && !self.partners.contains_key(&to) {
-            self.partners.clear();
+        if self.peers.len() >= MAX_REMEMBERED && !self.peers.contains_key(&to) {
+            self.peers.clear();
         }
         let known = known(&message);
-        let (tells, partner) = (!message.delta.is_empty(), self.partners.entry(to).or_default());
-        if message.is_question() {
-            let just_heard = |(at, then)| now.saturating_since(at) < self.hold && then == known;
-            partner.asked = known;
-            partner.left_out = !partner.left_out && partner.even.is_some_and(just_heard);
-            return !partner.left_out;
+        let (has_delta, peer) = (!message.delta.is_empty(), self.peers.entry(to).or_default());
+        if message.is_syn() {
+            let recently_synced = |(at, then)| now.saturating_since(at) < self.quiet_period && then == known;
+            peer.syn_digest = known;
+            peer.skipped = !peer.skipped && peer.in_sync.is_some_and(recently_synced);
+            return !peer.skipped;
         }
-        if message.is_answer() {
-            partner.even = (!tells).then_some((now, known));
-        } else if message.is_last() {
-            partner.even = (!tells).then_some((now, partner.asked));
-            return tells;
+        if message.is_syn_ack() {
+            peer.in_sync = (!has_delta).then_some((now, known));
+        } else if message.is_ack() {
+            peer.in_sync = (!has_delta).then_some((now, peer.syn_digest));
+            return has_delta;
         }
         true
     }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn syn_is_skipped_for_half_an_interval() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(0)));
         assert!(!pace.is_needed(addr(2), &syn("blue", &known(3, 11)), at(49)));
         assert!(pace.is_needed(addr(3), &syn("blue", &known(3, 11)), at(49)));
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn syn_is_never_skipped_twice() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         for turn in 0..10 {
             assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(turn * 100)));
             assert_eq!(pace.is_needed(addr(2), &syn("blue", &known(3, 11)), at(turn * 100 + 30)), turn % 2 == 1);
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn changes_are_sent_at_once() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(0)));
         assert!(pace.is_needed(addr(2), &syn("blue", &known(4, 10)), at(1)));
         // This node sent changes and does not yet know that they arrived.
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn empty_ack_is_skipped() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn("blue", &known(3, 10)), at(0)));
         // Without a reply, the SYN is repeated.
         assert!(pace.is_needed(addr(2), &syn("blue", &known(3, 10)), at(10)));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn other_messages_are_always_sent() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         assert!(pace.is_needed(addr(2), b"no message", at(0)));
         assert!(pace.is_needed(addr(2), &[0x53, 0xb0, 0, 3], at(0)));
         assert!(pace.is_needed(addr(2), &[0x53, 0xb0, 0, 3], at(1)));
@@ -158,11 +158,11 @@ mod tests {
 
     #[test]
     fn peer_table_is_bounded() {
-        let mut pace = Pace::new(INTERVAL);
+        let mut pace = Pacer::new(INTERVAL);
         for i in 0..=u16::MAX {
             let to = SocketAddr::from(([10, 1, 0, 1], i));
             pace.is_needed(to, &syn_ack(&known(3, 10), &[]), at(0));
-            assert!(pace.partners.len() <= MAX_REMEMBERED);
+            assert!(pace.peers.len() <= MAX_REMEMBERED);
         }
     }
 }

@@ -11,7 +11,7 @@
 //! is encrypted separately, which authenticates it and prevents replay. Losing a part loses the
 //! message.
 
-use super::{refusal::Refusal, validation::Voice};
+use super::{invalid::Invalid, validation::Sender};
 use lvs_base::clock::BootInstant;
 use lvs_transport::datagram::MAX_BODY_BYTES;
 use lvs_model::NodeId;
@@ -26,11 +26,11 @@ pub const PART_BYTES: usize = MAX_BODY_BYTES - HEAD_BYTES;
 const HEAD_BYTES: usize = MARK.len() + 6;
 const MARK: [u8; 2] = *b"pt";
 /// Incomplete messages kept per member. Parts rarely arrive out of order.
-const PER_MEMBER: usize = 3;
+const MAX_PENDING_PER_MEMBER: usize = 3;
 /// Incomplete messages kept in total: 1 MiB. The oldest is evicted.
-const TOGETHER: usize = 128;
+const MAX_PENDING: usize = 128;
 /// An incomplete message expires after this long.
-const DEADLINE: Duration = Duration::from_secs(1);
+const REASSEMBLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Splits a message, or returns `None` if it needs one part or too many. `number` must differ for
 /// each message.
@@ -48,69 +48,69 @@ pub fn is_part(body: &[u8]) -> bool {
 
 /// A bounded reassembly buffer.
 #[derive(Debug, Default)]
-pub struct Assembly {
-    begun: BTreeMap<Key, Begun>,
+pub struct Reassembler {
+    pending: BTreeMap<Key, PartialMessage>,
 }
 
 /// Sender, session and message number.
 type Key = (NodeId, u64, u32);
 
 #[derive(Debug)]
-struct Begun {
+struct PartialMessage {
     since: BootInstant,
     parts: Vec<Option<Vec<u8>>>,
 }
 
-impl Assembly {
+impl Reassembler {
     /// Adds a part, and returns the message if it is now complete.
     ///
     /// # Errors
     /// The part is malformed.
-    pub fn add(&mut self, by: Voice, body: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
-        let (head, part) = body.split_first_chunk::<HEAD_BYTES>().ok_or(Refusal::Part)?;
+    pub fn add(&mut self, sender: Sender, body: &[u8]) -> Result<Option<Vec<u8>>, Invalid> {
+        let (head, part) = body.split_first_chunk::<HEAD_BYTES>().ok_or(Invalid::Part)?;
         let [m0, m1, n0, n1, n2, n3, index, count] = *head;
         let (index, count) = (usize::from(index), usize::from(count));
         let is_last = index + 1 == count;
         let fits = if is_last { (1..=PART_BYTES).contains(&part.len()) } else { part.len() == PART_BYTES };
         if [m0, m1] != MARK || !(2..=MAX_PARTS).contains(&count) || index >= count || !fits {
-            return Err(Refusal::Part);
+            return Err(Invalid::Part);
         }
-        self.begun.retain(|_, begun| by.now.saturating_since(begun.since) < DEADLINE);
-        let key = (by.node, by.session, u32::from_be_bytes([n0, n1, n2, n3]));
-        if !self.begun.contains_key(&key) {
-            self.make_room(by.node);
+        self.pending.retain(|_, partial| sender.now.saturating_since(partial.since) < REASSEMBLY_TIMEOUT);
+        let key = (sender.node, sender.session, u32::from_be_bytes([n0, n1, n2, n3]));
+        if !self.pending.contains_key(&key) {
+            self.evict_for(sender.node);
         }
-        let begun = self.begun.entry(key).or_insert_with(|| Begun { since: by.now, parts: vec![None; count] });
-        if begun.parts.len() != count {
-            return Err(Refusal::Part);
+        let partial = self.pending.entry(key).or_insert_with(|| PartialMessage { since: sender.now, parts: vec![None; count] });
+        if partial.parts.len() != count {
+            return Err(Invalid::Part);
         }
-        begun.parts[index].get_or_insert_with(|| part.to_vec());
-        if begun.parts.iter().any(Option::is_none) {
+        partial.parts[index].get_or_insert_with(|| part.to_vec());
+        if partial.parts.iter().any(Option::is_none) {
             return Ok(None);
         }
-        let whole = self.begun.remove(&key).map(|begun| begun.parts.into_iter().flatten().collect::<Vec<_>>().concat());
+        let whole = self.pending.remove(&key).map(|partial| partial.parts.into_iter().flatten().collect::<Vec<_>>().concat());
         Ok(whole)
     }
 
     /// Bytes currently buffered.
     pub fn bytes(&self) -> usize {
-        self.begun.values().flat_map(|begun| begun.parts.iter().flatten()).map(Vec::len).sum()
+        self.pending.values().flat_map(|partial| partial.parts.iter().flatten()).map(Vec::len).sum()
     }
 
     /// Evicts the member's own oldest message if it is at its limit, otherwise the globally oldest.
-    fn make_room(&mut self, member: NodeId) {
-        let its_own = |key: &&Key| key.0 == member;
-        if self.begun.keys().filter(its_own).count() >= PER_MEMBER {
+    fn evict_for(&mut self, member: NodeId) {
+        let from_member = |key: &&Key| key.0 == member;
+        if self.pending.keys().filter(from_member).count() >= MAX_PENDING_PER_MEMBER {
             self.drop_oldest(|key| key.0 == member);
-        } else if self.begun.len() >= TOGETHER {
+        } else if self.pending.len() >= MAX_PENDING {
             self.drop_oldest(|_| true);
         }
     }
 
     fn drop_oldest(&mut self, among: impl Fn(&Key) -> bool) {
-        let oldest = self.begun.iter().filter(|(key, _)| among(key)).min_by_key(|(_, begun)| begun.since);
+        let oldest = self.pending.iter().filter(|(key, _)| among(key)).min_by_key(|(_, partial)| partial.since);
         if let Some(key) = oldest.map(|(key, _)| *key) {
-            self.begun.remove(&key);
+            self.pending.remove(&key);
         }
     }
 }

@@ -13,9 +13,9 @@ pub(super) struct PeerKey {
 }
 
 impl PeerKey {
-    pub fn called(name: &str, speakers: &PeerKeys) -> Option<Self> {
-        let id = *speakers.names.get(&name.parse::<NodeName>().ok()?)?;
-        let (addr, key) = *speakers.members.get(&id)?;
+    pub fn by_name(name: &str, peer_keys: &PeerKeys) -> Option<Self> {
+        let id = *peer_keys.names.get(&name.parse::<NodeName>().ok()?)?;
+        let (addr, key) = *peer_keys.members.get(&id)?;
         Some(Self { id, addr, key })
     }
 

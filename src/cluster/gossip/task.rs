@@ -4,21 +4,21 @@
 //! each change is also pushed at once to a few live nodes, directors first.
 
 use super::{
-    io::transport::SealedUdp,
+    io::transport::GossipTransport,
     keys,
     local_state::LocalState,
-    node_state::Origin,
-    node_states::{News, NodeStates},
-    overgrown::Overgrown,
+    signature::Origin,
+    verified_states::{StateChange, VerifiedStates},
+    oversized::Oversized,
     peer_key::PeerKey,
     settings::GossipSettings,
-    tuning::{config, kept, own_id},
-    validation::Validation,
-    view::{ClusterView, Incarnation, Memory, NodeState, NodeView},
+    tuning::{config, incarnation_retention, own_id},
+    validation::Validator,
+    view::{ClusterView, Incarnation, ViewBuilder, NodeState, NodeView},
 };
-use lvs_base::{rest::rest, clock::{BootClock, Clock}};
-use lvs_transport::{datagram::{Kind, Seal}, parcel::Mailbox};
-use lvs_model::{NodeName, Role, state::security::PeerKeys, verdict::Numberings};
+use lvs_base::{debounce::debounce_interval, clock::{BootClock, Clock}};
+use lvs_transport::{datagram::{Kind, DatagramCipher}, bulk_message::BulkQueues};
+use lvs_model::{NodeName, Role, state::security::PeerKeys, verdict::TargetIndexes};
 use chitchat::{Chitchat, ChitchatHandle, ChitchatId, spawn_chitchat};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,13 +38,13 @@ mod upkeep;
 pub use inputs::GossipInputs;
 
 /// Number of nodes to which a change is pushed. They spread it to the rest within an interval.
-const FIRST_HEARERS: usize = 8;
+const PUSH_FANOUT: usize = 8;
 /// Debounce for rebuilding the view: one datagram carries many keys, and each raises an event.
-const GATHER: Duration = Duration::from_millis(2);
+const DEBOUNCE: Duration = Duration::from_millis(2);
 /// Interval for upkeep, and for contacting unreachable seeds once any peer is live.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 /// Timeout for announcing a shutdown.
-const LEAVE: Duration = Duration::from_millis(300);
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Fatal gossip errors. The worker must be restarted.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ pub enum GossipError {
     Stopped(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// An input channel was closed.
     #[error("the worker closed gossip's inputs")]
-    Alone,
+    InputsClosed,
 }
 
 /// Runs gossip until `shutdown`, then announces the departure.
@@ -74,15 +74,15 @@ pub async fn run(
     settings: GossipSettings,
     inputs: GossipInputs,
     view: watch::Sender<Arc<ClusterView>>,
-    mailbox: Mailbox,
+    bulk_queues: BulkQueues,
     shutdown: CancellationToken,
 ) -> Result<(), GossipError> {
-    let GossipInputs { mut seeds, mut speakers, mut word, mut numberings } = inputs;
-    let first = speakers.borrow_and_update().clone();
-    let mut gossip = Gossip::start(settings, first, view, mailbox).await?;
-    gossip.numberings = numberings.borrow_and_update().clone();
-    let news = Arc::new(Notify::new());
-    let told = news.clone();
+    let GossipInputs { mut seeds, mut peer_keys, mut node_state, mut target_indexes } = inputs;
+    let first = peer_keys.borrow_and_update().clone();
+    let mut gossip = Gossip::start(settings, first, view, bulk_queues).await?;
+    gossip.target_indexes = target_indexes.borrow_and_update().clone();
+    let key_events = Arc::new(Notify::new());
+    let told = key_events.clone();
     let _subscription = gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, told.clone())).await;
     // Fires after a round in which a node appeared, disappeared or changed. Also covers deletions,
     // which raise no events.
@@ -93,9 +93,9 @@ pub async fn run(
     let mut first_contact = ticker(gossip.settings.interval);
     let mut housekeeping = ticker(HOUSEKEEPING);
     // The time of the pending view rebuild, and the earliest time for the next one.
-    let (mut gathering, mut rests_until) = (None::<Instant>, Instant::now());
+    let (mut rebuild_at, mut not_before) = (None::<Instant>, Instant::now());
 
-    let current = word.borrow_and_update().clone();
+    let current = node_state.borrow_and_update().clone();
     gossip.publish(&current).await;
     gossip.refresh().await;
     loop {
@@ -103,42 +103,42 @@ pub async fn run(
         tokio::select! {
             () = shutdown.cancelled() => return gossip.leave().await,
             end = &mut stopped => return Err(stopped_because(end)),
-            changed = word.changed() => {
-                changed.map_err(|_| GossipError::Alone)?;
-                let current = word.borrow_and_update().clone();
+            changed = node_state.changed() => {
+                changed.map_err(|_| GossipError::InputsClosed)?;
+                let current = node_state.borrow_and_update().clone();
                 gossip.publish(&current).await;
                 gossip.refresh().await;
             }
-            () = news.notified(), if gathering.is_none() => gathering = Some(rests_until.max(Instant::now() + GATHER)),
-            Ok(()) = rounds.changed(), if gathering.is_none() => gathering = Some(rests_until.max(Instant::now())),
-            () = sleep_until(gathering.unwrap_or(rests_until)), if gathering.is_some() => {
-                gathering = None;
+            () = key_events.notified(), if rebuild_at.is_none() => rebuild_at = Some(not_before.max(Instant::now() + DEBOUNCE)),
+            Ok(()) = rounds.changed(), if rebuild_at.is_none() => rebuild_at = Some(not_before.max(Instant::now())),
+            () = sleep_until(rebuild_at.unwrap_or(not_before)), if rebuild_at.is_some() => {
+                rebuild_at = None;
                 gossip.refresh().await;
-                rests_until = Instant::now() + rest(gossip.observations());
+                not_before = Instant::now() + debounce_interval(gossip.max_observations());
             }
-            changed = speakers.changed() => {
-                changed.map_err(|_| GossipError::Alone)?;
-                let current = speakers.borrow_and_update().clone();
-                gossip.listen_to(current);
+            changed = peer_keys.changed() => {
+                changed.map_err(|_| GossipError::InputsClosed)?;
+                let current = peer_keys.borrow_and_update().clone();
+                gossip.update_peer_keys(current);
                 gossip.refresh().await;
             }
-            changed = numberings.changed() => {
-                changed.map_err(|_| GossipError::Alone)?;
-                gossip.numberings = numberings.borrow_and_update().clone();
-                gossip.shown = None;
+            changed = target_indexes.changed() => {
+                changed.map_err(|_| GossipError::InputsClosed)?;
+                gossip.target_indexes = target_indexes.borrow_and_update().clone();
+                gossip.last_view_inputs = None;
                 gossip.refresh().await;
             }
             changed = seeds.changed() => {
-                changed.map_err(|_| GossipError::Alone)?;
-                gossip.knock(&seeds.borrow_and_update());
+                changed.map_err(|_| GossipError::InputsClosed)?;
+                gossip.contact_seed(&seeds.borrow_and_update());
             }
-            () = transport.overtaken() => gossip.keep_count().await,
-            _ = first_contact.tick(), if gossip.peers.is_empty() => gossip.knock(&seeds.borrow_and_update()),
+            () = transport.overtaken() => gossip.sync_counters().await,
+            _ = first_contact.tick(), if gossip.peers.is_empty() => gossip.contact_seed(&seeds.borrow_and_update()),
             _ = housekeeping.tick() => {
-                gossip.keep_count().await;
-                gossip.knock(&seeds.borrow_and_update());
+                gossip.sync_counters().await;
+                gossip.contact_seed(&seeds.borrow_and_update());
                 gossip.refresh().await;
-                gossip.report().await;
+                gossip.repair_states().await;
             }
         }
     }
@@ -150,8 +150,8 @@ fn ticker(period: Duration) -> tokio::time::Interval {
     ticker
 }
 
-fn subscribe(chitchat: &Chitchat, news: Arc<Notify>) -> chitchat::ListenerHandle {
-    chitchat.subscribe_event("", move |_| news.notify_one())
+fn subscribe(chitchat: &Chitchat, key_events: Arc<Notify>) -> chitchat::ListenerHandle {
+    chitchat.subscribe_event("", move |_| key_events.notify_one())
 }
 
 fn stopped_because(end: anyhow::Result<()>) -> GossipError {
@@ -162,139 +162,139 @@ fn stopped_because(end: anyhow::Result<()>) -> GossipError {
 /// chitchat and the state kept around it.
 struct Gossip {
     settings: GossipSettings,
-    speakers: Arc<PeerKeys>,
+    peer_keys: Arc<PeerKeys>,
     handle: ChitchatHandle,
-    transport: SealedUdp,
-    seal: Seal,
+    transport: GossipTransport,
+    cipher: DatagramCipher,
     view: watch::Sender<Arc<ClusterView>>,
-    memory: Memory,
-    words: NodeStates,
-    numberings: Numberings,
-    overgrown: Overgrown,
-    said: LocalState,
+    view_builder: ViewBuilder,
+    states: VerifiedStates,
+    target_indexes: TargetIndexes,
+    oversized: Oversized,
+    local: LocalState,
     /// Peer incarnations in the last view and their liveness. `None` forces a rebuild.
-    shown: Option<BTreeMap<ChitchatId, bool>>,
+    last_view_inputs: Option<BTreeMap<ChitchatId, bool>>,
     /// Addresses of live peers, and whether each is a director.
     peers: BTreeMap<SocketAddr, bool>,
     /// Number of pushes, used to rotate the recipients.
-    told: usize,
+    pushes: usize,
     /// Number of seed contacts, used to rotate through the seeds.
-    knocks: usize,
+    seed_contacts: usize,
 }
 
 impl Gossip {
     async fn start(
         settings: GossipSettings,
-        speakers: Arc<PeerKeys>,
+        peer_keys: Arc<PeerKeys>,
         view: watch::Sender<Arc<ClusterView>>,
-        mailbox: Mailbox,
+        bulk_queues: BulkQueues,
     ) -> Result<Self, GossipError> {
         let GossipSettings { cluster_id, id, generation, key, .. } = &settings;
-        let seal = Seal::new(Kind::Gossip, cluster_id, *id, *generation, key.clone());
-        seal.update(&speakers.keyring, &speakers.members);
-        let mut validation = Validation::new(own_id(&settings), settings.cluster_id.clone(), kept(&settings));
-        validation.update(&speakers);
-        let transport = SealedUdp::new(seal.clone(), validation, settings.interval).with_mailbox(*generation, mailbox);
+        let cipher = DatagramCipher::new(Kind::Gossip, cluster_id, *id, *generation, key.clone());
+        cipher.update(&peer_keys.keyring, &peer_keys.members);
+        let mut validation = Validator::new(own_id(&settings), settings.cluster_id.clone(), incarnation_retention(&settings));
+        validation.update(&peer_keys);
+        let transport = GossipTransport::new(cipher.clone(), validation, settings.interval).with_bulk_queues(*generation, bulk_queues);
         let handle = spawn_chitchat(config(&settings), Vec::new(), &transport)
             .await
             .map_err(|error| GossipError::Start { listen: settings.listen, source: error.into() })?;
-        let (memory, words, numberings, overgrown, said, shown, peers, told, knocks) = Default::default();
+        let (view_builder, states, target_indexes, oversized, local, last_view_inputs, peers, told, seed_contacts) = Default::default();
         Ok(Self {
             settings,
-            speakers,
+            peer_keys,
             handle,
             transport,
-            seal,
+            cipher,
             view,
-            memory,
-            words,
-            numberings,
-            overgrown,
-            said,
-            shown,
+            view_builder,
+            states,
+            target_indexes,
+            oversized,
+            local,
+            last_view_inputs,
             peers,
-            told,
-            knocks,
+            pushes: told,
+            seed_contacts,
         })
     }
 
     /// Applies a new member list and key ring, and drops the state of nodes that are gone.
-    fn listen_to(&mut self, speakers: Arc<PeerKeys>) {
-        self.seal.update(&speakers.keyring, &speakers.members);
-        self.transport.validation().update(&speakers);
-        let before = std::mem::replace(&mut self.speakers, speakers);
-        let (now, me) = (&self.speakers, &self.settings.node);
-        let stays = |node: &NodeName| match (PeerKey::called(node.as_str(), &before), PeerKey::called(node.as_str(), now)) {
+    fn update_peer_keys(&mut self, peer_keys: Arc<PeerKeys>) {
+        self.cipher.update(&peer_keys.keyring, &peer_keys.members);
+        self.transport.validator().update(&peer_keys);
+        let before = std::mem::replace(&mut self.peer_keys, peer_keys);
+        let (now, me) = (&self.peer_keys, &self.settings.node);
+        let stays = |node: &NodeName| match (PeerKey::by_name(node.as_str(), &before), PeerKey::by_name(node.as_str(), now)) {
             (Some(before), Some(now)) => before.is_same_node(&now),
             (None, _) | (_, None) => false,
         };
-        self.memory.keep(|node| node == me || stays(node));
-        self.shown = None;
+        self.view_builder.retain(|node| node == me || stays(node));
+        self.last_view_inputs = None;
     }
 
     /// Publishes the node state and, if it changed, pushes it to a few peers.
-    async fn publish(&mut self, word: &NodeState) {
-        let (entries, too_long) = keys::entries(word);
+    async fn publish(&mut self, node_state: &NodeState) {
+        let (entries, too_long) = keys::entries(node_state);
         for key in too_long {
             tracing::warn!(key, limit_bytes = keys::MAX_VALUE_BYTES, "value is too long to be gossiped");
         }
-        if entries != *self.said.entries() {
-            self.say(entries).await;
-            self.tell_some();
+        if entries != *self.local.entries() {
+            self.publish_entries(entries).await;
+            self.push_to_peers();
         }
     }
 
-    async fn say(&mut self, entries: BTreeMap<String, String>) {
+    async fn publish_entries(&mut self, entries: BTreeMap<String, String>) {
         let GossipSettings { cluster_id, id, generation, key, .. } = &self.settings;
         let shared = self.handle.chitchat();
-        self.said.say(&mut *shared.lock().await, key, Origin { cluster_id, node: *id, generation: *generation }, entries);
-        self.shown = None;
-        self.keep_count().await;
+        self.local.publish(&mut *shared.lock().await, key, Origin { cluster_id, node: *id, generation: *generation }, entries);
+        self.last_view_inputs = None;
+        self.sync_counters().await;
     }
 
-    fn tell_some(&mut self) {
-        self.told = self.told.wrapping_add(1);
-        for peer in first_hearers(&self.peers, self.told) {
+    fn push_to_peers(&mut self) {
+        self.pushes = self.pushes.wrapping_add(1);
+        for peer in push_targets(&self.peers, self.pushes) {
             // Fails only if chitchat has exited, which the termination watcher reports.
             let _ = self.handle.gossip(peer);
         }
     }
 
     /// Contacts the next seed that is a member but not live.
-    fn knock(&mut self, seeds: &BTreeSet<SocketAddr>) {
-        let members = self.speakers.members.values().map(|(addr, _)| *addr);
-        let silent =
+    fn contact_seed(&mut self, seeds: &BTreeSet<SocketAddr>) {
+        let members = self.peer_keys.members.values().map(|(addr, _)| *addr);
+        let unreachable =
             members.filter(|addr| seeds.contains(addr) && *addr != self.settings.listen && !self.peers.contains_key(addr));
-        let silent: Vec<SocketAddr> = silent.collect();
-        if silent.is_empty() {
+        let unreachable: Vec<SocketAddr> = unreachable.collect();
+        if unreachable.is_empty() {
             return;
         }
-        self.knocks = self.knocks.wrapping_add(1);
-        let _ = self.handle.gossip(silent[self.knocks % silent.len()]);
+        self.seed_contacts = self.seed_contacts.wrapping_add(1);
+        let _ = self.handle.gossip(unreachable[self.seed_contacts % unreachable.len()]);
     }
 
     /// Rebuilds the view if an input changed, and sends it if it differs.
     async fn refresh(&mut self) {
         let shared = self.handle.chitchat();
         let (known, changed) = self.read_changed(&*shared.lock().await);
-        if !changed && self.shown.as_ref() == Some(&known) {
+        if !changed && self.last_view_inputs.as_ref() == Some(&known) {
             return;
         }
         self.peers = known.iter().filter(|(_, live)| **live).filter_map(|(id, _)| self.peer(id)).collect();
         let (node, generation) = (self.settings.node.clone(), self.settings.generation);
-        let (words, numberings) = (&self.words, &self.numberings);
-        let read = |view: &NodeView| NodeView { numbering: numberings.named(view.found_up.numbering).cloned(), ..view.clone() };
-        let own = Incarnation { node, generation, view: read(self.said.view()) };
+        let (states, target_indexes) = (&self.states, &self.target_indexes);
+        let read = |view: &NodeView| NodeView { target_index: target_indexes.get(view.up_bitmap.index_id).cloned(), ..view.clone() };
+        let own = Incarnation { node, generation, view: read(self.local.view()) };
         let others = known.iter().filter_map(|(id, live)| {
-            let mut view = read(words.good(id)?);
+            let mut view = read(states.verified(id)?);
             view.live &= *live;
             Some(Incarnation { node: id.node_id.parse().ok()?, generation: id.generation_id, view })
         });
-        let mut view = self.memory.view(std::iter::once(own).chain(others), BootClock.now());
-        for node in self.overgrown.nodes() {
-            view.nodes.entry(node.clone()).or_default().is_overgrown = true;
+        let mut view = self.view_builder.view(std::iter::once(own).chain(others), BootClock.now());
+        for node in self.oversized.nodes() {
+            view.nodes.entry(node.clone()).or_default().is_oversized = true;
         }
-        self.shown = Some(known);
+        self.last_view_inputs = Some(known);
         self.view.send_if_modified(|last| {
             let differs = **last != view;
             if differs {
@@ -306,8 +306,8 @@ impl Gossip {
     }
 
     /// The largest number of observations published by any node.
-    fn observations(&self) -> usize {
-        let told = |node: &NodeView| node.observations.len() + node.found_up.count();
+    fn max_observations(&self) -> usize {
+        let told = |node: &NodeView| node.observations.len() + node.up_bitmap.count();
         self.view.borrow().nodes.values().map(told).max().unwrap_or_default()
     }
 
@@ -316,12 +316,12 @@ impl Gossip {
     fn read_changed(&mut self, chitchat: &Chitchat) -> (BTreeMap<ChitchatId, bool>, bool) {
         let live: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
         let states = chitchat.node_states();
-        self.words.retain(|id| states.contains_key(id));
+        self.states.retain(|id| states.contains_key(id));
         let (mut known, mut changed) = (BTreeMap::new(), false);
         for (id, state) in states.iter().filter(|(id, _)| *id.node_id != *self.settings.node.as_str()) {
-            let news = self.words.look(&self.settings.cluster_id, &self.speakers, id, state);
-            changed |= news != News::Nothing;
-            if let News::First(Some(key)) = news {
+            let key_events = self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
+            changed |= key_events != StateChange::Unchanged;
+            if let StateChange::First(Some(key)) = key_events {
                 tracing::warn!(node = %id.node_id, key, "unknown gossip key, possibly from a newer version");
             }
             known.insert(id.clone(), live.contains(id));
@@ -331,25 +331,25 @@ impl Gossip {
 
     /// A peer's registered address (not the gossiped one) and whether it is a director.
     fn peer(&self, id: &ChitchatId) -> Option<(SocketAddr, bool)> {
-        let speaker = PeerKey::called(&id.node_id, &self.speakers)?;
-        let facts = self.words.good(id).and_then(|view| view.facts.as_ref());
-        Some((speaker.addr, facts.is_some_and(|facts| facts.roles.has(Role::Director))))
+        let peer_key = PeerKey::by_name(&id.node_id, &self.peer_keys)?;
+        let facts = self.states.verified(id).and_then(|view| view.info.as_ref());
+        Some((peer_key.addr, facts.is_some_and(|facts| facts.roles.has(Role::Director))))
     }
 
     /// Announces the shutdown, so that peers need not wait for their failure detectors.
     async fn leave(mut self) -> Result<(), GossipError> {
         let interval = self.settings.interval;
         let goodbye = async move {
-            let mut entries = self.said.entries().clone();
+            let mut entries = self.local.entries().clone();
             entries.insert(keys::BYE.to_owned(), String::new());
-            self.say(entries).await;
-            self.tell_some();
+            self.publish_entries(entries).await;
+            self.push_to_peers();
             // Peers take the delta only after a round trip, for which one interval is enough. Their
             // next round repeats it.
-            tokio::time::sleep(interval.min(LEAVE / 2)).await;
+            tokio::time::sleep(interval.min(LEAVE_TIMEOUT / 2)).await;
             self.handle.shutdown().await
         };
-        match timeout(LEAVE, goodbye).await {
+        match timeout(LEAVE_TIMEOUT, goodbye).await {
             Ok(end) => end.map_err(|error| GossipError::Stopped(error.into())),
             // The process exits anyway, and failure detectors will notice.
             Err(_) => Ok(()),
@@ -359,13 +359,13 @@ impl Gossip {
 
 /// Chooses push recipients: directors first, because they eject servers and lead Raft, and
 /// round-robin within each group.
-fn first_hearers(peers: &BTreeMap<SocketAddr, bool>, turn: usize) -> Vec<SocketAddr> {
+fn push_targets(peers: &BTreeMap<SocketAddr, bool>, turn: usize) -> Vec<SocketAddr> {
     let rotated = |director: bool| {
         let group: Vec<SocketAddr> = peers.iter().filter(|(_, is)| **is == director).map(|(addr, _)| *addr).collect();
         let start = if group.is_empty() { 0 } else { turn % group.len() };
         group.clone().into_iter().cycle().skip(start).take(group.len())
     };
-    rotated(true).chain(rotated(false)).take(FIRST_HEARERS).collect()
+    rotated(true).chain(rotated(false)).take(PUSH_FANOUT).collect()
 }
 
 fn log_changes(before: &ClusterView, after: &ClusterView) {

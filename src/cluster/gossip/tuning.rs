@@ -17,7 +17,7 @@ const PHI: f64 = 6.0;
 /// Number of heartbeat intervals that the failure detector averages.
 const PHI_WINDOW: usize = 100;
 /// Longer gaps, in gossip intervals, are excluded from the average.
-const LONGEST_BEAT: u32 = 20;
+const MAX_HEARTBEAT_GAP: u32 = 20;
 
 /// This node's chitchat ID.
 pub(super) fn own_id(settings: &GossipSettings) -> ChitchatId {
@@ -25,8 +25,8 @@ pub(super) fn own_id(settings: &GossipSettings) -> ChitchatId {
 }
 
 /// Upper bound on how long chitchat keeps an incarnation after its last heartbeat.
-pub(super) fn kept(settings: &GossipSettings) -> Duration {
-    DEAD_INCARNATION_KEPT + settings.interval * (LONGEST_BEAT * PHI.ceil() as u32 + LONGEST_BEAT)
+pub(super) fn incarnation_retention(settings: &GossipSettings) -> Duration {
+    DEAD_INCARNATION_KEPT + settings.interval * (MAX_HEARTBEAT_GAP * PHI.ceil() as u32 + MAX_HEARTBEAT_GAP)
 }
 
 pub(super) fn config(settings: &GossipSettings) -> ChitchatConfig {
@@ -41,7 +41,7 @@ pub(super) fn config(settings: &GossipSettings) -> ChitchatConfig {
         failure_detector_config: FailureDetectorConfig::new(
             PHI,
             PHI_WINDOW,
-            settings.interval * LONGEST_BEAT,
+            settings.interval * MAX_HEARTBEAT_GAP,
             settings.interval,
             DEAD_INCARNATION_KEPT,
         ),

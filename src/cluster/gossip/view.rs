@@ -1,7 +1,7 @@
 //! The state that this node publishes, and its view of all nodes.
 
-pub use super::facts::{Facts, KeyInventory};
-use lvs_model::{shared::Shared, Condition, Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName, VipProbeReport, state::Target, verdict::{FoundUp, Numbering, Observation, ObserverReport, ObserverReports}};
+pub use super::node_info::{NodeInfo, KeyInventory};
+use lvs_model::{shared::Shared, Condition, Holding, DegradedGroups, NeighbourReport, NodeName, NodeNetwork, HoldBlockers, VipName, VipProbeReport, state::Target, verdict::{UpBitmap, TargetIndex, Observation, ObserverReport, ObserverReports}};
 use lvs_base::clock::BootInstant;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,20 +13,20 @@ use std::{
 /// reported explicitly.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeState {
-    pub facts: Facts,
+    pub info: NodeInfo,
     /// Health check results, including those for its own servers, except those in the bitmap.
     pub observations: BTreeMap<Target, Observation>,
     /// Servers that are up and need no further detail.
-    pub found_up: FoundUp,
+    pub up_bitmap: UpBitmap,
     /// On real servers, per VIP group: whether the VIP is on `lo` with ARP suppressed. `Err` gives
     /// the reason if not.
     pub in_place: BTreeMap<VipName, Result<(), String>>,
     /// On directors: ownership as reported by the guard.
     pub holding: BTreeMap<VipName, Holding>,
     /// On directors: why they cannot take groups that they do not hold.
-    pub obstacles: Obstacles,
+    pub hold_blockers: HoldBlockers,
     /// On directors: the groups for which they are degraded, and why.
-    pub less_fit: LessFitGroups,
+    pub degraded: DegradedGroups,
     /// On directors: groups that an administrator moved away, which they do not preempt for now.
     pub moved_off: BTreeSet<VipName>,
     /// Its interfaces and addresses, once known, truncated to the publishable size.
@@ -53,17 +53,17 @@ pub struct NodeView {
     /// start.
     pub returns: usize,
     /// `None` until its first state has arrived.
-    pub facts: Option<Facts>,
+    pub info: Option<NodeInfo>,
     /// Health check results. The same allocation is shared while they are unchanged.
     pub observations: Shared<BTreeMap<Target, Observation>>,
     /// Servers that are up and have no entry in `observations`.
-    pub found_up: Shared<FoundUp>,
+    pub up_bitmap: Shared<UpBitmap>,
     /// The index for decoding that bitmap, or `None` if this node does not have it.
-    pub numbering: Option<Arc<Numbering>>,
+    pub target_index: Option<Arc<TargetIndex>>,
     pub in_place: BTreeMap<VipName, Result<(), String>>,
     pub holding: BTreeMap<VipName, Holding>,
-    pub obstacles: Obstacles,
-    pub less_fit: LessFitGroups,
+    pub hold_blockers: HoldBlockers,
+    pub degraded: DegradedGroups,
     pub moved_off: BTreeSet<VipName>,
     pub network: Option<NodeNetwork>,
     pub neighbours: NeighbourReport,
@@ -72,7 +72,7 @@ pub struct NodeView {
     pub revision: u64,
     pub informed: bool,
     /// Its state exceeds the size limit, so the view is incomplete.
-    pub is_overgrown: bool,
+    pub is_oversized: bool,
 }
 
 /// The view of all nodes, including this one.
@@ -85,8 +85,8 @@ impl ClusterView {
     /// All nodes' health check results, as input for verdicts.
     pub fn observer_reports(&self) -> ObserverReports<'_> {
         let reports = self.nodes.iter().map(|(name, view)| {
-            let found_up = Some((view.numbering.as_deref(), &*view.found_up));
-            (name, ObserverReport { live: view.live, observations: &view.observations, found_up })
+            let up_bitmap = Some((view.target_index.as_deref(), &*view.up_bitmap));
+            (name, ObserverReport { live: view.live, observations: &view.observations, up_bitmap })
         });
         reports.collect()
     }
@@ -111,8 +111,8 @@ impl ClusterView {
     }
 
     /// Nodes that were once reachable and no longer are.
-    pub fn silent(&self) -> BTreeSet<NodeName> {
-        self.nodes.iter().filter(|(_, view)| !view.live && view.facts.is_some()).map(|(name, _)| name.clone()).collect()
+    pub fn unreachable(&self) -> BTreeSet<NodeName> {
+        self.nodes.iter().filter(|(_, view)| !view.live && view.info.is_some()).map(|(name, _)| name.clone()).collect()
     }
 
     /// Reachable nodes, including this one.
@@ -132,7 +132,7 @@ pub struct Incarnation {
 
 /// A busy node can be briefly unreachable too. IPVS syncs an active connection again after 4 s, so
 /// a shorter gap loses few connections.
-const LONG_SILENCE: Duration = Duration::from_secs(3);
+const LONG_GAP: Duration = Duration::from_secs(3);
 
 /// Above the member limit, so nodes are evicted only when names churn.
 const MAX_REMEMBERED: usize = 1000;
@@ -140,18 +140,18 @@ const MAX_REMEMBERED: usize = 1000;
 /// Builds the cluster view and keeps each node's last state for the life of the agent. chitchat
 /// forgets dead nodes after minutes.
 #[derive(Clone, Debug, Default)]
-pub struct Memory {
+pub struct ViewBuilder {
     nodes: BTreeMap<NodeName, NodeView>,
     /// Each node's latest incarnation seen alive. An earlier one that appears later is a stale
     /// copy.
     started: BTreeMap<NodeName, u64>,
     /// When each unreachable node became so.
-    silent_since: BTreeMap<NodeName, BootInstant>,
+    unreachable_since: BTreeMap<NodeName, BootInstant>,
     /// Time of the first view. Nodes not yet seen count as unreachable since then.
     began: Option<BootInstant>,
 }
 
-impl Memory {
+impl ViewBuilder {
     /// Merges chitchat's current incarnations and returns the view of all nodes.
     ///
     /// Among a node's incarnations a live one wins, even if the clock was set back before it
@@ -164,8 +164,8 @@ impl Memory {
                 continue;
             }
             let rank = |Incarnation { generation, view, .. }: &Incarnation| {
-                let spoke = view.facts.is_some();
-                (spoke && view.live, spoke, *generation)
+                let has_state = view.info.is_some();
+                (has_state && view.live, has_state, *generation)
             };
             match best.get(&incarnation.node) {
                 Some(other) if rank(other) >= rank(&incarnation) => {}
@@ -182,47 +182,47 @@ impl Memory {
             match self.nodes.get(&node) {
                 Some(known) => view.returns = known.returns,
                 None => {
-                    self.silent_since.insert(node.clone(), began);
+                    self.unreachable_since.insert(node.clone(), began);
                 }
             }
-            if view.live && view.facts.is_some() {
+            if view.live && view.info.is_some() {
                 self.started.insert(node.clone(), generation);
             }
-            if view.facts.is_some() || !self.nodes.contains_key(&node) {
+            if view.info.is_some() || !self.nodes.contains_key(&node) {
                 self.nodes.insert(node, view);
             }
         }
         self.count_returns(now);
-        self.forget();
+        self.evict();
         ClusterView { nodes: self.nodes.clone() }
     }
 
     fn count_returns(&mut self, now: BootInstant) {
         for (node, view) in &mut self.nodes {
             if !view.live {
-                self.silent_since.entry(node.clone()).or_insert(now);
-            } else if self.silent_since.remove(node).is_some_and(|since| now - since >= LONG_SILENCE) {
+                self.unreachable_since.entry(node.clone()).or_insert(now);
+            } else if self.unreachable_since.remove(node).is_some_and(|since| now - since >= LONG_GAP) {
                 view.returns += 1;
             }
         }
     }
 
-    fn forget(&mut self) {
+    fn evict(&mut self) {
         let excess = self.nodes.len().saturating_sub(MAX_REMEMBERED);
         let silent: Vec<NodeName> =
             self.nodes.iter().filter(|(_, view)| !view.live).map(|(n, _)| n.clone()).take(excess).collect();
         for node in silent {
             self.nodes.remove(&node);
             self.started.remove(&node);
-            self.silent_since.remove(&node);
+            self.unreachable_since.remove(&node);
         }
     }
 
     /// Drops all other nodes: they have left, or their names now belong to different nodes.
-    pub fn keep(&mut self, kept: impl Fn(&NodeName) -> bool) {
+    pub fn retain(&mut self, kept: impl Fn(&NodeName) -> bool) {
         self.nodes.retain(|node, _| kept(node));
         self.started.retain(|node, _| kept(node));
-        self.silent_since.retain(|node, _| kept(node));
+        self.unreachable_since.retain(|node, _| kept(node));
     }
 }
 
@@ -235,22 +235,22 @@ mod tests {
 
     fn heard(node: &str, generation: u64, live: bool, revision: u64) -> Incarnation {
         let roles = Roles::new([lvs_model::Role::Director]).unwrap();
-        let facts = Facts {
+        let facts = NodeInfo {
             roles,
             addr: "10.0.0.1:7400".parse().unwrap(),
             version: String::new(),
             kernel: Vec::new(),
-            holds: KeyInventory::default(),
+            key_inventory: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: false,
             build: Default::default(),
             replica: Default::default(),
         };
-        let view = NodeView { live, revision, facts: Some(facts), ..NodeView::default() };
+        let view = NodeView { live, revision, info: Some(facts), ..NodeView::default() };
         Incarnation { node: node.parse().unwrap(), generation, view }
     }
 
-    fn seen(view: &ClusterView) -> Vec<String> {
+    fn summary(view: &ClusterView) -> Vec<String> {
         view.nodes
             .iter()
             .map(|(name, view)| format!("{name} {} {}", if view.live { "live" } else { "silent" }, view.revision))
@@ -267,56 +267,56 @@ mod tests {
             // The clock was set back before the second start.
             (vec![heard("a", 9, false, 10), heard("a", 2, true, 20)], "a live 20"),
         ] {
-            assert_eq!(seen(&Memory::default().view(incarnations.into_iter(), START)), [expected]);
+            assert_eq!(summary(&ViewBuilder::default().view(incarnations.into_iter(), START)), [expected]);
         }
     }
 
     #[test]
     fn stale_incarnation_is_ignored() {
-        let mut memory = Memory::default();
-        assert_eq!(seen(&memory.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
-        assert_eq!(seen(&memory.view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)), ["a silent 20"]);
+        let mut builder = ViewBuilder::default();
+        assert_eq!(summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
+        assert_eq!(summary(&builder.view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)), ["a silent 20"]);
         // A different node with the same name may start at any number.
-        memory.keep(|_| false);
-        assert_eq!(seen(&memory.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
+        builder.retain(|_| false);
+        assert_eq!(summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
     }
 
     #[test]
     fn last_state_outlives_chitchat() {
-        let mut memory = Memory::default();
-        memory.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
-        assert_eq!(seen(&memory.view([heard("b", 1, true, 6)].into_iter(), START)), ["a silent 10", "b live 6"]);
+        let mut builder = ViewBuilder::default();
+        builder.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
+        assert_eq!(summary(&builder.view([heard("b", 1, true, 6)].into_iter(), START)), ["a silent 10", "b live 6"]);
     }
 
     #[test]
     fn restarted_node_keeps_state_until_it_publishes() {
-        let mute = |generation| {
+        let unpublished = |generation| {
             let mut incarnation = heard("a", generation, true, 0);
-            incarnation.view.facts = None;
+            incarnation.view.info = None;
             incarnation
         };
-        let mut memory = Memory::default();
-        assert_eq!(seen(&memory.view([mute(1)].into_iter(), START)), ["a live 0"]);
-        assert_eq!(seen(&memory.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
-        assert_eq!(seen(&memory.view([heard("a", 1, false, 10), mute(2)].into_iter(), START)), ["a silent 10"]);
+        let mut builder = ViewBuilder::default();
+        assert_eq!(summary(&builder.view([unpublished(1)].into_iter(), START)), ["a live 0"]);
+        assert_eq!(summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
+        assert_eq!(summary(&builder.view([heard("a", 1, false, 10), unpublished(2)].into_iter(), START)), ["a silent 10"]);
         // chitchat has forgotten the old one by now.
-        assert_eq!(seen(&memory.view([mute(2)].into_iter(), START)), ["a silent 10"]);
-        assert_eq!(seen(&memory.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
+        assert_eq!(summary(&builder.view([unpublished(2)].into_iter(), START)), ["a silent 10"]);
+        assert_eq!(summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
     }
 
     #[test]
     fn unreachable_nodes_are_evicted_first() {
-        let mut memory = Memory::default();
-        memory.view((0..MAX_REMEMBERED).map(|i| heard(&format!("n{i:05}"), 1, true, 0)), START);
-        let view = memory.view((0..10).map(|i| heard(&format!("a{i}"), 1, true, 0)), START);
+        let mut builder = ViewBuilder::default();
+        builder.view((0..MAX_REMEMBERED).map(|i| heard(&format!("n{i:05}"), 1, true, 0)), START);
+        let view = builder.view((0..10).map(|i| heard(&format!("a{i}"), 1, true, 0)), START);
         assert_eq!((view.nodes.len(), view.live().len()), (MAX_REMEMBERED, 10));
     }
 
     #[test]
     fn only_a_long_gap_counts_as_a_return() {
-        let (mut memory, a) = (Memory::default(), "a".parse::<NodeName>().unwrap());
+        let (mut builder, a) = (ViewBuilder::default(), "a".parse::<NodeName>().unwrap());
         let mut returns = |live, generation, after_ms| {
-            let view = memory.view([heard("a", generation, live, 1)].into_iter(), START + Duration::from_millis(after_ms));
+            let view = builder.view([heard("a", generation, live, 1)].into_iter(), START + Duration::from_millis(after_ms));
             view.nodes[&a].returns
         };
         assert_eq!([returns(true, 1, 0), returns(true, 1, 9000)], [0, 0], "never unreachable");
@@ -327,10 +327,10 @@ mod tests {
 
     #[test]
     fn late_first_contact_counts_as_a_return() {
-        let mut memory = Memory::default();
+        let mut builder = ViewBuilder::default();
         let mut returns = |nodes: &[&str], after_ms| -> Vec<usize> {
             let heard = nodes.iter().map(|node| heard(node, 1, true, 1));
-            memory.view(heard, START + Duration::from_millis(after_ms)).nodes.values().map(|node| node.returns).collect()
+            builder.view(heard, START + Duration::from_millis(after_ms)).nodes.values().map(|node| node.returns).collect()
         };
         assert_eq!(returns(&["a"], 0), [0]);
         assert_eq!(returns(&["a", "b"], 2999), [0, 0]);

@@ -8,7 +8,7 @@
 
 pub mod craft;
 
-use super::{keys::MAX_VALUE_BYTES, refusal::Refusal};
+use super::{keys::MAX_VALUE_BYTES, invalid::Invalid};
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
 use std::collections::BTreeSet;
 
@@ -44,14 +44,14 @@ pub struct Message {
     /// Present only in a SYN.
     pub cluster_id: Option<String>,
     /// The versions that the sender has of each node.
-    pub digest: Vec<Mention>,
+    pub digest: Vec<DigestEntry>,
     /// The changes that it sends.
-    pub delta: Vec<Part>,
+    pub delta: Vec<NodeDelta>,
 }
 
 /// The sender's knowledge of one incarnation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mention {
+pub struct DigestEntry {
     pub id: ChitchatId,
     pub heartbeat: u64,
     /// Tombstones up to this version have been collected.
@@ -62,7 +62,7 @@ pub struct Mention {
 
 /// Changes of one incarnation, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Part {
+pub struct NodeDelta {
     pub id: ChitchatId,
     /// Tombstones up to this version have been collected.
     pub last_gc_version: u64,
@@ -82,10 +82,10 @@ impl Message {
     ///
     /// # Errors
     /// A correct chitchat would not have written it.
-    pub fn read(mut bytes: &[u8]) -> Result<Self, Refusal> {
+    pub fn read(mut bytes: &[u8]) -> Result<Self, Invalid> {
         let bytes = &mut bytes;
         if get::<[u8; 3]>(bytes)? != PREFIX {
-            return Err(Refusal::Layout);
+            return Err(Invalid::Malformed);
         }
         let mut message = Self { kind: get(bytes)?, cluster_id: None, digest: Vec::new(), delta: Vec::new() };
         match message.kind {
@@ -95,24 +95,24 @@ impl Message {
             }
             SYN_ACK => {
                 message.digest = digest(bytes)?;
-                message.delta = parts(&unpack(bytes)?)?;
+                message.delta = node_deltas(&decompress(bytes)?)?;
             }
-            ACK => message.delta = parts(&unpack(bytes)?)?,
+            ACK => message.delta = node_deltas(&decompress(bytes)?)?,
             BAD_CLUSTER => {}
-            _ => return Err(Refusal::Layout),
+            _ => return Err(Invalid::Malformed),
         }
-        if bytes.is_empty() { Ok(message) } else { Err(Refusal::Layout) }
+        if bytes.is_empty() { Ok(message) } else { Err(Invalid::Malformed) }
     }
 
-    pub fn is_question(&self) -> bool {
+    pub fn is_syn(&self) -> bool {
         self.kind == SYN
     }
 
-    pub fn is_answer(&self) -> bool {
+    pub fn is_syn_ack(&self) -> bool {
         self.kind == SYN_ACK
     }
 
-    pub fn is_last(&self) -> bool {
+    pub fn is_ack(&self) -> bool {
         self.kind == ACK
     }
 
@@ -120,16 +120,16 @@ impl Message {
     ///
     /// # Errors
     /// A string is not UTF-8.
-    pub fn write(&self) -> Result<ChitchatMessage, Refusal> {
-        ChitchatMessage::deserialize(&mut &self.to_bytes()?[..]).map_err(|_| Refusal::Layout)
+    pub fn write(&self) -> Result<ChitchatMessage, Invalid> {
+        ChitchatMessage::deserialize(&mut &self.to_bytes()?[..]).map_err(|_| Invalid::Malformed)
     }
 
-    fn to_bytes(&self) -> Result<Vec<u8>, Refusal> {
+    fn to_bytes(&self) -> Result<Vec<u8>, Invalid> {
         let mut bytes = PREFIX.to_vec();
         bytes.push(self.kind);
         if [SYN, SYN_ACK].contains(&self.kind) {
-            u16::try_from(self.digest.len()).map_err(|_| Refusal::Layout)?.serialize(&mut bytes);
-            for Mention { id, heartbeat, last_gc_version, max_version } in &self.digest {
+            u16::try_from(self.digest.len()).map_err(|_| Invalid::Malformed)?.serialize(&mut bytes);
+            for DigestEntry { id, heartbeat, last_gc_version, max_version } in &self.digest {
                 id.serialize(&mut bytes);
                 [heartbeat, last_gc_version, max_version].into_iter().for_each(|number| number.serialize(&mut bytes));
             }
@@ -145,11 +145,11 @@ impl Message {
 
     fn write_delta(&self, bytes: &mut Vec<u8>) {
         let mut items = Vec::new();
-        for part in &self.delta {
+        for node_delta in &self.delta {
             items.push(NODE);
-            part.id.serialize(&mut items);
-            [part.last_gc_version, part.from_version].into_iter().for_each(|number| number.serialize(&mut items));
-            items.extend_from_slice(&part.changes);
+            node_delta.id.serialize(&mut items);
+            [node_delta.last_gc_version, node_delta.from_version].into_iter().for_each(|number| number.serialize(&mut items));
+            items.extend_from_slice(&node_delta.changes);
         }
         for block in items.chunks(BLOCK_BYTES) {
             bytes.push(PLAIN);
@@ -160,101 +160,101 @@ impl Message {
     }
 }
 
-fn get<T: Deserializable>(bytes: &mut &[u8]) -> Result<T, Refusal> {
-    T::deserialize(bytes).map_err(|_| Refusal::Layout)
+fn get<T: Deserializable>(bytes: &mut &[u8]) -> Result<T, Invalid> {
+    T::deserialize(bytes).map_err(|_| Invalid::Malformed)
 }
 
-fn number(bytes: &mut &[u8]) -> Result<u64, Refusal> {
+fn number(bytes: &mut &[u8]) -> Result<u64, Invalid> {
     let number = get(bytes)?;
-    if number > MAX_NUMBER { Err(Refusal::Number) } else { Ok(number) }
+    if number > MAX_NUMBER { Err(Invalid::OutOfRange) } else { Ok(number) }
 }
 
-fn take<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Refusal> {
+fn take<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Invalid> {
     let length = usize::from(get::<u16>(bytes)?);
-    let (taken, rest) = bytes.split_at_checked(length).ok_or(Refusal::Layout)?;
+    let (taken, rest) = bytes.split_at_checked(length).ok_or(Invalid::Malformed)?;
     *bytes = rest;
     Ok(taken)
 }
 
-fn digest(bytes: &mut &[u8]) -> Result<Vec<Mention>, Refusal> {
-    let (mut mentions, mut seen) = (Vec::new(), BTreeSet::new());
+fn digest(bytes: &mut &[u8]) -> Result<Vec<DigestEntry>, Invalid> {
+    let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
     for _ in 0..get::<u16>(bytes)? {
         let id: ChitchatId = get(bytes)?;
         if !seen.insert(id.clone()) {
-            return Err(Refusal::Twice);
+            return Err(Invalid::DuplicateNode);
         }
         let [heartbeat, last_gc_version, max_version] = [number(bytes)?, number(bytes)?, number(bytes)?];
-        mentions.push(Mention { id, heartbeat, last_gc_version, max_version });
+        entries.push(DigestEntry { id, heartbeat, last_gc_version, max_version });
     }
-    Ok(mentions)
+    Ok(entries)
 }
 
-fn unpack(bytes: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
+fn decompress(bytes: &mut &[u8]) -> Result<Vec<u8>, Invalid> {
     let (mut items, mut block) = (Vec::new(), vec![0; BLOCK_BYTES]);
     for _ in 0..=MAX_BLOCKS {
         match get::<u8>(bytes)? {
             END => return Ok(items),
             COMPRESSED => {
                 let packed = take(bytes)?;
-                let length = zstd::bulk::decompress_to_buffer(packed, &mut block[..]).map_err(|_| Refusal::Packing)?;
+                let length = zstd::bulk::decompress_to_buffer(packed, &mut block[..]).map_err(|_| Invalid::Compression)?;
                 items.extend_from_slice(&block[..length]);
             }
             PLAIN => match take(bytes)? {
                 plain if plain.len() <= BLOCK_BYTES => items.extend_from_slice(plain),
-                _ => return Err(Refusal::Packing),
+                _ => return Err(Invalid::Compression),
             },
-            _ => return Err(Refusal::Layout),
+            _ => return Err(Invalid::Malformed),
         }
     }
-    Err(Refusal::Packing)
+    Err(Invalid::Compression)
 }
 
-fn parts(mut items: &[u8]) -> Result<Vec<Part>, Refusal> {
+fn node_deltas(mut items: &[u8]) -> Result<Vec<NodeDelta>, Invalid> {
     let items = &mut items;
-    let (mut parts, mut seen) = (Vec::<Part>::new(), BTreeSet::new());
+    let (mut node_deltas, mut seen) = (Vec::<NodeDelta>::new(), BTreeSet::new());
     while !items.is_empty() {
-        let begun = *items;
+        let item_start = *items;
         match get::<u8>(items)? {
             NODE => {
                 let id: ChitchatId = get(items)?;
                 if !seen.insert(id.clone()) {
-                    return Err(Refusal::Twice);
+                    return Err(Invalid::DuplicateNode);
                 }
                 let [last_gc_version, from_version] = [number(items)?, number(items)?];
                 let (max_version, count, changes, closed) = Default::default();
-                parts.push(Part { id, last_gc_version, from_version, max_version, count, changes, closed });
+                node_deltas.push(NodeDelta { id, last_gc_version, from_version, max_version, count, changes, closed });
             }
             KEY_VALUE => {
                 let (key, value) = (take(items)?, take(items)?);
                 // Keys must be ASCII, because chitchat slices them after the first byte.
                 if !key.is_ascii() || key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
-                    return Err(Refusal::Text);
+                    return Err(Invalid::BadEntry);
                 }
                 let version = number(items)?;
                 if !STATUSES.contains(&get(items)?) {
-                    return Err(Refusal::Layout);
+                    return Err(Invalid::Malformed);
                 }
-                let part = parts.last_mut().filter(|part| !part.closed).ok_or(Refusal::Order)?;
-                part.add(version, &begun[..begun.len() - items.len()])?;
+                let node_delta = node_deltas.last_mut().filter(|node_delta| !node_delta.closed).ok_or(Invalid::OutOfOrder)?;
+                node_delta.add(version, &item_start[..item_start.len() - items.len()])?;
             }
             SET_MAX_VERSION => {
                 let version = number(items)?;
                 // Valid only as the sole item of a node's delta.
-                let part = parts.last_mut().filter(|part| part.count == 0).ok_or(Refusal::Order)?;
-                part.add(version, &begun[..begun.len() - items.len()])?;
-                part.closed = true;
+                let node_delta = node_deltas.last_mut().filter(|node_delta| node_delta.count == 0).ok_or(Invalid::OutOfOrder)?;
+                node_delta.add(version, &item_start[..item_start.len() - items.len()])?;
+                node_delta.closed = true;
             }
-            _ => return Err(Refusal::Layout),
+            _ => return Err(Invalid::Malformed),
         }
     }
-    Ok(parts)
+    Ok(node_deltas)
 }
 
-impl Part {
+impl NodeDelta {
     /// Appends a change. Versions must increase, starting above `from_version`.
-    fn add(&mut self, version: u64, change: &[u8]) -> Result<(), Refusal> {
+    fn add(&mut self, version: u64, change: &[u8]) -> Result<(), Invalid> {
         if version <= self.max_version.max(self.from_version) {
-            return Err(Refusal::Order);
+            return Err(Invalid::OutOfOrder);
         }
         self.max_version = version;
         self.count += 1;

@@ -1,12 +1,12 @@
 //! Keeps this node's registered address and zone in sync with `agent.toml`.
 
 use super::{
-    clone_task::{CloneError, refuse_running_clone, remember_address},
+    clone_check::{CloneError, refuse_running_clone, remember_address},
     join_settings::{gossip_seeds, join_settings},
-    join_task::{JoinSettings, join},
-    locate_task::Locator,
+    join::{JoinSettings, join},
+    locate::Locator,
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::Repeats};
+use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles};
 use lvs_model::{config::AgentConfig, NodeRecord, state::{Command, Joining}};
 use crate::raft::RaftNode;
 use std::{
@@ -25,12 +25,12 @@ use tokio_util::sync::CancellationToken;
 /// Delay between attempts; the cluster may lack a quorum.
 const RETRY: Duration = Duration::from_secs(5);
 /// Timeout per attempt.
-const ATTEMPT: Duration = Duration::from_secs(20);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval between a moved node's searches for the other members.
-const LOCATE_EVERY: Duration = Duration::from_secs(1);
+const LOCATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a moved node watches its old IP. An original that was down while its clone started
 /// regains its place within this time. After it, the machine at the old address is the stale one.
-const WATCH_FORMER: Duration = Duration::from_secs(3600);
+const OLD_ADDRESS_WATCH: Duration = Duration::from_secs(3600);
 
 /// Runs until `shutdown`.
 ///
@@ -61,7 +61,7 @@ impl AddressUpdate {
         }
         // Cancel-safe: only the watch can finish, and it ends the task.
         tokio::select! {
-            error = self.watch(former) => Err(error),
+            error = self.watch_for_original(former) => Err(error),
             _ = async { tokio::join!(self.locate(), self.register()) } => Ok(()),
         }
     }
@@ -70,8 +70,8 @@ impl AddressUpdate {
         self.raft.state().borrow().node_by_id(self.raft.id()).cloned()
     }
 
-    async fn watch(&self, former: Option<SocketAddr>) -> CloneError {
-        let until = Instant::now() + WATCH_FORMER;
+    async fn watch_for_original(&self, former: Option<SocketAddr>) -> CloneError {
+        let until = Instant::now() + OLD_ADDRESS_WATCH;
         while let Some(former) = former.filter(|_| Instant::now() < until) {
             sleep(RETRY).await;
             if let Err(error) = refuse_running_clone(&self.config, &self.raft, former).await {
@@ -101,14 +101,14 @@ impl AddressUpdate {
                     self.displaced.notify_one();
                 }
             }
-            sleep(LOCATE_EVERY).await;
+            sleep(LOCATE_INTERVAL).await;
         }
     }
 
     async fn register(&self) {
         let (config, mut state, id) = (&self.config, self.raft.state(), self.raft.id());
         let differs = |record: &NodeRecord| record.zone != config.zone || record.addr != config.address;
-        let (mut lines, mut failures) = (Repeats::default(), 0_u32);
+        let (mut log_throttle, mut failures) = (LogThrottles::default(), 0_u32);
         loop {
             if self.record().is_none_or(|record| !differs(&record)) {
                 failures = 0;
@@ -121,13 +121,13 @@ impl AddressUpdate {
                     Ok(_) = state.wait_for(|state| state.node_by_id(id).is_some_and(differs)) => {}
                 }
             }
-            if lines.due(&(), "telling", BootClock.now()).is_some() {
+            if log_throttle.due(&(), "telling", BootClock.now()).is_some() {
                 tracing::info!(node = %config.node, address = %config.address, zone = ?config.zone, "registering the new address or zone from agent.toml");
             }
             let addr = self.parking_address().filter(|_| failures % 3 == 2).unwrap_or(config.address);
-            let told = timeout(ATTEMPT, self.tell(addr)).await.unwrap_or_else(|_| Err("timed out".to_owned()));
-            failures = if told.is_ok() { 0 } else { failures.wrapping_add(1) };
-            if let Some((why, times)) = told.err().and_then(|why| lines.due(&(), &why, BootClock.now()).map(|times| (why, times)))
+            let result = timeout(ATTEMPT_TIMEOUT, self.register_address(addr)).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+            failures = if result.is_ok() { 0 } else { failures.wrapping_add(1) };
+            if let Some((why, times)) = result.err().and_then(|why| log_throttle.due(&(), &why, BootClock.now()).map(|times| (why, times)))
             {
                 tracing::warn!(why, times, "the new address or zone is not registered yet");
             }
@@ -149,7 +149,7 @@ impl AddressUpdate {
     }
 
     /// Proposes the change if a leader is reachable, and otherwise asks any member to forward it.
-    async fn tell(&self, addr: SocketAddr) -> Result<(), String> {
+    async fn register_address(&self, addr: SocketAddr) -> Result<(), String> {
         let Self { config, raft, .. } = self;
         let NodeRecord { name, roles, key, .. } = self.record().ok_or("this node is no longer a member")?;
         let state = raft.state().borrow().clone();
@@ -171,6 +171,6 @@ impl AddressUpdate {
         }
         let roles = self.record().ok_or("this node is no longer a member")?.roles;
         let joining = Joining { name, roles, addr, zone: config.zone.clone(), key, keeps_id: true, token: None };
-        raft.propose(Command::NodeJoined(joining), ATTEMPT).await.map(drop).map_err(|error| with_sources(&error))
+        raft.propose(Command::NodeJoined(joining), ATTEMPT_TIMEOUT).await.map(drop).map_err(|error| with_sources(&error))
     }
 }

@@ -7,7 +7,7 @@ use crate::rpc::is_plausible;
 
 /// Maximum age of a signed request, including clock skew. It bounds how long a forwarding member
 /// could replay it.
-const SIGNED_WITHIN_S: u64 = 3600;
+const MAX_REQUEST_AGE_S: u64 = 3600;
 
 pub struct AdmissionInput<'a> {
     /// The state, including all committed entries.
@@ -16,7 +16,7 @@ pub struct AdmissionInput<'a> {
     /// The requester's certificate, if it presented one directly to this node.
     pub certificate: Option<&'a Certificate>,
     /// Tests whether a member is reachable.
-    pub is_heard: &'a dyn Fn(&NodeRecord) -> bool,
+    pub is_reachable: &'a dyn Fn(&NodeRecord) -> bool,
     /// Tests whether a member was admitted recently and has not been seen yet.
     pub is_awaited: &'a dyn Fn(&NodeRecord) -> bool,
     pub now_unix_s: u64,
@@ -26,7 +26,7 @@ pub struct AdmissionInput<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Admission {
     /// It is already a member with this ID, and nothing has changed.
-    Is(NodeId),
+    AlreadyMember(NodeId),
     /// It becomes a member once this change is committed.
     Commit(Command),
 }
@@ -34,16 +34,16 @@ pub enum Admission {
 /// Decides a join request.
 pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     let request = asked.join.request();
-    check_form(asked, request)?;
-    if asked.state.security.is_foreign() {
+    check_request(asked, request)?;
+    if asked.state.security.uses_external_ca() {
         check_certificate(asked.certificate, request)?;
     }
-    if asked.state.security.barred.has(&request.name) {
+    if asked.state.security.barred.contains(&request.name) {
         return Err(JoinRefusal::Refused(CommandRefusal::Barred(request.name.clone())));
     }
-    let namesake = asked.state.nodes.get(&request.name);
+    let same_name = asked.state.nodes.get(&request.name);
     let returning = match &request.known {
-        Some((_, id)) => Some(returning(namesake, request, *id)?),
+        Some((_, id)) => Some(returning(same_name, request, *id)?),
         None => None,
     };
     // Only the key proves identity, not the address, and two live nodes cannot share it. A
@@ -51,19 +51,19 @@ pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     // key or machine.
     let is_another = |record: &NodeRecord| record.key != request.key || record.addr != request.addr;
     let is_taken = |record: &&NodeRecord| {
-        ((asked.is_heard)(record) && (is_another(record) || request.known.is_none()))
+        ((asked.is_reachable)(record) && (is_another(record) || request.known.is_none()))
             || ((asked.is_awaited)(record) && is_another(record))
     };
-    if let Some(record) = namesake.filter(is_taken) {
+    if let Some(record) = same_name.filter(is_taken) {
         return Err(JoinRefusal::NameTaken { name: record.name.clone(), addr: record.addr });
     }
     let copied = |record: &&NodeRecord| record.key == request.key && record.name != request.name;
     if let Some(NodeRecord { name, addr, .. }) = asked.state.nodes.values().find(copied) {
         return Err(JoinRefusal::KeyTaken { name: name.clone(), addr: *addr });
     }
-    let (roles, token) = entitled(asked, request, namesake)?;
-    if let Some(record) = returning.filter(|record| is_as_it_says(record, request, &roles)) {
-        return Ok(Admission::Is(record.id));
+    let (roles, token) = authorise(asked, request, same_name)?;
+    if let Some(record) = returning.filter(|record| is_unchanged(record, request, &roles)) {
+        return Ok(Admission::AlreadyMember(record.id));
     }
     let JoinRequest { name, addr, zone, key, .. } = request.clone();
     let joining = Joining { name, roles, addr, zone, key, keeps_id: returning.is_some(), token };
@@ -72,12 +72,12 @@ pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     Ok(Admission::Commit(Command::NodeJoined(joining)))
 }
 
-fn is_as_it_says(record: &NodeRecord, request: &JoinRequest, roles: &Roles) -> bool {
+fn is_unchanged(record: &NodeRecord, request: &JoinRequest, roles: &Roles) -> bool {
     record.addr == request.addr && record.zone == request.zone && record.roles == *roles
 }
 
 /// Checks that do not depend on the sender.
-fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
+fn check_request(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
     let AdmissionInput { state, now_unix_s, .. } = asked;
     if !is_plausible(request.addr) {
         return Err(JoinRefusal::Address(request.addr));
@@ -89,12 +89,12 @@ fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), J
     let authorities = &state.security.authorities;
     let is_ours = match &request.authority {
         Some(authority) => authorities.trusted.contains_key(authority),
-        None => state.security.is_foreign(),
+        None => state.security.uses_external_ca(),
     };
     if !is_ours {
         return Err(JoinRefusal::OtherAuthority);
     }
-    if now_unix_s.abs_diff(request.at_unix_s) > SIGNED_WITHIN_S {
+    if now_unix_s.abs_diff(request.at_unix_s) > MAX_REQUEST_AGE_S {
         let s = i128::from(*now_unix_s) - i128::from(request.at_unix_s);
         return Err(JoinRefusal::Clock { s: i64::try_from(s).unwrap_or(i64::MIN) });
     }
@@ -106,23 +106,23 @@ fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), J
 
 /// Finds the member whose log the node has. It must have that member's key too; a log without the
 /// key is a copy.
-fn returning<'a>(namesake: Option<&'a NodeRecord>, request: &JoinRequest, id: NodeId) -> Result<&'a NodeRecord, JoinRefusal> {
-    let record = namesake.filter(|record| record.id == id).ok_or(JoinRefusal::Forgotten { id })?;
+fn returning<'a>(same_name: Option<&'a NodeRecord>, request: &JoinRequest, id: NodeId) -> Result<&'a NodeRecord, JoinRefusal> {
+    let record = same_name.filter(|record| record.id == id).ok_or(JoinRefusal::Forgotten { id })?;
     if record.key == request.key { Ok(record) } else { Err(JoinRefusal::OtherKey { id }) }
 }
 
 /// Authorises the node by its membership, its external certificate or its token. Returns the roles
 /// that it gets.
-fn entitled(
+fn authorise(
     asked: &AdmissionInput<'_>,
     request: &JoinRequest,
-    namesake: Option<&NodeRecord>,
+    same_name: Option<&NodeRecord>,
 ) -> Result<(Roles, Option<TokenUse>), JoinRefusal> {
-    if asked.state.security.is_foreign() {
+    if asked.state.security.uses_external_ca() {
         // The certificate has been checked to cover the roles, which replace any earlier ones.
         return Ok((request.roles.clone(), None));
     }
-    match namesake.filter(|record| record.key == request.key) {
+    match same_name.filter(|record| record.key == request.key) {
         // A member that rejoins (empty disk or lost response) needs no token and gains no roles.
         Some(record) => {
             check_roles(record, request)?;
@@ -147,7 +147,7 @@ fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<Toke
     let security = &asked.state.security;
     let token = security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
     // Verify first, so that only the token's holder learns whether it is still valid.
-    if !asked.join.is_by(&token.key) {
+    if !asked.join.is_signed_by(&token.key) {
         return Err(JoinRefusal::ForgedToken(id));
     }
     let token = TokenUse { id, at_unix_s: asked.now_unix_s };

@@ -71,7 +71,7 @@ impl Backup {
         let stored = Stored {
             made_by: made_by.clone(),
             made_unix_s,
-            position: LogPosition::of(applied),
+            position: LogPosition::from_applied(applied),
             snapshot: applied.encode()?,
             authority_keys: authorities.iter().map(Authority::pkcs8).collect(),
         };
@@ -97,7 +97,7 @@ impl Backup {
         let newer = |error: &dyn std::error::Error| BackupError::Newer(error.to_string());
         let Stored { made_by, made_unix_s, position, snapshot, authority_keys } =
             codec::decode(body, MAX_BACKUP_BYTES).map_err(|error| newer(&error))?;
-        let state = decode_state(&snapshot).map_err(|error| newer(&error))?.restored();
+        let state = decode_state(&snapshot).map_err(|error| newer(&error))?.deduplicated();
         let with_key = |certificate: &Vec<u8>| authority_keys.iter().find_map(|key| Authority::from_parts(certificate, key).ok());
         let authorities = state.security.authorities.trusted.values().filter_map(with_key).collect();
         Ok(Self { made_by, made_unix_s, position, state, authorities })
@@ -111,7 +111,7 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     fn backup() -> (ClusterState, Vec<u8>) {
-        let (mut state, authority) = (cluster(), Authority::make("c", Duration::from_secs(1_800_000_000)));
+        let (mut state, authority) = (cluster(), Authority::generate("c", Duration::from_secs(1_800_000_000)));
         state.security.authorities.trusted.insert(authority.fingerprint(), authority.certificate().to_vec());
         let mut applied = AppliedState::default();
         applied.state = Arc::new(state.clone());

@@ -1,15 +1,15 @@
 //! Builds join settings and seed lists from agent.toml.
 
-use super::{join_task::JoinSettings, renewal_task};
+use super::{join::JoinSettings, renewal_task};
 use lvs_base::build_info;
 use lvs_model::{config::AgentConfig, NodeName, state::ClusterState};
 use lvs_transport::{tls::Credentials, token::JoinToken};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 /// Loads the credentials from `[tls]` in agent.toml, if set, and checks that they are this node's.
-pub fn external(config: &AgentConfig) -> Result<Option<Credentials>, String> {
+pub fn external_credentials(config: &AgentConfig) -> Result<Option<Credentials>, String> {
     let credentials = config.tls.as_ref().map(|tls| {
-        let (presented, trust) = renewal_task::external(config, tls, Some(&config.roles))?;
+        let (presented, trust) = renewal_task::load_external(config, tls, Some(&config.roles))?;
         Credentials::new(presented, trust).map_err(|error| error.to_string())
     });
     credentials.transpose()
@@ -24,7 +24,7 @@ pub fn join_settings(config: &AgentConfig, token: Option<JoinToken>) -> Result<J
         zone: config.zone.clone(),
         version: build_info::version().to_owned(),
         token,
-        external: external(config)?,
+        external: external_credentials(config)?,
         timing: None,
     })
 }

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, KeyInventory> {
     let live = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     live.map(|(name, node)| {
-        let holds = node.facts.as_ref().map(|facts| facts.holds.clone()).unwrap_or_default();
-        let gossip::KeyInventory { keys, authorities, issuer, signs, .. } = holds;
+        let reported = node.info.as_ref().map(|facts| facts.key_inventory.clone()).unwrap_or_default();
+        let gossip::KeyInventory { keys, authorities, issuer, signs, .. } = reported;
         (name.clone(), KeyInventory { keys, authorities, issuer, signs })
     })
     .collect()

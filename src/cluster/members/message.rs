@@ -2,14 +2,14 @@
 
 use super::request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin};
 use lvs_model::{Fingerprint, NodeId};
-use crate::rpc::{Ask, Topic};
+use crate::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
-impl Ask for SignedJoin {
-    const TOPIC: Topic = Topic::Join;
-    type Answer = Result<JoinAccepted, JoinRefusal>;
+impl Rpc for SignedJoin {
+    const TOPIC: Method = Method::Join;
+    type Response = Result<JoinAccepted, JoinRefusal>;
 }
 
 /// Asks a director to sign a certificate.
@@ -19,20 +19,20 @@ pub struct CertifyRequest {
     pub csr: Vec<u8>,
 }
 
-impl Ask for CertifyRequest {
-    const TOPIC: Topic = Topic::Certify;
+impl Rpc for CertifyRequest {
+    const TOPIC: Method = Method::Certify;
     /// The certificate (DER), followed by the CA's.
-    type Answer = Result<Vec<Vec<u8>>, CertifyRefusal>;
+    type Response = Result<Vec<Vec<u8>>, CertifyRefusal>;
 }
 
 /// Asks another director for this CA's private key.
 #[derive(Serialize, Deserialize)]
-pub struct AuthorityKeyOf(pub Fingerprint);
+pub struct FetchAuthorityKey(pub Fingerprint);
 
-impl Ask for AuthorityKeyOf {
-    const TOPIC: Topic = Topic::AuthorityKey;
+impl Rpc for FetchAuthorityKey {
+    const TOPIC: Method = Method::AuthorityKey;
     /// PKCS#8.
-    type Answer = Zeroizing<Vec<u8>>;
+    type Response = Zeroizing<Vec<u8>>;
 }
 
 /// Announces a member's address and requests the receiver's.
@@ -42,14 +42,14 @@ pub struct Locate {
     pub addr: SocketAddr,
 }
 
-impl Ask for Locate {
-    const TOPIC: Topic = Topic::Locate;
-    type Answer = Located;
+impl Rpc for Locate {
+    const TOPIC: Method = Method::Locate;
+    type Response = LocateResponse;
 }
 
 /// The response to [`Locate`].
 #[derive(Serialize, Deserialize)]
-pub struct Located {
+pub struct LocateResponse {
     pub node: NodeId,
     /// The responder's address, from its agent.toml.
     pub addr: SocketAddr,

@@ -6,23 +6,23 @@ use crate::raft::Liveness;
 use std::{collections::BTreeMap, time::Duration};
 
 /// For this long, another node that claims the name is rejected.
-const ARRIVING: Duration = Duration::from_secs(30);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Admission times by node name.
 #[derive(Debug, Default)]
 pub struct RecentAdmissions(BTreeMap<NodeName, BootInstant>);
 
 impl RecentAdmissions {
-    pub fn note(&mut self, name: &NodeName, now: BootInstant) {
-        self.0.retain(|_, at| now.saturating_since(*at) < ARRIVING);
+    pub fn record(&mut self, name: &NodeName, now: BootInstant) {
+        self.0.retain(|_, at| now.saturating_since(*at) < GRACE_PERIOD);
         self.0.insert(name.clone(), now);
     }
 
     /// True if the node was admitted recently and has not come up and failed since.
-    pub fn has(&self, name: &NodeName, liveness: &Liveness, now: BootInstant) -> bool {
+    pub fn contains(&self, name: &NodeName, liveness: &Liveness, now: BootInstant) -> bool {
         let Some(at) = self.0.get(name) else { return false };
-        let is_gone = liveness.fell_silent(name).is_some_and(|since| since > *at);
-        now.saturating_since(*at) < ARRIVING && !is_gone
+        let is_gone = liveness.lost_at(name).is_some_and(|since| since > *at);
+        now.saturating_since(*at) < GRACE_PERIOD && !is_gone
     }
 }
 
@@ -36,19 +36,19 @@ mod tests {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let name: NodeName = "a".parse().unwrap();
         let (mut recent_admissions, mut liveness) = (RecentAdmissions::default(), Liveness::default());
-        let look = |liveness: &mut Liveness, live: bool, seconds| {
+        let observe = |liveness: &mut Liveness, live: bool, seconds| {
             let live = if live { BTreeSet::from([name.clone()]) } else { BTreeSet::new() };
-            liveness.look([name.clone()].iter(), &live, at(seconds));
+            liveness.update([name.clone()].iter(), &live, at(seconds));
         };
         // The failure of an earlier node with the same name does not count.
-        look(&mut liveness, true, 1);
-        look(&mut liveness, false, 5);
-        recent_admissions.note(&name, at(10));
-        assert!(recent_admissions.has(&name, &liveness, at(39)));
-        assert!(!recent_admissions.has(&name, &liveness, at(40)));
-        look(&mut liveness, true, 11);
-        look(&mut liveness, false, 15);
-        assert!(!recent_admissions.has(&name, &liveness, at(16)));
-        assert!(!recent_admissions.has(&"b".parse().unwrap(), &liveness, at(16)));
+        observe(&mut liveness, true, 1);
+        observe(&mut liveness, false, 5);
+        recent_admissions.record(&name, at(10));
+        assert!(recent_admissions.contains(&name, &liveness, at(39)));
+        assert!(!recent_admissions.contains(&name, &liveness, at(40)));
+        observe(&mut liveness, true, 11);
+        observe(&mut liveness, false, 15);
+        assert!(!recent_admissions.contains(&name, &liveness, at(16)));
+        assert!(!recent_admissions.contains(&"b".parse().unwrap(), &liveness, at(16)));
     }
 }

@@ -14,8 +14,8 @@ pub struct RemovalCheck<'a> {
 }
 
 impl RemovalCheck<'_> {
-    fn is_heard(&self, id: NodeId) -> bool {
-        self.state.node_by_id(id).is_some_and(|node| self.view.nodes.get(&node.name).is_some_and(|heard| heard.live))
+    fn is_reachable(&self, id: NodeId) -> bool {
+        self.state.node_by_id(id).is_some_and(|node| self.view.nodes.get(&node.name).is_some_and(|reachable| reachable.live))
     }
 
     /// Checks that the remaining voters can revoke the node's vote, which happens after it has
@@ -23,15 +23,15 @@ impl RemovalCheck<'_> {
     ///
     /// # Errors
     /// A message that is printed after "no quorum:".
-    pub fn votes_suffice_without(&self, gone: NodeId) -> Result<(), String> {
+    pub fn check_quorum_without(&self, gone: NodeId) -> Result<(), String> {
         if !self.voters.contains(&gone) {
             return Ok(());
         }
         let others: Vec<NodeId> = self.voters.iter().copied().filter(|id| *id != gone).collect();
         let (wanted, there) = match others.len() {
             // A sole voter passes its vote to any other member.
-            0 => (1, self.state.nodes.values().filter(|node| node.id != gone && self.is_heard(node.id)).count()),
-            others_vote => (others_vote / 2 + 1, others.iter().filter(|id| self.is_heard(**id)).count()),
+            0 => (1, self.state.nodes.values().filter(|node| node.id != gone && self.is_reachable(node.id)).count()),
+            others_vote => (others_vote / 2 + 1, others.iter().filter(|id| self.is_reachable(**id)).count()),
         };
         if there >= wanted {
             return Ok(());
@@ -44,7 +44,7 @@ impl RemovalCheck<'_> {
     /// The reachable directors that have this CA's private key.
     pub fn signers(&self, ca: Fingerprint) -> BTreeSet<&NodeName> {
         let live = self.view.nodes.iter().filter(|(_, node)| node.live);
-        let signs = live.filter(|(_, node)| node.facts.as_ref().is_some_and(|facts| facts.holds.signs.contains(&ca)));
+        let signs = live.filter(|(_, node)| node.info.as_ref().is_some_and(|facts| facts.key_inventory.signs.contains(&ca)));
         signs.map(|(name, _)| name).filter(|name| self.state.is_director(name)).collect()
     }
 
@@ -53,12 +53,12 @@ impl RemovalCheck<'_> {
     ///
     /// # Errors
     /// A message that says what would be lost and what to do first.
-    pub fn is_directed_without(&self, gone: &NodeName) -> Result<(), String> {
+    pub fn check_directors_without(&self, gone: &NodeName) -> Result<(), String> {
         let others = self.state.nodes.keys().filter(|name| *name != gone);
         if !self.state.is_director(gone) || others.clone().next().is_none() {
             return Ok(());
         }
-        let todo = if self.state.security.is_foreign() {
+        let todo = if self.state.security.uses_external_ca() {
             "join another node whose certificate has lvs-director, or remove the other nodes first"
         } else {
             "make another node a director too (`lvs-agent node set-roles NAME --roles` with its current roles plus director, or join a new one), or remove the other nodes first"
@@ -78,7 +78,7 @@ impl RemovalCheck<'_> {
 
     /// Describes what a permitted removal destroys: the whole cluster with its only node, or all
     /// service with its last reachable director.
-    pub fn lost_with(&self, gone: &NodeName) -> Option<String> {
+    pub fn consequences(&self, gone: &NodeName) -> Option<String> {
         let ClusterState { nodes, rules, security, cluster_id, .. } = self.state;
         if nodes.keys().eq([gone]) {
             let (vips, services) = (rules.vips.len(), rules.services.len());
@@ -86,14 +86,14 @@ impl RemovalCheck<'_> {
                 0 => String::new(),
                 _ => format!("its configuration ({vips} in [[vip]], {services} in [[service]]; save it with `lvs-agent export`), "),
             };
-            let ca = if security.is_foreign() { "" } else { ", its CA key, its tokens and remote identities" };
+            let ca = if security.uses_external_ca() { "" } else { ", its CA key, its tokens and remote identities" };
             return Some(format!(
                 "{gone} is the only node of cluster {cluster_id}, which ends with it: {rules}its log{ca} will be lost permanently"
             ));
         }
         let others: Vec<&NodeName> = nodes.keys().filter(|name| *name != gone && self.state.is_director(name)).collect();
-        let is_heard = |name: &&NodeName| nodes.get(*name).is_some_and(|node| self.is_heard(node.id));
-        if !self.state.is_director(gone) || others.iter().any(is_heard) {
+        let is_reachable = |name: &&NodeName| nodes.get(*name).is_some_and(|node| self.is_reachable(node.id));
+        if !self.state.is_director(gone) || others.iter().any(is_reachable) {
             return None;
         }
         let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
@@ -105,7 +105,7 @@ impl RemovalCheck<'_> {
 
     /// Returns the upcoming CA if no reachable member has its key, so that the rotation cannot
     /// finish. `me_has` tests for the key on this node.
-    pub fn lost_upcoming(&self, me_has: impl Fn(&[u8]) -> bool) -> Option<Fingerprint> {
+    pub fn orphaned_upcoming_ca(&self, me_has: impl Fn(&[u8]) -> bool) -> Option<Fingerprint> {
         let authorities = &self.state.security.authorities;
         let upcoming = authorities.upcoming.filter(|ca| self.signers(*ca).is_empty())?;
         authorities.trusted.get(&upcoming).is_none_or(|der| !me_has(der)).then_some(upcoming)
@@ -115,29 +115,29 @@ impl RemovalCheck<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::{Facts, KeyInventory, NodeView};
+    use crate::gossip::{NodeInfo, KeyInventory, NodeView};
     use lvs_model::state::{Command, SecurityChange, fixture::{cluster, name}};
 
     const CA: Fingerprint = Fingerprint([1; 32]);
     const NEXT: Fingerprint = Fingerprint([2; 32]);
 
     /// A view in which the first list of nodes is reachable and the second has CA keys.
-    fn view(state: &ClusterState, heard: &[&str], signs: &[(&str, Fingerprint)]) -> ClusterView {
-        let nodes = state.nodes.values().filter(|node| heard.contains(&node.name.as_str())).map(|node| {
-            let has = signs.iter().filter(|(who, _)| *who == node.name.as_str()).map(|(_, ca)| *ca);
+    fn view(state: &ClusterState, reachable: &[&str], signs: &[(&str, Fingerprint)]) -> ClusterView {
+        let nodes = state.nodes.values().filter(|node| reachable.contains(&node.name.as_str())).map(|node| {
+            let has = signs.iter().filter(|(node_name, _)| *node_name == node.name.as_str()).map(|(_, ca)| *ca);
             let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
-            let facts = Facts {
+            let facts = NodeInfo {
                 roles: node.roles.clone(),
                 addr: node.addr,
                 version: String::new(),
                 kernel: Vec::new(),
-                holds,
+                key_inventory: holds,
                 withdrawn: false,
                 lacks_scripts: false,
                 build: Default::default(),
                 replica: Default::default(),
             };
-            (node.name.clone(), NodeView { live: true, facts: Some(facts), ..NodeView::default() })
+            (node.name.clone(), NodeView { live: true, info: Some(facts), ..NodeView::default() })
         });
         ClusterView { nodes: nodes.collect() }
     }
@@ -151,62 +151,62 @@ mod tests {
     #[test]
     fn remaining_voters_need_a_reachable_majority() {
         let (state, three) = (cluster(), voters(&[1, 2, 3]));
-        let ask = |heard: &[&str], gone: u64| {
-            let view = view(&state, heard, &[]);
-            RemovalCheck { state: &state, view: &view, voters: &three }.votes_suffice_without(NodeId(gone))
+        let check = |reachable: &[&str], gone: u64| {
+            let view = view(&state, reachable, &[]);
+            RemovalCheck { state: &state, view: &view, voters: &three }.check_quorum_without(NodeId(gone))
         };
-        assert_eq!(ask(&ALL, 1), Ok(()));
-        assert_eq!(ask(&["d1", "d2"], 4), Ok(()), "it does not vote");
-        assert!(ask(&["d1", "d2"], 1).unwrap_err().starts_with("without that node only 1 of the 2 voters"));
+        assert_eq!(check(&ALL, 1), Ok(()));
+        assert_eq!(check(&["d1", "d2"], 4), Ok(()), "it does not vote");
+        assert!(check(&["d1", "d2"], 1).unwrap_err().starts_with("without that node only 1 of the 2 voters"));
     }
 
     #[test]
     fn sole_voter_needs_a_reachable_successor() {
         let (mut state, one) = (cluster(), voters(&[1]));
         ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
-        let ask = |heard: &[&str]| {
-            let view = view(&state, heard, &[]);
-            RemovalCheck { state: &state, view: &view, voters: &one }.votes_suffice_without(NodeId(1))
+        let check = |reachable: &[&str]| {
+            let view = view(&state, reachable, &[]);
+            RemovalCheck { state: &state, view: &view, voters: &one }.check_quorum_without(NodeId(1))
         };
-        assert_eq!(ask(&["d1", "d2"]), Ok(()), "the founder of a two-node cluster can be removed");
-        assert!(ask(&["d1"]).is_err());
+        assert_eq!(check(&["d1", "d2"]), Ok(()), "the founder of a two-node cluster can be removed");
+        assert!(check(&["d1"]).is_err());
     }
 
     #[test]
     fn last_director_and_last_ca_key_are_protected() {
         let mut state = cluster();
         state.security.authorities.issuing = Some(CA);
-        let ask = |state: &ClusterState, heard: &[&str], signs: &[&str], gone: &str| {
-            let signs: Vec<_> = signs.iter().map(|who| (*who, CA)).collect();
-            let (view, voters) = (view(state, heard, &signs), voters(&[1, 2, 3]));
-            RemovalCheck { state, view: &view, voters: &voters }.is_directed_without(&name(gone))
+        let check = |state: &ClusterState, reachable: &[&str], signs: &[&str], gone: &str| {
+            let signs: Vec<_> = signs.iter().map(|node_name| (*node_name, CA)).collect();
+            let (view, voters) = (view(state, reachable, &signs), voters(&[1, 2, 3]));
+            RemovalCheck { state, view: &view, voters: &voters }.check_directors_without(&name(gone))
         };
-        assert_eq!(ask(&state, &ALL, &["d1", "d2"], "d1"), Ok(()));
-        assert_eq!(ask(&state, &ALL, &["d1"], "d2"), Ok(()));
-        assert_eq!(ask(&state, &ALL, &["d1"], "r1"), Ok(()));
-        assert!(ask(&state, &ALL, &["d1"], "d1").unwrap_err().contains("only d1 has the CA key"));
-        assert!(ask(&state, &["d1", "r1", "r2"], &["d1", "d2"], "d1").is_err(), "d2 is unreachable");
-        assert_eq!(ask(&state, &["d1"], &["d1"], "d2"), Ok(()), "a dead node's key is already lost");
-        assert_eq!(ask(&state, &ALL, &[], "d1"), Ok(()), "no director has the key, so nothing is lost");
+        assert_eq!(check(&state, &ALL, &["d1", "d2"], "d1"), Ok(()));
+        assert_eq!(check(&state, &ALL, &["d1"], "d2"), Ok(()));
+        assert_eq!(check(&state, &ALL, &["d1"], "r1"), Ok(()));
+        assert!(check(&state, &ALL, &["d1"], "d1").unwrap_err().contains("only d1 has the CA key"));
+        assert!(check(&state, &["d1", "r1", "r2"], &["d1", "d2"], "d1").is_err(), "d2 is unreachable");
+        assert_eq!(check(&state, &["d1"], &["d1"], "d2"), Ok(()), "a dead node's key is already lost");
+        assert_eq!(check(&state, &ALL, &[], "d1"), Ok(()), "no director has the key, so nothing is lost");
         state.apply(&Command::NodeLeft(name("d2"))).unwrap();
-        assert!(ask(&state, &ALL, &["d1"], "d1").unwrap_err().contains("d1 is the only director"));
+        assert!(check(&state, &ALL, &["d1"], "d1").unwrap_err().contains("d1 is the only director"));
         ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
-        assert_eq!(ask(&state, &ALL, &["d1"], "d1"), Ok(()), "it is alone");
+        assert_eq!(check(&state, &ALL, &["d1"], "d1"), Ok(()), "it is alone");
     }
 
     #[test]
     fn losing_last_node_or_director_is_described() {
         let mut state = cluster();
-        let ask = |state: &ClusterState, heard: &[&str], gone: &str| {
-            let (view, voters) = (view(state, heard, &[]), voters(&[1]));
-            RemovalCheck { state, view: &view, voters: &voters }.lost_with(&name(gone))
+        let check = |state: &ClusterState, reachable: &[&str], gone: &str| {
+            let (view, voters) = (view(state, reachable, &[]), voters(&[1]));
+            RemovalCheck { state, view: &view, voters: &voters }.consequences(&name(gone))
         };
-        assert_eq!(ask(&state, &ALL, "d1"), None, "d2 remains");
-        assert_eq!(ask(&state, &["d1", "r1", "r2"], "r1"), None, "it is not a director");
-        let last = ask(&state, &["d1", "r1", "r2"], "d1").unwrap();
+        assert_eq!(check(&state, &ALL, "d1"), None, "d2 remains");
+        assert_eq!(check(&state, &["d1", "r1", "r2"], "r1"), None, "it is not a director");
+        let last = check(&state, &["d1", "r1", "r2"], "d1").unwrap();
         assert!(last.starts_with("d1 is the last reachable director: until d2 is back"), "{last}");
         ["d2", "r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
-        let alone = ask(&state, &["d1"], "d1").unwrap();
+        let alone = check(&state, &["d1"], "d1").unwrap();
         assert!(
             alone.starts_with(&format!("d1 is the only node of cluster {}, which ends with it", state.cluster_id)),
             "{alone}"
@@ -218,15 +218,15 @@ mod tests {
     fn upcoming_ca_without_key_is_lost() {
         let mut state = cluster();
         state.security.authorities.issuing = Some(CA);
-        let ask = |state: &ClusterState, signs: &[(&str, Fingerprint)], me_has: bool| {
+        let check = |state: &ClusterState, signs: &[(&str, Fingerprint)], me_has: bool| {
             let (view, voters) = (view(state, &["d1", "r1"], signs), voters(&[1]));
-            RemovalCheck { state, view: &view, voters: &voters }.lost_upcoming(|_| me_has)
+            RemovalCheck { state, view: &view, voters: &voters }.orphaned_upcoming_ca(|_| me_has)
         };
-        assert_eq!(ask(&state, &[], false), None, "there is none");
+        assert_eq!(check(&state, &[], false), None, "there is none");
         let added = SecurityChange::AuthorityAdded { fingerprint: NEXT, der: vec![2] };
         state.apply(&Command::Security(added)).unwrap();
-        assert_eq!(ask(&state, &[("d1", NEXT)], false), None);
-        assert_eq!(ask(&state, &[("d1", CA)], true), None, "this node has the key but has not reported it yet");
-        assert_eq!(ask(&state, &[("d1", CA), ("d2", NEXT)], false), Some(NEXT), "d2 is unreachable");
+        assert_eq!(check(&state, &[("d1", NEXT)], false), None);
+        assert_eq!(check(&state, &[("d1", CA)], true), None, "this node has the key but has not reported it yet");
+        assert_eq!(check(&state, &[("d1", CA), ("d2", NEXT)], false), Some(NEXT), "d2 is unreachable");
     }
 }

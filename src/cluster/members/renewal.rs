@@ -19,10 +19,10 @@ pub enum RenewalReason {
     Missing,
     /// At most a third of its lifetime is left.
     #[error("it expires soon")]
-    Ends,
+    Expiring,
     /// The signing director's clock was ahead, or this machine's is behind.
     #[error("it is not valid yet")]
-    NotYet,
+    NotYetValid,
     #[error("the CA was rotated")]
     Issuer,
     #[error("the member's name, ID, roles or key changed")]
@@ -31,66 +31,66 @@ pub enum RenewalReason {
 
 /// Returns the reason to renew the certificate now, if any. If the issuer was adopted through a
 /// token, the lagging local state is not used to judge issuer or subject.
-pub fn needed(
+pub fn renewal_reason(
     own: Option<&OwnCertificate>,
     record: &NodeRecord,
     authorities: &Authorities,
-    ahead: &BTreeSet<Fingerprint>,
+    adopted: &BTreeSet<Fingerprint>,
     unix_s: u64,
 ) -> Option<RenewalReason> {
     let issuing = authorities.issuing?;
     let Some(OwnCertificate { leaf, issuer }) = own else { return Some(RenewalReason::Missing) };
-    let said = Subject::Node { name: record.name.clone(), roles: record.roles.clone(), id: Some(record.id) };
-    if !ahead.contains(issuer) {
+    let expected = Subject::Node { name: record.name.clone(), roles: record.roles.clone(), id: Some(record.id) };
+    if !adopted.contains(issuer) {
         if *issuer != issuing {
             return Some(RenewalReason::Issuer);
         }
-        if leaf.subject != said || leaf.key != Some(record.key) {
+        if leaf.subject != expected || leaf.key != Some(record.key) {
             return Some(RenewalReason::Subject);
         }
     }
     if unix_s < leaf.not_before_unix_s {
-        return Some(RenewalReason::NotYet);
+        return Some(RenewalReason::NotYetValid);
     }
-    (unix_s >= renewed_at(leaf)).then_some(RenewalReason::Ends)
+    (unix_s >= renewed_at(leaf)).then_some(RenewalReason::Expiring)
 }
 
 /// The renewal time, two thirds through the certificate's lifetime, in Unix seconds.
 pub fn renewed_at(leaf: &Certificate) -> u64 {
-    let life = leaf.not_after_unix_s.saturating_sub(leaf.not_before_unix_s);
-    leaf.not_before_unix_s + life / 3 * 2
+    let lifetime = leaf.not_after_unix_s.saturating_sub(leaf.not_before_unix_s);
+    leaf.not_before_unix_s + lifetime / 3 * 2
 }
 
 /// The adopted CAs that must still be trusted in addition to the state's. They are dropped once the
 /// state knows them, or this node's certificate comes from a CA in the state.
-pub fn still_ahead(
-    taken: &BTreeSet<Fingerprint>,
+pub fn still_adopted(
+    adopted: &BTreeSet<Fingerprint>,
     issuer: Option<Fingerprint>,
     authorities: &Authorities,
 ) -> BTreeSet<Fingerprint> {
-    let unknown: BTreeSet<Fingerprint> = taken.iter().copied().filter(|ca| !authorities.trusted.contains_key(ca)).collect();
+    let unknown: BTreeSet<Fingerprint> = adopted.iter().copied().filter(|ca| !authorities.trusted.contains_key(ca)).collect();
     if issuer.is_none_or(|issuer| unknown.contains(&issuer)) { unknown } else { BTreeSet::new() }
 }
 
 /// The issuer reported while the built-in CA has issued no certificate to this node. It matches no
 /// CA, so the node counts neither as having followed a rotation nor as using an external CA.
-const NOBODY: Fingerprint = Fingerprint([0; 32]);
+const NO_ISSUER: Fingerprint = Fingerprint([0; 32]);
 
 /// Builds the key inventory under the built-in CA. `trusted` are the CAs that TLS accepts; `signs`
 /// are those whose keys are on disk.
-pub fn holds(
+pub fn key_inventory(
     own: Option<&OwnCertificate>,
     keys: BTreeSet<KeyId>,
     trusted: BTreeSet<Fingerprint>,
     signs: BTreeSet<Fingerprint>,
 ) -> KeyInventory {
-    let issuer = Some(own.map_or(NOBODY, |own| own.issuer));
+    let issuer = Some(own.map_or(NO_ISSUER, |own| own.issuer));
     let certificate_expires_unix_s = own.map(|own| own.leaf.not_after_unix_s);
     KeyInventory { keys, authorities: trusted, issuer, certificate_expires_unix_s, signs }
 }
 
 /// Checks that an external certificate names this node and covers these roles.
-pub fn fits(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Result<(), String> {
+pub fn check_subject(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Result<(), String> {
     let Subject::Node { name, roles: certified, .. } = &leaf.subject else {
         return Err(
             "this certificate belongs to a remote identity: issue one for this node, see `[tls]` in docs/security.md".to_owned()
@@ -118,28 +118,28 @@ pub fn fits(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Resul
 
 /// True if a part of the state that renewal depends on has changed. The rest changes with every
 /// verdict.
-pub fn differs(before: &ClusterState, after: &ClusterState) -> bool {
+pub fn inputs_changed(before: &ClusterState, after: &ClusterState) -> bool {
     let keys = |state: &ClusterState| state.security.keyring.keys.keys().copied().collect::<Vec<_>>();
     before.security.authorities != after.security.authorities || before.nodes != after.nodes || keys(before) != keys(after)
 }
 
 /// Exponential backoff.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RetryPause(Duration);
+pub struct Backoff(Duration);
 
-impl RetryPause {
+impl Backoff {
     const FIRST: Duration = Duration::from_secs(2);
     const LONGEST: Duration = Duration::from_secs(60);
 
     /// Returns the next delay.
-    pub fn next(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let now = self.0;
         self.0 = (now * 2).min(Self::LONGEST);
         now
     }
 }
 
-impl Default for RetryPause {
+impl Default for Backoff {
     fn default() -> Self {
         Self(Self::FIRST)
     }
@@ -191,71 +191,71 @@ mod tests {
         Authorities { issuing, ..Authorities::default() }
     }
 
-    fn ask(own: Option<&OwnCertificate>, role: Role, authorities: &Authorities, unix_s: u64) -> Option<RenewalReason> {
-        needed(own, &record(role), authorities, &BTreeSet::new(), unix_s)
+    fn reason(own: Option<&OwnCertificate>, role: Role, authorities: &Authorities, unix_s: u64) -> Option<RenewalReason> {
+        renewal_reason(own, &record(role), authorities, &BTreeSet::new(), unix_s)
     }
 
     #[test]
     fn certificate_is_renewed_at_two_thirds() {
         let (own, ca) = (own(Role::Director, OLD), authorities(Some(OLD)));
-        assert_eq!(ask(Some(&own), Role::Director, &ca, 1199), None);
-        assert_eq!(ask(Some(&own), Role::Director, &ca, 1200), Some(RenewalReason::Ends));
-        assert_eq!(ask(None, Role::Director, &ca, 0), Some(RenewalReason::Missing));
+        assert_eq!(reason(Some(&own), Role::Director, &ca, 1199), None);
+        assert_eq!(reason(Some(&own), Role::Director, &ca, 1200), Some(RenewalReason::Expiring));
+        assert_eq!(reason(None, Role::Director, &ca, 0), Some(RenewalReason::Missing));
     }
 
     #[test]
     fn future_certificate_is_replaced() {
         let (own, ca) = (own(Role::Director, OLD), authorities(Some(OLD)));
-        assert_eq!(ask(Some(&own), Role::Director, &ca, 999), Some(RenewalReason::NotYet));
-        assert_eq!(ask(Some(&own), Role::Director, &ca, 1000), None);
+        assert_eq!(reason(Some(&own), Role::Director, &ca, 999), Some(RenewalReason::NotYetValid));
+        assert_eq!(reason(Some(&own), Role::Director, &ca, 1000), None);
     }
 
     #[test]
     fn new_ca_or_roles_trigger_renewal() {
         let own = own(Role::Director, OLD);
-        assert_eq!(ask(Some(&own), Role::Director, &authorities(Some(NEW)), 1000), Some(RenewalReason::Issuer));
-        assert_eq!(ask(Some(&own), Role::RealServer, &authorities(Some(OLD)), 1000), Some(RenewalReason::Subject));
+        assert_eq!(reason(Some(&own), Role::Director, &authorities(Some(NEW)), 1000), Some(RenewalReason::Issuer));
+        assert_eq!(reason(Some(&own), Role::RealServer, &authorities(Some(OLD)), 1000), Some(RenewalReason::Subject));
     }
 
     #[test]
     fn external_certificates_are_not_renewed() {
-        assert_eq!(ask(None, Role::Director, &authorities(None), 9999), None);
+        assert_eq!(reason(None, Role::Director, &authorities(None), 9999), None);
     }
 
     #[test]
     fn adopted_ca_is_kept_until_state_catches_up() {
-        let (mut taken, own) = (BTreeSet::from([NEW]), own(Role::Director, NEW));
+        let (mut adopted, own) = (BTreeSet::from([NEW]), own(Role::Director, NEW));
         let mut state = Authorities { trusted: [(OLD, vec![1])].into(), ..authorities(Some(OLD)) };
-        let need = |state: &Authorities, taken: &BTreeSet<Fingerprint>, role, unix_s| {
-            needed(Some(&own), &record(role), state, taken, unix_s)
+        let need = |state: &Authorities, adopted: &BTreeSet<Fingerprint>, role, unix_s| {
+            renewal_reason(Some(&own), &record(role), state, adopted, unix_s)
         };
-        taken = still_ahead(&taken, Some(NEW), &state);
-        assert_eq!(taken, [NEW].into());
-        assert_eq!(need(&state, &taken, Role::RealServer, 1000), None, "a lagging state is ignored");
-        assert_eq!(need(&state, &taken, Role::Director, 1200), Some(RenewalReason::Ends));
+        adopted = still_adopted(&adopted, Some(NEW), &state);
+        assert_eq!(adopted, [NEW].into());
+        assert_eq!(need(&state, &adopted, Role::RealServer, 1000), None, "a lagging state is ignored");
+        assert_eq!(need(&state, &adopted, Role::Director, 1200), Some(RenewalReason::Expiring));
         state.trusted.insert(NEW, vec![2]);
-        assert_eq!(still_ahead(&taken, Some(NEW), &state), BTreeSet::new(), "it has caught up");
+        assert_eq!(still_adopted(&adopted, Some(NEW), &state), BTreeSet::new(), "it has caught up");
         state.trusted.remove(&NEW);
-        assert_eq!(still_ahead(&taken, Some(OLD), &state), BTreeSet::new(), "this node has moved to a known CA");
+        assert_eq!(still_adopted(&adopted, Some(OLD), &state), BTreeSet::new(), "this node has moved to a known CA");
         assert_eq!(need(&state, &BTreeSet::new(), Role::Director, 1000), Some(RenewalReason::Issuer));
     }
 
     #[test]
     fn missing_certificate_reports_placeholder_issuer() {
-        let said = holds(None, [KeyId(1)].into(), [OLD].into(), BTreeSet::new());
-        assert_eq!((said.issuer, said.certificate_expires_unix_s), (Some(NOBODY), None));
-        assert_eq!((said.keys, said.authorities), ([KeyId(1)].into(), [OLD].into()));
-        assert_eq!(holds(Some(&own(Role::Director, OLD)), BTreeSet::new(), BTreeSet::new(), [OLD].into()).issuer, Some(OLD));
+        let expected = key_inventory(None, [KeyId(1)].into(), [OLD].into(), BTreeSet::new());
+        assert_eq!((expected.issuer, expected.certificate_expires_unix_s), (Some(NO_ISSUER), None));
+        assert_eq!((expected.keys, expected.authorities), ([KeyId(1)].into(), [OLD].into()));
+        assert_eq!(key_inventory(Some(&own(Role::Director, OLD)), BTreeSet::new(), BTreeSet::new(), [OLD].into()).issuer, Some(OLD));
     }
 
     #[test]
     fn certificate_must_match_name_and_roles() {
         let leaf = own(Role::Director, OLD).leaf;
-        let fits = |node: &str, roles: &[Role]| fits(&leaf, &node.parse().unwrap(), Roles::new(roles.iter().copied()).as_ref());
-        assert_eq!(fits("n", &[Role::Director]), Ok(()));
-        assert_eq!(fits("n", &[]), Ok(()), "no roles are required");
-        assert!(fits("m", &[]).unwrap_err().contains("has CN n, but in agent.toml this node is m"));
-        assert!(fits("n", &[Role::Director, Role::Witness]).unwrap_err().ends_with("also has OU lvs-witness"));
+        let check_subject = |node: &str, roles: &[Role]| check_subject(&leaf, &node.parse().unwrap(), Roles::new(roles.iter().copied()).as_ref());
+        assert_eq!(check_subject("n", &[Role::Director]), Ok(()));
+        assert_eq!(check_subject("n", &[]), Ok(()), "no roles are required");
+        assert!(check_subject("m", &[]).unwrap_err().contains("has CN n, but in agent.toml this node is m"));
+        assert!(check_subject("n", &[Role::Director, Role::Witness]).unwrap_err().ends_with("also has OU lvs-witness"));
     }
 
     #[test]
@@ -263,15 +263,15 @@ mod tests {
         let before = fixture::cluster();
         let mut after = before.clone();
         after.apply(&Command::Verdicts(vec![fixture::verdict_change("http", "r1", Verdict::Up, "up")])).unwrap();
-        assert!(before != after && !differs(&before, &after));
+        assert!(before != after && !inputs_changed(&before, &after));
         after.apply(&Command::NodeLeft(fixture::name("r2"))).unwrap();
-        assert!(differs(&before, &after));
+        assert!(inputs_changed(&before, &after));
     }
 
     #[test]
     fn backoff_doubles_up_to_a_minute() {
-        let mut pause = RetryPause::default();
-        let seconds: Vec<u64> = (0..7).map(|_| pause.next().as_secs()).collect();
+        let mut pause = Backoff::default();
+        let seconds: Vec<u64> = (0..7).map(|_| pause.next_delay().as_secs()).collect();
         assert_eq!(seconds, [2, 4, 8, 16, 32, 60, 60]);
     }
 

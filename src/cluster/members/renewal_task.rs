@@ -5,13 +5,13 @@
 //! rotations wait for it.
 
 use super::{
-    renewal::{self, OwnCertificate, RetryPause},
-    task::ClusterMember,
+    renewal::{self, OwnCertificate, Backoff},
+    member::ClusterMember,
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::Repeats, tasks::send_news};
+use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles, tasks::send_if_changed};
 use lvs_model::{config::{AgentConfig, agent::TlsConfig}, Fingerprint, NodeRecord, Roles, state::ClusterState};
 use crate::gossip::KeyInventory;
-use lvs_transport::{authority::{self, Authority}, certificate::Certificate, io::files, tls::{self, Credentials, Presented, Trust}};
+use lvs_transport::{authority::{self, Authority}, certificate::Certificate, io::files, tls::{self, Credentials, TlsIdentity, Trust}};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, Notify, watch},
@@ -21,15 +21,15 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 /// Interval for checking validity and rereading the files of an external CA.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Loads a member's credentials from its files. The error is one line, with the next step.
 pub fn load(config: &AgentConfig) -> Result<Credentials, String> {
     let (presented, trust) = match &config.tls {
         // The cluster may have granted roles that agent.toml does not list. `status` reports a
         // certificate that lacks them.
-        Some(tls) => external(config, tls, None)?,
-        None => own_files(config)?,
+        Some(tls) => load_external(config, tls, None)?,
+        None => load_built_in(config)?,
     };
     Credentials::new(presented, trust).map_err(|error| error.to_string())
 }
@@ -39,24 +39,24 @@ pub fn load(config: &AgentConfig) -> Result<Credentials, String> {
 ///
 /// # Errors
 /// One line with the file, what it contains and what is expected.
-pub fn external(config: &AgentConfig, tls: &TlsConfig, roles: Option<&Roles>) -> Result<(Option<Presented>, Trust), String> {
+pub fn load_external(config: &AgentConfig, tls: &TlsConfig, roles: Option<&Roles>) -> Result<(Option<TlsIdentity>, Trust), String> {
     let (chain, key) = files::external(&tls.certificate, &tls.key).map_err(|error| with_sources(&error))?;
     let authorities = files::external_authorities(&tls.ca).map_err(|error| with_sources(&error))?;
     let file = tls.certificate.display();
     let leaf = leaf(&chain)?;
-    renewal::fits(&leaf, &config.node, roles).map_err(|why| format!("{file}: {why}"))?;
+    renewal::check_subject(&leaf, &config.node, roles).map_err(|why| format!("{file}: {why}"))?;
     let now = BootClock.unix_now().as_secs().clamp(leaf.not_before_unix_s, leaf.not_after_unix_s);
     tls::verify(&chain, &authorities, now).map_err(|why| {
         format!("{file} was not issued by the CA in {}: {why}; put the CA of this cluster's certificates there", tls.ca.display())
     })?;
-    Ok((Some(Presented { chain, key }), Trust::Authorities(authorities)))
+    Ok((Some(TlsIdentity { chain, key }), Trust::Authorities(authorities)))
 }
 
-fn own_files(config: &AgentConfig) -> Result<(Option<Presented>, Trust), String> {
+fn load_built_in(config: &AgentConfig) -> Result<(Option<TlsIdentity>, Trust), String> {
     let dir = &config.data_dir;
     let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
     let chain = files::certificate(dir).map_err(|error| with_sources(&error))?;
-    let presented = chain.map(|chain| Presented { chain, key: Zeroizing::new(key.pkcs8().to_vec()) });
+    let presented = chain.map(|chain| TlsIdentity { chain, key: Zeroizing::new(key.pkcs8().to_vec()) });
     let trusted = files::trusted(dir).map_err(|error| with_sources(&error))?;
     Ok((presented, Trust::Authorities(trusted)))
 }
@@ -68,13 +68,13 @@ pub struct Renewal {
     /// Updated in place.
     pub credentials: Credentials,
     /// Published through gossip.
-    pub holds: watch::Sender<KeyInventory>,
+    pub key_inventory: watch::Sender<KeyInventory>,
     /// Errors that occurred twice in a row, for `status`.
-    pub troubles: watch::Sender<Vec<String>>,
+    pub renewal_errors: watch::Sender<Vec<String>>,
     /// Lock this before writing key or certificate files.
     pub key_files: Arc<Mutex<()>>,
     /// Triggers a poll after another task has written those files, or to reread `[tls]`.
-    pub look_now: Arc<Notify>,
+    pub poll_now: Arc<Notify>,
 }
 
 impl Renewal {
@@ -82,121 +82,121 @@ impl Renewal {
         // Files are written atomically, so the task can be cancelled anywhere.
         tokio::select! {
             () = shutdown.cancelled() => {}
-            () = self.keep() => {}
+            () = self.renew_loop() => {}
         }
     }
 
-    async fn keep(&mut self) {
+    async fn renew_loop(&mut self) {
         let mut state = self.member.raft().state();
-        let (mut pause, mut before, mut failing) = (RetryPause::default(), Vec::new(), Repeats::default());
+        let (mut pause, mut before, mut failing) = (Backoff::default(), Vec::new(), LogThrottles::default());
         loop {
             let known = state.borrow().clone();
-            let troubles = self.look().await;
-            for why in &troubles {
+            let errors = self.poll().await;
+            for why in &errors {
                 if let Some(times) = failing.due(&(), why, BootClock.now()) {
                     tracing::warn!(why, times, "a certificate renewal step failed, retrying");
                 }
             }
-            let lasting: Vec<String> = troubles.iter().filter(|why| before.contains(*why)).cloned().collect();
-            send_news(&self.troubles, lasting);
-            let again = if troubles.is_empty() { LOOK } else { pause.next() };
-            before = troubles;
+            let lasting: Vec<String> = errors.iter().filter(|why| before.contains(*why)).cloned().collect();
+            send_if_changed(&self.renewal_errors, lasting);
+            let delay = if errors.is_empty() { POLL_INTERVAL } else { pause.next_delay() };
+            before = errors;
             // All arms are cancel-safe.
             tokio::select! {
-                () = sleep(again) => if before.is_empty() { pause = RetryPause::default() },
-                () = self.look_now.notified() => pause = RetryPause::default(),
-                changed = state.wait_for(|now| renewal::differs(&known, now)) => {
+                () = sleep(delay) => if before.is_empty() { pause = Backoff::default() },
+                () = self.poll_now.notified() => pause = Backoff::default(),
+                changed = state.wait_for(|now| renewal::inputs_changed(&known, now)) => {
                     if changed.is_err() {
                         return;
                     }
-                    pause = RetryPause::default();
+                    pause = Backoff::default();
                 }
             }
         }
     }
 
     /// Runs every step and returns the errors.
-    async fn look(&self) -> Vec<String> {
-        let _turn = self.key_files.lock().await;
+    async fn poll(&self) -> Vec<String> {
+        let _lock = self.key_files.lock().await;
         // Read the state after locking: the previous lock holder may have changed the files.
         let state = self.member.raft().state().borrow().clone();
         let Some(record) = state.nodes.get(&self.config.node) else { return Vec::new() };
-        let mut troubles = Vec::new();
+        let mut errors = Vec::new();
         if let Some(tls) = &self.config.tls {
-            troubles.extend(self.take_external(&state, record, tls).err());
-            return troubles;
+            errors.extend(self.reload_external(&state, record, tls).err());
+            return errors;
         }
-        let ahead = self.trust(&state).unwrap_or_else(|why| {
-            troubles.push(why);
+        let adopted = self.update_trust(&state).unwrap_or_else(|why| {
+            errors.push(why);
             Vec::new()
         });
-        troubles.extend(self.authorities(&state, record).await);
-        let own = match self.certificate(&state, record, &ahead).await {
+        errors.extend(self.sync_authority_keys(&state, record).await);
+        let own = match self.ensure_certificate(&state, record, &adopted).await {
             Ok(own) => Some(own),
             Err(why) => {
-                troubles.push(why);
-                self.own().ok().flatten()
+                errors.push(why);
+                self.own_certificate().ok().flatten()
             }
         };
-        self.say(self.holds_of(&state, own.as_ref()));
-        troubles
+        self.publish(self.build_inventory(&state, own.as_ref()));
+        errors
     }
 
     /// Rereads the files of an external CA. Invalid ones are not used.
-    fn take_external(&self, state: &ClusterState, record: &NodeRecord, tls: &TlsConfig) -> Result<(), String> {
-        let taken = external(&self.config, tls, Some(&record.roles)).and_then(|(presented, trust)| {
+    fn reload_external(&self, state: &ClusterState, record: &NodeRecord, tls: &TlsConfig) -> Result<(), String> {
+        let taken = load_external(&self.config, tls, Some(&record.roles)).and_then(|(presented, trust)| {
             let until = presented.as_ref().map(|own| leaf(&own.chain)).transpose()?.map(|leaf| leaf.not_after_unix_s);
             self.credentials.replace(presented, trust).map_err(|error| error.to_string())?;
             Ok(until)
         });
-        let certificate_expires_unix_s = *taken.as_ref().unwrap_or(&self.holds.borrow().certificate_expires_unix_s);
+        let certificate_expires_unix_s = *taken.as_ref().unwrap_or(&self.key_inventory.borrow().certificate_expires_unix_s);
         let keys = state.security.keyring.keys.keys().copied().collect();
         let authorities = state.security.authorities.trusted.keys().copied().collect();
-        self.say(KeyInventory { keys, authorities, certificate_expires_unix_s, ..KeyInventory::default() });
+        self.publish(KeyInventory { keys, authorities, certificate_expires_unix_s, ..KeyInventory::default() });
         taken.map(|_| ()).map_err(|why| format!("{why} (the previous certificate stays in use)"))
     }
 
     /// Updates the trusted CAs: new ones before any node presents their certificates, old ones
     /// until the cluster drops them. Returns the adopted CAs that the state does not know yet.
-    fn trust(&self, state: &ClusterState) -> Result<Vec<Vec<u8>>, String> {
+    fn update_trust(&self, state: &ClusterState) -> Result<Vec<Vec<u8>>, String> {
         let dir = &self.config.data_dir;
         let authorities = &state.security.authorities;
-        let taken = files::ahead(dir).map_err(|error| with_sources(&error))?;
-        let still = renewal::still_ahead(&fingerprints(&taken), self.own()?.map(|own| own.issuer), authorities);
-        let ahead: Vec<Vec<u8>> =
+        let taken = files::adopted_authorities(dir).map_err(|error| with_sources(&error))?;
+        let still = renewal::still_adopted(&fingerprints(&taken), self.own_certificate()?.map(|own| own.issuer), authorities);
+        let adopted: Vec<Vec<u8>> =
             taken.iter().filter(|der| still.contains(&lvs_transport::fingerprint::fingerprint(der))).cloned().collect();
-        if ahead.len() < taken.len() {
-            files::save_ahead(dir, &ahead).map_err(|error| with_sources(&error))?;
+        if adopted.len() < taken.len() {
+            files::save_adopted_authorities(dir, &adopted).map_err(|error| with_sources(&error))?;
             tracing::info!("the cluster state now contains the CA from the join token");
         }
-        let trusted: Vec<Vec<u8>> = authorities.trusted.values().chain(&ahead).cloned().collect();
+        let trusted: Vec<Vec<u8>> = authorities.trusted.values().chain(&adopted).cloned().collect();
         let before = files::trusted(dir).map_err(|error| with_sources(&error))?;
         if !trusted.is_empty() && trusted != before {
             files::save_trusted(dir, &trusted).map_err(|error| with_sources(&error))?;
             tracing::info!(cas = trusted.len(), "trusted CAs changed");
         }
         // `join` may also have written the file.
-        self.speak()?;
-        Ok(ahead)
+        self.reload_credentials()?;
+        Ok(adopted)
     }
 
     /// Fetches missing CA keys, so that every director can sign, and wipes unneeded ones. Returns
     /// the errors.
-    async fn authorities(&self, state: &ClusterState, record: &NodeRecord) -> Vec<String> {
+    async fn sync_authority_keys(&self, state: &ClusterState, record: &NodeRecord) -> Vec<String> {
         let dir = &self.config.data_dir;
         let wanted = renewal::wanted_authorities(record, &state.security.authorities);
-        let mut troubles = Vec::new();
+        let mut errors = Vec::new();
         for fingerprint in &wanted {
             let Some(certificate) = state.security.authorities.trusted.get(fingerprint) else { continue };
             match files::authority(dir, certificate) {
                 Ok(Some(_)) => {}
-                Ok(None) => troubles.extend(self.fetch_authority(*fingerprint, certificate).await.err()),
-                Err(error) => troubles.push(with_sources(&error)),
+                Ok(None) => errors.extend(self.fetch_authority(*fingerprint, certificate).await.err()),
+                Err(error) => errors.push(with_sources(&error)),
             }
         }
-        let kept = files::keep_authorities(dir, &wanted.into_iter().collect::<Vec<_>>());
-        troubles.extend(kept.err().map(|error| with_sources(&error)));
-        troubles
+        let kept = files::retain_authorities(dir, &wanted.into_iter().collect::<Vec<_>>());
+        errors.extend(kept.err().map(|error| with_sources(&error)));
+        errors
     }
 
     async fn fetch_authority(&self, fingerprint: Fingerprint, certificate: &[u8]) -> Result<(), String> {
@@ -211,12 +211,12 @@ impl Renewal {
         Ok(())
     }
 
-    async fn certificate(&self, state: &ClusterState, record: &NodeRecord, ahead: &[Vec<u8>]) -> Result<OwnCertificate, String> {
-        let own = self.own()?;
+    async fn ensure_certificate(&self, state: &ClusterState, record: &NodeRecord, adopted: &[Vec<u8>]) -> Result<OwnCertificate, String> {
+        let own = self.own_certificate()?;
         let unix_s = BootClock.unix_now().as_secs();
-        let need = renewal::needed(own.as_ref(), record, &state.security.authorities, &fingerprints(ahead), unix_s);
+        let need = renewal::renewal_reason(own.as_ref(), record, &state.security.authorities, &fingerprints(adopted), unix_s);
         match (need, own) {
-            (Some(need), _) => self.renew(need, ahead).await,
+            (Some(need), _) => self.renew(need, adopted).await,
             (None, Some(own)) => Ok(own),
             (None, None) => {
                 Err("this node has no certificate, and the cluster has no built-in CA: see [tls] in docs/security.md"
@@ -225,39 +225,39 @@ impl Renewal {
         }
     }
 
-    async fn renew(&self, need: renewal::RenewalReason, ahead: &[Vec<u8>]) -> Result<OwnCertificate, String> {
+    async fn renew(&self, need: renewal::RenewalReason, adopted: &[Vec<u8>]) -> Result<OwnCertificate, String> {
         let dir = &self.config.data_dir;
         let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
-        let asked = self.member.request_certificate(authority::request(&key), ahead).await;
-        let chain = asked.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
-        let own = read(&chain)?;
+        let result = self.member.request_certificate(authority::request(&key), adopted).await;
+        let chain = result.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
+        let own = parse_own_certificate(&chain)?;
         files::save_certificate(dir, &chain).map_err(|error| with_sources(&error))?;
-        self.speak()?;
+        self.reload_credentials()?;
         tracing::info!(why = %need, ca = %own.issuer, until_unix_s = own.leaf.not_after_unix_s, "certificate renewed");
         Ok(own)
     }
 
-    fn own(&self) -> Result<Option<OwnCertificate>, String> {
+    fn own_certificate(&self) -> Result<Option<OwnCertificate>, String> {
         let chain = files::certificate(&self.config.data_dir).map_err(|error| with_sources(&error))?;
-        chain.map(|chain| read(&chain)).transpose()
+        chain.map(|chain| parse_own_certificate(&chain)).transpose()
     }
 
-    fn speak(&self) -> Result<(), String> {
-        let (presented, trust) = own_files(&self.config)?;
+    fn reload_credentials(&self) -> Result<(), String> {
+        let (presented, trust) = load_built_in(&self.config)?;
         self.credentials.replace(presented, trust).map_err(|error| error.to_string())
     }
 
-    fn holds_of(&self, state: &ClusterState, own: Option<&OwnCertificate>) -> KeyInventory {
+    fn build_inventory(&self, state: &ClusterState, own: Option<&OwnCertificate>) -> KeyInventory {
         let dir = &self.config.data_dir;
         let has_key = |certificate: &Vec<u8>| matches!(files::authority(dir, certificate), Ok(Some(_)));
         let authorities = state.security.authorities.trusted.iter();
         let signs = authorities.filter(|(_, certificate)| has_key(certificate)).map(|(ca, _)| *ca).collect();
         let trusted = fingerprints(&files::trusted(dir).unwrap_or_default());
-        renewal::holds(own, state.security.keyring.keys.keys().copied().collect(), trusted, signs)
+        renewal::key_inventory(own, state.security.keyring.keys.keys().copied().collect(), trusted, signs)
     }
 
-    fn say(&self, holds: KeyInventory) {
-        send_news(&self.holds, holds);
+    fn publish(&self, key_inventory: KeyInventory) {
+        send_if_changed(&self.key_inventory, key_inventory);
     }
 }
 
@@ -270,7 +270,7 @@ fn leaf(chain: &[Vec<u8>]) -> Result<Certificate, String> {
     Certificate::parse(leaf).map_err(|error| error.to_string())
 }
 
-fn read(chain: &[Vec<u8>]) -> Result<OwnCertificate, String> {
+fn parse_own_certificate(chain: &[Vec<u8>]) -> Result<OwnCertificate, String> {
     let issuer = chain.get(1).ok_or("the certificate chain lacks its CA")?;
     Ok(OwnCertificate { leaf: leaf(chain)?, issuer: lvs_transport::fingerprint::fingerprint(issuer) })
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
 /// Size limit of the request before signing.
-pub const MAX_REQUEST_BYTES: usize = 2 << 10;
+pub const MAX_JOIN_REQUEST_BYTES: usize = 2 << 10;
 /// Size limit of the version string, which is logged.
 const MAX_VERSION_BYTES: usize = 64;
 
@@ -48,7 +48,7 @@ pub struct SignedJoin {
 impl SignedJoin {
     /// Signs a request. Fails if it is too long.
     pub fn sign(request: &JoinRequest, key: &NodeKey, token: Option<&JoinToken>) -> Result<Self, CodecError> {
-        let request = codec::encode(request, MAX_REQUEST_BYTES)?;
+        let request = codec::encode(request, MAX_JOIN_REQUEST_BYTES)?;
         let by_node = key.sign(Purpose::Join, &request);
         let by_token = token.map(|token| (token.id(), token.sign(&request)));
         Ok(Self { request, by_node, by_token })
@@ -60,7 +60,7 @@ impl SignedJoin {
     /// [`JoinRefusal::Unreadable`], [`JoinRefusal::Forged`].
     pub fn verify(self) -> Result<VerifiedJoin, JoinRefusal> {
         let request: JoinRequest =
-            codec::decode(&self.request, MAX_REQUEST_BYTES).map_err(|error| JoinRefusal::Unreadable(error.to_string()))?;
+            codec::decode(&self.request, MAX_JOIN_REQUEST_BYTES).map_err(|error| JoinRefusal::Unreadable(error.to_string()))?;
         if !verify(&request.key, Purpose::Join, &self.request, &self.by_node) {
             return Err(JoinRefusal::Forged);
         }
@@ -94,7 +94,7 @@ impl VerifiedJoin {
     }
 
     /// True if the request is signed with this token key.
-    pub fn is_by(&self, token: &PublicKey) -> bool {
+    pub fn is_signed_by(&self, token: &PublicKey) -> bool {
         let signed = &self.signed;
         signed.by_token.as_ref().is_some_and(|(_, signature)| verify(token, Purpose::Token, &signed.request, signature))
     }
@@ -236,7 +236,7 @@ pub enum JoinRefusal {
 impl JoinRefusal {
     /// True if the refusal is not the node's fault, so the request may be retried and does not
     /// count against the rate limit.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, JoinRefusal::NoQuorum(_) | JoinRefusal::AskLeader(_) | JoinRefusal::TooOften { .. })
     }
 }

@@ -2,9 +2,9 @@
 //! knows the gossip key has left.
 
 use super::key_inventory::key_inventory;
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::Repeats};
+use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
 use crate::{gossip::ClusterView, raft::{RaftNode, RaftView}};
-use lvs_model::{Fingerprint, KeyId, NodeName, Secret, state::{ClusterState, Command, Security, SecurityChange, rotation::{self, Wanted}}};
+use lvs_model::{Fingerprint, KeyId, NodeName, Secret, state::{ClusterState, Command, Security, SecurityChange, rotation::{self, RotationStep}}};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 /// Interval for checking key ages, in addition to waking on changes.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout per proposal. An uncommitted step is proposed again at the next tick.
-const PROPOSAL: Duration = Duration::from_secs(1);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after a failed proposal.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// When this leader first saw the current gossip key and CA in use. A new leader starts over, which
 /// only delays the rotation.
@@ -30,13 +30,13 @@ struct Ages {
 }
 
 impl Ages {
-    fn look(&mut self, security: &Security, now: BootInstant) {
-        see(&mut self.key, security.keyring.primary, now);
-        see(&mut self.authority, security.authorities.issuing, now);
+    fn update(&mut self, security: &Security, now: BootInstant) {
+        track(&mut self.key, security.keyring.primary, now);
+        track(&mut self.authority, security.authorities.issuing, now);
     }
 }
 
-fn see<T: PartialEq>(seen: &mut Option<(T, BootInstant)>, present: Option<T>, now: BootInstant) {
+fn track<T: PartialEq>(seen: &mut Option<(T, BootInstant)>, present: Option<T>, now: BootInstant) {
     if seen.as_ref().map(|(id, _)| id) != present.as_ref() {
         *seen = present.map(|id| (id, now));
     }
@@ -49,10 +49,10 @@ fn age<T>(seen: Option<&(T, BootInstant)>, now: BootInstant) -> Duration {
 /// Advances rotations while this node leads with a quorum.
 pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<ClusterView>>, shutdown: CancellationToken) {
     let mut state = raft.state();
-    let mut standing = raft.view();
-    let mut tick = interval(EVERY);
+    let mut raft_view = raft.view();
+    let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut ages, mut failing) = (Ages::default(), Repeats::default());
+    let (mut ages, mut failing) = (Ages::default(), LogThrottles::default());
     loop {
         // All arms are cancel-safe.
         tokio::select! {
@@ -61,68 +61,68 @@ pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<C
             _ = tick.tick(), if raft.is_leader_with_quorum() => {}
             changed = view.changed() => if changed.is_err() { return },
             changed = state.changed() => if changed.is_err() { return },
-            changed = standing.changed() => if changed.is_err() { return },
+            changed = raft_view.changed() => if changed.is_err() { return },
         }
-        if !(standing.borrow_and_update().loaded && raft.is_leader_with_quorum()) {
+        if !(raft_view.borrow_and_update().loaded && raft.is_leader_with_quorum()) {
             ages = Ages::default();
             continue;
         }
         let now = BootClock.now();
         let known = state.borrow_and_update().clone();
-        ages.look(&known.security, now);
-        let wanted = wanted(&node, &known, &standing.borrow(), &view.borrow_and_update(), &ages, now);
-        let Some(wanted) = wanted else { continue };
+        ages.update(&known.security, now);
+        let next_step = next_step(&node, &known, &raft_view.borrow(), &view.borrow_and_update(), &ages, now);
+        let Some(next_step) = next_step else { continue };
         tokio::select! {
             // A cancelled proposal may still be committed; the next leader sees it.
             () = shutdown.cancelled() => return,
-            () = carry_out(&raft, &known, wanted, &mut failing) => {}
+            () = propose_step(&raft, &known, next_step, &mut failing) => {}
         }
     }
 }
 
-fn wanted(
+fn next_step(
     me: &NodeName,
     state: &ClusterState,
-    standing: &RaftView,
+    raft_view: &RaftView,
     view: &ClusterView,
     ages: &Ages,
     now: BootInstant,
-) -> Option<Wanted> {
+) -> Option<RotationStep> {
     let live = key_inventory(state, view);
-    let followers = || standing.voters.iter().chain(&standing.learners);
+    let followers = || raft_view.voters.iter().chain(&raft_view.learners);
     rotation::next(&rotation::RotationInput {
         security: &state.security,
         me,
         live: &live,
         key_age: age(ages.key.as_ref(), now),
         authority_age: age(ages.authority.as_ref(), now),
-        leavers_are_out: followers().all(|id| state.node_by_id(*id).is_some()),
+        departed_nodes_detached: followers().all(|id| state.node_by_id(*id).is_some()),
     })
 }
 
-async fn carry_out(raft: &RaftNode, before: &ClusterState, wanted: Wanted, failing: &mut Repeats<()>) {
-    let Some(change) = change(wanted, &before.security) else {
+async fn propose_step(raft: &RaftNode, before: &ClusterState, next_step: RotationStep, failing: &mut LogThrottles<()>) {
+    let Some(change) = change(next_step, &before.security) else {
         tracing::error!("cannot get random bytes for a new gossip key");
-        return sleep(PAUSE).await;
+        return sleep(RETRY_DELAY).await;
     };
-    tracing::info!(?wanted, "next step of the key rotation");
+    tracing::info!(wanted = ?next_step, "next step of the key rotation");
     // Wait until the change is applied, or it would be proposed again.
-    if let Err(error) = raft.propose_and_see(Command::Security(change), PROPOSAL).await {
+    if let Err(error) = raft.propose_and_apply(Command::Security(change), PROPOSAL_TIMEOUT).await {
         if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(?wanted, %error, times, "key rotation step failed, retrying");
+            tracing::warn!(wanted = ?next_step, %error, times, "key rotation step failed, retrying");
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Returns `None` if the system RNG fails.
-fn change(wanted: Wanted, security: &Security) -> Option<SecurityChange> {
-    Some(match wanted {
-        Wanted::AddKey => SecurityChange::KeyAdded { key: new_key()?, departures: Some(security.keyring.departures) },
-        Wanted::PromoteKey(id) => SecurityChange::KeyPromoted(id),
-        Wanted::DropKey(id) => SecurityChange::KeyDropped(id),
-        Wanted::PromoteAuthority(ca) => SecurityChange::AuthorityPromoted(ca),
-        Wanted::DropAuthority(ca) => SecurityChange::AuthorityDropped(ca),
+fn change(next_step: RotationStep, security: &Security) -> Option<SecurityChange> {
+    Some(match next_step {
+        RotationStep::AddKey => SecurityChange::KeyAdded { key: new_key()?, departures: Some(security.keyring.departures) },
+        RotationStep::PromoteKey(id) => SecurityChange::KeyPromoted(id),
+        RotationStep::DropKey(id) => SecurityChange::KeyDropped(id),
+        RotationStep::PromoteAuthority(ca) => SecurityChange::AuthorityPromoted(ca),
+        RotationStep::DropAuthority(ca) => SecurityChange::AuthorityDropped(ca),
     })
 }
 

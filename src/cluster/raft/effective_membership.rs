@@ -9,7 +9,7 @@ pub struct StoredMemberships {
     in_log: BTreeMap<u64, StoredMembership>,
     in_snapshot: StoredMembership,
     snapshot_end: Option<LogId>,
-    told: Option<StoredMembership>,
+    mark_reported: Option<StoredMembership>,
 }
 
 impl StoredMemberships {
@@ -35,14 +35,14 @@ impl StoredMemberships {
     }
 
     /// The effective membership, if it has not been sent to the guard yet.
-    pub fn untold(&self) -> Option<StoredMembership> {
+    pub fn unreported(&self) -> Option<StoredMembership> {
         let effective = self.effective();
-        (self.told.as_ref() != Some(effective)).then(|| effective.clone())
+        (self.mark_reported.as_ref() != Some(effective)).then(|| effective.clone())
     }
 
     /// Records that `membership` was sent to the guard.
-    pub fn told(&mut self, membership: StoredMembership) {
-        self.told = Some(membership);
+    pub fn mark_reported(&mut self, membership: StoredMembership) {
+        self.mark_reported = Some(membership);
     }
 
     /// The effective membership. The snapshot takes precedence for the indexes that it covers,

@@ -210,7 +210,7 @@ struct OldCheck {
 
 impl From<OldCheck> for Check {
     fn from(OldCheck { kind, port, interval, timeout, fall, rise }: OldCheck) -> Self {
-        Self { port, interval, timeout, fall, rise, ..Self::of(kind.into()) }
+        Self { port, interval, timeout, fall, rise, ..Self::new(kind.into()) }
     }
 }
 

@@ -2,10 +2,10 @@
 //! heartbeat.
 
 use super::{
-    backing::{Backing, is_backed},
+    quorum_flag::{QuorumFlag, has_quorum},
     recipients::Recipients,
-    task::RaftNode,
-    timing::BEATS_TO_LEARNERS,
+    node::RaftNode,
+    timing::LEARNER_HEARTBEAT_DIVISOR,
 };
 use lvs_model::NodeId;
 use openraft::{ServerState, async_runtime::WatchReceiver};
@@ -14,15 +14,15 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 /// Triggers heartbeats while this node leads, and updates their recipients and quorum flag.
-pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), shutdown: CancellationToken) {
+pub async fn run(node: RaftNode, (recipients, quorum_flag): (Recipients, QuorumFlag), shutdown: CancellationToken) {
     let mut server = node.raft().server_metrics();
     let mut clock = interval(node.timing().heartbeat);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sent = 0_u32;
     loop {
-        if led_voters(&node).is_none() {
+        if voters_if_leader(&node).is_none() {
             // If it leads again, a majority will have elected it.
-            backing.set(true);
+            quorum_flag.set(true);
             tokio::select! {
                 // Both arms are cancel-safe.
                 () = shutdown.cancelled() => return,
@@ -38,9 +38,9 @@ pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), s
             () = shutdown.cancelled() => return,
             _ = clock.tick() => {}
         }
-        let Some(voters) = led_voters(&node) else { continue };
-        let is_news = backing.set(is_backed(node.is_leader_with_quorum(), node.timing().heartbeat * sent, node.timing()));
-        recipients.set((!is_news && !sent.is_multiple_of(BEATS_TO_LEARNERS)).then_some(voters));
+        let Some(voters) = voters_if_leader(&node) else { continue };
+        let flag_changed = quorum_flag.set(has_quorum(node.is_leader_with_quorum(), node.timing().heartbeat * sent, node.timing()));
+        recipients.set((!flag_changed && !sent.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR)).then_some(voters));
         sent = sent.wrapping_add(1);
         // The fault watcher reports a stopped Raft.
         let _ = node.raft().trigger().heartbeat().await;
@@ -48,7 +48,7 @@ pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), s
 }
 
 /// If this node leads, the voters of both the newest and the committed membership.
-fn led_voters(node: &RaftNode) -> Option<BTreeSet<NodeId>> {
+fn voters_if_leader(node: &RaftNode) -> Option<BTreeSet<NodeId>> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();
     let voters = metrics.membership_config.voter_ids().chain(metrics.committed_membership_config.voter_ids());

@@ -4,7 +4,7 @@ use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
 use super::types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote};
 use super::wire;
 use lvs_model::NodeId;
-use crate::rpc::{Ask, Topic, question::MAX_QUESTION_BYTES};
+use crate::rpc::{Rpc, Method, message::MAX_REQUEST_BYTES};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
     VoteResponse,
@@ -23,7 +23,7 @@ pub const MAX_SNAPSHOT_BYTES: usize = 32 << 20;
 /// Approximate batch size for replication. A larger entry is sent alone.
 pub const APPEND_BYTES: usize = 2 << 20;
 /// A snapshot and its metadata must fit in one request.
-const _: () = assert!(MAX_SNAPSHOT_BYTES + (64 << 10) <= MAX_QUESTION_BYTES);
+const _: () = assert!(MAX_SNAPSHOT_BYTES + (64 << 10) <= MAX_REQUEST_BYTES);
 
 /// A Raft protocol message.
 #[derive(Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub enum RaftRequest {
 
 impl RaftRequest {
     /// The leader or candidate that the message claims to come from.
-    pub fn speaks_for(&self) -> NodeId {
+    pub fn claimed_sender(&self) -> NodeId {
         NodeId(match self {
             RaftRequest::Append { request, .. } => request.vote.leader_id.node_id,
             RaftRequest::Vote(request) | RaftRequest::PreVote(request) => request.vote.leader_id.node_id,
@@ -64,14 +64,14 @@ impl RaftRequest {
     }
 }
 
-impl Ask for RaftRequest {
-    const TOPIC: Topic = Topic::Raft;
-    type Answer = RaftAnswer;
+impl Rpc for RaftRequest {
+    const TOPIC: Method = Method::Raft;
+    type Response = RaftResponse;
 }
 
 /// The response to a [`RaftRequest`].
 #[derive(Serialize, Deserialize)]
-pub enum RaftAnswer {
+pub enum RaftResponse {
     Append(#[serde(with = "wire")] AppendEntriesResponse<TypeConfig>),
     /// For both `Vote` and `PreVote`.
     Vote(#[serde(with = "wire")] VoteResponse<TypeConfig>),
@@ -83,18 +83,18 @@ pub enum RaftAnswer {
 #[derive(Serialize, Deserialize)]
 pub struct Propose(pub PackedCommand);
 
-impl Ask for Propose {
-    const TOPIC: Topic = Topic::Propose;
-    type Answer = Proposed;
+impl Rpc for Propose {
+    const TOPIC: Method = Method::Propose;
+    type Response = Proposed;
 }
 
 /// Asks a member for the voters, when no leader is reachable.
 #[derive(Serialize, Deserialize)]
-pub struct WhoVotes;
+pub struct GetVoters;
 
-impl Ask for WhoVotes {
-    const TOPIC: Topic = Topic::Voters;
-    type Answer = Voters;
+impl Rpc for GetVoters {
+    const TOPIC: Method = Method::Voters;
+    type Response = Voters;
 }
 
 /// The voters as known to one node.
@@ -147,14 +147,14 @@ pub struct FetchState {
     pub entry: Option<LogId>,
 }
 
-impl Ask for FetchState {
-    const TOPIC: Topic = Topic::State;
-    type Answer = StateAnswer;
+impl Rpc for FetchState {
+    const TOPIC: Method = Method::State;
+    type Response = StateResponse;
 }
 
 /// The response to [`FetchState`].
 #[derive(Serialize, Deserialize)]
-pub struct StateAnswer {
+pub struct StateResponse {
     pub node: NodeId,
     pub term: u64,
     #[serde(with = "wire")]

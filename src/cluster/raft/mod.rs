@@ -3,30 +3,30 @@
 //! [`RaftNode`] is the agent's handle. Around it are tasks that propose changes, publish the
 //! [`RaftView`], serve other members' requests, send heartbeats and choose the voters.
 
-mod answer_task;
-mod backing;
+mod handler;
+mod quorum_flag;
 mod effective_membership;
 mod fault;
 mod format3;
 mod heartbeat_task;
 pub mod io;
-mod later_votes;
+mod higher_term;
 mod membership_observer;
 pub mod message;
 pub mod packed_command;
 mod permissions;
-mod propose_task;
+mod propose;
 mod recipients;
 pub mod record;
 mod replacement;
 mod slow_disk;
-mod task;
+mod node;
 mod timing;
 pub mod types;
 mod view_task;
 mod voters;
-mod vouch_task;
-mod vouching;
+mod voter_lookup;
+mod sender_trust;
 pub mod wire;
 
 pub use fault::{RaftFault, RaftStartError};
@@ -36,10 +36,10 @@ pub(crate) use io::store_error::RejoinHint;
 pub use io::{disk::format_at as log_format_at, state_machine::VERSION as SNAPSHOT_VERSION, store_error::StoreError};
 pub use membership_observer::{MembershipObserver, MembershipObserverError};
 pub use message::Proposed;
-pub use propose_task::{Committed, NotLeading, ProposeError};
+pub use propose::{Committed, NotLeading, ProposeError};
 pub use replacement::{LogPosition, Replacement};
-pub use task::{FetchedState, NewerReplica, RaftNode, RaftSettings};
-pub(crate) use task::{FoundError, Founder, create_log, discard_log, found};
+pub use node::{FetchedState, NewerReplica, RaftNode, RaftSettings};
+pub(crate) use node::{BootstrapError, Founder, create_log, discard_log, bootstrap};
 pub use types::{AppliedEntry, RaftMember};
 pub(crate) use voters::Liveness;
 pub use voters::{MAX_VOTERS, Precedence, precedence, voter_limit};

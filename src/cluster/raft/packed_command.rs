@@ -19,15 +19,15 @@ pub struct PackedCommand {
 
 impl PackedCommand {
     /// Packs a command at level 1. Fails above [`MAX_CHANGE_BYTES`].
-    pub fn of(command: &Command) -> Result<Self, CodecError> {
-        Self::at(command, Level::FIRST)
+    pub fn pack(command: &Command) -> Result<Self, CodecError> {
+        Self::pack_at(command, Level::FIRST)
     }
 
     /// Packs a command for a cluster of `level`.
     ///
     /// # Errors
     /// It is too long, or uses a key of a higher level.
-    pub fn at(command: &Command, level: Level) -> Result<Self, CodecError> {
+    pub fn pack_at(command: &Command, level: Level) -> Result<Self, CodecError> {
         let bytes = packed::pack_at(command, command.level_in(level), MAX_CHANGE_BYTES)?;
         Ok(Self { bytes: ByteBuf::from(bytes).into(), origin: None })
     }
@@ -37,7 +37,7 @@ impl PackedCommand {
         packed::level_of(&self.bytes)
     }
 
-    pub fn given(self, origin: Origin) -> Self {
+    pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin: Some(origin), ..self }
     }
 
@@ -80,14 +80,14 @@ mod tests {
     fn large_configuration_compresses_and_round_trips() {
         const PART: usize = 32;
         let mut rules = web();
-        let like = Service::clone(&rules.services[&name("http")]);
+        let template = Service::clone(&rules.services[&name("http")]);
         for n in 0..65536 / PART {
             let servers = (1..=4).map(|n| (server(n).name, server(n))).collect();
-            let service = Service { name: name(&format!("s{n}")), servers, ..like.clone() };
+            let service = Service { name: name(&format!("s{n}")), servers, ..template.clone() };
             rules.services.insert(service.name.clone(), service.into());
         }
         let command = Command::Apply { base_revision: None, rules: rules.into() };
-        let packed = PackedCommand::of(&command).unwrap();
+        let packed = PackedCommand::pack(&command).unwrap();
         assert!(packed.bytes() < MAX_CHANGE_BYTES / PART / 4, "{} bytes", packed.bytes());
         assert_eq!(packed.command().unwrap(), command);
     }

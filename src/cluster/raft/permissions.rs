@@ -46,7 +46,7 @@ mod tests {
         let (d1, r1) = (&state.nodes[&name("d1")], &state.nodes[&name("r1")]);
         let rules = Command::Apply { base_revision: None, rules: RuleSet::default().into() };
         let left = |node: &str| Command::NodeLeft(name(node));
-        let emptied = |node: &str| Command::NodeMaintenance { name: name(node), on: true, force: false, at_unix_s: 1 };
+        let evacuated = |node: &str| Command::NodeMaintenance { name: name(node), on: true, force: false, at_unix_s: 1 };
         let drained =
             Command::Maintenance { of: "r1".parse().unwrap(), change: lvs_model::MaintenanceChange::Drain, at_unix_s: 1 };
         let roles_of = Command::NodeRoles { name: name("r1"), roles: roles(&[Role::Director]) };
@@ -54,8 +54,8 @@ mod tests {
         for (change, by_director, by_server) in [
             (rules, true, false),
             (left("r1"), true, true),
-            (emptied("r1"), true, true),
-            (emptied("d1"), true, false),
+            (evacuated("r1"), true, true),
+            (evacuated("d1"), true, false),
             (left("d1"), true, false),
             (Command::NodeRemoved(name("r1")), true, false),
             (roles_of, true, false),

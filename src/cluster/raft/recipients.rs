@@ -16,7 +16,7 @@ impl Recipients {
         *self.0.lock().expect("the lock is not poisoned") = recipients;
     }
 
-    pub fn has(&self, id: NodeId) -> bool {
+    pub fn contains(&self, id: NodeId) -> bool {
         self.0.lock().expect("the lock is not poisoned").as_ref().is_none_or(|recipients| recipients.contains(&id))
     }
 }

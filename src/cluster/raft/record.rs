@@ -10,37 +10,37 @@ const CHECKSUM_BYTES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BadRecord {
-    #[error("{place} has a bad checksum")]
+    #[error("{key} has a bad checksum")]
     Checksum {
-        place: String,
+        key: String,
     },
     /// The checksum matches, but this version cannot decode the content.
-    #[error("{place} cannot be decoded by this version")]
+    #[error("{key} cannot be decoded by this version")]
     Content {
-        place: String,
+        key: String,
         #[source]
         source: CodecError,
     },
 }
 
 /// Encodes `value`, in at most `limit` bytes, for storage under a key.
-pub fn seal<T: Serialize>(place: &str, value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
+pub fn seal<T: Serialize>(key: &str, value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
     let content = codec::encode(value, limit)?;
-    let mut record = checksum(place, &content).to_vec();
+    let mut record = checksum(key, &content).to_vec();
     record.extend_from_slice(&content);
     Ok(record)
 }
 
 /// Verifies and decodes the record stored under a key.
-pub fn open<T: DeserializeOwned>(place: &str, record: &[u8], limit: usize) -> Result<T, BadRecord> {
-    let whole = record.split_at_checked(CHECKSUM_BYTES).filter(|(sum, content)| *sum == checksum(place, content));
-    let Some((_, content)) = whole else { return Err(BadRecord::Checksum { place: place.to_owned() }) };
-    codec::decode(content, limit).map_err(|source| BadRecord::Content { place: place.to_owned(), source })
+pub fn open<T: DeserializeOwned>(key: &str, record: &[u8], limit: usize) -> Result<T, BadRecord> {
+    let whole = record.split_at_checked(CHECKSUM_BYTES).filter(|(sum, content)| *sum == checksum(key, content));
+    let Some((_, content)) = whole else { return Err(BadRecord::Checksum { key: key.to_owned() }) };
+    codec::decode(content, limit).map_err(|source| BadRecord::Content { key: key.to_owned(), source })
 }
 
-fn checksum(place: &str, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
+fn checksum(key: &str, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let mut context = Context::new(&SHA256);
-    context.update(place.as_bytes());
+    context.update(key.as_bytes());
     context.update(&[0]);
     context.update(content);
     let digest = context.finish();

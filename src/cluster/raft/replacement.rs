@@ -34,7 +34,7 @@ pub struct LogPosition {
 }
 
 impl LogPosition {
-    pub fn of(applied: &AppliedState) -> Self {
+    pub fn from_applied(applied: &AppliedState) -> Self {
         applied.meta.last_log_id.map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
     }
 

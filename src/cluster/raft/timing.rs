@@ -10,7 +10,7 @@ const SNAPSHOT_EVERY: u64 = 500;
 const KEEP_ENTRIES: u64 = 100;
 
 /// Learners get only every fourth heartbeat, since it only tells them that a leader exists.
-pub const BEATS_TO_LEARNERS: u32 = 4;
+pub const LEARNER_HEARTBEAT_DIVISOR: u32 = 4;
 
 /// The timing of one profile. A new leader is elected `election_max` + random(`election_min`,
 /// `election_max`) after the old one fails.
@@ -28,7 +28,7 @@ pub struct RaftTiming {
 }
 
 impl RaftTiming {
-    pub const fn of(profile: TimingProfile) -> Self {
+    pub const fn for_profile(profile: TimingProfile) -> Self {
         let (heartbeat, pause, min, max) = match profile {
             TimingProfile::Fast => (50, 25, 100, 200),
             // No faster: each call must outlast one TCP retransmission (200 ms), and a leader must
@@ -46,8 +46,8 @@ impl RaftTiming {
 
     /// Time without contact after which a follower considers the leader lost. Longer for learners,
     /// which get fewer heartbeats.
-    pub fn longest_silence(self, votes: bool) -> Duration {
-        let awaited = if votes { Duration::ZERO } else { self.heartbeat * BEATS_TO_LEARNERS };
+    pub fn contact_timeout(self, votes: bool) -> Duration {
+        let awaited = if votes { Duration::ZERO } else { self.heartbeat * LEARNER_HEARTBEAT_DIVISOR };
         awaited + self.election_max + self.pause
     }
 
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn every_profile_is_valid_to_openraft() {
         for profile in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan] {
-            assert!(RaftTiming::of(profile).config("c").validate().is_ok(), "{profile}");
+            assert!(RaftTiming::for_profile(profile).config("c").validate().is_ok(), "{profile}");
         }
     }
 
@@ -95,23 +95,23 @@ mod tests {
     #[test]
     fn timeouts_survive_one_tcp_retransmission() {
         // Linux's TCP_RTO_MIN, plus transit time.
-        let sent_again = Duration::from_millis(200 + 40);
+        let retransmission = Duration::from_millis(200 + 40);
         for profile in [TimingProfile::Lan, TimingProfile::Wan] {
-            let timing = RaftTiming::of(profile);
-            assert!(timing.heartbeat > sent_again && timing.election_min > sent_again, "{profile}");
-            assert!(timing.election_max > timing.heartbeat + sent_again, "{profile}");
+            let timing = RaftTiming::for_profile(profile);
+            assert!(timing.heartbeat > retransmission && timing.election_min > retransmission, "{profile}");
+            assert!(timing.election_max > timing.heartbeat + retransmission, "{profile}");
         }
     }
 
     #[test]
     fn three_heartbeats_fit_before_an_election() {
         for profile in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan] {
-            let timing = RaftTiming::of(profile);
+            let timing = RaftTiming::for_profile(profile);
             assert!(timing.heartbeat * 3 < timing.election_max + timing.election_min, "{profile}");
             // openraft's ticker is enabled after that timeout, and ticks five times per heartbeat
             // interval.
-            assert!(timing.longest_silence(true) + timing.heartbeat / 4 < timing.election_max + timing.election_min, "{profile}");
-            assert!(timing.longest_silence(false) > timing.heartbeat * BEATS_TO_LEARNERS + timing.election_max, "{profile}");
+            assert!(timing.contact_timeout(true) + timing.heartbeat / 4 < timing.election_max + timing.election_min, "{profile}");
+            assert!(timing.contact_timeout(false) > timing.heartbeat * LEARNER_HEARTBEAT_DIVISOR + timing.election_max, "{profile}");
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::{
     RaftView,
     fault::RaftFault,
-    task::leadership::{has_quorum, hears_leader, longest_silence, quorum_age, votes},
-    task::{OurRaft, RaftNode},
+    node::leadership::{has_quorum, has_leader_contact, contact_timeout, quorum_age, votes},
+    node::{OpenRaft, RaftNode},
 };
 use lvs_base::errors::with_sources;
 use lvs_model::{NodeId, state::ClusterState};
@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Minimum poll interval as the leader's contact timeout approaches.
-const SHORTEST_LOOK: Duration = Duration::from_millis(5);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Publishes the view and the state on each change, and whenever the quorum may have timed out or
 /// returned.
@@ -37,7 +37,7 @@ pub async fn run(
             changed = published.changed() => if changed.is_err() { break },
             changed = removed.changed() => if changed.is_err() { break },
             changed = server.changed() => if changed.is_err() { break },
-            () = sleep(next_look(&node)) => {}
+            () = sleep(next_poll(&node)) => {}
         }
     }
     // openraft has stopped, which `watch_faults` reports.
@@ -52,7 +52,7 @@ fn tick_if_needed(node: &RaftNode) {
     let needed = match metrics.state {
         ServerState::Leader => false,
         ServerState::Follower | ServerState::Learner => {
-            may_elect && !hears_leader(&metrics, node.leader_contact(), node.timing())
+            may_elect && !has_leader_contact(&metrics, node.leader_contact(), node.timing())
         }
         ServerState::Candidate | ServerState::Shutdown => true,
     };
@@ -60,9 +60,9 @@ fn tick_if_needed(node: &RaftNode) {
 }
 
 /// Time until the quorum could time out, or a short retry interval if there is none.
-fn next_look(node: &RaftNode) -> Duration {
+fn next_poll(node: &RaftNode) -> Duration {
     let metrics = node.raft().metrics().borrow_watched().clone();
-    let heard = match metrics.state {
+    let since_contact = match metrics.state {
         ServerState::Leader => quorum_age(&metrics),
         ServerState::Follower | ServerState::Learner => node.leader_contact().age(),
         ServerState::Candidate | ServerState::Shutdown => None,
@@ -70,7 +70,7 @@ fn next_look(node: &RaftNode) -> Duration {
     if !has_quorum(&metrics, node.leader_contact(), node.timing()) {
         return node.timing().pause;
     }
-    longest_silence(&metrics, node.timing()).saturating_sub(heard.unwrap_or_default()).max(SHORTEST_LOOK)
+    contact_timeout(&metrics, node.timing()).saturating_sub(since_contact.unwrap_or_default()).max(MIN_POLL_INTERVAL)
 }
 
 fn publish(node: &RaftNode, view: &watch::Sender<RaftView>, state: &watch::Sender<Arc<ClusterState>>) {
@@ -115,13 +115,13 @@ fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {
 /// Describes this node's removal, as reported by members or found in its own state.
 fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
     let (removed, id) = (node.peers().removed(), node.id());
-    let told = removed.borrow().clone();
+    let reported = removed.borrow().clone();
     let was_member = state.cluster_id == node.cluster_id() && state.next_node >= id.0;
     let seen = (was_member && state.node_by_id(id).is_none()).then(|| {
-        let barred = Some(node.name().clone()).filter(|name| state.security.barred.has(name));
+        let barred = Some(node.name().clone()).filter(|name| state.security.barred.contains(name));
         HelloRefusal::Removed { id, barred }
     });
-    told.or(seen).map(|refusal| refusal.to_string())
+    reported.or(seen).map(|refusal| refusal.to_string())
 }
 
 /// Waits for a failure of the log, openraft or a task, and publishes it.
@@ -131,7 +131,7 @@ pub async fn watch_faults(node: RaftNode, fault: watch::Sender<Option<RaftFault>
         // All arms are cancel-safe.
         () = shutdown.cancelled() => return,
         Ok(failure) = failure.wait_for(Option::is_some) => failure.clone().map(RaftFault::Store),
-        why = core_ends(node.raft()) => Some(RaftFault::Raft(why)),
+        why = wait_for_core_exit(node.raft()) => Some(RaftFault::Raft(why)),
         ended = node.tasks().failed() => Some(RaftFault::Task(ended)),
     };
     // openraft may fail first, but the log's error is the cause.
@@ -145,7 +145,7 @@ pub async fn watch_faults(node: RaftNode, fault: watch::Sender<Option<RaftFault>
 
 /// Waits for openraft to stop and returns the reason. Watches the server metrics, because the full
 /// ones change with every heartbeat.
-async fn core_ends(raft: &OurRaft) -> String {
+async fn wait_for_core_exit(raft: &OpenRaft) -> String {
     let mut server = raft.server_metrics();
     while server.changed().await.is_ok() {}
     match &raft.metrics().borrow_watched().running_state {

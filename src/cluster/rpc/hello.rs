@@ -24,9 +24,9 @@ pub struct Hello {
 
 /// The response to [`Hello`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Welcome {
-    Welcome,
-    No(HelloRefusal),
+pub enum Accepted {
+    #[serde(rename = "Welcome")] Accepted,
+    #[serde(rename = "No")] Refused(HelloRefusal),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
@@ -41,11 +41,11 @@ pub enum HelloRefusal {
     },
     /// The address belongs to another node.
     #[error("that address belongs to node {theirs}")]
-    SomebodyElse {
+    #[serde(rename = "SomebodyElse")] WrongNode {
         theirs: NodeId,
     },
     /// The sender is a former member.
-    #[error("{id} was removed from the cluster: run `lvs-agent leave` on it{}", way_back(barred.as_ref()))]
+    #[error("{id} was removed from the cluster: run `lvs-agent leave` on it{}", rejoin_hint(barred.as_ref()))]
     Removed {
         id: NodeId,
         /// Its name, if that is barred.
@@ -53,7 +53,7 @@ pub enum HelloRefusal {
     },
     /// The claimed node ID does not match the certificate.
     #[error("it claims to be {says}, but its certificate is {certificate}")]
-    NotYou {
+    #[serde(rename = "NotYou")] IdentityMismatch {
         says: NodeId,
         /// Describes the certificate.
         certificate: String,
@@ -79,8 +79,8 @@ pub enum HelloRefusal {
     },
 }
 
-fn way_back(barred: Option<&NodeName>) -> String {
+fn rejoin_hint(barred: Option<&NodeName>) -> String {
     let allow = barred.map(|name| format!("run `lvs-agent node allow {name}` on a director and `lvs-agent join SEED` here"));
-    let words = allow.unwrap_or_else(|| "run `lvs-agent join SEED --token T` here".to_owned());
-    format!("; to rejoin, then {words}")
+    let steps = allow.unwrap_or_else(|| "run `lvs-agent join SEED --token T` here".to_owned());
+    format!("; to rejoin, then {steps}")
 }

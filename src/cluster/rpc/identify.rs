@@ -47,36 +47,36 @@ impl KnownMembers<'_> {
     ///
     /// # Errors
     /// The reason for rejecting the peer.
-    pub fn status(&self, certificate: &Certificate, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
+    pub fn status(&self, certificate: &Certificate, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
         let Subject::Node { name, id, roles } = &certificate.subject else {
-            return Err(HelloRefusal::NotYou { says, certificate: "not a node certificate".to_owned() });
+            return Err(HelloRefusal::IdentityMismatch { says: claimed, certificate: "not a node certificate".to_owned() });
         };
-        let not_you = |certificate: String| HelloRefusal::NotYou { says, certificate };
+        let mismatch = |certificate: String| HelloRefusal::IdentityMismatch { says: claimed, certificate };
         if certificate.cluster_id.as_deref().is_some_and(|theirs| theirs != self.cluster_id) {
             return Err(HelloRefusal::WrongCluster { theirs: self.cluster_id.to_owned() });
         }
         match id {
-            Some(id) if *id != says => return Err(not_you(id.to_string())),
+            Some(id) if *id != claimed => return Err(mismatch(id.to_string())),
             None if self.state.security.authorities.issuing.is_some() => {
-                return Err(not_you(format!("for {name} but has no node ID")));
+                return Err(mismatch(format!("for {name} but has no node ID")));
             }
             _ => {}
         }
         if self.state.cluster_id.is_empty() {
-            return self.status_before_state(name, *id, says);
+            return self.status_before_state(name, *id, claimed);
         }
-        match self.state.nodes.get(name).filter(|record| record.id == says) {
+        match self.state.nodes.get(name).filter(|record| record.id == claimed) {
             Some(record) if id.is_some() && certificate.key != Some(record.key) => {
-                Err(not_you(format!("for a key that is not {name}'s")))
+                Err(mismatch(format!("for a key that is not {name}'s")))
             }
             Some(record) => {
                 let director = record.roles.has(Role::Director) && roles.has(Role::Director);
                 Ok(PeerStatus::Member { record: record.clone(), director })
             }
-            None if says.0 > self.state.next_node => self.later(id.is_some() || self.state.nodes.contains_key(name), name),
+            None if claimed.0 > self.state.next_node => self.later(id.is_some() || self.state.nodes.contains_key(name), name),
             None => {
-                let barred = self.state.security.barred.has(name).then(|| name.clone());
-                Err(HelloRefusal::Removed { id: says, barred })
+                let barred = self.state.security.barred.contains(name).then(|| name.clone());
+                Err(HelloRefusal::Removed { id: claimed, barred })
             }
         }
     }
@@ -85,27 +85,27 @@ impl KnownMembers<'_> {
     /// name is known. The peer is never told that it was removed, because this node cannot know
     /// that.
     fn later(&self, vouched: bool, name: &NodeName) -> Result<PeerStatus, HelloRefusal> {
-        match (vouched, self.state.security.barred.has(name)) {
+        match (vouched, self.state.security.barred.contains(name)) {
             (true, _) => Ok(PeerStatus::Later),
             (false, true) => Err(HelloRefusal::Barred { name: name.clone() }),
             (false, false) => Err(HelloRefusal::Unknown { name: name.clone() }),
         }
     }
 
-    fn status_before_state(&self, name: &NodeName, id: Option<NodeId>, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
-        if self.bootstrap_peers.iter().any(|met| met.id == says && met.name == *name) {
+    fn status_before_state(&self, name: &NodeName, id: Option<NodeId>, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
+        if self.bootstrap_peers.iter().any(|peer| peer.id == claimed && peer.name == *name) {
             return Ok(PeerStatus::Bootstrap);
         }
-        let last = self.bootstrap_peers.iter().map(|met| met.id).max().unwrap_or_default();
-        if says > last {
-            return self.later(id.is_some() || self.bootstrap_peers.iter().any(|met| met.name == *name), name);
+        let last = self.bootstrap_peers.iter().map(|peer| peer.id).max().unwrap_or_default();
+        if claimed > last {
+            return self.later(id.is_some() || self.bootstrap_peers.iter().any(|peer| peer.name == *name), name);
         }
-        Err(HelloRefusal::Removed { id: says, barred: None })
+        Err(HelloRefusal::Removed { id: claimed, barred: None })
     }
 
     pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
-        let met = || self.bootstrap_peers.iter().find(|met| met.id == id).map(|met| met.name.clone());
-        self.state.node_by_id(id).map(|record| record.name.clone()).or_else(met)
+        let peer = || self.bootstrap_peers.iter().find(|peer| peer.id == id).map(|peer| peer.name.clone());
+        self.state.node_by_id(id).map(|record| record.name.clone()).or_else(peer)
     }
 }
 

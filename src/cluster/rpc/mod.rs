@@ -4,9 +4,9 @@
 pub mod hello;
 mod identify;
 mod io;
-pub mod question;
+pub mod message;
 mod removal_report;
-mod sightings;
+mod address_hints;
 
 pub use hello::HelloRefusal;
 pub use identify::{BootstrapPeer, PeerStatus, is_plausible};
@@ -14,10 +14,10 @@ pub use identify::{BootstrapPeer, PeerStatus, is_plausible};
 pub use io::stream;
 pub use io::{
     call_error::CallError,
-    directory::{Directory, Published},
-    parcels::{ParcelBody, send_parcel, take_parcel},
+    directory::{Directory, PublishedState},
+    bulk::{BulkRequest, send_bulk_message, receive_bulk_message},
     pool::{GreetingPurpose, Peers},
-    server::{Answers, Asker, Caller, Port, VotingPeer, serve},
-    visits::{Visit, VisitInbox},
+    server::{RpcHandler, ClientIdentity, Caller, RpcServer, VotingPeer, serve},
+    inbound::{InboundRequest, RequestInbox},
 };
-pub use question::{AnswerFrame, Ask, QuestionFrame, Topic, travel_time};
+pub use message::{RpcResponse, Rpc, RpcRequest, Method, transfer_time};

@@ -5,7 +5,7 @@ use super::{
     state::{IpvsService, KernelState, ServiceKey},
     step::{IpvsStep, Step},
 };
-use lvs_base::io::durable::FileFault;
+use lvs_base::io::durable::FileIoError;
 use lvs_model::network::MODULE_PACKAGES;
 use std::{collections::BTreeMap, future::Future, io, path::PathBuf, time::Duration};
 
@@ -23,22 +23,22 @@ pub enum DataPlaneError {
     },
     #[error("IPVS requires CAP_NET_ADMIN in this network namespace: run the agent as root")]
     NotPermitted,
-    #[error("netlink: cannot {doing}")]
+    #[error("netlink: cannot {action}")]
     Netlink {
-        doing: &'static str,
+        action: &'static str,
         #[source]
         source: io::Error,
     },
     #[error("netlink: timed out after {0:?} while trying to {1}")]
-    Deadline(Duration, &'static str),
+    Timeout(Duration, &'static str),
     #[error("netlink: malformed response: {0}")]
     Malformed(&'static str),
     #[error("the IPVS tables changed during each of {0} attempts to read them")]
-    Unsteady(u32),
+    KeptChanging(u32),
     /// I/O error on a state file or a file under /proc.
-    #[error("cannot {doing} {path}")]
+    #[error("cannot {action} {path}")]
     File {
-        doing: &'static str,
+        action: &'static str,
         path: PathBuf,
         #[source]
         source: io::Error,
@@ -55,10 +55,10 @@ pub enum DataPlaneError {
     NoFou,
 }
 
-impl From<FileFault> for DataPlaneError {
-    fn from(fault: FileFault) -> Self {
-        let FileFault { doing, path, source } = fault;
-        DataPlaneError::File { doing, path, source }
+impl From<FileIoError> for DataPlaneError {
+    fn from(fault: FileIoError) -> Self {
+        let FileIoError { operation: action, path, source } = fault;
+        DataPlaneError::File { action, path, source }
     }
 }
 
@@ -66,20 +66,20 @@ impl From<FileFault> for DataPlaneError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
     /// The kernel rejected the step.
-    #[error("{explained} (errno {errno})")]
+    #[error("{explanation} (errno {errno})")]
     Refused {
         /// Positive error number.
         errno: i32,
         /// The meaning of `errno` for this step, plus the kernel's extended error text if any.
-        explained: String,
+        explanation: String,
     },
     /// The response was lost or timed out. Only reading the kernel again shows whether the step
     /// took effect.
     #[error("no response from the kernel: {0}")]
-    Unanswered(String),
+    NoResponse(String),
     /// A prerequisite step failed.
     #[error("skipped because an earlier step failed: {0}")]
-    Voided(String),
+    Skipped(String),
     /// A non-IPVS step failed, such as a file write or an address change.
     #[error("{0}")]
     Failed(String),
@@ -105,7 +105,7 @@ impl StepFailure {
 
     /// Returns true if this failure suggests that the cached `tables` are stale: a cached entry was
     /// missing, an uncached one existed, or the outcome is unknown.
-    pub(crate) fn casts_doubt_on(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> bool {
+    pub(crate) fn invalidates_cache(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> bool {
         let Some(step) = self.step.ipvs() else { return false };
         let StepError::Refused { errno, .. } = &self.error else { return true };
         match (step, *errno) {
@@ -134,9 +134,9 @@ pub enum IpvsUse {
 
 /// The result of [`DataPlane::check_drift`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum QuickLook {
+pub enum DriftCheck {
     /// The kernel matches the cache.
-    Same,
+    Unchanged,
     /// Another program may have changed the kernel. The cache has been updated, so
     /// [`DataPlane::observe_cached`] returns the new state.
     Changed,
@@ -151,14 +151,14 @@ pub trait DataPlane: Send + 'static {
 
     /// Like `observe`, but may return the last state read, updated with the steps executed since.
     /// Large tables are slow to read. Cancel-safe.
-    fn recall(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
+    fn observe_cached(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
         self.observe(ipvs)
     }
 
     /// Compares the kernel with the cached state. Much cheaper than [`DataPlane::observe`], because
     /// it reads only what changed. Drift that one call misses is found within the next forty.
     /// Cancel-safe: the next call finds again whatever a cancelled one found.
-    fn look_quickly(&mut self) -> impl Future<Output = QuickLook> + Send;
+    fn check_drift(&mut self) -> impl Future<Output = DriftCheck> + Send;
 
     /// Executes the steps in order, continues after failures, and returns the failed steps. Skips
     /// steps whose prerequisite failed (see [`Step::depends_on`]). Not cancel-safe, but every wait
@@ -168,15 +168,15 @@ pub trait DataPlane: Send + 'static {
     /// Makes the hash tables of these services independent of the order in which this director
     /// added their destinations. Changes nothing that [`DataPlane::observe`] reports. Not
     /// cancel-safe.
-    fn settle_hashing(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
+    fn normalize_hash_order(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
         async { Ok(()) }
     }
 }
 
 /// Returns a `Skipped` failure for `step` if it depends on one of `failures`.
-pub(crate) fn voided(step: &Step, failures: &[StepFailure]) -> Option<StepFailure> {
+pub(crate) fn skipped_after(step: &Step, failures: &[StepFailure]) -> Option<StepFailure> {
     failures
         .iter()
-        .find(|failure| step.is_voided_by(&failure.step))
-        .map(|failure| StepFailure { step: step.clone(), error: StepError::Voided(failure.step.to_string()) })
+        .find(|failure| step.depends_on(&failure.step))
+        .map(|failure| StepFailure { step: step.clone(), error: StepError::Skipped(failure.step.to_string()) })
 }

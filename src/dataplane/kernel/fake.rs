@@ -2,7 +2,7 @@
 
 use super::settings::{ARP_SILENCE, RESCHEDULING};
 use super::{
-    data_plane::{DataPlane, DataPlaneError, IpvsUse, QuickLook, StepError, StepFailure, voided},
+    data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure, skipped_after},
     state::{Dest, IpvsService, KernelState, ServiceKey},
     step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step},
 };
@@ -21,41 +21,41 @@ pub struct FakeDataPlane(Arc<Mutex<Inner>>);
 struct Inner {
     state: KernelState,
     /// Steps executed so far.
-    done: Vec<Step>,
+    executed: Vec<Step>,
     /// Steps that always fail.
-    broken: Vec<Step>,
+    failing_steps: Vec<Step>,
     /// Makes `observe` fail.
-    blind: bool,
+    fail_reads: bool,
     /// Makes `observe` fail when IPVS is required.
     lacks_ipvs: bool,
     /// The scheduler whose module is missing.
     lacks_scheduler: Option<Scheduler>,
-    looks: u64,
+    full_reads: u64,
     /// The cached state.
-    observed: Option<KernelState>,
-    quick_looks: u64,
+    cached: Option<KernelState>,
+    drift_checks: u64,
     /// Duration of `observe`.
-    slowness: Duration,
+    delay: Duration,
     /// Duration of `execute`.
-    step_slowness: Duration,
+    step_delay: Duration,
 }
 
 /// A freshly booted kernel with IPVS.
 impl Default for FakeDataPlane {
     fn default() -> Self {
-        Self::holding(KernelState { settings: settings_as_booted(), ..KernelState::default() })
+        Self::with_state(KernelState { settings: boot_settings(), ..KernelState::default() })
     }
 }
 
 /// Boot-time values of the ARP and rescheduling sysctls.
-pub(crate) fn settings_as_booted() -> BTreeMap<String, String> {
+pub(crate) fn boot_settings() -> BTreeMap<String, String> {
     let booted = |name: &str| if name.ends_with("conn_reuse_mode") { "1" } else { "0" };
     let all = ARP_SILENCE.iter().chain(&RESCHEDULING);
     all.map(|setting| (setting.name.to_string(), booted(&setting.name).to_owned())).collect()
 }
 
 impl FakeDataPlane {
-    pub fn holding(state: KernelState) -> Self {
+    pub fn with_state(state: KernelState) -> Self {
         Self(Arc::new(Mutex::new(Inner { state, ..Inner::default() })))
     }
 
@@ -73,31 +73,31 @@ impl FakeDataPlane {
     }
 
     /// Returns the steps executed since the last call.
-    pub fn take_done(&self) -> Vec<Step> {
-        std::mem::take(&mut self.lock().done)
+    pub fn take_executed(&self) -> Vec<Step> {
+        std::mem::take(&mut self.lock().executed)
     }
 
     /// Number of `observe` calls.
-    pub fn looks(&self) -> u64 {
-        self.lock().looks
+    pub fn full_reads(&self) -> u64 {
+        self.lock().full_reads
     }
 
     /// Number of `check_drift` calls.
-    pub fn quick_looks(&self) -> u64 {
-        self.lock().quick_looks
+    pub fn drift_checks(&self) -> u64 {
+        self.lock().drift_checks
     }
 
-    pub fn set_slowness(&self, slowness: Duration) {
-        self.lock().slowness = slowness;
+    pub fn set_read_delay(&self, delay: Duration) {
+        self.lock().delay = delay;
     }
 
-    pub fn set_step_slowness(&self, slowness: Duration) {
-        self.lock().step_slowness = slowness;
+    pub fn set_step_delay(&self, delay: Duration) {
+        self.lock().step_delay = delay;
     }
 
     /// Replaces the set of steps that always fail.
-    pub fn break_steps(&self, steps: Vec<Step>) {
-        self.lock().broken = steps;
+    pub fn fail_steps(&self, steps: Vec<Step>) {
+        self.lock().failing_steps = steps;
     }
 
     pub fn without_ipvs() -> Self {
@@ -107,12 +107,12 @@ impl FakeDataPlane {
     }
 
     /// Simulates a missing scheduler module.
-    pub fn set_missing(&self, scheduler: Option<Scheduler>) {
+    pub fn set_missing_scheduler(&self, scheduler: Option<Scheduler>) {
         self.lock().lacks_scheduler = scheduler;
     }
 
-    pub fn set_blind(&self, blind: bool) {
-        self.lock().blind = blind;
+    pub fn set_fail_reads(&self, fail_reads: bool) {
+        self.lock().fail_reads = fail_reads;
     }
 }
 
@@ -129,21 +129,21 @@ impl Inner {
 
 impl DataPlane for FakeDataPlane {
     async fn observe(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
-        let slowness = self.lock().slowness;
-        if slowness > Duration::ZERO {
-            tokio::time::sleep(slowness).await;
+        let delay = self.lock().delay;
+        if delay > Duration::ZERO {
+            tokio::time::sleep(delay).await;
         }
         let mut inner = self.lock();
-        inner.looks += 1;
+        inner.full_reads += 1;
         if inner.lacks_ipvs && ipvs == IpvsUse::Required {
             return Err(DataPlaneError::NoIpvs { modprobe: "not found".to_owned() });
         }
-        if inner.blind {
+        if inner.fail_reads {
             return Err(DataPlaneError::Malformed("injected read failure"));
         }
         // Like `Linux`, cache only when IPVS was required: otherwise empty tables do not prove that
         // it is loaded.
-        inner.observed = (ipvs == IpvsUse::Required).then(|| inner.state.clone());
+        inner.cached = (ipvs == IpvsUse::Required).then(|| inner.state.clone());
         let mut found = inner.state.clone();
         if ipvs == IpvsUse::ToRemove {
             found.services.values_mut().for_each(|service| service.dests.clear());
@@ -151,52 +151,52 @@ impl DataPlane for FakeDataPlane {
         Ok(found)
     }
 
-    async fn recall(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
-        let known = Some(self.lock()).filter(|inner| !inner.blind).and_then(|inner| inner.observed.clone());
+    async fn observe_cached(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
+        let known = Some(self.lock()).filter(|inner| !inner.fail_reads).and_then(|inner| inner.cached.clone());
         match known {
             Some(known) => Ok(known),
             None => self.observe(ipvs).await,
         }
     }
 
-    async fn look_quickly(&mut self) -> QuickLook {
+    async fn check_drift(&mut self) -> DriftCheck {
         let mut inner = self.lock();
-        inner.quick_looks += 1;
-        if inner.blind || inner.observed.is_none() {
-            return QuickLook::Unknown;
+        inner.drift_checks += 1;
+        if inner.fail_reads || inner.cached.is_none() {
+            return DriftCheck::Unknown;
         }
         let now = Some(inner.state.clone());
-        if inner.observed == now {
-            return QuickLook::Same;
+        if inner.cached == now {
+            return DriftCheck::Unchanged;
         }
-        inner.observed = now;
-        QuickLook::Changed
+        inner.cached = now;
+        DriftCheck::Changed
     }
 
     async fn execute(&mut self, steps: &[Step]) -> Vec<StepFailure> {
-        let slowness = self.lock().step_slowness;
-        if !steps.is_empty() && slowness > Duration::ZERO {
-            tokio::time::sleep(slowness).await;
+        let delay = self.lock().step_delay;
+        if !steps.is_empty() && delay > Duration::ZERO {
+            tokio::time::sleep(delay).await;
         }
         let mut inner = self.lock();
         let mut failures = Vec::new();
         for step in steps {
-            if let Some(failure) = voided(step, &failures) {
+            if let Some(failure) = skipped_after(step, &failures) {
                 failures.push(failure);
-            } else if inner.broken.contains(step) {
+            } else if inner.failing_steps.contains(step) {
                 failures.push(StepFailure { step: step.clone(), error: StepError::Failed("injected step failure".to_owned()) });
             } else if let Err(errno) = inner.perform(step) {
                 let explained = std::io::Error::from_raw_os_error(errno).to_string();
-                let failure = StepFailure { step: step.clone(), error: StepError::Refused { errno, explained } };
-                inner.observed = inner.observed.take().filter(|observed| !failure.casts_doubt_on(&observed.services));
+                let failure = StepFailure { step: step.clone(), error: StepError::Refused { errno, explanation: explained } };
+                inner.cached = inner.cached.take().filter(|cached| !failure.invalidates_cache(&cached.services));
                 failures.push(failure);
             } else {
                 // Update the cache separately, so that it does not pick up external edits.
-                let known = inner.observed.as_mut().map(|observed| perform(observed, step));
+                let known = inner.cached.as_mut().map(|cached| perform(cached, step));
                 if known.is_some_and(|known| known.is_err()) {
-                    inner.observed = None;
+                    inner.cached = None;
                 }
-                inner.done.push(step.clone());
+                inner.executed.push(step.clone());
             }
         }
         failures
@@ -210,12 +210,12 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
             if kernel.services.contains_key(key) {
                 return Err(libc::EEXIST);
             }
-            known_scheduler(&options.scheduler)?;
+            validate_scheduler(&options.scheduler)?;
             kernel.services.insert(*key, IpvsService { options: options.clone(), dests: [].into() });
         }
         Step::Ipvs(IpvsStep::EditService(key, options)) => {
             let service = service(kernel, key)?;
-            known_scheduler(&options.scheduler)?;
+            validate_scheduler(&options.scheduler)?;
             service.options = options.clone();
         }
         Step::Ipvs(IpvsStep::RemoveService(key)) => {
@@ -223,7 +223,7 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
         }
         Step::Ipvs(IpvsStep::AddDest(key, dest, to)) => {
             let service = service(kernel, key)?;
-            legal_dest(to)?;
+            validate_dest(to)?;
             if service.dests.contains_key(dest) {
                 return Err(libc::EEXIST);
             }
@@ -231,7 +231,7 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
         }
         Step::Ipvs(IpvsStep::EditDest(key, dest, to)) => {
             let service = service(kernel, key)?;
-            legal_dest(to)?;
+            validate_dest(to)?;
             *service.dests.get_mut(dest).ok_or(libc::ENOENT)? = *to;
         }
         Step::Ipvs(IpvsStep::RemoveDest(key, dest, _)) => {
@@ -244,10 +244,10 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
             }
             let present = kernel.settings.get_mut(name).ok_or(libc::ENOENT)?;
             let before = std::mem::replace(present, value.clone());
-            kernel.former_settings.entry(name.clone()).or_insert(before);
+            kernel.original_settings.entry(name.clone()).or_insert(before);
         }
         Step::Setting(SettingStep::Restore(name)) => {
-            if let (Some(present), Some(former)) = (kernel.settings.get_mut(name), kernel.former_settings.remove(name)) {
+            if let (Some(present), Some(former)) = (kernel.settings.get_mut(name), kernel.original_settings.remove(name)) {
                 *present = former;
             }
         }
@@ -278,11 +278,11 @@ fn service<'a>(kernel: &'a mut KernelState, key: &ServiceKey) -> Result<&'a mut 
     kernel.services.get_mut(key).ok_or(libc::ESRCH)
 }
 
-fn known_scheduler(name: &str) -> Result<(), i32> {
+fn validate_scheduler(name: &str) -> Result<(), i32> {
     Scheduler::ALL.iter().any(|scheduler| scheduler.kernel_name() == name).then_some(()).ok_or(libc::ENOENT)
 }
 
-fn legal_dest(dest: &Dest) -> Result<(), i32> {
+fn validate_dest(dest: &Dest) -> Result<(), i32> {
     let legal = dest.lower_threshold <= dest.upper_threshold && i32::try_from(dest.weight).is_ok();
     legal.then_some(()).ok_or(libc::ERANGE)
 }

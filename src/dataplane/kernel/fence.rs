@@ -60,7 +60,7 @@ pub struct Elements {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FenceChange {
     /// Replace all tables.
-    Anew(Elements),
+    Replace(Elements),
     /// Apply a diff.
     Edit {
         /// Elements to delete. All of them exist.
@@ -91,7 +91,7 @@ pub struct Layout {
 
 /// One VIP that may be on an interface.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Opening {
+struct FencedVip {
     stops_packets: bool,
     /// Set if this VIP's lease has ended or was released, independently of the others.
     closed: Option<Closed>,
@@ -100,7 +100,7 @@ struct Opening {
 /// The part of the fence that transactions change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Tables {
-    openings: BTreeMap<IpAddr, Opening>,
+    vips: BTreeMap<IpAddr, FencedVip>,
     layout: Layout,
 }
 
@@ -115,12 +115,12 @@ struct Deadlines {
 
 /// The desired fence, and the one last written to the kernel.
 #[derive(Clone, Debug, Default)]
-pub struct Openings {
+pub struct FenceState {
     wanted: Tables,
     /// `None` if unknown.
     in_kernel: Option<Tables>,
     /// VIPs for which the two may differ, typically one in a thousand.
-    touched: BTreeSet<IpAddr>,
+    dirty: BTreeSet<IpAddr>,
     /// The time by which each address's kernel lifetime will have run out.
     expiries: BTreeMap<IpAddr, BootInstant>,
     next_sweep: BootInstant,
@@ -129,7 +129,7 @@ pub struct Openings {
     renewed: Option<Deadlines>,
 }
 
-impl Openings {
+impl FenceState {
     /// Records that the VIP is being added or refreshed under a lease that ends at `until`. The
     /// kernel will have expired the address by `guarded_until`.
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets, now: BootInstant) {
@@ -142,8 +142,8 @@ impl Openings {
         if vip.is_ipv6() {
             self.wanted.layout.families = Families::Both;
         }
-        self.touched.insert(vip);
-        self.wanted.openings.insert(vip, Opening { stops_packets: packets != Packets::Take, closed: None });
+        self.dirty.insert(vip);
+        self.wanted.vips.insert(vip, FencedVip { stops_packets: packets != Packets::Take, closed: None });
     }
 
     /// The leases of all open VIPs end at `until` at the earliest.
@@ -154,17 +154,17 @@ impl Openings {
 
     /// Records that the VIP's lease has ended or was released. The address may still be configured.
     pub fn close(&mut self, vip: IpAddr, closed: Closed) {
-        if let Some(opening) = self.wanted.openings.get_mut(&vip) {
-            self.touched.insert(vip);
-            opening.closed = Some(closed);
+        if let Some(fenced) = self.wanted.vips.get_mut(&vip) {
+            self.dirty.insert(vip);
+            fenced.closed = Some(closed);
         }
     }
 
     /// Records that the VIP is no longer on any interface.
     pub fn forget(&mut self, vip: IpAddr) {
         self.expiries.remove(&vip);
-        if self.wanted.openings.remove(&vip).is_some() {
-            self.touched.insert(vip);
+        if self.wanted.vips.remove(&vip).is_some() {
+            self.dirty.insert(vip);
         }
     }
 
@@ -179,7 +179,7 @@ impl Openings {
 
     /// Returns true if no VIP can be on an interface.
     pub fn is_empty(&self) -> bool {
-        self.wanted.openings.is_empty()
+        self.wanted.vips.is_empty()
     }
 
     /// The desired tables and rules.
@@ -196,14 +196,14 @@ impl Openings {
     pub fn change(&self) -> Option<FenceChange> {
         let (mut remove, mut add) = (Elements::default(), Elements::default());
         let Some(in_kernel) = self.editable() else {
-            self.wanted.openings.iter().for_each(|(vip, opening)| add.put(*vip, *opening));
-            return Some(FenceChange::Anew(add));
+            self.wanted.vips.iter().for_each(|(vip, fenced)| add.insert(*vip, *fenced));
+            return Some(FenceChange::Replace(add));
         };
-        for vip in &self.touched {
-            let (was, wanted) = (in_kernel.openings.get(vip), self.wanted.openings.get(vip));
+        for vip in &self.dirty {
+            let (was, wanted) = (in_kernel.vips.get(vip), self.wanted.vips.get(vip));
             if was != wanted {
-                was.into_iter().for_each(|was| remove.put(*vip, *was));
-                wanted.into_iter().for_each(|wanted| add.put(*vip, *wanted));
+                was.into_iter().for_each(|was| remove.insert(*vip, *was));
+                wanted.into_iter().for_each(|wanted| add.insert(*vip, *wanted));
             }
         }
         let new_timeouts = in_kernel.layout != self.wanted.layout;
@@ -212,15 +212,15 @@ impl Openings {
     }
 
     /// Records that the kernel has the desired tables.
-    pub fn done(&mut self) {
-        let touched = std::mem::take(&mut self.touched);
+    pub fn mark_applied(&mut self) {
+        let dirty = std::mem::take(&mut self.dirty);
         match &mut self.in_kernel {
             Some(in_kernel) if in_kernel.layout.families == self.wanted.layout.families => {
                 in_kernel.layout = self.wanted.layout;
-                for vip in touched {
-                    match self.wanted.openings.get(&vip) {
-                        Some(wanted) => in_kernel.openings.insert(vip, *wanted),
-                        None => in_kernel.openings.remove(&vip),
+                for vip in dirty {
+                    match self.wanted.vips.get(&vip) {
+                        Some(wanted) => in_kernel.vips.insert(vip, *wanted),
+                        None => in_kernel.vips.remove(&vip),
                     };
                 }
             }
@@ -241,7 +241,7 @@ impl Openings {
     }
 
     /// Records that the kernel's tables no longer match those last written.
-    pub fn lost(&mut self) {
+    pub fn mark_lost(&mut self) {
         self.in_kernel = None;
     }
 
@@ -251,7 +251,7 @@ impl Openings {
 }
 
 impl Elements {
-    fn put(&mut self, vip: IpAddr, Opening { stops_packets, closed }: Opening) {
+    fn insert(&mut self, vip: IpAddr, FencedVip { stops_packets, closed }: FencedVip) {
         self.guarded.push(Element { vip, stops_packets });
         self.closed.extend(closed.map(|closed| Element { vip, stops_packets: stops_packets && closed == Closed::All }));
     }

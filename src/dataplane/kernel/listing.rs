@@ -25,11 +25,11 @@ pub struct Listing {
     /// `run_estimation` is off, so counters and rates are frozen. The estimator thread also sums
     /// the per-CPU counters.
     #[serde(default)]
-    pub stands_still: bool,
+    #[serde(rename = "stands_still")] pub counters_frozen: bool,
 }
 
 /// ipvsadm's order: address services before mark services, IPv4 before IPv6, then by protocol.
-pub fn place(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16)>) {
+pub fn sort_key(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16)>) {
     match key {
         ServiceKey::Address { protocol, address, port } => (0, key.family(), Some((*protocol, *address, *port))),
         ServiceKey::Mark { mark, family } => (*mark, *family, None),
@@ -99,22 +99,22 @@ impl Counters {
 impl Listing {
     /// Merges the listings of several directors and sums their counters. Other properties come from
     /// the first listing that has the entry. `None` if there are no listings.
-    pub fn together(tables: impl IntoIterator<Item = Listing>) -> Option<Listing> {
+    pub fn merge(tables: impl IntoIterator<Item = Listing>) -> Option<Listing> {
         let mut tables = tables.into_iter();
         let mut all = tables.next()?;
         let mut services: BTreeMap<_, ListedService> = BTreeMap::new();
-        let mut stands_still = all.stands_still;
+        let mut stands_still = all.counters_frozen;
         let others = tables.flat_map(|table| {
-            stands_still |= table.stands_still;
+            stands_still |= table.counters_frozen;
             table.services
         });
         for service in std::mem::take(&mut all.services).into_iter().chain(others) {
-            match services.entry(place(&service.key)) {
+            match services.entry(sort_key(&service.key)) {
                 Entry::Vacant(vacant) => drop(vacant.insert(service)),
                 Entry::Occupied(mut known) => known.get_mut().add(service),
             }
         }
-        Some(Listing { services: services.into_values().collect(), stands_still, ..all })
+        Some(Listing { services: services.into_values().collect(), counters_frozen: stands_still, ..all })
     }
 }
 
@@ -172,14 +172,14 @@ pub enum WantedConnections {
 }
 
 impl WantedConnections {
-    pub fn has(&self, connection: &Connection) -> bool {
+    pub fn matches(&self, connection: &Connection) -> bool {
         match self {
             Self::None => false,
             Self::All => true,
             Self::To { protocol, service } => {
                 let [_, to, _] = connection.ends;
-                let is_there = to.ip() == service.ip() && [0, to.port()].contains(&service.port());
-                is_there && connection.protocol.eq_ignore_ascii_case(&protocol.to_string())
+                let is_same_service = to.ip() == service.ip() && [0, to.port()].contains(&service.port());
+                is_same_service && connection.protocol.eq_ignore_ascii_case(&protocol.to_string())
             }
         }
     }
@@ -202,28 +202,28 @@ pub struct Connection {
 
 /// The line is not a connection entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct NoConnection;
+pub struct ParseConnectionError;
 
-impl fmt::Display for NoConnection {
+impl fmt::Display for ParseConnectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("not an IPVS connection entry")
     }
 }
 
 impl std::str::FromStr for Connection {
-    type Err = NoConnection;
+    type Err = ParseConnectionError;
     /// Parses `Pro FromIP FPrt ToIP TPrt DestIP DPrt State Expires [PEName PEData]`
     /// (`ip_vs_conn_seq_show`).
-    fn from_str(line: &str) -> Result<Self, NoConnection> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [protocol, ip1, port1, ip2, port2, ip3, port3, state, expires, engine @ ..] = &words[..] else {
-            return Err(NoConnection);
+    fn from_str(line: &str) -> Result<Self, ParseConnectionError> {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [protocol, ip1, port1, ip2, port2, ip3, port3, state, expires, engine @ ..] = &fields[..] else {
+            return Err(ParseConnectionError);
         };
-        let ends = [(ip1, port1), (ip2, port2), (ip3, port3)].map(|(ip, port)| end(ip, port));
-        let [Some(client), Some(service), Some(server)] = ends else { return Err(NoConnection) };
+        let ends = [(ip1, port1), (ip2, port2), (ip3, port3)].map(|(ip, port)| parse_endpoint(ip, port));
+        let [Some(client), Some(service), Some(server)] = ends else { return Err(ParseConnectionError) };
         Ok(Self {
             protocol: (*protocol).to_owned(),
-            expires_s: expires.parse().map_err(|_| NoConnection)?,
+            expires_s: expires.parse().map_err(|_| ParseConnectionError)?,
             state: (*state).to_owned(),
             ends: [client, service, server],
             engine: engine.first().map(|name| ((*name).to_owned(), engine[1..].join(" "))),
@@ -232,7 +232,7 @@ impl std::str::FromStr for Connection {
 }
 
 /// Parses an address and port from /proc. An IPv4 address is eight hex digits, and a port is four.
-pub(super) fn end(ip: &str, port: &str) -> Option<SocketAddr> {
+pub(super) fn parse_endpoint(ip: &str, port: &str) -> Option<SocketAddr> {
     let ip = match u32::from_str_radix(ip, 16) {
         Ok(bits) if ip.len() == 8 => Ipv4Addr::from_bits(bits).into(),
         _ => ip.trim_matches(['[', ']']).parse().ok()?,
@@ -249,7 +249,7 @@ mod tests {
     fn parses_connection_lines() {
         let line = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 SYN_RECV         59";
         let read: Connection = line.parse().unwrap();
-        assert_eq!(read.ends.map(|end| end.to_string()), ["10.0.0.10:50596", "10.0.0.100:80", "10.0.0.21:80"]);
+        assert_eq!(read.ends.map(|parse_endpoint| parse_endpoint.to_string()), ["10.0.0.10:50596", "10.0.0.100:80", "10.0.0.21:80"]);
         assert_eq!((read.state.as_str(), read.expires_s, read.engine), ("SYN_RECV", 59, None));
         let line = "UDP 2001:0db8:0000:0000:0000:0000:0000:0010 13C4 2001:0db8:0000:0000:0000:0000:0000:0100 13C4 2001:0db8:0000:0000:0000:0000:0000:0021 13C4 UDP             299 sip a b";
         let read: Connection = line.parse().unwrap();
@@ -260,7 +260,7 @@ mod tests {
         for other in
             ["", "Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData", "TCP x 1 y 2 z 3 S 4"]
         {
-            assert_eq!(other.parse::<Connection>(), Err(NoConnection), "{other}");
+            assert_eq!(other.parse::<Connection>(), Err(ParseConnectionError), "{other}");
         }
     }
 
@@ -268,7 +268,7 @@ mod tests {
     fn filters_connections_by_service() {
         let connection: Connection = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 ESTABLISHED 59".parse().unwrap();
         let to = |protocol, service: &str| WantedConnections::To { protocol, service: service.parse().unwrap() };
-        for (wanted, is_one) in [
+        for (wanted, expected) in [
             (WantedConnections::All, true),
             (WantedConnections::None, false),
             (to(Protocol::Tcp, "10.0.0.100:80"), true),
@@ -277,7 +277,7 @@ mod tests {
             (to(Protocol::Tcp, "10.0.0.21:80"), false),
             (to(Protocol::Udp, "10.0.0.100:80"), false),
         ] {
-            assert_eq!(wanted.has(&connection), is_one, "{wanted:?}");
+            assert_eq!(wanted.matches(&connection), expected, "{wanted:?}");
         }
     }
 
@@ -303,7 +303,7 @@ mod tests {
     }
 
     fn table(services: Vec<ListedService>) -> Listing {
-        Listing { version: 0x0001_0201, table_size: 4096, services, stands_still: false }
+        Listing { version: 0x0001_0201, table_size: 4096, services, counters_frozen: false }
     }
 
     #[test]
@@ -315,10 +315,10 @@ mod tests {
         let mut sum = service("10.0.0.100", 12, &[(21, 12, 5), (22, 3, 3), (23, 1, 4)]);
         sum.dests[0].inactive = 2;
         let all = table(vec![sum, dns, service("2001:db8::100", 9, &[])]);
-        assert_eq!(Listing::together([one.clone(), other.clone()]), Some(all.clone()), "ipvsadm lists IPv4 before IPv6");
-        assert_eq!(Listing::together([other.clone(), one.clone()]), Some(all.clone()));
-        let halted = Listing { stands_still: true, ..one };
-        assert_eq!(Listing::together([other, halted]), Some(Listing { stands_still: true, ..all }));
-        assert_eq!(Listing::together([]), None);
+        assert_eq!(Listing::merge([one.clone(), other.clone()]), Some(all.clone()), "ipvsadm lists IPv4 before IPv6");
+        assert_eq!(Listing::merge([other.clone(), one.clone()]), Some(all.clone()));
+        let frozen = Listing { counters_frozen: true, ..one };
+        assert_eq!(Listing::merge([other, frozen]), Some(Listing { counters_frozen: true, ..all }));
+        assert_eq!(Listing::merge([]), None);
     }
 }

@@ -11,7 +11,7 @@ pub mod hash_order;
 pub mod io;
 pub mod listing;
 pub mod own_address;
-pub(crate) mod readings;
+pub(crate) mod connection_scan;
 mod route;
 pub mod settings;
 pub mod state;
@@ -19,9 +19,9 @@ mod step;
 mod sync_daemon;
 pub mod sync_message;
 pub mod table_size;
-mod vip_way;
+mod routing_entry;
 
-pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, QuickLook, StepError, StepFailure};
+pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure};
 #[cfg(any(test, feature = "testing"))]
 pub use fake::FakeDataPlane;
 pub use family::Family;
@@ -32,5 +32,5 @@ pub use route::{
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
-pub use sync_message::{Intake, SyncedConnection};
-pub use vip_way::VipWay;
+pub use sync_message::{ImportMode, SyncedConnection};
+pub use routing_entry::RoutingEntry;

@@ -1,13 +1,13 @@
 //! Chooses the agent's address from the host's addresses and default routes.
 
 use super::family::Family;
-use lvs_model::{host_prefix, is_one_network};
+use lvs_model::{host_prefix, is_same_network};
 use serde::Serialize;
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The kind of a host address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AddressUse {
+pub enum AddressKind {
     /// A normal address, reachable from other hosts.
     Own,
     /// Reachable, but over a point-to-point link.
@@ -20,7 +20,7 @@ pub enum AddressUse {
     /// On `lo`: a loopback address, or a real server's VIP.
     Loopback,
     /// Has link or host scope.
-    OneLink,
+    LinkScope,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,12 +33,12 @@ pub struct HostAddress {
     pub secondary: bool,
     /// Has a lifetime, as from DHCP or a router advertisement.
     pub is_leased: bool,
-    pub good_for: AddressUse,
+    pub address_kind: AddressKind,
 }
 
 impl HostAddress {
     fn is_candidate(&self) -> bool {
-        self.good_for == AddressUse::Own && !self.secondary
+        self.address_kind == AddressKind::Own && !self.secondary
     }
 
     fn is_host(&self) -> bool {
@@ -75,13 +75,13 @@ pub struct WantedAddress {
     pub family: Option<Family>,
     pub interface: Option<String>,
     /// `interface` also names the VIP interface, so `address` may be on another one.
-    pub interface_of_vips: bool,
+    pub is_vip_interface: bool,
 }
 
 /// How the address was determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum TakenFrom {
+pub enum AddressSource {
     /// Given explicitly.
     Given,
     /// From the given interface.
@@ -97,16 +97,16 @@ pub struct ChosenAddress {
     pub address: IpAddr,
     /// `None` if the address is not configured yet.
     pub interface: Option<String>,
-    pub taken_from: TakenFrom,
+    pub origin: AddressSource,
     /// Valid but suspicious aspects of the choice.
     pub warnings: Vec<String>,
 }
 
 /// No address could be chosen.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{why}")]
+#[error("{reason}")]
 pub struct NoAddress {
-    pub why: String,
+    pub reason: String,
     /// Addresses that the operator could give instead.
     pub candidates: Vec<HostAddress>,
 }
@@ -116,12 +116,12 @@ pub struct NoAddress {
 pub fn choose(network: &HostNetwork, wanted: &WantedAddress) -> Result<ChosenAddress, NoAddress> {
     let families = wanted.family.map_or_else(|| vec![Family::V4, Family::V6], |family| vec![family]);
     match (wanted.address, &wanted.interface) {
-        (Some(address), interface) => given(network, address, interface.as_deref(), wanted.interface_of_vips),
-        (None, Some(interface)) => of_interface(network, interface, &families),
+        (Some(address), interface) => given(network, address, interface.as_deref(), wanted.is_vip_interface),
+        (None, Some(interface)) => from_interface(network, interface, &families),
         (None, None) => {
-            let has_way_out = |family: &&Family| network.default_routes.iter().any(|route| route.family == **family);
-            match families.iter().find(has_way_out) {
-                Some(family) => of_default_route(network, *family),
+            let has_default_route = |family: &&Family| network.default_routes.iter().any(|route| route.family == **family);
+            match families.iter().find(has_default_route) {
+                Some(family) => from_default_route(network, *family),
                 None => only_address(network, &families),
             }
         }
@@ -132,97 +132,97 @@ fn given(
     network: &HostNetwork,
     address: IpAddr,
     interface: Option<&str>,
-    interface_of_vips: bool,
+    is_vip_interface: bool,
 ) -> Result<ChosenAddress, NoAddress> {
-    let refuse = |why: String| Err(network.none(why));
+    let refuse = |reason: String| Err(network.failure(reason));
     if address.is_loopback() || is_link_local(address) {
         return refuse(format!("{address} is not reachable from other machines: use an address that all nodes can reach"));
     }
     let found = network.addresses.iter().find(|found| found.address == address);
     let mut warnings = Vec::new();
-    match found.map(|found| (found, found.good_for)) {
+    match found.map(|found| (found, found.address_kind)) {
         None => warnings.push(format!("{address} is not configured on this machine: the agent will wait for it")),
-        Some((found, AddressUse::Vip)) => {
+        Some((found, AddressKind::Vip)) => {
             return refuse(format!("{address} on {} is a VIP and can move: use the machine's own address", found.interface));
         }
-        Some((_, AddressUse::Loopback)) => {
+        Some((_, AddressKind::Loopback)) => {
             return refuse(format!("{address} is on lo, which holds the VIPs of real servers: use the address of a network interface"));
         }
-        Some((found, AddressUse::PointToPoint)) => warnings.push(format!(
+        Some((found, AddressKind::PointToPoint)) => warnings.push(format!(
             "{} is a point-to-point link: it cannot carry VIPs or traffic from directors to real servers",
             found.interface
         )),
-        Some((found, AddressUse::HostWithLifetime)) => warnings.push(format!(
+        Some((found, AddressKind::HostWithLifetime)) => warnings.push(format!(
             "{address}/{} on {} has a lifetime: if it is a VIP and not from DHCP, use the machine's own address",
             found.prefix, found.interface
         )),
-        Some((_, AddressUse::Own | AddressUse::OneLink)) => {}
+        Some((_, AddressKind::Own | AddressKind::LinkScope)) => {}
     }
-    if let (Some(asked), Some(found)) = (interface, found)
-        && !interface_of_vips
-        && found.interface != asked
+    if let (Some(requested), Some(found)) = (interface, found)
+        && !is_vip_interface
+        && found.interface != requested
     {
-        return refuse(format!("{address} is on {}, not on {asked}: omit --interface", found.interface));
+        return refuse(format!("{address} is on {}, not on {requested}: omit --interface", found.interface));
     }
-    if let Some(missing) = interface.filter(|asked| !network.interfaces.contains(*asked)) {
+    if let Some(missing) = interface.filter(|requested| !network.interfaces.contains(*requested)) {
         warnings.push(format!("interface {missing} does not exist on this machine yet"));
     }
     let interface = found.map(|found| found.interface.clone());
-    Ok(ChosenAddress { address, interface, taken_from: TakenFrom::Given, warnings })
+    Ok(ChosenAddress { address, interface, origin: AddressSource::Given, warnings })
 }
 
-fn of_interface(network: &HostNetwork, interface: &str, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
+fn from_interface(network: &HostNetwork, interface: &str, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
     if !network.interfaces.contains(interface) {
         let others: Vec<&str> = network.interfaces.iter().map(String::as_str).filter(|name| *name != "lo").collect();
         let others = if others.is_empty() { "only lo".to_owned() } else { others.join(", ") };
-        return Err(network.none(format!("interface {interface} does not exist on this machine; it has {others}")));
+        return Err(network.failure(format!("interface {interface} does not exist on this machine; it has {others}")));
     }
-    match families.iter().find_map(|family| network.first_of(interface, *family, None)) {
-        Some(found) => Ok(found.chosen(TakenFrom::Interface)),
-        None => Err(network.none(format!("{interface} has no usable {} address", named(families)))),
+    match families.iter().find_map(|family| network.best_on(interface, *family, None)) {
+        Some(found) => Ok(found.chosen(AddressSource::Interface)),
+        None => Err(network.failure(format!("{interface} has no usable {} address", family_names(families)))),
     }
 }
 
 /// `family` must have a default route.
-fn of_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddress, NoAddress> {
+fn from_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddress, NoAddress> {
     let routes: Vec<&DefaultRoute> = network.default_routes.iter().filter(|route| route.family == family).collect();
     let best = routes.iter().map(|route| route.metric).min().unwrap_or_default();
     let best: Vec<&DefaultRoute> = routes.into_iter().filter(|route| route.metric == best).collect();
     let interfaces: BTreeSet<&str> = best.iter().map(|route| route.interface.as_str()).collect();
     if interfaces.len() > 1 {
         let interfaces: Vec<&str> = interfaces.into_iter().collect();
-        return Err(network.none(format!("the default route uses several interfaces: {}", interfaces.join(" and "))));
+        return Err(network.failure(format!("the default route uses several interfaces: {}", interfaces.join(" and "))));
     }
     let Some(route) = best.first() else { return only_address(network, &[family]) };
     let found = match route.source {
-        Some(source) => network.addresses.iter().find(|found| found.address == source && found.good_for == AddressUse::Own),
-        None => network.first_of(&route.interface, family, route.gateway),
+        Some(source) => network.addresses.iter().find(|found| found.address == source && found.address_kind == AddressKind::Own),
+        None => network.best_on(&route.interface, family, route.gateway),
     };
     match found {
-        Some(found) => Ok(found.chosen(TakenFrom::DefaultRoute)),
-        None => Err(network.none(format!(
+        Some(found) => Ok(found.chosen(AddressSource::DefaultRoute)),
+        None => Err(network.failure(format!(
             "the default route is on {}, which has no usable {} address",
             route.interface,
-            named(&[family])
+            family_names(&[family])
         ))),
     }
 }
 
 fn only_address(network: &HostNetwork, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
-    let of = |family: &Family| {
+    let of_family = |family: &Family| {
         let found = network.candidates().into_iter().filter(|found| Family::of(&found.address) == *family);
         found.collect::<Vec<&HostAddress>>()
     };
-    match families.iter().map(of).find(|found| !found.is_empty()).as_deref() {
+    match families.iter().map(of_family).find(|found| !found.is_empty()).as_deref() {
         None | Some([]) => {
-            Err(network.none(format!("this machine has no usable {} address", named(families))))
+            Err(network.failure(format!("this machine has no usable {} address", family_names(families))))
         }
-        Some([only]) => Ok(only.chosen(TakenFrom::OnlyAddress)),
-        Some(_) => Err(network.none("this machine has several addresses and no default route".to_owned())),
+        Some([only]) => Ok(only.chosen(AddressSource::OnlyAddress)),
+        Some(_) => Err(network.failure("this machine has several addresses and no default route".to_owned())),
     }
 }
 
-fn named(families: &[Family]) -> String {
+fn family_names(families: &[Family]) -> String {
     let name = |family: &Family| match family {
         Family::V4 => "IPv4",
         Family::V6 => "IPv6",
@@ -242,32 +242,32 @@ impl HostNetwork {
         self.addresses.iter().filter(|found| found.is_candidate()).collect()
     }
 
-    fn none(&self, why: String) -> NoAddress {
-        NoAddress { why, candidates: self.candidates().into_iter().cloned().collect() }
+    fn failure(&self, reason: String) -> NoAddress {
+        NoAddress { reason, candidates: self.candidates().into_iter().cloned().collect() }
     }
 
     /// Picks an address on `interface`. Prefers one in the gateway's subnet, as the kernel does.
     /// Next comes any subnet address, since host addresses are usually other programs' VIPs. For
     /// IPv6 a static address beats an autoconfigured one, and the gateway is usually link-local.
-    fn first_of(&self, interface: &str, family: Family, gateway: Option<IpAddr>) -> Option<&HostAddress> {
+    fn best_on(&self, interface: &str, family: Family, gateway: Option<IpAddr>) -> Option<&HostAddress> {
         let is_here = |found: &&HostAddress| found.interface == interface && Family::of(&found.address) == family;
         let here = || self.candidates().into_iter().filter(is_here);
-        let beside = |found: &&HostAddress| {
-            gateway.is_some_and(|gateway| !found.is_host() && is_one_network(found.address, gateway, found.prefix))
+        let in_gateway_subnet = |found: &&HostAddress| {
+            gateway.is_some_and(|gateway| !found.is_host() && is_same_network(found.address, gateway, found.prefix))
         };
-        let is_set = |found: &&HostAddress| family == Family::V6 && !found.is_host() && !found.is_leased;
+        let is_static = |found: &&HostAddress| family == Family::V6 && !found.is_host() && !found.is_leased;
         here()
-            .find(|found| beside(found) && is_set(found))
-            .or_else(|| here().find(beside))
-            .or_else(|| here().find(is_set))
+            .find(|found| in_gateway_subnet(found) && is_static(found))
+            .or_else(|| here().find(in_gateway_subnet))
+            .or_else(|| here().find(is_static))
             .or_else(|| here().find(|found| !found.is_host()))
             .or_else(|| here().next())
     }
 }
 
 impl HostAddress {
-    fn chosen(&self, taken_from: TakenFrom) -> ChosenAddress {
-        ChosenAddress { address: self.address, interface: Some(self.interface.clone()), taken_from, warnings: Vec::new() }
+    fn chosen(&self, origin: AddressSource) -> ChosenAddress {
+        ChosenAddress { address: self.address, interface: Some(self.interface.clone()), origin, warnings: Vec::new() }
     }
 }
 

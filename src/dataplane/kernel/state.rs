@@ -7,7 +7,7 @@ use super::{
     settings::Setting,
 };
 use lvs_model::shared::Shared;
-use lvs_model::{ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight, is_one_network};
+use lvs_model::{ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight, is_same_network};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -148,7 +148,7 @@ impl ServiceOptions {
             timeout: Duration::from_secs(self.timeout_s.into()),
             ipv4_prefix,
             ipv6_prefix,
-            engine: self.persistence_engine.as_deref().and_then(PersistenceEngine::of_kernel),
+            engine: self.persistence_engine.as_deref().and_then(PersistenceEngine::from_kernel_name),
         })
     }
 }
@@ -207,7 +207,7 @@ impl Forward {
 
 impl Forward {
     /// Converts the kernel's number. `tunnel` is used only for the tunnel method.
-    pub fn of_kernel(number: u32, tunnel: Tunnel) -> Self {
+    pub fn from_kernel(number: u32, tunnel: Tunnel) -> Self {
         match number {
             0 => Forward::Masquerade,
             1 => Forward::Local,
@@ -245,7 +245,7 @@ pub const fn tunnel_numbers(tunnel: Tunnel) -> (u8, u16, u16) {
 }
 
 /// The inverse of [`tunnel_numbers`]. `None` for an unknown tunnel.
-pub const fn tunnel_of_numbers(kind: u8, port: u16, flags: u16) -> Option<Tunnel> {
+pub const fn tunnel_from_numbers(kind: u8, port: u16, flags: u16) -> Option<Tunnel> {
     let checksum = match flags {
         0 => TunnelChecksum::None,
         1 => TunnelChecksum::Full,
@@ -295,7 +295,7 @@ impl Dest {
     }
 
     /// Adds connection limits.
-    pub fn limited(self, Thresholds { upper, lower }: Thresholds) -> Self {
+    pub fn with_thresholds(self, Thresholds { upper, lower }: Thresholds) -> Self {
         Self { upper_threshold: upper, lower_threshold: lower, ..self }
     }
 }
@@ -338,7 +338,7 @@ pub struct KernelState {
     /// that this kernel lacks.
     pub settings: BTreeMap<String, String>,
     /// The original values of the settings that the agent has changed.
-    pub former_settings: BTreeMap<String, String>,
+    pub original_settings: BTreeMap<String, String>,
 }
 
 impl KernelState {
@@ -348,7 +348,7 @@ impl KernelState {
         if self.networks.keys().any(|(own, _)| *own == address) {
             return None;
         }
-        let network = self.networks.iter().find(|((own, prefix), _)| is_one_network(*own, address, *prefix));
+        let network = self.networks.iter().find(|((own, prefix), _)| is_same_network(*own, address, *prefix));
         network.map(|(_, interface)| interface.as_str())
     }
 
@@ -359,11 +359,11 @@ impl KernelState {
 
     /// The value that a setting would have without the agent.
     pub fn original_setting(&self, name: &str) -> Option<&str> {
-        self.former_settings.get(name).or_else(|| self.settings.get(name)).map(String::as_str)
+        self.original_settings.get(name).or_else(|| self.settings.get(name)).map(String::as_str)
     }
 
     /// Returns true if all these settings are in force, regardless of who set them.
-    pub fn has(&self, settings: &[Setting]) -> bool {
+    pub fn satisfies(&self, settings: &[Setting]) -> bool {
         settings.iter().all(|setting| setting.is_in_force(&self.settings))
     }
 }

@@ -77,15 +77,15 @@ impl Step {
     }
 
     /// Returns true if this step starts the backup sync daemon.
-    pub fn begins_to_hear(&self) -> bool {
+    pub fn starts_backup_daemon(&self) -> bool {
         matches!(self, Step::Setting(SettingStep::Set(name, _)) if *name == settings::SYNC_DAEMONS[1])
     }
 
     /// Returns true if this step must be skipped once `failed` has failed.
-    pub fn is_voided_by(&self, failed: &Step) -> bool {
+    pub fn depends_on(&self, failed: &Step) -> bool {
         match (self, failed) {
             (Step::Setting(SettingStep::Restore(name)), Step::Address(AddressStep::Remove(_)))
-            | (Step::Address(AddressStep::Add(_)), Step::Setting(SettingStep::Set(name, _))) => settings::silences(name),
+            | (Step::Address(AddressStep::Add(_)), Step::Setting(SettingStep::Set(name, _))) => settings::is_arp_silence(name),
             (Step::Route(RouteStep::Remove(route)), Step::Route(RouteStep::SetFilter(family, _))) => {
                 Family::of(&route.gateway) == *family
             }

@@ -53,7 +53,7 @@ impl SyncDaemon {
     }
 
     /// Parses the `Display` form.
-    pub fn of_text(is_master: bool, text: &str) -> Option<Self> {
+    pub fn parse(is_master: bool, text: &str) -> Option<Self> {
         fn next<T: FromStr>(words: &mut std::str::Split<'_, char>, name: &str) -> Option<T> {
             words.next()?.strip_prefix(name)?.strip_prefix('=')?.parse().ok()
         }
@@ -86,10 +86,10 @@ mod tests {
         for group in ["224.0.0.81", "ff02::81"] {
             let sync = ConnectionSync::in_group(group.parse().unwrap());
             let daemon = SyncDaemon::wanted(true, &sync, "eth0");
-            assert_eq!(SyncDaemon::of_text(true, &daemon.to_string()), Some(daemon));
+            assert_eq!(SyncDaemon::parse(true, &daemon.to_string()), Some(daemon));
         }
         let shown = SyncDaemon::wanted(false, &ConnectionSync::default(), "eth0").to_string();
         assert_eq!(shown, "mcast=eth0 syncid=1 maxlen=1472 group=224.0.0.81:8848 ttl=1");
-        assert_eq!(SyncDaemon::of_text(true, STOPPED), None);
+        assert_eq!(SyncDaemon::parse(true, STOPPED), None);
     }
 }

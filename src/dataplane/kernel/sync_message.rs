@@ -17,7 +17,7 @@ use std::{
 const HEADER_BYTES: usize = 8;
 const CONNECTION_BYTES: usize = 24;
 /// A message's connection count is one byte.
-const MOST_CONNECTIONS: usize = 255;
+const MAX_PER_MESSAGE: usize = 255;
 /// `SYNC_PROTO_VER`
 const VERSION: u8 = 1;
 /// `IP_VS_CONN_F_NOOUTPUT`: responses bypass the director.
@@ -41,7 +41,7 @@ const STATES: [(Protocol, &str, u16); 5] = [
 ];
 
 /// The states of a handshake. The kernel does not sync them, but a VIP may move in the middle of one.
-const OPENING: [(Protocol, &str, u16); 7] = [
+const HANDSHAKE_STATES: [(Protocol, &str, u16); 7] = [
     (Protocol::Tcp, "SYN_RECV", 3),
     (Protocol::Sctp, "INIT1", 1),
     (Protocol::Sctp, "INIT", 2),
@@ -70,9 +70,9 @@ pub struct Route {
 
 /// The reason for importing connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Intake {
+pub enum ImportMode {
     /// `[ipvs.sync]` has missed some. Existing entries stay.
-    Refill,
+    Resync,
     /// The sender still forwards for these virtual addresses, so its entries replace those here.
     /// Starts the private daemon if no other runs.
     BeforeMove(BTreeSet<IpAddr>),
@@ -97,11 +97,11 @@ pub struct SyncedConnection {
 impl SyncedConnection {
     /// Returns `None` if the entry is not worth syncing or cannot be synced. The list omits part of
     /// a persistence engine's data.
-    pub fn of_listed(connection: &Connection) -> Option<Self> {
+    pub fn from_listed(connection: &Connection) -> Option<Self> {
         let Connection { expires_s, state, ends, engine, .. } = connection;
         let (protocol, ..) = Self::key_of_listed(connection)?;
         let is_template = ends[0].port() == 0;
-        let state = match STATES.iter().chain(&OPENING).find(|(of, name, _)| (*of, *name) == (protocol, state.as_str())) {
+        let state = match STATES.iter().chain(&HANDSHAKE_STATES).find(|(known_protocol, name, _)| (*known_protocol, *name) == (protocol, state.as_str())) {
             // A sync message has one family for all three addresses.
             _ if engine.is_some() || ends[0].is_ipv4() != ends[2].is_ipv4() => return None,
             _ if is_template => u16::from(state == "ASSURED"),
@@ -121,7 +121,7 @@ impl SyncedConnection {
 
     /// Returns true if the handshake is incomplete.
     pub fn is_opening(&self) -> bool {
-        !self.is_template() && OPENING.iter().any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
+        !self.is_template() && HANDSHAKE_STATES.iter().any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
     }
 
     /// Protocol, client and service, which identify the entry.
@@ -134,7 +134,7 @@ impl SyncedConnection {
     pub fn key_of_listed(connection: &Connection) -> Option<(Protocol, SocketAddr, SocketAddr)> {
         let [client, service, server] = connection.ends;
         let is_invalidated = client.port() == 0 && server.port() == INVALID_PORT;
-        (!is_invalidated).then_some((protocol_of(&connection.protocol)?, client, service))
+        (!is_invalidated).then_some((parse_protocol(&connection.protocol)?, client, service))
     }
 
     /// Returns true for a persistence template.
@@ -147,14 +147,14 @@ impl SyncedConnection {
     ///
     /// The kernel lists no marks, so a connection goes to the first mark service that has its
     /// server.
-    pub fn forward_by(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Option<(Route, u32)> {
+    pub fn route_in(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Option<(Route, u32)> {
         let [_, service, server] = self.ends;
         let through = |IpvsService { options, dests }: &IpvsService, mark| {
             let at_port = |port| dests.get(&DestKey { address: server.ip(), port });
             Some((Route { forward: at_port(server.port()).or_else(|| at_port(0))?.forward, mark }, options.timeout_s))
         };
-        let of_port = |port| tables.get(&ServiceKey::Address { protocol: self.protocol, address: service.ip(), port });
-        if let Some(found) = of_port(service.port()).or_else(|| of_port(0)) {
+        let service_at = |port| tables.get(&ServiceKey::Address { protocol: self.protocol, address: service.ip(), port });
+        if let Some(found) = service_at(service.port()).or_else(|| service_at(0)) {
             return through(found, 0);
         }
         tables.range(ServiceKey::Mark { mark: 0, family: Family::V4 }..).find_map(|(key, found)| {
@@ -205,7 +205,7 @@ impl SyncedConnection {
 }
 
 /// Parses the kernel's protocol name.
-fn protocol_of(name: &str) -> Option<Protocol> {
+fn parse_protocol(name: &str) -> Option<Protocol> {
     match name {
         "TCP" | "IP" => Some(Protocol::Tcp),
         "UDP" => Some(Protocol::Udp),
@@ -224,14 +224,14 @@ pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Rout
             length += connection.length();
             length <= max_bytes
         };
-        let count = rest.iter().take(MOST_CONNECTIONS).take_while(fits).count().max(1);
-        let (told, later) = rest.split_at(count);
+        let count = rest.iter().take(MAX_PER_MESSAGE).take_while(fits).count().max(1);
+        let (batch, later) = rest.split_at(count);
         rest = later;
-        let length = HEADER_BYTES + told.iter().map(|(connection, _)| connection.length()).sum::<usize>();
+        let length = HEADER_BYTES + batch.iter().map(|(connection, _)| connection.length()).sum::<usize>();
         let mut message = vec![0, id];
         message.extend(u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes());
         message.extend([u8::try_from(count).unwrap_or(u8::MAX), VERSION, 0, 0]);
-        told.iter().for_each(|(connection, route)| connection.write(*route, &mut message));
+        batch.iter().for_each(|(connection, route)| connection.write(*route, &mut message));
         messages.push(message);
     }
     messages
@@ -258,7 +258,7 @@ mod tests {
     const DIRECT: Route = Route { forward: Forward::Direct, mark: 0 };
 
     fn synced(line: &str) -> Option<SyncedConnection> {
-        SyncedConnection::of_listed(&line.parse().unwrap())
+        SyncedConnection::from_listed(&line.parse().unwrap())
     }
 
     #[test]
@@ -299,7 +299,7 @@ mod tests {
             let dest = DestKey { address: [10, 0, 0, 21].into(), port: dest_port };
             let dests = [(dest, Dest::plain(Weight(1), ForwardMethod::Dr))].into();
             let key = ServiceKey::Address { protocol: Protocol::Tcp, address: [10, 0, 0, 100].into(), port: service_port };
-            connection.forward_by(&[(key, IpvsService { options: options.clone(), dests })].into())
+            connection.route_in(&[(key, IpvsService { options: options.clone(), dests })].into())
         };
         assert_eq!(
             [with(80, 80), with(0, 0), with(80, 81), with(81, 80)],
@@ -315,7 +315,7 @@ mod tests {
         };
         let tables = [7, 9].map(|mark| (ServiceKey::Mark { mark, family: Family::V4 }, service())).into();
         let template = synced("IP 0A000009 0000 00000009 0000 0A000015 0000 ASSURED 300").unwrap();
-        let route = |connection: &SyncedConnection| connection.forward_by(&tables).unwrap().0;
+        let route = |connection: &SyncedConnection| connection.route_in(&tables).unwrap().0;
         assert_eq!([route(&synced(LISTED[1]).unwrap()).mark, route(&template).mark], [7, 9]);
         let message = messages(1, 1472, &[(template.clone(), route(&template))]).remove(0);
         assert_eq!((message[9], &message[24..28]), (0, &[0, 0, 0, 9][..]), "protocol and mark");

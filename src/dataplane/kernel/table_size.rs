@@ -72,14 +72,14 @@ pub enum TableProblem {
 
 impl TableProblem {
     /// Checks the IPVS table. `reported` is true if the last check found it overloaded.
-    pub fn of_ipvs(table: LoadedTable, connections: u64, machine_bits: u32, reported: bool) -> Option<Self> {
+    pub fn check_ipvs(table: LoadedTable, connections: u64, machine_bits: u32, reported: bool) -> Option<Self> {
         let larger = table.bits + OVERLOADED_PER_BUCKET.ilog2();
         let better_bits = if table.bits < PORTABLE_BITS { larger.max(machine_bits).min(PORTABLE_BITS) } else { larger };
         exceeds(connections, OVERLOADED_PER_BUCKET << table.bits, reported).then_some(Self::IpvsOverloaded { table, better_bits })
     }
 
     /// Checks the conntrack table. A limit of 0 means unlimited.
-    pub fn of_conntrack(entries: u64, limit: u64, reported: bool) -> Option<Self> {
+    pub fn check_conntrack(entries: u64, limit: u64, reported: bool) -> Option<Self> {
         (limit > 0 && exceeds(entries, limit * NEARLY_FULL_PERCENT / 100, reported))
             .then_some(Self::ConntrackNearlyFull { limit })
     }
@@ -165,16 +165,16 @@ mod tests {
     #[test]
     fn warnings_have_hysteresis() {
         let table = LoadedTable { bits: 12, built_in: false };
-        let ipvs = |(connections, reported)| TableProblem::of_ipvs(table, connections, 20, reported).is_some();
+        let ipvs = |(connections, reported)| TableProblem::check_ipvs(table, connections, 20, reported).is_some();
         assert_eq!([(16_384, false), (16_385, false), (15_000, true), (14_000, true)].map(ipvs), [false, true, true, false]);
-        let conntrack = |(entries, limit, reported)| TableProblem::of_conntrack(entries, limit, reported).is_some();
+        let conntrack = |(entries, limit, reported)| TableProblem::check_conntrack(entries, limit, reported).is_some();
         let cases = [(800, 1000, false), (801, 1000, false), (701, 1000, true), (700, 1000, true), (5, 0, false)];
         assert_eq!(cases.map(conntrack), [false, true, true, false, false]);
     }
 
     #[test]
     fn fix_suits_the_kernel() {
-        let fix = |bits, built_in| TableProblem::of_ipvs(LoadedTable { bits, built_in }, u64::MAX, 19, false).unwrap().fix();
+        let fix = |bits, built_in| TableProblem::check_ipvs(LoadedTable { bits, built_in }, u64::MAX, 19, false).unwrap().fix();
         assert_eq!(fix(12, false), "set `options ip_vs conn_tab_bits=19` in /etc/modprobe.d and reboot");
         assert_eq!(fix(19, true), "add `ip_vs.conn_tab_bits=20` to the kernel command line and reboot");
         assert!(fix(20, false).contains("=22` in /etc/modprobe.d (needs a kernel newer"));

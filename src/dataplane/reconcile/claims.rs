@@ -26,14 +26,14 @@ impl Claims {
     }
 
     /// Returns true if the service belongs to the cluster.
-    pub fn has(&self, key: &ServiceKey) -> bool {
+    pub fn contains(&self, key: &ServiceKey) -> bool {
         match key {
             ServiceKey::Address { address, .. } => self.vips.contains(address),
             ServiceKey::Mark { mark, .. } => self.marks.contains(mark),
         }
     }
 
-    pub fn with(&self, others: &Self) -> Self {
+    pub fn union(&self, others: &Self) -> Self {
         Self { vips: &self.vips | &others.vips, marks: &self.marks | &others.marks }
     }
 

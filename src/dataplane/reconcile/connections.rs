@@ -30,8 +30,8 @@ pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Li
             let wanted = dest_key(server, &key);
             let listed = tables.iter().filter_map(|table| table.get(&key));
             let dests: Vec<&ListedDest> = listed.flat_map(|service| &service.dests).filter(|dest| dest.key == wanted).collect();
-            sum.open += together(state, dests.iter().map(|dest| open(&key, dest)));
-            sum.persistent += together(state, dests.iter().map(|dest| u64::from(dest.persistent)));
+            sum.open += combine(state, dests.iter().map(|dest| open(&key, dest)));
+            sum.persistent += combine(state, dests.iter().map(|dest| u64::from(dest.persistent)));
             sum.takes_new |= dests.iter().any(|dest| dest.dest.weight > 0);
         }
         Some((target.clone(), sum))
@@ -41,7 +41,7 @@ pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Li
 
 /// Combines the directors' counts. With connection sync each director has all connections, so take
 /// the maximum.
-fn together(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
+fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
     if state.rules.ipvs.sync.is_some() { each.max().unwrap_or_default() } else { each.sum() }
 }
 
@@ -100,9 +100,9 @@ mod tests {
     #[test]
     fn inactive_entries_count_for_udp_and_marks() {
         let table = table(http(), 0, [3, 0]);
-        let of = |key: &ServiceKey| open(key, &table.services[0].dests[0]);
-        let by = |protocol| of(&ServiceKey::Address { protocol, address: vip(), port: 80 });
+        let count_for = |key: &ServiceKey| open(key, &table.services[0].dests[0]);
+        let by = |protocol| count_for(&ServiceKey::Address { protocol, address: vip(), port: 80 });
         assert_eq!(Protocol::ALL.map(by), [3, 103, 3]);
-        assert_eq!(of(&ServiceKey::Mark { mark: 8, family: Family::V4 }), 103);
+        assert_eq!(count_for(&ServiceKey::Mark { mark: 8, family: Family::V4 }), 103);
     }
 }

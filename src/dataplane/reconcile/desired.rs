@@ -7,7 +7,7 @@ use super::{
 };
 use lvs_model::{shared::Shared, ForwardMethod, Holding, Listener, RealServer, Role, Service, VipGroup, VipName, Weight, state::{ClusterState, Target}};
 use lvs_base::clock::BootInstant;
-use crate::kernel::{Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey, ServiceOptions, settings::{ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, chosen, for_ipvs_alone, forwarding::translating, silent_below, synchronising}};
+use crate::kernel::{Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey, ServiceOptions, settings::{ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, ipvs_only, forwarding::nat_forwarding, virtual_mac_parent, connection_sync}};
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -16,21 +16,21 @@ use std::{
     sync::Arc,
 };
 
-mod answers;
+mod response_ports;
 mod decide;
 mod decision;
-mod directors;
-mod known;
+mod predicted;
+mod cache;
 mod pool;
 mod return_path;
 mod reverse_path;
-mod serving;
+mod real_server;
 mod source_nat;
 
 pub use decision::{Decision, Decisions, OutReason, Presence};
-pub use directors::DirectorsDecisions;
-pub use known::KnownServices;
-pub use serving::Needs;
+pub use predicted::PredictedDecisions;
+pub use cache::ServiceCache;
+pub use real_server::Requirements;
 
 /// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
 /// reason.
@@ -46,7 +46,7 @@ struct DesiredInput<'a> {
     /// that restarting the agent changes nothing.
     observed: &'a KernelState,
     /// Set when the computation has read the kernel's services.
-    rests_on_kernel: Cell<bool>,
+    read_kernel: Cell<bool>,
 }
 
 impl Deref for DesiredInput<'_> {
@@ -60,7 +60,7 @@ impl Deref for DesiredInput<'_> {
 impl<'a> DesiredInput<'a> {
     /// Looks up a service in the kernel. A result that depends on it is not cached.
     fn in_kernel(&self, key: &ServiceKey) -> Option<&IpvsService> {
-        self.rests_on_kernel.set(true);
+        self.read_kernel.set(true);
         self.observed.services.get(key)
     }
 }
@@ -84,93 +84,93 @@ pub struct Desired {
     pub decisions: Decisions,
     /// The VIP groups that this node serves as a real server, with their requirements. `Err`
     /// explains why one cannot be ready.
-    pub serves: BTreeMap<VipName, Result<Needs, String>>,
+    pub serves: BTreeMap<VipName, Result<Requirements, String>>,
 }
 
 /// Assembles the desired state. On a director, `parts` has one entry per service.
-fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) -> Desired {
-    let directs = input.roles.has(Role::Director);
+fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a ServicePlan>) -> Desired {
+    let is_director = input.roles.has(Role::Director);
     let mut desired = Desired { claims: Claims::of(&input.state.rules), ..Desired::default() };
-    serving::serve(input, &mut desired);
-    desired.settings.extend(reverse_path::loosened(input));
-    for Part { services, settings, decisions, .. } in parts {
+    real_server::add_real_server(input, &mut desired);
+    desired.settings.extend(reverse_path::settings(input));
+    for ServicePlan { services, settings, decisions, .. } in parts {
         desired.services.extend(services.iter().cloned());
         let missing: Vec<Setting> = settings.iter().filter(|setting| !desired.settings.contains(setting)).cloned().collect();
         desired.settings.extend(missing);
         desired.decisions.push(decisions);
     }
-    if directs {
-        desired.settings.extend(for_ipvs_alone(&left_to_ipvs(input)));
-        desired.settings.extend(input.below_virtual_macs.iter().flat_map(|interface| silent_below(interface)));
+    if is_director {
+        desired.settings.extend(ipvs_only(&ipvs_only_vips(input)));
+        desired.settings.extend(input.virtual_mac_parents.iter().flat_map(|interface| virtual_mac_parent(interface)));
     }
     // Without services there are no connections.
-    if directs && !desired.services.is_empty() && !is_only_in_transit(input) {
-        desired.settings.extend(synchronised(input));
+    if is_director && !desired.services.is_empty() && !is_only_in_transit(input) {
+        desired.settings.extend(sync_settings(input));
     }
-    let chosen: Vec<Setting> = if directs { chosen_settings(input) } else { Vec::new() };
-    let groups = [(directs, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
+    let configured: Vec<Setting> = if is_director { configured_settings(input) } else { Vec::new() };
+    let groups = [(is_director, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
     desired.settings.extend(groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned());
-    if directs {
-        source_nat::translate(input, &chosen, &mut desired);
+    if is_director {
+        source_nat::add_settings(input, &configured, &mut desired);
     }
     // Configured values override the agent's defaults.
-    desired.settings.retain(|setting| !chosen.iter().any(|chosen| chosen.name == setting.name));
-    desired.settings.extend(chosen);
+    desired.settings.retain(|setting| !configured.iter().any(|configured| configured.name == setting.name));
+    desired.settings.extend(configured);
     desired
 }
 
 /// The servers that affect host-wide settings: those with source NAT, and this host itself.
-fn with_settings(input: &DesiredInput<'_>, service: &Service) -> Vec<(IpAddr, Option<u16>, ForwardMethod)> {
-    let has_some = |server: &&RealServer| server.forward == ForwardMethod::SourceNat || is_here(input, server);
-    with_sorry_server(service).filter(has_some).map(|server| (server.address, server.port, server.forward)).collect()
+fn servers_affecting_settings(input: &DesiredInput<'_>, service: &Service) -> Vec<(IpAddr, Option<u16>, ForwardMethod)> {
+    let affects_settings = |server: &&RealServer| server.forward == ForwardMethod::SourceNat || is_local(input, server);
+    with_sorry_server(service).filter(affects_settings).map(|server| (server.address, server.port, server.forward)).collect()
 }
 
 /// The VIPs whose packets this director must not accept itself. It does accept them if it is the
 /// VRRP address owner (RFC 9568 §6.1) or one of their servers: packets that IPVS forwards locally
 /// look the same as those that it ignores.
-fn left_to_ipvs(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
+fn ipvs_only_vips(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
     let me = input.state.node_at(input.address).map(|node| &node.name);
-    let is_left = |group: &&VipGroup| {
+    let is_ipvs_only = |group: &&VipGroup| {
         let instance = group.vrrp.as_ref().filter(|instance| !instance.accept);
         instance.is_some_and(|instance| instance.owners().all(|owner| Some(owner) != me))
     };
-    let mut groups = input.state.rules.vips.values().filter(is_left).peekable();
+    let mut groups = input.state.rules.vips.values().filter(is_ipvs_only).peekable();
     if groups.peek().is_none() {
         return BTreeSet::new();
     }
     let services = input.state.rules.services.values();
-    let services = services.filter(|service| with_sorry_server(service).any(|server| is_here(input, server)));
+    let services = services.filter(|service| with_sorry_server(service).any(|server| is_local(input, server)));
     let served: BTreeSet<&VipName> = services.map(|service| &service.vip).collect();
     groups.filter(|group| !served.contains(&group.name)).flat_map(|group| &group.addresses).copied().collect()
 }
 
 /// The settings for connection sync, if it is configured.
-fn synchronised(input: &DesiredInput<'_>) -> Vec<Setting> {
+fn sync_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let Some(sync) = &input.state.rules.ipvs.sync else { return Vec::new() };
     let interface = input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
-    interface.map(|interface| synchronising(sync, interface)).unwrap_or_default()
+    interface.map(|interface| connection_sync(sync, interface)).unwrap_or_default()
 }
 
-fn chosen_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
+fn configured_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let here = input.state.node_at(input.address).map(|node| &node.name);
-    let chosen = input.state.rules.ipvs.of(here).into_iter().map(|(name, value)| chosen(&name, &value));
+    let configured = input.state.rules.ipvs.for_node(here).into_iter().map(|(name, value)| configured(&name, &value));
     // Timeouts cannot be set without IPVS.
     let has_ipvs = input.observed.settings.keys().any(|name| name.starts_with(IPVS_SYSCTLS));
-    chosen.filter(|setting| has_ipvs || !setting.must_be).collect()
+    configured.filter(|setting| has_ipvs || !setting.required).collect()
 }
 
 /// The desired state for forwarding one service.
-struct Part {
+struct ServicePlan {
     /// Sorted by key, each with the destinations that it can reach.
     services: Vec<(ServiceKey, Shared<IpvsService>)>,
     settings: Vec<Setting>,
     decisions: Shared<Vec<Decision>>,
     /// True if the result depends on the kernel's services or on time, and so cannot be cached.
-    is_momentary: bool,
+    is_volatile: bool,
 }
 
-fn forward(input: &DesiredInput<'_>, service: &Service) -> Part {
-    input.rests_on_kernel.set(false);
+fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
+    input.read_kernel.set(false);
     let keys: Vec<ServiceKey> =
         service_keys(&input.state, service).into_iter().filter(|key| belongs_here(input, service, key)).collect();
     let (decisions, sorry) = match keys.is_empty() {
@@ -189,25 +189,25 @@ fn forward(input: &DesiredInput<'_>, service: &Service) -> Part {
         let vip = key.address().unwrap_or(key.family().unspecified());
         let dests = present
             .iter()
-            .filter(|(server, _)| server.is_reached_for(&vip))
-            .map(|(server, dest)| (dest_key(server, &key), Dest { conntrack: source_nat::is_flagged(server), ..*dest }));
+            .filter(|(server, _)| server.can_serve(&vip))
+            .map(|(server, dest)| (dest_key(server, &key), Dest { conntrack: source_nat::needs_conntrack_flag(server), ..*dest }));
         (key, IpvsService { options: options(service, key.family()), dests: dests.collect() }.into())
     };
-    let translated = with_sorry_server(service).filter(|server| server.forward.translates()).map(|server| server.address);
+    let translated = with_sorry_server(service).filter(|server| server.forward.is_nat()).map(|server| server.address);
     let interfaces: BTreeSet<&str> = translated.clone().filter_map(|address| input.observed.interface_to(address)).collect();
     let families: BTreeSet<Family> = translated.map(|address| Family::of(&address)).collect();
-    Part {
+    ServicePlan {
         services: keys.into_iter().map(with_servers).collect(),
-        settings: if families.is_empty() { Vec::new() } else { translating(&families, &interfaces) },
+        settings: if families.is_empty() { Vec::new() } else { nat_forwarding(&families, &interfaces) },
         decisions: decisions.into(),
-        is_momentary: input.rests_on_kernel.get() || service.when_down.slow_start.is_some(),
+        is_volatile: input.read_kernel.get() || service.when_down.slow_start.is_some(),
     }
 }
 
 /// The IPVS destination for a server, or `None` if it must be absent.
 pub(super) fn wanted_dest(service: &Service, server: &RealServer, decision: &Decision) -> Option<Dest> {
     let weight = decision.presence.weight().or_else(|| pool::is_inhibited(service, decision).then_some(Weight(0)))?;
-    let dest = Dest::plain(weight, server.forward).limited(server.thresholds);
+    let dest = Dest::plain(weight, server.forward).with_thresholds(server.thresholds);
     Some(Dest { weight: weight_in_kernel(service, decision.slow_start, dest.weight), ..dest })
 }
 
@@ -236,7 +236,7 @@ pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<
 /// A director that is also a real server of the service has it in IPVS only while it holds the VIP.
 /// Otherwise two such directors would forward packets to each other forever.
 fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -> bool {
-    if !served_here(input, service).any(|own| own.forward.needs_vip()) {
+    if !local_servers(input, service).any(|own| own.forward.needs_vip()) {
         return true;
     }
     match input.ownership.get(&service.vip) {
@@ -249,11 +249,11 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
 /// Returns true if this director has services only because of a handover. Starting sync daemons now
 /// would degrade it just as it takes the VIP.
 fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
-    let is_passing = |service: &Service| {
-        served_here(input, service).any(|own| own.forward.needs_vip())
+    let is_transient = |service: &Service| {
+        local_servers(input, service).any(|own| own.forward.needs_vip())
             && input.ownership.get(&service.vip).is_some_and(|holding| !holding.is_held())
     };
-    !input.in_transit.is_empty() && input.state.rules.services.values().all(|service| is_passing(service))
+    !input.in_transit.is_empty() && input.state.rules.services.values().all(|service| is_transient(service))
 }
 
 fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + Clone {
@@ -262,13 +262,13 @@ fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + C
 
 /// Returns true if the server is this director itself. A sorry server on a loopback address is
 /// local to every director.
-fn is_here(input: &DesiredInput<'_>, server: &RealServer) -> bool {
-    server.address.is_loopback() || input.state.is_at(server, input.address)
+fn is_local(input: &DesiredInput<'_>, server: &RealServer) -> bool {
+    server.address.is_loopback() || input.state.is_server_at(server, input.address)
 }
 
 /// The service's servers that are this node. There may be one for each of its addresses.
-fn served_here<'a>(input: &'a DesiredInput<'_>, service: &'a Service) -> impl Iterator<Item = &'a RealServer> {
-    service.servers.values().filter(|server| input.state.is_at(server, input.address))
+fn local_servers<'a>(input: &'a DesiredInput<'_>, service: &'a Service) -> impl Iterator<Item = &'a RealServer> {
+    service.servers.values().filter(|server| input.state.is_server_at(server, input.address))
 }
 
 pub(super) fn dest_key(server: &RealServer, key: &ServiceKey) -> DestKey {

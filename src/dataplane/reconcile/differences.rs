@@ -8,14 +8,14 @@ use std::{
     net::Ipv4Addr,
 };
 
-const MOST: usize = 1000;
+const MAX_DIFFERENCES: usize = 1000;
 
 /// One short line per difference. Foreign services are ignored.
 pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing) -> BTreeSet<String> {
     let listed: BTreeMap<&ServiceKey, &ListedService> = table.services.iter().map(|service| (&service.key, service)).collect();
     let mut found = BTreeSet::new();
     for service in state.rules.services.values() {
-        let decisions = decisions.of(&service.name);
+        let decisions = decisions.for_service(&service.name);
         // A service without servers has no decisions. One that this node also serves is in IPVS
         // only while it holds the VIP.
         let is_elsewhere = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotHolder));
@@ -23,47 +23,47 @@ pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing)
             continue;
         }
         for key in service_keys(state, service) {
-            if found.len() >= MOST {
+            if found.len() >= MAX_DIFFERENCES {
                 return found;
             }
             match listed.get(&key) {
                 None => drop(found.insert(format!("{key} is missing"))),
-                Some(listed) => found.extend(of_service(service, decisions, &key, listed)),
+                Some(listed) => found.extend(service_differences(service, decisions, &key, listed)),
             }
         }
     }
     found
 }
 
-fn of_service(service: &Service, decisions: &[Decision], key: &ServiceKey, listed: &ListedService) -> Vec<String> {
+fn service_differences(service: &Service, decisions: &[Decision], key: &ServiceKey, listed: &ListedService) -> Vec<String> {
     let (vip, family) = (key.address().unwrap_or(key.family().unspecified()), key.family());
-    let there: BTreeMap<DestKey, Dest> = listed.dests.iter().map(|dest| (dest.key, dest.dest)).collect();
+    let actual: BTreeMap<DestKey, Dest> = listed.dests.iter().map(|dest| (dest.key, dest.dest)).collect();
     let present = decisions.iter().filter_map(|decision| {
-        let server = service.servers.get(&decision.target.server).filter(|server| server.is_reached_for(&vip))?;
+        let server = service.servers.get(&decision.target.server).filter(|server| server.can_serve(&vip))?;
         let (dest, to) = (dest_key(server, key), wanted_dest(service, server, decision)?);
         // During slow start the weight is still growing.
-        let growing = there.get(&dest).filter(|_| decision.slow_start.is_some()).map(|is| is.weight);
+        let growing = actual.get(&dest).filter(|_| decision.slow_start.is_some()).map(|current| current.weight);
         Some((dest, Dest { weight: growing.unwrap_or(to.weight), ..to }))
     });
     // The sorry server is optional.
     let sorry = service.when_down.sorry_server.iter().map(|server| (dest_key(server, key), server));
-    let sorry = sorry.filter(|(dest, _)| there.contains_key(dest));
+    let sorry = sorry.filter(|(dest, _)| actual.contains_key(dest));
     let sorry = sorry.map(|(dest, server)| (dest, Dest::plain(server.weight, server.forward)));
     let wanted: BTreeMap<DestKey, Dest> = sorry.chain(present).collect();
     let mut found = Vec::new();
     let to = options(service, family);
     if listed.options != to {
-        let properties = |options| of_options(options, &service.scheduler, family);
-        found.extend(unlike(properties(&listed.options), properties(&to)).map(|unlike| format!("{key} {unlike}")));
+        let properties = |options| service_properties(options, &service.scheduler, family);
+        found.extend(mismatches(properties(&listed.options), properties(&to)).map(|mismatches| format!("{key} {mismatches}")));
     }
     for (dest, to) in &wanted {
-        match there.get(dest) {
+        match actual.get(dest) {
             None => found.push(format!("{dest} of {key} is missing")),
-            Some(is) if is == to => {}
-            Some(is) => found.extend(unlike(of_dest(is), of_dest(to)).map(|unlike| format!("{dest} of {key} {unlike}"))),
+            Some(current) if current == to => {}
+            Some(current) => found.extend(mismatches(dest_properties(current), dest_properties(to)).map(|mismatches| format!("{dest} of {key} {mismatches}"))),
         }
     }
-    let surplus = there.keys().filter(|dest| !wanted.contains_key(*dest));
+    let surplus = actual.keys().filter(|dest| !wanted.contains_key(*dest));
     found.extend(surplus.map(|dest| format!("{dest} of {key} should not be there")));
     found
 }
@@ -72,15 +72,15 @@ fn of_service(service: &Service, decisions: &[Decision], key: &ServiceKey, liste
 type Property = (&'static str, String);
 
 /// Describes each property that differs.
-fn unlike<const N: usize>(is: [Property; N], wanted: [Property; N]) -> impl Iterator<Item = String> {
-    let both = is.into_iter().zip(wanted).filter(|(is, wanted)| is != wanted);
-    both.map(|((name, is), (_, wanted))| format!("has {name} {is} instead of {wanted}"))
+fn mismatches<const N: usize>(current: [Property; N], wanted: [Property; N]) -> impl Iterator<Item = String> {
+    let both = current.into_iter().zip(wanted).filter(|(current, wanted)| current != wanted);
+    both.map(|((name, current), (_, wanted))| format!("has {name} {current} instead of {wanted}"))
 }
 
 /// `scheduler` determines the names of the flags.
-fn of_options(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -> [Property; 6] {
+fn service_properties(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -> [Property; 6] {
     let none = || "none".to_owned();
-    let flags = Some(options.scheduler_flags().texts(scheduler).join(",")).filter(|flags| !flags.is_empty());
+    let flags = Some(options.scheduler_flags().to_names(scheduler).join(",")).filter(|flags| !flags.is_empty());
     let persistence = options.persistence(family).map(|_| format!("{} s", options.timeout_s));
     let netmask = match family {
         Family::V4 => Ipv4Addr::from_bits(u32::from_be(options.netmask)).to_string(),
@@ -97,7 +97,7 @@ fn of_options(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -
 }
 
 /// A tunnel's name includes its options.
-fn of_dest(dest: &Dest) -> [Property; 4] {
+fn dest_properties(dest: &Dest) -> [Property; 4] {
     [
         ("weight", dest.weight.to_string()),
         ("forwarding method", dest.forward.to_string()),
@@ -141,19 +141,19 @@ mod tests {
         let decisions =
             [decided("r1", present(21)), decided("r2", present(22)), decided("r3", Presence::Out(OutReason::Disabled))];
         let decisions: Decisions = decisions.into_iter().collect();
-        let told = |table: &Listing| differences(&cluster(), &decisions, table).into_iter().collect::<Vec<_>>();
-        assert_eq!(told(&table(&[(21, 21), (22, 22)])).len(), 0);
+        let reported = |table: &Listing| differences(&cluster(), &decisions, table).into_iter().collect::<Vec<_>>();
+        assert_eq!(reported(&table(&[(21, 21), (22, 22)])).len(), 0);
         let (first, second, third) = (dest(21), dest(22), dest(23));
-        let of = http();
+        let key = http();
         assert_eq!(
-            told(&table(&[(21, 7), (23, 23)])),
+            reported(&table(&[(21, 7), (23, 23)])),
             [
-                format!("{first} of {of} has weight 7 instead of 21"),
-                format!("{second} of {of} is missing"),
-                format!("{third} of {of} should not be there")
+                format!("{first} of {key} has weight 7 instead of 21"),
+                format!("{second} of {key} is missing"),
+                format!("{third} of {key} should not be there")
             ]
         );
-        assert_eq!(told(&Listing::default()), [format!("{of} is missing")]);
+        assert_eq!(reported(&Listing::default()), [format!("{key} is missing")]);
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         };
         let forward = Forward::Tunnel(Tunnel::Gre(TunnelChecksum::Full));
         dests[0].dest = Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3, conntrack: false };
-        let of_service = [
+        let service_differences = [
             "scheduler sh instead of wlc",
             "scheduler flags flag-2 instead of none",
             "one-packet scheduling on instead of off",
@@ -178,14 +178,14 @@ mod tests {
             "persistence netmask 255.255.0.0 instead of 255.255.255.255",
             "persistence engine sip instead of none",
         ];
-        let of_dest = [
+        let dest_properties = [
             "forwarding method tun gre with checksums instead of dr",
             "upper threshold 7 instead of 0",
             "lower threshold 3 instead of 0",
         ];
-        let of_service = of_service.iter().map(|unlike| format!("{} has {unlike}", http()));
-        let of_dest = of_dest.iter().map(|unlike| format!("{} of {} has {unlike}", dest(21), http()));
-        assert_eq!(differences(&cluster(), &decisions, &table), of_service.chain(of_dest).collect());
+        let service_differences = service_differences.iter().map(|mismatches| format!("{} has {mismatches}", http()));
+        let dest_properties = dest_properties.iter().map(|mismatches| format!("{} of {} has {mismatches}", dest(21), http()));
+        assert_eq!(differences(&cluster(), &decisions, &table), service_differences.chain(dest_properties).collect());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A small cluster for tests: directors d1, d2, real servers r1 to r3, one VIP, one HTTP service with a check.
 
-use lvs_model::{shared::Shared, Check, CheckKind, ForwardMethod, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports, Protocol, RealServer, Role, Roles, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, VipGroup, VipName, Weight, state::{ClusterState, RuleSet, Target, Verdict, VerdictReason}, verdict::{Finding, Observation, check_address, check_fingerprint}};
+use lvs_model::{shared::Shared, Check, CheckKind, ForwardMethod, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports, Protocol, RealServer, Role, Roles, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, VipGroup, VipName, Weight, state::{ClusterState, RuleSet, Target, Verdict, VerdictReason}, verdict::{HealthState, Observation, check_address, check_fingerprint}};
 use crate::{kernel::{DestKey, ServiceKey}, reconcile::{ReconcileInputs, VipsReady}};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
@@ -113,7 +113,7 @@ fn service() -> Service {
         persistence: None,
         one_packet: false,
         no_vip_probe: false,
-        check: Some(Check { timeout: Duration::from_secs(1), ..Check::of(CheckKind::Tcp) }),
+        check: Some(Check { timeout: Duration::from_secs(1), ..Check::new(CheckKind::Tcp) }),
         further_checks: Vec::new(),
         servers: servers.into(),
     }
@@ -128,15 +128,15 @@ pub fn down() -> (Verdict, Shared<VerdictReason>) {
 }
 
 /// This node's own check result for server `r1`, `r2` or `r3`.
-pub fn own(server: &str, seen: Finding) -> (Target, Observation) {
+pub fn own(server: &str, seen: HealthState) -> (Target, Observation) {
     let service = service();
-    let asked = check_address(&service, &service.servers[&name::<ServerName>(server)], service.check.as_ref().unwrap());
-    let fingerprint = check_fingerprint(asked, &CheckKind::Tcp, &Default::default());
-    (target(server), Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms: 0, fingerprint })
+    let checked_address = check_address(&service, &service.servers[&name::<ServerName>(server)], service.check.as_ref().unwrap());
+    let fingerprint = check_fingerprint(checked_address, &CheckKind::Tcp, &Default::default());
+    (target(server), Observation { state: seen, reason: "connection refused".into(), weight: None, since_unix_ms: 0, fingerprint })
 }
 
 /// The VIP is ready on all real servers.
-pub fn all_in_place() -> BTreeMap<NodeName, VipsReady> {
+pub fn all_vips_ready() -> BTreeMap<NodeName, VipsReady> {
     ["r1", "r2", "r3"].map(|node| (name(node), VipsReady::from([(vip_name(), Ok(()))]))).into()
 }
 
@@ -147,22 +147,22 @@ pub fn director() -> ReconcileInputs {
         roles: roles(&[Role::Director]),
         address: host(11),
         state: Arc::new(cluster()),
-        in_place: Arc::new(all_in_place()),
+        vips_ready: Arc::new(all_vips_ready()),
         weights: Arc::default(),
         own: Arc::default(),
-        heard_verdicts: Arc::default(),
+        local_verdicts: Arc::default(),
         is_leaderless: false,
         ownership: [].into(),
         in_transit: [].into(),
         kept_whole: [].into(),
         in_grace: [].into(),
         sync_interface: None,
-        below_virtual_macs: [].into(),
+        virtual_mac_parents: [].into(),
         directors: [].into(),
     }
 }
 
 /// The inputs of r1.
 pub fn real_server() -> ReconcileInputs {
-    ReconcileInputs { roles: roles(&[Role::RealServer]), address: host(21), in_place: Arc::default(), ..director() }
+    ReconcileInputs { roles: roles(&[Role::RealServer]), address: host(21), vips_ready: Arc::default(), ..director() }
 }

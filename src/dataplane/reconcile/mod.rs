@@ -11,14 +11,14 @@ mod director_link;
 #[cfg(test)]
 mod fixture;
 mod hashed;
-mod in_place;
+mod readiness;
 mod io;
 mod local_clients;
-mod news_task;
+mod input_source;
 mod own_decisions;
 mod pass_log;
 mod plan;
-mod reach;
+mod reachability;
 mod refused_steps;
 mod return_limit;
 mod short_pools;
@@ -26,29 +26,29 @@ mod slow_start;
 mod task;
 mod unprogrammed;
 mod weight;
-mod withdraw_task;
+mod withdraw;
 
 pub use connections::{ServerConnections, connections};
-pub use desired::{Decision, Decisions, Desired, DirectorsDecisions, KnownServices, OutReason, Presence, VipsReady};
+pub use desired::{Decision, Decisions, Desired, PredictedDecisions, ServiceCache, OutReason, Presence, VipsReady};
 pub use differences::differences;
 pub use director_link::DirectorLink;
-pub use io::{Owned, PutBackError, put_back};
+pub use io::{Owned, RestoreError, restore_kernel};
 pub use local_clients::LocalClientsRefused;
-pub use news_task::ReconcileNews;
+pub use input_source::InputSource;
 pub use own_decisions::OwnDecisions;
-pub use plan::{foreign, plan};
-pub use reach::{LostPool, ReachInput, lost_pools, path_graces, pools_found_down};
+pub use plan::{foreign_services, plan};
+pub use reachability::{UnreachablePool, ReachInput, unreachable_pools, path_graces, pools_found_down};
 pub use return_limit::ReturnLimit;
 pub use short_pools::short_pools;
 pub use slow_start::SlowStart;
-pub use task::{RESYNC, run};
+pub use task::{POLL_INTERVAL, run};
 pub use unprogrammed::Unprogrammed;
 pub use weight::takes_new;
-pub use withdraw_task::{WithdrawError, withdraw};
+pub use withdraw::{WithdrawError, withdraw};
 
 use lvs_base::clock::BootInstant;
 use crate::kernel::{IpvsUse, KernelState, ServiceKey};
-use lvs_model::{NodeName, Ownership, Role, Roles, ServiceName, VipName, state::{ClusterState, Target}, verdict::{HeardVerdicts, Observation, ToldWeights}};
+use lvs_model::{NodeName, Ownership, Role, Roles, ServiceName, VipName, state::{ClusterState, Target}, verdict::{LocalVerdicts, Observation, DynamicWeights}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -67,14 +67,14 @@ pub struct ReconcileInputs {
     /// Configuration, committed verdicts and members.
     pub state: Arc<ClusterState>,
     /// VIP readiness by node and group, from gossip. Absent means unknown.
-    pub in_place: Arc<BTreeMap<NodeName, VipsReady>>,
+    pub vips_ready: Arc<BTreeMap<NodeName, VipsReady>>,
     /// Weights reported by checks and local overrides.
-    pub weights: Arc<ToldWeights>,
+    pub weights: Arc<DynamicWeights>,
     /// This node's own health check results.
     pub own: Arc<BTreeMap<Target, Observation>>,
     /// While there is no leader: the verdicts computed from reachable checkers that differ from the
     /// committed ones.
-    pub heard_verdicts: Arc<HeardVerdicts>,
+    pub local_verdicts: Arc<LocalVerdicts>,
     /// True while there is no leader and shortly afterwards, when entries from the log may be
     /// stale.
     pub is_leaderless: bool,
@@ -92,7 +92,7 @@ pub struct ReconcileInputs {
     /// The local name of the configured connection sync interface, if one is configured.
     pub sync_interface: Option<String>,
     /// On directors: the local names of existing interfaces whose VIPs use a virtual MAC address.
-    pub below_virtual_macs: BTreeSet<String>,
+    pub virtual_mac_parents: BTreeSet<String>,
     /// On real servers: the directors known from gossip, for the NAT return path.
     pub directors: BTreeMap<NodeName, DirectorLink>,
 }
@@ -136,14 +136,14 @@ pub struct ReconcileReport {
     /// True if this node is a director whose kernel is fully programmed, so that it may take VIPs.
     pub ready: bool,
     /// Counts starts of the backup sync daemon. After each, existing connections need a resync.
-    pub hearings: usize,
+    pub sync_starts: usize,
     /// The groups whose IPVS services the kernel keeps rejecting.
     pub unprogrammed: BTreeMap<VipName, Unprogrammed>,
     /// True if at least one server's state is known, or there are no servers. Otherwise this
     /// director forwards nothing.
-    pub informed: bool,
+    pub has_server_state: bool,
     /// On real servers: the readiness of each VIP group served, published by gossip.
-    pub in_place: VipsReady,
+    pub vips_ready: VipsReady,
     /// On NAT servers: the feature for the return path that the kernel lacks.
     pub return_limit: Option<ReturnLimit>,
     /// On directors: the kernel refuses the table for local clients.
@@ -151,18 +151,18 @@ pub struct ReconcileReport {
     /// IPVS services that are not on any VIP of the cluster.
     pub foreign: Vec<ServiceKey>,
     /// The number of steps in the last pass that had any.
-    pub steps_last: usize,
+    pub last_step_count: usize,
     /// The number of times that drift was found.
-    pub drifts: u64,
+    pub drift_count: u64,
     /// The most recent drift.
-    pub drifted: Vec<Drift>,
+    pub recent_drift: Vec<Drift>,
     /// The reason why the kernel differs from the desired state, in one line.
     pub error: Option<String>,
 }
 
 impl ReconcileReport {
     fn set_kernel_limits(&mut self, kernel: &KernelState) {
-        self.return_limit = in_place::return_limit(kernel);
+        self.return_limit = readiness::return_limit(kernel);
         self.local_clients = LocalClientsRefused::of(kernel);
     }
 }

@@ -1,7 +1,7 @@
 //! Logs and reports reconcile errors and drift.
 
-use super::{Drift, ReconcileReport, plan::found};
-use lvs_base::{clock::BootInstant, repeats::Repeats};
+use super::{Drift, ReconcileReport, plan::describe_observed};
+use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use crate::kernel::{KernelState, OUTDATED, Step};
 use tracing::{info, trace, warn};
 
@@ -10,21 +10,21 @@ const DRIFT_LINES: usize = 20;
 
 /// Throttles repeated log lines.
 #[derive(Default)]
-pub(super) struct PassLog(Repeats<About>);
+pub(super) struct PassLog(LogThrottles<Topic>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum About {
-    Trouble,
+enum Topic {
+    Error,
     Drift,
 }
 
 impl PassLog {
     /// Logs an error when it appears, changes, persists or clears. A flapping error is logged once
     /// a minute.
-    pub fn trouble(&mut self, report: &mut ReconcileReport, error: Option<String>, now: BootInstant) {
+    pub fn error(&mut self, report: &mut ReconcileReport, error: Option<String>, now: BootInstant) {
         let line = error.as_deref().unwrap_or_default();
-        let news = error.is_some() || report.error.is_some();
-        let due = news.then(|| self.0.due(&About::Trouble, line, now)).flatten();
+        let should_log = error.is_some() || report.error.is_some();
+        let due = should_log.then(|| self.0.due(&Topic::Error, line, now)).flatten();
         match (&error, due) {
             (Some(error), Some(times)) => warn!(error, times, "kernel state differs from the cluster configuration, retrying"),
             (None, Some(times)) => info!(times, "kernel state matches the cluster configuration again"),
@@ -46,30 +46,30 @@ impl PassLog {
             return;
         }
         steps.iter().for_each(|step| trace!(%step, "next step"));
-        let mut said = 0;
+        let mut logged = 0;
         // Restarting a sync daemon because its interface changed is not drift.
-        let is_restart = |step: &&Step| found(step, observed).ends_with(OUTDATED);
+        let is_restart = |step: &&Step| describe_observed(step, observed).ends_with(OUTDATED);
         let drifted = drifted && !steps.iter().all(is_restart);
         if drifted {
-            report.drifts += 1;
+            report.drift_count += 1;
             // A program that keeps making the same change causes one line a minute.
             for step in steps.iter().take(DRIFT_LINES) {
-                let found = found(step, observed);
-                note(&mut report.drifted, step, &found, now);
-                if let Some(times) = self.0.due(&About::Drift, &format!("{step} {found}"), now) {
-                    said += 1;
+                let found = describe_observed(step, observed);
+                record_drift(&mut report.recent_drift, step, &found, now);
+                if let Some(times) = self.0.due(&Topic::Drift, &format!("{step} {found}"), now) {
+                    logged += 1;
                     warn!(%step, found, times, "reverting an external change to kernel state");
                 }
             }
         }
-        if !drifted || said > 0 {
+        if !drifted || logged > 0 {
             info!(steps = steps.len(), drifted, "updating the kernel");
         }
     }
 }
 
 /// Records the latest drift.
-fn note(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
+fn record_drift(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
     let step = step.to_string();
     let before = drifted.iter().position(|drift| drift.step == step).map(|at| drifted.remove(at));
     drifted.push(Drift { step, found: found.to_owned(), times: before.map_or(1, |drift| drift.times + 1), last: now });

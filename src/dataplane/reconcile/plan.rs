@@ -24,15 +24,15 @@ use std::net::IpAddr;
 /// `net/netfilter/ipvs/ip_vs_ctl.c`).
 pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<Step> {
     let is_vip = |address: &IpAddr| desired.claims.vips.contains(address) || owned.vips.contains(address);
-    let is_ours = |key: &ServiceKey| desired.claims.has(key) || owned.has(key);
-    let set = |last: bool| {
-        let of_kind = desired.settings.iter().filter(move |setting| follows_services(&setting.name) == last);
+    let is_ours = |key: &ServiceKey| desired.claims.contains(key) || owned.contains(key);
+    let set = |after_services: bool| {
+        let of_kind = desired.settings.iter().filter(move |setting| follows_services(&setting.name) == after_services);
         let missing = of_kind.filter(|setting| !setting.is_in_force(&observed.settings));
         missing.map(|setting| Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string())))
     };
-    let restore = |last: bool| {
+    let restore = |after_services: bool| {
         let is_wanted = |name: &String| desired.settings.iter().any(|setting: &Setting| setting.name == *name);
-        let of_kind = observed.former_settings.keys().filter(move |name| follows_services(name) == last);
+        let of_kind = observed.original_settings.keys().filter(move |name| follows_services(name) == after_services);
         of_kind.filter(move |name| !is_wanted(name)).map(|name| Step::Setting(SettingStep::Restore(name.clone())))
     };
     let mut steps = Vec::new();
@@ -43,13 +43,13 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
     steps.extend(return_path(desired, observed).into_iter().map(Step::Route));
     steps.extend(restore(true));
     steps.extend(set(false));
-    steps.extend(changes(desired.services.iter().map(|(key, service)| (key, &**service, observed.services.get(key)))));
+    steps.extend(service_changes(desired.services.iter().map(|(key, service)| (key, &**service, observed.services.get(key)))));
     let stale_services = observed.services.keys().filter(|key| is_ours(key) && !desired.services.contains_key(key));
     steps.extend(stale_services.map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))));
     steps.extend(restore(false));
     steps.extend(set(true));
-    let is_there = |address: &&IpAddr| observed.lo_addresses.contains(*address) && !observed.lo_networks.contains(*address);
-    steps.extend(desired.lo_vips.iter().filter(|vip| !is_there(vip)).map(|address| Step::Address(AddressStep::Add(*address))));
+    let is_installed = |address: &&IpAddr| observed.lo_addresses.contains(*address) && !observed.lo_networks.contains(*address);
+    steps.extend(desired.lo_vips.iter().filter(|vip| !is_installed(vip)).map(|address| Step::Address(AddressStep::Add(*address))));
     steps
 }
 
@@ -69,13 +69,13 @@ fn return_path(desired: &Desired, observed: &KernelState) -> Vec<RouteStep> {
 }
 
 /// The steps for each `(key, desired, observed)` service, with removals last.
-pub(super) fn changes<'a>(
+pub(super) fn service_changes<'a>(
     services: impl Iterator<Item = (&'a ServiceKey, &'a IpvsService, Option<&'a IpvsService>)>,
 ) -> Vec<Step> {
-    let mut changes: Vec<IpvsStep> = Vec::new();
-    services.for_each(|(key, desired, observed)| plan_service(key, desired, observed, &mut changes));
-    changes.sort_by_key(|step| matches!(step, IpvsStep::RemoveDest(..)));
-    changes.into_iter().map(Step::Ipvs).collect()
+    let mut service_changes: Vec<IpvsStep> = Vec::new();
+    services.for_each(|(key, desired, observed)| plan_service(key, desired, observed, &mut service_changes));
+    service_changes.sort_by_key(|step| matches!(step, IpvsStep::RemoveDest(..)));
+    service_changes.into_iter().map(Step::Ipvs).collect()
 }
 
 fn plan_service(key: &ServiceKey, desired: &IpvsService, observed: Option<&IpvsService>, steps: &mut Vec<IpvsStep>) {
@@ -90,21 +90,21 @@ fn plan_service(key: &ServiceKey, desired: &IpvsService, observed: Option<&IpvsS
     let present = |dest| observed.and_then(|service| service.dests.get(dest));
     let missing = desired.dests.iter().filter(|(dest, _)| present(dest).is_none());
     steps.extend(missing.map(|(dest, to)| IpvsStep::AddDest(*key, *dest, *to)));
-    let different = desired.dests.iter().filter(|(dest, to)| present(dest).is_some_and(|is| is != *to));
+    let different = desired.dests.iter().filter(|(dest, to)| present(dest).is_some_and(|current| current != *to));
     steps.extend(different.map(|(dest, to)| IpvsStep::EditDest(*key, *dest, *to)));
     let stale = observed.into_iter().flat_map(|service| &service.dests).filter(|(dest, _)| !desired.dests.contains_key(dest));
-    steps.extend(stale.map(|(dest, is)| IpvsStep::RemoveDest(*key, *dest, *is)));
+    steps.extend(stale.map(|(dest, current)| IpvsStep::RemoveDest(*key, *dest, *current)));
 }
 
 /// The services that neither the current nor an earlier configuration claims.
-pub fn foreign(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<ServiceKey> {
-    observed.services.keys().filter(|key| !desired.claims.has(key) && !owned.has(key)).copied().collect()
+pub fn foreign_services(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<ServiceKey> {
+    observed.services.keys().filter(|key| !desired.claims.contains(key) && !owned.contains(key)).copied().collect()
 }
 
 /// Describes the observed state that `step` would change, for drift logs.
-pub fn found(step: &Step, observed: &KernelState) -> String {
+pub fn describe_observed(step: &Step, observed: &KernelState) -> String {
     let service = |key: &ServiceKey| observed.services.get(key);
-    let was = match step {
+    let description = match step {
         Step::Ipvs(IpvsStep::AddService(key, _) | IpvsStep::EditService(key, _) | IpvsStep::RemoveService(key)) => {
             service(key).map(|service| format!("{} with {} destinations", service.options, service.dests.len()))
         }
@@ -125,7 +125,7 @@ pub fn found(step: &Step, observed: &KernelState) -> String {
         }
         Step::Setting(SettingStep::Set(name, _) | SettingStep::Restore(name)) => observed.settings.get(name).cloned(),
     };
-    was.unwrap_or_else(|| "nothing".to_owned())
+    description.unwrap_or_else(|| "nothing".to_owned())
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub(super) struct RefusedSteps {
 impl RefusedSteps {
     /// Collects them from a pass's failures. Failed settings count too, since all sysctls may be
     /// read-only in a container.
-    pub fn of(failures: &[StepFailure]) -> Self {
+    pub fn from_failures(failures: &[StepFailure]) -> Self {
         let is_refused = |failure: &&StepFailure| {
             matches!((&failure.step, &failure.error), (_, StepError::Refused { .. }) | (Step::Setting(_), StepError::Failed(_)))
         };
@@ -24,7 +24,7 @@ impl RefusedSteps {
         Self { steps, services }
     }
 
-    pub fn has(&self, step: &Step) -> bool {
+    pub fn contains(&self, step: &Step) -> bool {
         self.steps.contains_key(step)
     }
 
@@ -41,11 +41,11 @@ impl RefusedSteps {
     /// scheduler its servers may be accepted. All non-IPVS steps count as one group, because a VIP
     /// may go on `lo` only together with ARP suppression.
     pub fn hold_back(&self, planned: Vec<Step>) -> (Vec<StepFailure>, Vec<Step>) {
-        let about = |step: &Step| step.ipvs().map(|step| *step.service());
-        let anew: BTreeSet<Option<ServiceKey>> = planned.iter().filter(|step| !self.has(step)).map(about).collect();
-        let (held, left): (Vec<Step>, Vec<Step>) = planned.into_iter().partition(|step| !anew.contains(&about(step)));
+        let service_of = |step: &Step| step.ipvs().map(|step| *step.service());
+        let changed: BTreeSet<Option<ServiceKey>> = planned.iter().filter(|step| !self.contains(step)).map(service_of).collect();
+        let (held, runnable): (Vec<Step>, Vec<Step>) = planned.into_iter().partition(|step| !changed.contains(&service_of(step)));
         let failure = |step: Step| Some(StepFailure { error: self.steps.get(&step)?.clone(), step });
-        (held.into_iter().filter_map(failure).collect(), left)
+        (held.into_iter().filter_map(failure).collect(), runnable)
     }
 }
 
@@ -58,13 +58,13 @@ mod tests {
     #[test]
     fn only_rejected_steps_are_held_back() {
         let remove = |port| Step::Ipvs(IpvsStep::RemoveService(key(port)));
-        let refused = StepFailure { step: remove(80), error: StepError::Refused { errno: 16, explained: "busy".to_owned() } };
-        let lost = StepFailure { step: remove(81), error: StepError::Unanswered("too late".to_owned()) };
-        let of_pass = RefusedSteps::of(&[refused.clone(), lost]);
-        assert_eq!([80, 81, 82].map(|port| of_pass.concerns(&key(port))), [true, false, false]);
+        let refused = StepFailure { step: remove(80), error: StepError::Refused { errno: 16, explanation: "busy".to_owned() } };
+        let lost = StepFailure { step: remove(81), error: StepError::NoResponse("too late".to_owned()) };
+        let rejected = RefusedSteps::from_failures(&[refused.clone(), lost]);
+        assert_eq!([80, 81, 82].map(|port| rejected.concerns(&key(port))), [true, false, false]);
         let address = Step::Address(AddressStep::Add(vip()));
         let planned = vec![address.clone(), remove(80), remove(81)];
-        assert_eq!(of_pass.hold_back(planned), (vec![refused], vec![address, remove(81)]));
+        assert_eq!(rejected.hold_back(planned), (vec![refused], vec![address, remove(81)]));
     }
 
     #[test]
@@ -72,13 +72,13 @@ mod tests {
         let add = |scheduler| Step::Ipvs(IpvsStep::AddService(key(80), ServiceOptions::plain(&scheduler, Family::V4)));
         let server = Step::Ipvs(IpvsStep::AddDest(key(80), dest(21), Dest::plain(Weight(1), ForwardMethod::Dr)));
         let silence = Step::Setting(SettingStep::Set(ARP_SILENCE[0].name.to_string(), "1".to_owned()));
-        let refused = |step: Step| StepFailure { step, error: StepError::Refused { errno: 2, explained: "no".to_owned() } };
+        let refused = |step: Step| StepFailure { step, error: StepError::Refused { errno: 2, explanation: "no".to_owned() } };
         let read_only = StepFailure { step: silence.clone(), error: StepError::Failed("read-only".to_owned()) };
         let failures = [refused(add(Scheduler::Mh)), refused(server.clone()), read_only];
-        let of_pass = RefusedSteps::of(&failures);
+        let rejected = RefusedSteps::from_failures(&failures);
         let same = vec![add(Scheduler::Mh), server.clone(), silence.clone()];
-        assert_eq!(of_pass.hold_back(same), (failures.to_vec(), vec![]));
+        assert_eq!(rejected.hold_back(same), (failures.to_vec(), vec![]));
         let other = vec![add(Scheduler::Rr), server, silence, Step::Address(AddressStep::Add(vip()))];
-        assert_eq!(of_pass.hold_back(other.clone()), (vec![], other));
+        assert_eq!(rejected.hold_back(other.clone()), (vec![], other));
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the pools that need the healthy servers that flap damping is holding back. No I/O.
 
-use super::{DirectorsDecisions, Presence, VipsReady};
-use lvs_model::{NodeName, ServiceName, state::{ClusterState, Command, VerdictChange}, verdict::{Damping, ToldWeights}};
+use super::{PredictedDecisions, Presence, VipsReady};
+use lvs_model::{NodeName, ServiceName, state::{ClusterState, Command, VerdictChange}, verdict::{Damping, DynamicWeights}};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The services that would use a dead server or the sorry server, have no server, or be below their
@@ -10,8 +10,8 @@ pub fn short_pools(
     state: &ClusterState,
     due: &[VerdictChange],
     damping: &Damping,
-    in_place: BTreeMap<NodeName, VipsReady>,
-    weights: &ToldWeights,
+    vips_ready: BTreeMap<NodeName, VipsReady>,
+    weights: &DynamicWeights,
 ) -> BTreeSet<ServiceName> {
     let (delayed, prompt): (Vec<_>, Vec<_>) = due.iter().cloned().partition(|change| damping.delays(change));
     let services: BTreeSet<ServiceName> = delayed.into_iter().map(|change| change.target.service).collect();
@@ -20,11 +20,11 @@ pub fn short_pools(
     }
     let mut after = state.clone();
     after.apply(&Command::Verdicts(prompt)).expect("verdicts are never refused");
-    let directors = DirectorsDecisions::new(&after, in_place, weights);
+    let directors = PredictedDecisions::new(&after, vips_ready, weights);
     let is_short = |name: &ServiceName| {
-        let decisions = after.rules.services.get(name).map(|service| directors.of(service)).unwrap_or_default();
+        let decisions = after.rules.services.get(name).map(|service| directors.for_service(service)).unwrap_or_default();
         after.without_quorum.contains(name)
-            || decisions.iter().any(|decision| matches!(decision.presence, Presence::Spared { .. }))
+            || decisions.iter().any(|decision| matches!(decision.presence, Presence::FailOpen { .. }))
             || decisions.iter().all(|decision| decision.presence.weight().is_none_or(|weight| weight.0 == 0))
     };
     services.into_iter().filter(is_short).collect()

@@ -10,7 +10,7 @@ use std::{
 
 /// Consecutive failed passes before a service counts against the director. Losing one race with a
 /// manual edit must not move a VIP.
-const LASTING: u32 = 3;
+const PERSISTENT_AFTER: u32 = 3;
 
 /// Consecutive failed passes per IPVS service.
 #[derive(Default)]
@@ -18,16 +18,16 @@ pub struct FailingServices(BTreeMap<ServiceKey, u32>);
 
 impl FailingServices {
     /// Records the failures of a pass.
-    pub fn note(&mut self, failures: &[StepFailure]) {
-        let former = take(&mut self.0);
+    pub fn record(&mut self, failures: &[StepFailure]) {
+        let previous = take(&mut self.0);
         let failed = failures.iter().filter_map(|failure| failure.step.ipvs()).map(IpvsStep::service);
-        self.0 = failed.map(|key| (*key, former.get(key).map_or(1, |passes| passes.saturating_add(1)))).collect();
+        self.0 = failed.map(|key| (*key, previous.get(key).map_or(1, |passes| passes.saturating_add(1)))).collect();
     }
 
     /// Returns true if the failure's service has failed often enough to count.
-    pub fn lasts(&self, failure: &StepFailure) -> bool {
+    pub fn is_persistent(&self, failure: &StepFailure) -> bool {
         let passes = failure.step.ipvs().and_then(|step| self.0.get(step.service()));
-        passes.is_some_and(|passes| *passes >= LASTING)
+        passes.is_some_and(|passes| *passes >= PERSISTENT_AFTER)
     }
 }
 
@@ -49,29 +49,29 @@ pub fn unprogrammed<'a>(
     wanted: &Desired,
     failures: impl Iterator<Item = &'a StepFailure>,
 ) -> BTreeMap<VipName, Unprogrammed> {
-    let of_steps = failures.filter_map(|failure| match &failure.step {
+    let ipvs_failures = failures.filter_map(|failure| match &failure.step {
         Step::Ipvs(step) => Some((step.service(), failure)).filter(|(key, _)| wanted.services.contains_key(*key)),
         Step::Address(_) | Step::Route(_) | Step::Setting(_) => None,
     });
-    let failed: Vec<(&ServiceKey, &StepFailure)> = of_steps.collect();
-    let of_group = |name: &VipName| {
+    let failed: Vec<(&ServiceKey, &StepFailure)> = ipvs_failures.collect();
+    let for_group = |name: &VipName| {
         let addresses = &state.rules.vips.get(name)?.addresses;
         let marks: BTreeSet<u32> =
             state.rules.services.values().filter(|service| service.vip == *name).filter_map(|service| mark(service)).collect();
-        let is_of_it = |key: &ServiceKey| match key {
+        let in_group = |key: &ServiceKey| match key {
             ServiceKey::Address { address, .. } => addresses.contains(address),
             ServiceKey::Mark { mark, .. } => marks.contains(mark),
         };
-        let of_it: Vec<_> = failed.iter().filter(|(key, _)| is_of_it(key)).collect();
+        let group_failures: Vec<_> = failed.iter().filter(|(key, _)| in_group(key)).collect();
         Some(Unprogrammed {
-            why: of_it.first()?.1.to_string(),
-            failed: of_it.iter().map(|(key, _)| *key).collect::<BTreeSet<_>>().len(),
-            services: wanted.services.keys().filter(|key| is_of_it(key)).count(),
+            why: group_failures.first()?.1.to_string(),
+            failed: group_failures.iter().map(|(key, _)| *key).collect::<BTreeSet<_>>().len(),
+            services: wanted.services.keys().filter(|key| in_group(key)).count(),
         })
     };
     // Almost always empty.
     let groups = state.rules.vips.keys().filter(|_| !failed.is_empty());
-    groups.filter_map(|name| Some((name.clone(), of_group(name)?))).collect()
+    groups.filter_map(|name| Some((name.clone(), for_group(name)?))).collect()
 }
 
 fn mark(service: &Service) -> Option<u32> {
@@ -88,7 +88,7 @@ mod tests {
     use lvs_model::Scheduler;
 
     fn refused(step: Step) -> StepFailure {
-        StepFailure { step, error: StepError::Refused { errno: 2, explained: "no such scheduler".to_owned() } }
+        StepFailure { step, error: StepError::Refused { errno: 2, explanation: "no such scheduler".to_owned() } }
     }
 
     #[test]
@@ -118,8 +118,8 @@ mod tests {
         let mut failing = FailingServices::default();
         let mut lasting = |ports: &[u16]| {
             let failures: Vec<StepFailure> = ports.iter().copied().map(remove).collect();
-            failing.note(&failures);
-            failures.iter().map(|failure| failing.lasts(failure)).collect::<Vec<_>>()
+            failing.record(&failures);
+            failures.iter().map(|failure| failing.is_persistent(failure)).collect::<Vec<_>>()
         };
         assert_eq!([lasting(&[80]), lasting(&[80, 80]), lasting(&[80, 81])].concat(), [false, false, false, true, false]);
         assert_eq!((lasting(&[]), lasting(&[80])), (vec![], vec![false]));

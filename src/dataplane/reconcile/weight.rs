@@ -1,7 +1,7 @@
 //! Determines a real server's weight. An administrator's setting overrides a check's, which
 //! overrides the configuration. A local override can only lower the result. No I/O.
 
-use lvs_model::{Halt, RealServer, Weight, state::{ClusterState, Target}, verdict::ToldWeight};
+use lvs_model::{Halt, RealServer, Weight, state::{ClusterState, Target}, verdict::DynamicWeight};
 
 /// A server's share of new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,8 +20,8 @@ impl Share {
 
 /// A server's share regardless of health and checks. `None` if an administrator has disabled it.
 pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) -> Option<Share> {
-    let said = state.maintenance.get(target).copied().unwrap_or_default();
-    match (said.halt.map(|halt| halt.value), said.weight) {
+    let maintenance = state.maintenance.get(target).copied().unwrap_or_default();
+    match (maintenance.halt.map(|halt| halt.value), maintenance.weight) {
         (Some(Halt::Disabled), _) => None,
         (Some(Halt::Drained), _) => Some(Share { weight: Weight(0), why: Some("drained by an administrator") }),
         (None, Some(weight)) => Some(Share { weight: weight.value, why: Some("weight set by an administrator") }),
@@ -31,13 +31,13 @@ pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) 
 
 /// Applies the weight reported by checks or by a local override. Until a check reports one, the
 /// server keeps its kernel weight (`present`), so that restarting the agent changes nothing.
-pub(super) fn with_told(share: Share, told: ToldWeight, present: Option<Weight>) -> Share {
-    let is_settled = share.why.is_some() || !share.takes_new();
-    let share = match told.by_checks.or(present).filter(|weight| !is_settled && *weight != share.weight) {
+pub(super) fn with_dynamic(share: Share, dynamic: DynamicWeight, present: Option<Weight>) -> Share {
+    let is_fixed = share.why.is_some() || !share.takes_new();
+    let share = match dynamic.by_checks.or(present).filter(|weight| !is_fixed && *weight != share.weight) {
         Some(weight) => Share { weight, why: Some("weight set by its health check") },
         None => share,
     };
-    match told.by_own_agent.filter(|weight| *weight < share.weight) {
+    match dynamic.by_own_agent.filter(|weight| *weight < share.weight) {
         Some(weight) => Share { weight, why: Some("weight lowered by its own agent") },
         None => share,
     }
@@ -54,9 +54,9 @@ mod tests {
 
     #[test]
     fn check_weight_applies_unless_overridden() {
-        let weigh = |own: u16, why, told: Option<u16>, present: Option<u16>| {
-            let told = ToldWeight { by_checks: told.map(Weight), by_own_agent: None };
-            let share = with_told(Share { weight: Weight(own), why }, told, present.map(Weight));
+        let weigh = |own: u16, why, dynamic: Option<u16>, present: Option<u16>| {
+            let dynamic = DynamicWeight { by_checks: dynamic.map(Weight), by_own_agent: None };
+            let share = with_dynamic(Share { weight: Weight(own), why }, dynamic, present.map(Weight));
             (share.weight.0, share.why.is_some())
         };
         assert_eq!(weigh(7, None, Some(3), Some(9)), (3, true));
@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn local_override_can_only_lower_the_weight() {
-        let weigh = |own, why, by_checks: Option<u16>, asked| {
-            let told = ToldWeight { by_checks: by_checks.map(Weight), by_own_agent: Some(Weight(asked)) };
-            with_told(Share { weight: Weight(own), why }, told, None).weight.0
+        let weigh = |own, why, by_checks: Option<u16>, requested| {
+            let dynamic = DynamicWeight { by_checks: by_checks.map(Weight), by_own_agent: Some(Weight(requested)) };
+            with_dynamic(Share { weight: Weight(own), why }, dynamic, None).weight.0
         };
         let administrator = Some("weight set by an administrator");
         assert_eq!([weigh(7, None, None, 0), weigh(7, None, None, 9), weigh(7, administrator, None, 3)], [0, 7, 3]);

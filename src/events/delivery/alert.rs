@@ -41,7 +41,7 @@ pub struct Alert {
 
 impl Alert {
     /// The alerts that `target` gets for the current conditions.
-    pub(super) fn of_conditions(target: &NotifyTarget, cluster: &str, conditions: &[Condition]) -> Vec<Self> {
+    pub(super) fn from_conditions(target: &NotifyTarget, cluster: &str, conditions: &[Condition]) -> Vec<Self> {
         let is_wanted = |condition: &&Condition| {
             let kinds = match condition.severity {
                 Severity::Critical => Some(CRITICAL),
@@ -66,13 +66,13 @@ impl Alert {
 
     /// The momentary alerts that `target` gets. They can page an operator, so `kinds` must select
     /// them explicitly.
-    pub fn of_events<'a>(target: &NotifyTarget, cluster: &str, events: impl DoubleEndedIterator<Item = &'a Event>) -> Vec<Self> {
+    pub fn from_events<'a>(target: &NotifyTarget, cluster: &str, events: impl DoubleEndedIterator<Item = &'a Event>) -> Vec<Self> {
         let has_condition = |kind| CRITICAL.contains(kind) || WARNINGS.iter().any(|(_, kinds)| kinds.contains(kind));
         let wanted = events.filter(|event| !target.kinds.is_empty() && target.wants(event.kind) && !has_condition(&event.kind));
-        wanted.rev().take(MAX_MOMENTARY).map(|event| Self::of_event(cluster, event)).collect()
+        wanted.rev().take(MAX_MOMENTARY).map(|event| Self::from_event(cluster, event)).collect()
     }
 
-    pub(super) fn of_event(cluster: &str, event: &Event) -> Self {
+    pub(super) fn from_event(cluster: &str, event: &Event) -> Self {
         Self {
             cluster: cluster.to_owned(),
             name: event.kind.text().replace('-', "_"),
@@ -142,7 +142,7 @@ mod tests {
             .map(|kind| Event::new("1".to_owned(), 1, &"d1".parse().unwrap(), kind, "web", "text"));
         let names = |kinds: &[&str]| -> Vec<String> {
             let alerts =
-                [Alert::of_conditions(&target(kinds), "c", &conditions), Alert::of_events(&target(kinds), "c", events.iter())];
+                [Alert::from_conditions(&target(kinds), "c", &conditions), Alert::from_events(&target(kinds), "c", events.iter())];
             alerts.concat().into_iter().map(|alert| alert.name).collect()
         };
         assert_eq!(names(&[]), ["no_quorum", "server_down"]);
@@ -154,7 +154,7 @@ mod tests {
     fn long_keys_stay_short_and_distinct() {
         let key = |end: &str| {
             let subject = "x".repeat(300) + end;
-            Alert::of_event("c", &Event::new("1".to_owned(), 1, &"d1".parse().unwrap(), EventKind::VipTaken, &subject, "")).key()
+            Alert::from_event("c", &Event::new("1".to_owned(), 1, &"d1".parse().unwrap(), EventKind::VipTaken, &subject, "")).key()
         };
         assert!(key("a").len() <= MAX_KEY_BYTES && key("a") != key("b"));
     }

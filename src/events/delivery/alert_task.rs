@@ -40,7 +40,7 @@ impl AlertInputs {
     fn current(&mut self, target: &NotifyTarget) -> Option<(Vec<Alert>, bool)> {
         let (conditions, duty) = (self.conditions.borrow_and_update(), self.duty.borrow_and_update());
         let (conditions, duty) = (conditions.as_ref()?, duty.as_ref()?);
-        Some(([Alert::of_conditions(target, &self.cluster, conditions), duty.momentary.clone()].concat(), duty.is_sender))
+        Some(([Alert::from_conditions(target, &self.cluster, conditions), duty.momentary.clone()].concat(), duty.is_sender))
     }
 
     /// Cancel-safe.

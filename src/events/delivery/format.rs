@@ -198,7 +198,7 @@ mod tests {
         let long = down(&"故".repeat(1000));
         let wecom = event(EventFormat::WeCom, &long, None, NOW).body;
         assert!((2040..=2048).contains(&wecom["text"]["content"].as_str().unwrap().len()));
-        let update = AlertUpdate { alert: Alert::of_event("c", &long), is_firing: true };
+        let update = AlertUpdate { alert: Alert::from_event("c", &long), is_firing: true };
         let pagerduty = alerts(AlertFormat::PagerDuty, &[update], Some("k"), NOW).body;
         assert!((1020..=1024).contains(&pagerduty["payload"]["summary"].as_str().unwrap().len()));
     }
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn resolved_alert_keeps_its_labels_and_ends_now() {
-        let updates = [true, false].map(|is_firing| AlertUpdate { alert: Alert::of_event("c", &down("")), is_firing });
+        let updates = [true, false].map(|is_firing| AlertUpdate { alert: Alert::from_event("c", &down("")), is_firing });
         let body = alerts(AlertFormat::Alertmanager, &updates, None, NOW - 1000).body;
         assert_eq!(body[0]["labels"], body[1]["labels"]);
         let times = [&body[0]["endsAt"], &body[1]["startsAt"], &body[1]["endsAt"]];

@@ -67,8 +67,8 @@ impl Ledger {
         for (key, alert) in firing {
             match self.entries.get_mut(&key) {
                 Some(entry) if entry.ended.is_none() => entry.alert.summary = alert.summary,
-                former => {
-                    let is_ours = former.is_some_and(|entry| entry.is_ours);
+                existing => {
+                    let is_ours = existing.is_some_and(|entry| entry.is_ours);
                     self.entries.insert(key, Entry { alert, ended: None, is_ours, retry: Some(Retry::at(now)) });
                 }
             }
@@ -150,7 +150,7 @@ mod tests {
     use lvs_model::{Event, EventKind};
 
     fn momentary(subject: &str) -> Alert {
-        Alert::of_event("c", &Event::new("1".to_owned(), 0, &"d1".parse().unwrap(), EventKind::VipTaken, subject, ""))
+        Alert::from_event("c", &Event::new("1".to_owned(), 0, &"d1".parse().unwrap(), EventKind::VipTaken, subject, ""))
     }
 
     fn lasting(subject: &str) -> Alert {

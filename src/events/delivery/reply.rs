@@ -26,7 +26,7 @@ pub(super) enum Outcome {
 }
 
 /// Classifies the response to a request for `url`. `now` is the Unix time.
-pub(super) fn judge(
+pub(super) fn classify(
     format: WebhookFormat,
     url: &WebhookUrl,
     response: &Response<Vec<u8>>,
@@ -127,13 +127,13 @@ fn redirect(from: &WebhookUrl, response: &Response<Vec<u8>>) -> Result<WebhookUr
 mod tests {
     use super::*;
 
-    fn judged(format: &str, url: &str, status: u16, header: Option<(&str, &str)>, body: &str) -> Result<Outcome, SendError> {
+    fn classified(format: &str, url: &str, status: u16, header: Option<(&str, &str)>, body: &str) -> Result<Outcome, SendError> {
         let builder =
             header.into_iter().fold(Response::builder().status(status), |builder, (name, value)| builder.header(name, value));
         let (response, url) = (builder.body(body.into()).unwrap(), url.parse::<WebhookUrl>().unwrap());
         let mut secrets = Secrets::default();
         secrets.add_path(&url.path);
-        judge(format.parse().unwrap(), &url, &response, &secrets, Duration::from_secs(1_800_000_000))
+        classify(format.parse().unwrap(), &url, &response, &secrets, Duration::from_secs(1_800_000_000))
     }
 
     #[test]
@@ -161,7 +161,7 @@ mod tests {
             ("pagerduty", 202, r#"{"status":"success"}"#, "accepted"),
             ("pagerduty", 200, r#"{"status":"invalid event","message":"a","errors":["b"]}"#, "refused: status 200 OK: a: b"),
         ] {
-            let found = match judged(format, "http://h/TOKEN", status, None, body) {
+            let found = match classified(format, "http://h/TOKEN", status, None, body) {
                 Ok(_) => "accepted".to_owned(),
                 Err(SendError::Temporary(reason, wait)) => format!("retry in {}: {reason}", wait.as_secs()),
                 Err(error) => format!("refused: {error}"),
@@ -175,7 +175,7 @@ mod tests {
         for (value, seconds) in
             [("30", 30), ("Fri, 15 Jan 2027 08:02:00 GMT", 120), ("Thu, 01 Jan 2026 00:00:00 GMT", 0), ("-1", 0)]
         {
-            let found = judged("json", "http://h/", 429, Some(("retry-after", value)), "");
+            let found = classified("json", "http://h/", 429, Some(("retry-after", value)), "");
             assert!(matches!(found, Err(SendError::Temporary(_, wait)) if wait.as_secs() == seconds), "{value}: {found:?}");
         }
     }
@@ -191,9 +191,9 @@ mod tests {
             ("https://h/a", 303, "/TOKEN", None),
             ("https://h/a", 307, "ftp://h/TOKEN", None),
         ] {
-            match (judged("json", from, status, Some(("location", location)), ""), followed) {
+            match (classified("json", from, status, Some(("location", location)), ""), followed) {
                 (found, Some(to)) => assert_eq!(found, Ok(Outcome::Redirect(to.parse().unwrap()))),
-                (found, None) => assert!(matches!(&found, Err(SendError::Refused(why)) if !why.contains("TOKEN")), "{found:?}"),
+                (found, None) => assert!(matches!(&found, Err(SendError::Refused(reason)) if !reason.contains("TOKEN")), "{found:?}"),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Publishes and logs the delivery state of a receiver.
 
 use super::{alert::Alert, error::SendError};
-use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats};
+use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
 use tokio::sync::watch;
 
 /// The state of one receiver.
@@ -19,12 +19,12 @@ pub struct Delivery {
 pub(super) struct Reporter {
     receiver: String,
     out: watch::Sender<Delivery>,
-    failures: Repeats<()>,
+    failures: LogThrottles<()>,
 }
 
 impl Reporter {
     pub(super) fn new(receiver: String, out: watch::Sender<Delivery>) -> Self {
-        Self { receiver, out, failures: Repeats::default() }
+        Self { receiver, out, failures: LogThrottles::default() }
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut Delivery)) {
@@ -43,7 +43,7 @@ impl Reporter {
     }
 
     pub(super) fn recovered(&mut self) {
-        if self.failures.over(&()) {
+        if self.failures.clear(&()) {
             tracing::info!(receiver = self.receiver, "notifications are working again");
         }
         self.update(|delivery| delivery.problem = None);

@@ -24,7 +24,7 @@ pub async fn send_test(sender: Sender, node: &NodeName, timeout: Duration) -> Re
     let event = Event::new(format!("test/{node}/{now}"), now, node, EventKind::NotifyTest, node.as_str(), text);
     match sender {
         Sender::Events(mut sender) => sender.send(&event, timeout).await.map_err(|error| error.to_string()),
-        Sender::Alerts(sender) => fire_and_resolve(sender, Alert::of_event("test", &event), timeout).await,
+        Sender::Alerts(sender) => fire_and_resolve(sender, Alert::from_event("test", &event), timeout).await,
     }
 }
 

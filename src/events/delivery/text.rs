@@ -2,8 +2,8 @@
 
 /// Returns one line that names the subject, for receivers that show only the text.
 pub(super) fn headline(subject: &str, text: &str) -> String {
-    let names_it = text.split(' ').take(2).any(|word| word.trim_end_matches(':') == subject);
-    let line = if names_it { text.to_owned() } else { format!("{subject}: {text}") };
+    let has_subject = text.split(' ').take(2).any(|word| word.trim_end_matches(':') == subject);
+    let line = if has_subject { text.to_owned() } else { format!("{subject}: {text}") };
     line.replace(char::is_control, " ")
 }
 

@@ -50,7 +50,7 @@ impl Fifo {
     }
 
     /// Completes when the reader closes the pipe. Cancel-safe.
-    pub async fn left(&self) {
+    pub async fn closed(&self) {
         // Treat a runtime error as a closed pipe.
         let _ = self.0.ready(Interest::ERROR).await;
     }
@@ -75,7 +75,7 @@ mod tests {
         let mut lines = BufReader::new(std::fs::File::from(reader.into_blocking_fd().unwrap())).lines();
         assert_eq!([lines.next().unwrap().unwrap(), lines.next().unwrap().unwrap()], ["one", "two"]);
         drop(lines);
-        fifo.left().await;
+        fifo.closed().await;
         assert!(fifo.write("three").await.is_err());
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();

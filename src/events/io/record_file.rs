@@ -1,7 +1,7 @@
 //! Stores a node's event record in two files, one JSON event per line. A restart loses no events; a
 //! power cut loses only the latest.
 
-use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock}, repeats::Repeats};
+use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock}, repeats::LogThrottles};
 use crate::{EventQuery, record::{HALF_BYTES, Record, Write as Writing}};
 use lvs_model::Event;
 use std::{
@@ -27,7 +27,7 @@ pub struct EventLog(Arc<Inner>);
 struct Inner {
     data_dir: PathBuf,
     /// The first line of each file, which names the cluster.
-    head: String,
+    header: String,
     state: Mutex<State>,
     /// Number of events added since startup.
     count: watch::Sender<u64>,
@@ -38,17 +38,17 @@ struct State {
     record: Record,
     /// The newer half, open for writing.
     file: Option<File>,
-    failing: Repeats<()>,
+    failing: LogThrottles<()>,
 }
 
 impl EventLog {
     /// Loads this cluster's events from disk. Unreadable files are logged and skipped, so that they
     /// never stop a node from starting.
     pub fn open(data_dir: &Path, cluster_id: &str) -> Self {
-        let head = format!("{{\"cluster\":\"{cluster_id}\"}}\n");
-        let [older, newer] = [OLDER, NEWER].map(|name| read(&data_dir.join(name), &head));
-        let state = State { record: Record::of(older, newer), ..State::default() };
-        Self(Arc::new(Inner { data_dir: data_dir.to_owned(), head, state: Mutex::new(state), count: watch::channel(0).0 }))
+        let header = format!("{{\"cluster\":\"{cluster_id}\"}}\n");
+        let [older, newer] = [OLDER, NEWER].map(|name| read(&data_dir.join(name), &header));
+        let state = State { record: Record::from_halves(older, newer), ..State::default() };
+        Self(Arc::new(Inner { data_dir: data_dir.to_owned(), header, state: Mutex::new(state), count: watch::channel(0).0 }))
     }
 
     /// Records an event unless it is a duplicate.
@@ -86,9 +86,9 @@ impl EventLog {
         let path = self.0.data_dir.join(NEWER);
         let line = match writing {
             Writing::Append(line) => line,
-            Writing::Turn(line) => {
+            Writing::Rotate(line) => {
                 *file = None;
-                durable::if_there(fs::rename(&path, self.0.data_dir.join(OLDER)))?;
+                durable::ignore_not_found(fs::rename(&path, self.0.data_dir.join(OLDER)))?;
                 line
             }
         };
@@ -100,25 +100,25 @@ impl EventLog {
     }
 
     fn open_newer(&self, path: &Path) -> io::Result<File> {
-        let is_ours = fs::read(path).is_ok_and(|content| content.starts_with(self.0.head.as_bytes()));
+        let is_ours = fs::read(path).is_ok_and(|content| content.starts_with(self.0.header.as_bytes()));
         if !is_ours {
-            durable::if_there(fs::remove_file(path))?;
+            durable::ignore_not_found(fs::remove_file(path))?;
             // The older half must belong to the same cluster.
             let older = self.0.data_dir.join(OLDER);
-            if !fs::read(&older).is_ok_and(|content| content.starts_with(self.0.head.as_bytes())) {
-                durable::if_there(fs::remove_file(older))?;
+            if !fs::read(&older).is_ok_and(|content| content.starts_with(self.0.header.as_bytes())) {
+                durable::ignore_not_found(fs::remove_file(older))?;
             }
         }
         let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
         // Start a new line, in case the last write was torn.
-        file.write_all(if is_ours { b"\n" } else { self.0.head.as_bytes() })?;
+        file.write_all(if is_ours { b"\n" } else { self.0.header.as_bytes() })?;
         Ok(file)
     }
 }
 
 /// Reads the events of a file that starts with `header`. Skips invalid lines, since the last may be
 /// torn.
-fn read(path: &Path, head: &str) -> Vec<Event> {
+fn read(path: &Path, header: &str) -> Vec<Event> {
     let text = match durable::read(path, MAX_BYTES) {
         Ok(None) => return Vec::new(),
         Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -127,7 +127,7 @@ fn read(path: &Path, head: &str) -> Vec<Event> {
             return Vec::new();
         }
     };
-    let Some(lines) = text.strip_prefix(head) else { return Vec::new() };
+    let Some(lines) = text.strip_prefix(header) else { return Vec::new() };
     lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
@@ -135,7 +135,7 @@ fn read(path: &Path, head: &str) -> Vec<Event> {
 ///
 /// # Errors
 /// A file cannot be removed.
-pub fn forget(data_dir: &Path) -> Result<(), durable::FileFault> {
+pub fn delete_event_log(data_dir: &Path) -> Result<(), durable::FileIoError> {
     [NEWER, OLDER].into_iter().try_for_each(|name| durable::remove(&data_dir.join(name)))
 }
 
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(log.since(ALL), []);
         log.add(event(2));
         assert_eq!(EventLog::open(dir.path(), "red").since(ALL), [event(2)]);
-        forget(dir.path()).unwrap();
+        delete_event_log(dir.path()).unwrap();
         assert_eq!(EventLog::open(dir.path(), "red").since(ALL), []);
     }
 

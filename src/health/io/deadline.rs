@@ -1,6 +1,6 @@
 //! The deadline that all steps of a probe share, and the probe error type.
 
-use crate::hysteresis::Grade;
+use crate::hysteresis::ProbeOutcome;
 use lvs_model::verdict::{Cause, Reason};
 use futures_util::FutureExt;
 use std::{
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeDeadline {
-    pub(super) whole: Duration,
+    pub(super) total: Duration,
     pub(super) until: Instant,
 }
 
@@ -20,18 +20,18 @@ impl ProbeDeadline {
     /// Runs one step of a probe under the deadline. `step` names it in a timeout reason.
     ///
     /// Not an `async fn`, which would store `work` twice; nested steps would multiply that size.
-    pub(super) fn with<T>(
+    pub(super) fn run<T>(
         self,
         step: &str,
-        work: impl Future<Output = Result<T, ProbeFault>>,
-    ) -> impl Future<Output = Result<T, ProbeFault>> {
+        work: impl Future<Output = Result<T, ProbeError>>,
+    ) -> impl Future<Output = Result<T, ProbeError>> {
         let timeout = move |_| Err(self.timeout(format!(" in {step}")));
         timeout_at(self.until, work).map(move |ended| ended.unwrap_or_else(timeout))
     }
 
     /// The error of a probe that timed out. `detail` is appended to the message.
-    pub(super) fn timeout(self, detail: String) -> ProbeFault {
-        ProbeFault::of(Cause::Timeout { after_ms: self.whole.as_millis(), detail })
+    pub(super) fn timeout(self, detail: String) -> ProbeError {
+        ProbeError::from_cause(Cause::Timeout { after_ms: self.total.as_millis(), detail })
     }
 }
 
@@ -42,53 +42,53 @@ pub(super) fn passed(response: impl Into<String>, note: Option<Cause>) -> Reason
 
 /// Why a probe did not pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ProbeFault {
-    pub(super) grade: Grade,
-    pub(super) what: Reason,
+pub struct ProbeError {
+    pub(super) outcome: ProbeOutcome,
+    pub(super) reason: Reason,
 }
 
-impl ProbeFault {
-    fn of(cause: Cause) -> Self {
-        Self { grade: Grade::Failed, what: cause.into() }
+impl ProbeError {
+    fn from_cause(cause: Cause) -> Self {
+        Self { outcome: ProbeOutcome::Failed, reason: cause.into() }
     }
 
     /// The server's response is not what the check requires.
     pub(super) fn failed(what: impl Into<String>) -> Self {
-        Self::of(Cause::BadResponse(what.into()))
+        Self::from_cause(Cause::BadResponse(what.into()))
     }
 
     /// The probe was skipped because of a transient problem on this node.
     pub(super) fn skipped(why: impl ToString) -> Self {
-        Self { grade: Grade::NotAsked, what: Cause::Skipped(why.to_string()).into() }
+        Self { outcome: ProbeOutcome::Skipped, reason: Cause::Skipped(why.to_string()).into() }
     }
 
     /// Classifies an error of a datagram socket.
-    pub(super) fn of_datagrams(error: &Error) -> Self {
+    pub(super) fn from_datagram_error(error: &Error) -> Self {
         match error.kind() {
-            ErrorKind::ConnectionRefused => Self::of(Cause::PortUnreachable),
-            _ => Self::of_system(error),
+            ErrorKind::ConnectionRefused => Self::from_cause(Cause::PortUnreachable),
+            _ => Self::from_io_error(error),
         }
     }
 
     /// Classifies an error from creating a socket or connecting a datagram socket. Nothing has been
     /// sent at that point, so "unreachable" means that this node has no route; later it could come
     /// from a router. A missing address family also counts as no route.
-    pub(super) fn of_route(error: &Error) -> Self {
-        let lacks = [libc::EHOSTUNREACH, libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT];
+    pub(super) fn from_route_error(error: &Error) -> Self {
+        let local_errors = [libc::EHOSTUNREACH, libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT];
         match error.raw_os_error() {
-            Some(code) if lacks.contains(&code) => Self::of(Cause::NoRoute),
-            Some(_) | None => Self::of_system(error),
+            Some(code) if local_errors.contains(&code) => Self::from_cause(Cause::NoRoute),
+            Some(_) | None => Self::from_io_error(error),
         }
     }
 
     /// Classifies a system error. The probe is skipped if this node is out of descriptors, ports or
     /// memory.
-    pub(super) fn of_system(error: &Error) -> Self {
-        let lacks = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL, libc::EAGAIN];
-        if error.raw_os_error().is_some_and(|code| lacks.contains(&code)) {
+    pub(super) fn from_io_error(error: &Error) -> Self {
+        let local_errors = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL, libc::EAGAIN];
+        if error.raw_os_error().is_some_and(|code| local_errors.contains(&code)) {
             return Self::skipped(error);
         }
-        Self::of(match error.kind() {
+        Self::from_cause(match error.kind() {
             ErrorKind::ConnectionRefused => Cause::Refused,
             ErrorKind::ConnectionReset => Cause::Reset,
             ErrorKind::HostUnreachable => Cause::HostUnreachable,
@@ -107,14 +107,14 @@ mod tests {
     fn unreachable_is_local_only_during_route_lookup() {
         for code in [libc::ENETUNREACH, libc::EHOSTUNREACH] {
             let error = Error::from_raw_os_error(code);
-            assert_eq!(ProbeFault::of_route(&error), ProbeFault::of(Cause::NoRoute));
-            assert!(ProbeFault::of_system(&error).what.to_string().ends_with(" unreachable"));
+            assert_eq!(ProbeError::from_route_error(&error), ProbeError::from_cause(Cause::NoRoute));
+            assert!(ProbeError::from_io_error(&error).reason.to_string().ends_with(" unreachable"));
         }
         for code in [libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT] {
             let error = Error::from_raw_os_error(code);
-            assert_eq!(ProbeFault::of_route(&error), ProbeFault::of(Cause::NoRoute), "this node has no IPv6");
+            assert_eq!(ProbeError::from_route_error(&error), ProbeError::from_cause(Cause::NoRoute), "this node has no IPv6");
         }
         let lacking = Error::from_raw_os_error(libc::EAGAIN);
-        assert_eq!(ProbeFault::of_route(&lacking).grade, Grade::NotAsked);
+        assert_eq!(ProbeError::from_route_error(&lacking).outcome, ProbeOutcome::Skipped);
     }
 }

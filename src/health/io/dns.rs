@@ -1,6 +1,6 @@
 //! The DNS check (RFC 1035).
 
-use super::{deadline::ProbeFault, way::ProbeWay};
+use super::{deadline::ProbeError, context::ProbeContext};
 use crate::dns_answer::is_same;
 use lvs_model::check::{dns::DnsCheck, steps::Transport};
 use domain::{
@@ -17,40 +17,40 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const MAX_DATAGRAM_BYTES: usize = 4096;
 
 /// Passes if the response has no error code and contains the expected record, if any.
-pub(super) async fn probe(way: ProbeWay<'_>, check: &DnsCheck) -> Result<String, ProbeFault> {
-    let query = query(check, rand::random()).map_err(ProbeFault::failed)?;
-    let asking = async {
+pub(super) async fn probe(context: ProbeContext<'_>, check: &DnsCheck) -> Result<String, ProbeError> {
+    let query = query(check, rand::random()).map_err(ProbeError::failed)?;
+    let querying = async {
         match check.transport {
-            Transport::Udp => by_udp(way, check, &query).await,
-            Transport::Tcp => by_tcp(way, check, &query).await,
+            Transport::Udp => query_udp(context, check, &query).await,
+            Transport::Tcp => query_tcp(context, check, &query).await,
         }
     };
-    way.deadline.with("DNS query", asking).await
+    context.deadline.run("DNS query", querying).await
 }
 
-async fn by_udp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -> Result<String, ProbeFault> {
-    let socket = way.datagrams().await?;
-    socket.send(query.as_slice()).await.map_err(|error| ProbeFault::of_system(&error))?;
+async fn query_udp(context: ProbeContext<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -> Result<String, ProbeError> {
+    let socket = context.connect_udp().await?;
+    socket.send(query.as_slice()).await.map_err(|error| ProbeError::from_io_error(&error))?;
     let mut bytes = vec![0; MAX_DATAGRAM_BYTES];
     loop {
-        let count = socket.recv(&mut bytes).await.map_err(|error| ProbeFault::of_datagrams(&error))?;
+        let count = socket.recv(&mut bytes).await.map_err(|error| ProbeError::from_datagram_error(&error))?;
         let answer = Message::from_octets(&bytes[..count]);
         let is_truncated = answer.is_ok_and(|answer| answer.header().tc() && answer.header().id() == query.header().id());
-        match judged(query, &bytes[..count], check) {
+        match evaluate(query, &bytes[..count], check) {
             // Retry over TCP, as dig does (RFC 7766 §4).
             None | Some(Err(_)) if is_truncated => {
-                let labelled = |fault: ProbeFault| ProbeFault { what: fault.what.labelled("truncated, retried over TCP"), ..fault };
-                return by_tcp(way, check, query).await.map_err(labelled);
+                let labelled = |fault: ProbeError| ProbeError { reason: fault.reason.labelled("truncated, retried over TCP"), ..fault };
+                return query_tcp(context, check, query).await.map_err(labelled);
             }
-            Some(result) => return result.map_err(ProbeFault::failed),
+            Some(result) => return result.map_err(ProbeError::failed),
             // A late response to another query.
             None => {}
         }
     }
 }
 
-async fn by_tcp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -> Result<String, ProbeFault> {
-    let mut stream = way.connect().await?;
+async fn query_tcp(context: ProbeContext<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -> Result<String, ProbeError> {
+    let mut stream = context.connect().await?;
     let length = u16::try_from(query.as_slice().len()).expect("a query is a few hundred bytes");
     let exchange = async {
         stream.write_all(&[&length.to_be_bytes(), query.as_slice()].concat()).await?;
@@ -58,10 +58,10 @@ async fn by_tcp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -
         stream.read_exact(&mut answer).await.map(|_| answer)
     };
     let answer = exchange.await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => ProbeFault::failed("connection closed before the end of the response"),
-        _ => ProbeFault::of_system(&error),
+        std::io::ErrorKind::UnexpectedEof => ProbeError::failed("connection closed before the end of the response"),
+        _ => ProbeError::from_io_error(&error),
     })?;
-    judged(query, &answer, check).unwrap_or_else(|| Err("response does not match the query".to_owned())).map_err(ProbeFault::failed)
+    evaluate(query, &answer, check).unwrap_or_else(|| Err("response does not match the query".to_owned())).map_err(ProbeError::failed)
 }
 
 /// Builds the query of a check.
@@ -80,7 +80,7 @@ pub fn query(check: &DnsCheck, id: u16) -> Result<Message<Vec<u8>>, String> {
 }
 
 /// Evaluates a response. Returns `None` if it does not belong to this query.
-pub fn judged(query: &Message<Vec<u8>>, answer: &[u8], check: &DnsCheck) -> Option<Result<String, String>> {
+pub fn evaluate(query: &Message<Vec<u8>>, answer: &[u8], check: &DnsCheck) -> Option<Result<String, String>> {
     let answer = Message::from_octets(answer).ok().filter(|answer| answer.is_answer(query))?;
     let code = answer.header().rcode();
     if code != Rcode::NOERROR {
@@ -94,7 +94,7 @@ pub fn judged(query: &Message<Vec<u8>>, answer: &[u8], check: &DnsCheck) -> Opti
         }
         Ok(records) if records.is_empty() => Err(format!("response has no {} record", check.record)),
         Ok(records) => {
-            Err(format!("unexpected response: {}", records.iter().take(4).map(|record| plain(record)).collect::<Vec<_>>().join(", ")))
+            Err(format!("unexpected response: {}", records.iter().take(4).map(|record| normalize(record)).collect::<Vec<_>>().join(", ")))
         }
     })
 }
@@ -113,7 +113,7 @@ fn records(answer: &Message<&[u8]>, wanted: &str) -> Result<Vec<String>, domain:
 }
 
 /// Lower-cases a record and strips the trailing dot of names.
-fn plain(record: &str) -> String {
+fn normalize(record: &str) -> String {
     record
         .split_whitespace()
         .map(|word| word.strip_suffix('.').unwrap_or(word).to_ascii_lowercase())

@@ -28,12 +28,12 @@ use tokio::{
 const BUFFER_BYTES: usize = 4096;
 /// Interval for re-resolving paths. inotify does not report a changed symlink or a replaced
 /// ancestor directory.
-const LOOK: Duration = Duration::from_secs(10);
+const RESCAN_INTERVAL: Duration = Duration::from_secs(10);
 /// The same while a directory is missing.
-const LOOK_FOR_MISSING: Duration = Duration::from_secs(1);
+const RESCAN_INTERVAL_MISSING: Duration = Duration::from_secs(1);
 
 /// Watch descriptors by directory. Missing directories have no entry.
-type Found = BTreeMap<PathBuf, i32>;
+type Watches = BTreeMap<PathBuf, i32>;
 
 /// Watches the parent directories of files, since a file may be replaced or not exist yet.
 #[derive(Debug, Default)]
@@ -41,21 +41,21 @@ pub struct FileWatch {
     files: BTreeMap<PathBuf, BTreeSet<Target>>,
     /// Created with the first file.
     inotify: Option<AsyncFd<OwnedFd>>,
-    watched: Found,
+    watched: Watches,
     /// Paths are resolved on a blocking thread, since a dead network file system can hang
     /// indefinitely.
-    looking: Option<JoinHandle<Found>>,
+    rescan_task: Option<JoinHandle<Watches>>,
     /// Time of the next rescan. `None` means immediately.
-    next_look: Option<Instant>,
+    next_rescan: Option<Instant>,
 }
 
 /// The reason for a wakeup.
-enum Woken {
+enum Wakeup {
     /// inotify events are ready.
     Events,
     /// A rescan finished. `None` if its thread panicked.
-    Looked(Option<Found>),
-    LookIsDue,
+    Rescanned(Option<Watches>),
+    RescanDue,
 }
 
 impl FileWatch {
@@ -63,12 +63,12 @@ impl FileWatch {
     pub fn set(&mut self, files: BTreeMap<PathBuf, BTreeSet<Target>>) {
         self.files = files;
         let wanted = self.directories();
-        let found = self.watched.iter().filter(|(path, _)| wanted.contains(*path));
-        let found: Found = found.map(|(path, number)| (path.clone(), *number)).collect();
-        if found.len() < wanted.len() {
-            self.next_look = None;
+        let watches = self.watched.iter().filter(|(path, _)| wanted.contains(*path));
+        let watches: Watches = watches.map(|(path, number)| (path.clone(), *number)).collect();
+        if watches.len() < wanted.len() {
+            self.next_rescan = None;
         }
-        self.take_found(found);
+        self.set_watches(watches);
         if self.inotify.is_none() && !self.files.is_empty() {
             self.inotify = open().map_err(|error| tracing::debug!(%error, "inotify is unavailable; files are only read at each interval")).ok();
         }
@@ -77,20 +77,20 @@ impl FileWatch {
     /// Waits for changes and returns the targets whose files may have changed. Cancel-safe.
     pub async fn changed(&mut self) -> BTreeSet<Target> {
         loop {
-            let changed = match self.woken().await {
-                Woken::Events => self.take_events(),
-                Woken::LookIsDue => {
-                    self.look();
+            let changed = match self.next_wakeup().await {
+                Wakeup::Events => self.take_events(),
+                Wakeup::RescanDue => {
+                    self.start_rescan();
                     continue;
                 }
-                Woken::Looked(found) => {
-                    self.looking = None;
+                Wakeup::Rescanned(watches) => {
+                    self.rescan_task = None;
                     let wanted = self.directories();
-                    let found: Found = found.unwrap_or_default().into_iter().filter(|(path, _)| wanted.contains(path)).collect();
-                    if found.len() < wanted.len() && self.next_look.is_some() {
-                        self.next_look = Some(Instant::now() + LOOK_FOR_MISSING);
+                    let watches: Watches = watches.unwrap_or_default().into_iter().filter(|(path, _)| wanted.contains(path)).collect();
+                    if watches.len() < wanted.len() && self.next_rescan.is_some() {
+                        self.next_rescan = Some(Instant::now() + RESCAN_INTERVAL_MISSING);
                     }
-                    self.take_found(found)
+                    self.set_watches(watches)
                 }
             };
             if !changed.is_empty() {
@@ -99,17 +99,17 @@ impl FileWatch {
         }
     }
 
-    async fn woken(&mut self) -> Woken {
-        let Self { inotify: Some(inotify), looking, next_look, files, .. } = self else { return std::future::pending().await };
-        let (is_looking, next_look) = (looking.is_some(), *next_look);
-        let looked = async {
-            match looking {
-                Some(looking) => looking.await.ok(),
+    async fn next_wakeup(&mut self) -> Wakeup {
+        let Self { inotify: Some(inotify), rescan_task, next_rescan, files, .. } = self else { return std::future::pending().await };
+        let (is_scanning, next_rescan) = (rescan_task.is_some(), *next_rescan);
+        let rescanned = async {
+            match rescan_task {
+                Some(rescan_task) => rescan_task.await.ok(),
                 None => std::future::pending().await,
             }
         };
-        let look_is_due = async {
-            if let Some(at) = next_look {
+        let rescan_due = async {
+            if let Some(at) = next_rescan {
                 sleep_until(at).await;
             }
         };
@@ -120,12 +120,12 @@ impl FileWatch {
                 // Clear before reading, so that a later event makes it ready again.
                 Ok(mut ready) => {
                     ready.clear_ready();
-                    Woken::Events
+                    Wakeup::Events
                 }
                 Err(_) => std::future::pending().await,
             },
-            found = looked => Woken::Looked(found),
-            () = look_is_due, if !is_looking && !files.is_empty() => Woken::LookIsDue,
+            watches = rescanned => Wakeup::Rescanned(watches),
+            () = rescan_due, if !is_scanning && !files.is_empty() => Wakeup::RescanDue,
         }
     }
 
@@ -134,31 +134,31 @@ impl FileWatch {
     }
 
     /// Starts re-resolving all paths.
-    fn look(&mut self) {
-        self.next_look = Some(Instant::now() + LOOK);
+    fn start_rescan(&mut self) {
+        self.next_rescan = Some(Instant::now() + RESCAN_INTERVAL);
         let Some(Ok(inotify)) = self.inotify.as_ref().map(|inotify| inotify.get_ref().try_clone()) else { return };
         let directories = self.directories();
-        self.looking = Some(spawn_blocking(move || watch(&inotify, directories)));
+        self.rescan_task = Some(spawn_blocking(move || watch(&inotify, directories)));
     }
 
     /// Installs new watch descriptors. Returns the targets whose directory has changed identity.
-    fn take_found(&mut self, found: Found) -> BTreeSet<Target> {
-        let former = std::mem::replace(&mut self.watched, found);
+    fn set_watches(&mut self, watches: Watches) -> BTreeSet<Target> {
+        let previous = std::mem::replace(&mut self.watched, watches);
         let numbers: BTreeSet<i32> = self.watched.values().copied().collect();
-        let gone: BTreeSet<i32> = former.values().copied().filter(|number| !numbers.contains(number)).collect();
+        let gone: BTreeSet<i32> = previous.values().copied().filter(|number| !numbers.contains(number)).collect();
         for number in gone {
             if let Some(inotify) = &self.inotify {
                 // Fails harmlessly if the directory was deleted.
                 inotify::remove_watch(inotify.get_ref(), number).ok();
             }
         }
-        let differs = |path: &Path| self.watched.get(path) != former.get(path);
+        let differs = |path: &Path| self.watched.get(path) != previous.get(path);
         let changed = self.files.iter().filter(|(file, _)| file.parent().is_some_and(differs));
         changed.flat_map(|(_, targets)| targets).cloned().collect()
     }
 
     fn take_events(&mut self) -> BTreeSet<Target> {
-        let (mut changed, mut elsewhere) = (BTreeSet::new(), BTreeSet::new());
+        let (mut changed, mut moved) = (BTreeSet::new(), BTreeSet::new());
         let Some(inotify) = &self.inotify else { return changed };
         let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
         let mut events = Reader::new(inotify.get_ref(), &mut buffer);
@@ -169,7 +169,7 @@ impl FileWatch {
                 }
                 // The directory was moved or deleted.
                 Ok(event) if event.events().intersects(ReadFlags::IGNORED | ReadFlags::MOVE_SELF) => {
-                    elsewhere.insert(event.wd());
+                    moved.insert(event.wd());
                 }
                 Ok(event) => {
                     let Some(name) = event.file_name().map(|name| OsStr::from_bytes(name.to_bytes())) else { continue };
@@ -181,18 +181,18 @@ impl FileWatch {
                 Err(_) => break,
             }
         }
-        let mut found = self.watched.clone();
-        found.retain(|_, number| !elsewhere.contains(number));
-        if found.len() < self.watched.len() {
-            self.next_look = None;
-            changed.extend(self.take_found(found));
+        let mut watches = self.watched.clone();
+        watches.retain(|_, number| !moved.contains(number));
+        if watches.len() < self.watched.len() {
+            self.next_rescan = None;
+            changed.extend(self.set_watches(watches));
         }
         changed
     }
 }
 
 /// Adds watches for these directories. An already watched one keeps its descriptor.
-fn watch(inotify: &impl AsFd, directories: BTreeSet<PathBuf>) -> Found {
+fn watch(inotify: &impl AsFd, directories: BTreeSet<PathBuf>) -> Watches {
     // Report only complete files: closed after writing, or renamed into place.
     let changes = WatchFlags::CLOSE_WRITE | WatchFlags::MOVE | WatchFlags::DELETE | WatchFlags::MOVE_SELF | WatchFlags::ONLYDIR;
     let number = |path: PathBuf| inotify::add_watch(inotify, &path, changes).ok().map(|number| (path, number));

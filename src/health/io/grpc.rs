@@ -4,10 +4,10 @@
 //! so they are encoded by hand.
 
 use super::{
-    deadline::{ProbeFault, passed},
-    http::client::{broken, version_2},
+    deadline::{ProbeError, passed},
+    http::client::{from_hyper_error, send_http2},
     tls,
-    way::ProbeWay,
+    context::ProbeContext,
 };
 use lvs_model::check::protocol::ProtocolCheck;
 use lvs_model::verdict::Reason;
@@ -19,42 +19,42 @@ use hyper::{
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A normal response has seven bytes.
-const MAX_ANSWER_BYTES: usize = 1024;
+const MAX_RESPONSE_BYTES: usize = 1024;
 const SERVING: u8 = 1;
 
 /// Passes if the status is `SERVING`.
-pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeFault> {
+pub(super) async fn probe(context: ProbeContext<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeError> {
     let service = check.name.as_deref().unwrap_or_default();
-    let stream = way.connect().await?;
+    let stream = context.connect().await?;
     match &check.tls {
-        None => ask(way, &format!("http://{}", way.address), service, stream).await.map(|what| passed(what, None)),
+        None => call(context, &format!("http://{}", context.address), service, stream).await.map(|summary| passed(summary, None)),
         Some(settings) => {
-            let (stream, note) = tls::start(stream, settings, Some("h2"), &way).await?;
+            let (stream, note) = tls::start(stream, settings, Some("h2"), &context).await?;
             // Proxies in front of a server route by the authority.
             let authority = settings.server_name.clone().filter(|name| !name.contains(':'));
-            let what =
-                ask(way, &format!("https://{}", authority.unwrap_or_else(|| way.address.to_string())), service, stream).await?;
-            Ok(passed(what, note))
+            let summary =
+                call(context, &format!("https://{}", authority.unwrap_or_else(|| context.address.to_string())), service, stream).await?;
+            Ok(passed(summary, note))
         }
     }
 }
 
-async fn ask<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    way: ProbeWay<'_>,
+async fn call<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    context: ProbeContext<'_>,
     origin: &str,
     service: &str,
     stream: S,
-) -> Result<&'static str, ProbeFault> {
+) -> Result<&'static str, ProbeError> {
     let request = Request::post(format!("{origin}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
-        .body(Full::new(Bytes::from(question(service))))
-        .map_err(|error| ProbeFault::failed(error.to_string()))?;
-    version_2(way, stream, request, judge).await
+        .body(Full::new(Bytes::from(encode_request(service))))
+        .map_err(|error| ProbeError::failed(error.to_string()))?;
+    send_http2(context, stream, request, evaluate).await
 }
 
 /// Encodes `HealthCheckRequest { service }`, prefixed by the "not compressed" byte and the length.
-fn question(service: &str) -> Vec<u8> {
+fn encode_request(service: &str) -> Vec<u8> {
     let length = u8::try_from(service.len()).expect("the cluster file limits names to 253 bytes");
     let mut message = Vec::new();
     if length > 0 {
@@ -71,26 +71,26 @@ fn question(service: &str) -> Vec<u8> {
     [&[0][..], &bytes.to_be_bytes(), &message].concat()
 }
 
-async fn judge(response: Response<Incoming>) -> Result<&'static str, ProbeFault> {
+async fn evaluate(response: Response<Incoming>) -> Result<&'static str, ProbeError> {
     if response.status() != 200 {
-        return Err(ProbeFault::failed(format!("status {}, expected 200", response.status().as_u16())));
+        return Err(ProbeError::failed(format!("status {}, expected 200", response.status().as_u16())));
     }
     let status =
         |headers: &hyper::HeaderMap| headers.get("grpc-status").map(|code| String::from_utf8_lossy(code.as_bytes()).into_owned());
-    let at_once = status(response.headers());
-    let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await.map_err(|error| {
+    let header_status = status(response.headers());
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.map_err(|error| {
         match error.downcast::<hyper::Error>() {
-            Ok(error) => broken(&error),
-            Err(error) => ProbeFault::failed(error.to_string()),
+            Ok(error) => from_hyper_error(&error),
+            Err(error) => ProbeError::failed(error.to_string()),
         }
     })?;
-    let code = body.trailers().and_then(status).or(at_once).ok_or_else(|| ProbeFault::failed("not a gRPC response"))?;
+    let code = body.trailers().and_then(status).or(header_status).ok_or_else(|| ProbeError::failed("not a gRPC response"))?;
     match (code.as_str(), body.to_bytes().as_ref()) {
         ("0", [0, _, _, _, _, 0x08, SERVING, ..]) => Ok("serving"),
-        ("0", _) => Err(ProbeFault::failed("not serving")),
-        ("5", _) => Err(ProbeFault::failed("unknown service (gRPC status 5)")),
-        ("12", _) => Err(ProbeFault::failed("grpc.health.v1.Health is not implemented (gRPC status 12)")),
-        (code, _) => Err(ProbeFault::failed(format!("gRPC status {}", code.chars().take(20).collect::<String>()))),
+        ("0", _) => Err(ProbeError::failed("not serving")),
+        ("5", _) => Err(ProbeError::failed("unknown service (gRPC status 5)")),
+        ("12", _) => Err(ProbeError::failed("grpc.health.v1.Health is not implemented (gRPC status 12)")),
+        (code, _) => Err(ProbeError::failed(format!("gRPC status {}", code.chars().take(20).collect::<String>()))),
     }
 }
 
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn request_is_framed_with_varint_length() {
-        assert_eq!(question(""), [0; 5]);
-        assert_eq!(question("ab"), [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
-        assert_eq!(question(&"a".repeat(200))[..8], [0, 0, 0, 0, 203, 0x0a, 0xc8, 1]);
+        assert_eq!(encode_request(""), [0; 5]);
+        assert_eq!(encode_request("ab"), [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
+        assert_eq!(encode_request(&"a".repeat(200))[..8], [0, 0, 0, 0, 203, 0x0a, 0xc8, 1]);
     }
 }

@@ -7,11 +7,11 @@ pub mod head;
 mod hop;
 mod http1;
 
-use super::{deadline::ProbeFault, tls, way::ProbeWay};
+use super::{deadline::ProbeError, tls, context::ProbeContext};
 use lvs_base::build_info;
 use lvs_model::{StatusRange, check::{http::{HttpCheck, HttpRequest, HttpVersion, authority}, secret::redacted_path}, verdict::{Cause, Reason}};
 use body::BodyCheck;
-use client::{broken, version_2};
+use client::{from_hyper_error, send_http2};
 use hop::Hop;
 use http_body_util::{BodyExt, Full};
 use hyper::{
@@ -27,7 +27,7 @@ use tokio::{
 };
 
 /// The `User-Agent` of probes and webhook requests, by which operators recognise them in logs.
-pub(super) static AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build_info::version()));
+pub(super) static DEFAULT_USER_AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build_info::version()));
 
 /// Maximum number of redirects followed for one request.
 const MAX_REDIRECTS: usize = 10;
@@ -43,73 +43,73 @@ enum Outcome {
 impl Outcome {
     /// The body of a redirect is read but not checked.
     fn body_check<'a>(&self, wanted: &'a HttpRequest) -> BodyCheck<'a> {
-        BodyCheck::of(matches!(self, Self::Accepted(_)).then_some(wanted))
+        BodyCheck::new(matches!(self, Self::Accepted(_)).then_some(wanted))
     }
 }
 
 /// Runs all requests and returns their statuses. Secret files must already be resolved.
-pub(super) async fn probe(way: ProbeWay<'_>, check: &HttpCheck) -> Result<Reason, ProbeFault> {
-    let (mut said, mut noted) = (Vec::new(), None);
+pub(super) async fn probe(context: ProbeContext<'_>, check: &HttpCheck) -> Result<Reason, ProbeError> {
+    let (mut causes, mut last_note) = (Vec::new(), None);
     for request in check.requests() {
-        let answered = follow(way, check, request).await.map_err(|fault| match check.further.is_empty() {
+        let result = follow(context, check, request).await.map_err(|fault| match check.further.is_empty() {
             true => fault,
-            false => ProbeFault { what: fault.what.labelled(redacted_path(&request.path)), ..fault },
+            false => ProbeError { reason: fault.reason.labelled(redacted_path(&request.path)), ..fault },
         });
-        let (status, note) = answered?;
-        said.push(Cause::Passed(status.to_string()));
-        noted = note;
+        let (status, note) = result?;
+        causes.push(Cause::Passed(status.to_string()));
+        last_note = note;
     }
-    said.extend(noted);
-    Ok(said.into_iter().map(Reason::from).collect())
+    causes.extend(last_note);
+    Ok(causes.into_iter().map(Reason::from).collect())
 }
 
 /// Sends a request and follows its redirects.
-async fn follow(way: ProbeWay<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(u16, Option<Cause>), ProbeFault> {
-    let mut hop = Hop::first(way.address, check, request);
+async fn follow(context: ProbeContext<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(u16, Option<Cause>), ProbeError> {
+    let mut hop = Hop::first(context.address, check, request);
     for redirects in 0..=MAX_REDIRECTS {
-        let asked = ask(ProbeWay { address: hop.address, ..way }, check.version, &hop).await;
-        let labelled = |fault: ProbeFault| ProbeFault { what: fault.what.labelled("after a redirect"), ..fault };
-        match if redirects == 0 { asked } else { asked.map_err(labelled) }? {
+        let result = connect_and_send(ProbeContext { address: hop.address, ..context }, check.version, &hop).await;
+        let labelled = |fault: ProbeError| ProbeError { reason: fault.reason.labelled("after a redirect"), ..fault };
+        match if redirects == 0 { result } else { result.map_err(labelled) }? {
             (Outcome::Accepted(status), note) => return Ok((status, note)),
             (Outcome::Redirect(status, location), _) => {
-                hop = hop.redirected(status, &location).map_err(|why| ProbeFault::failed(format!("status {status} {why}")))?;
+                hop = hop.redirected(status, &location).map_err(|why| ProbeError::failed(format!("status {status} {why}")))?;
             }
         }
     }
-    Err(ProbeFault::failed(format!("more than {MAX_REDIRECTS} redirects")))
+    Err(ProbeError::failed(format!("more than {MAX_REDIRECTS} redirects")))
 }
 
-async fn ask(way: ProbeWay<'_>, version: HttpVersion, hop: &Hop<'_>) -> Result<(Outcome, Option<Cause>), ProbeFault> {
-    let stream = way.connect().await?;
-    let Some(settings) = &hop.tls else { return Ok((speak(way, version, stream, hop).await?, None)) };
+async fn connect_and_send(context: ProbeContext<'_>, version: HttpVersion, hop: &Hop<'_>) -> Result<(Outcome, Option<Cause>), ProbeError> {
+    let stream = context.connect().await?;
+    let Some(settings) = &hop.tls else { return Ok((send_request(context, version, stream, hop).await?, None)) };
     let protocol = (version == HttpVersion::V2).then_some("h2");
     let host = DnsName::try_from(hop.host_name()).ok().filter(|_| settings.server_name.is_none());
     let sni = host.map(|host| ServerName::DnsName(host.to_owned()));
-    let (stream, note) = match tls::start_for(sni.clone(), stream, settings, protocol, &way).await {
+    let (stream, note) = match tls::start_for(sni.clone(), stream, settings, protocol, &context).await {
         // Retry without SNI: some servers reject the name, or have a trusted certificate only for
         // their address.
-        Err(fault) if sni.is_some() && Instant::now() < way.deadline.until => {
-            let unnamed = async { tls::start(way.connect().await?, settings, protocol, &way).await };
+        Err(fault) if sni.is_some() && Instant::now() < context.deadline.until => {
+            let unnamed = async { tls::start(context.connect().await?, settings, protocol, &context).await };
             unnamed.await.map_err(|_| fault)?
         }
         started => started?,
     };
-    Ok((speak(way, version, stream, hop).await?, note))
+    Ok((send_request(context, version, stream, hop).await?, note))
 }
 
-async fn speak<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    way: ProbeWay<'_>,
+async fn send_request<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    context: ProbeContext<'_>,
     version: HttpVersion,
     mut stream: S,
     hop: &Hop<'_>,
-) -> Result<Outcome, ProbeFault> {
+) -> Result<Outcome, ProbeError> {
     if version == HttpVersion::V2 {
-        return version_2(way, stream, message_2(hop)?, |response| judge_2(response, &hop.request)).await;
+        return send_http2(context, stream, http2_request(hop)?, |response| evaluate_http2(response, &hop.request)).await;
     }
-    let outcome = http1::exchange(way.deadline, &mut stream, version, hop).await;
+    let outcome = http1::exchange(context.deadline, &mut stream, version, hop).await;
     if hop.tls.is_some() {
         // Servers log a connection that ends without close_notify. The result stands either way.
-        let _ = timeout_at(way.deadline.until, stream.shutdown()).await;
+        let _ = timeout_at(context.deadline.until, stream.shutdown()).await;
     }
     outcome
 }
@@ -119,13 +119,13 @@ fn headers(request: &HttpRequest) -> impl Iterator<Item = (&str, String)> {
     // Servers may refuse these methods without a length (RFC 9110 §8.6).
     let has_body = request.send.is_some() || matches!(&*request.method, "POST" | "PUT" | "PATCH");
     let length = has_body.then(|| ("content-length", request.send.as_ref().map_or(0, String::len).to_string()));
-    let usual = [("user-agent", AGENT.clone()), ("accept", "*/*".to_owned())];
-    let usual = usual.into_iter().filter(|(name, _)| !request.headers.contains_key(*name));
-    usual.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.clone()))).chain(length)
+    let defaults = [("user-agent", DEFAULT_USER_AGENT.clone()), ("accept", "*/*".to_owned())];
+    let defaults = defaults.into_iter().filter(|(name, _)| !request.headers.contains_key(*name));
+    defaults.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.clone()))).chain(length)
 }
 
 /// Evaluates the status and `Location` of a response.
-fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result<Outcome, ProbeFault> {
+fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result<Outcome, ProbeError> {
     if wanted.status.iter().any(|range| range.contains(status)) {
         return Ok(Outcome::Accepted(status));
     }
@@ -133,10 +133,10 @@ fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result
         return Ok(Outcome::Redirect(status, location.to_vec()));
     }
     let wanted: Vec<String> = wanted.status.iter().map(StatusRange::to_string).collect();
-    Err(ProbeFault::failed(format!("status {status}, expected {}", wanted.join(" or "))))
+    Err(ProbeError::failed(format!("status {status}, expected {}", wanted.join(" or "))))
 }
 
-fn message_2(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeFault> {
+fn http2_request(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeError> {
     let request = &*hop.request;
     let uri = match authority(&request.path) {
         Some(_) => request.path.clone(),
@@ -144,19 +144,19 @@ fn message_2(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeFault> {
     };
     let message = Request::builder().method(request.method.as_str()).version(Version::HTTP_2).uri(uri);
     let message = headers(request).fold(message, |message, (name, value)| message.header(name, value));
-    message.body(Full::from(request.send.clone().unwrap_or_default())).map_err(ProbeFault::skipped)
+    message.body(Full::from(request.send.clone().unwrap_or_default())).map_err(ProbeError::skipped)
 }
 
-async fn judge_2(response: Response<Incoming>, wanted: &HttpRequest) -> Result<Outcome, ProbeFault> {
+async fn evaluate_http2(response: Response<Incoming>, wanted: &HttpRequest) -> Result<Outcome, ProbeError> {
     let location = response.headers().get(LOCATION).map(|location| location.as_bytes());
     let outcome = outcome(response.status().as_u16(), location, wanted)?;
     let (mut body, mut check) = (response.into_body(), outcome.body_check(wanted));
     while check.wants_more()
         && let Some(frame) = body.frame().await
     {
-        frame.map_err(|error| broken(&error))?.data_ref().into_iter().for_each(|bytes| check.take(bytes));
+        frame.map_err(|error| from_hyper_error(&error))?.data_ref().into_iter().for_each(|bytes| check.feed(bytes));
     }
-    check.judge().map(|()| outcome)
+    check.finish().map(|()| outcome)
 }
 
 #[cfg(test)]

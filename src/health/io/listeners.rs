@@ -11,17 +11,17 @@ use netlink_sys::{Socket, SocketAddr as NetlinkAddr, protocols::NETLINK_SOCK_DIA
 use std::{io, net::SocketAddr};
 
 /// A response with the default attributes is a few hundred bytes.
-const ANSWER_BYTES: usize = 4096;
+const RESPONSE_BYTES: usize = 4096;
 /// Matches any socket at the given addresses (`INET_DIAG_NOCOOKIE`).
-const ANY: [u8; 8] = [0xff; 8];
+const NO_COOKIE: [u8; 8] = [0xff; 8];
 
 /// A sock_diag netlink socket.
-pub struct Listeners {
+pub struct SockDiag {
     socket: Socket,
     sequence: u32,
 }
 
-impl Listeners {
+impl SockDiag {
     /// Opens a socket in the network namespace of the calling thread.
     ///
     /// # Errors
@@ -39,14 +39,14 @@ impl Listeners {
     ///
     /// # Errors
     /// The netlink request failed.
-    pub fn has(&mut self, transport: Transport, place: SocketAddr) -> io::Result<bool> {
+    pub fn is_listening(&mut self, transport: Transport, local: SocketAddr) -> io::Result<bool> {
         self.sequence = self.sequence.wrapping_add(1);
-        self.socket.send(&request(transport, place, self.sequence), 0)?;
-        let mut answer = Vec::with_capacity(ANSWER_BYTES);
+        self.socket.send(&request(transport, local, self.sequence), 0)?;
+        let mut response = Vec::with_capacity(RESPONSE_BYTES);
         loop {
-            answer.clear();
-            self.socket.recv(&mut answer, 0)?;
-            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&answer).map_err(io::Error::other)?;
+            response.clear();
+            self.socket.recv(&mut response, 0)?;
+            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&response).map_err(io::Error::other)?;
             // A leftover response to an earlier request.
             if message.header.sequence_number != self.sequence {
                 continue;
@@ -63,23 +63,23 @@ impl Listeners {
     }
 }
 
-fn request(transport: Transport, place: SocketAddr, sequence: u32) -> Vec<u8> {
-    let (family, id) = if place.is_ipv4() { (AF_INET, SocketId::new_v4()) } else { (AF_INET6, SocketId::new_v6()) };
-    let (port, address) = (place.port(), place.ip());
+fn request(transport: Transport, local: SocketAddr, sequence: u32) -> Vec<u8> {
+    let (family, id) = if local.is_ipv4() { (AF_INET, SocketId::new_v4()) } else { (AF_INET6, SocketId::new_v6()) };
+    let (port, address) = (local.port(), local.ip());
     let (protocol, states, socket_id) = match transport {
         Transport::Tcp => {
-            (IPPROTO_TCP, StateFlags::LISTEN, SocketId { source_port: port, source_address: address, cookie: ANY, ..id })
+            (IPPROTO_TCP, StateFlags::LISTEN, SocketId { source_port: port, source_address: address, cookie: NO_COOKIE, ..id })
         }
         // For UDP the local address goes in the destination fields (`udp_dump_one` in
         // net/ipv4/udp_diag.c). The empty source excludes connected sockets.
         Transport::Udp => {
-            (IPPROTO_UDP, StateFlags::CLOSE, SocketId { destination_port: port, destination_address: address, cookie: ANY, ..id })
+            (IPPROTO_UDP, StateFlags::CLOSE, SocketId { destination_port: port, destination_address: address, cookie: NO_COOKIE, ..id })
         }
     };
-    let question = InetRequest { family, protocol, extensions: ExtensionFlags::empty(), states, socket_id };
+    let inet_request = InetRequest { family, protocol, extensions: ExtensionFlags::empty(), states, socket_id };
     let mut header = NetlinkHeader::default();
     (header.flags, header.sequence_number) = (NLM_F_REQUEST, sequence);
-    let mut message = NetlinkMessage::new(header, SockDiagMessage::InetRequest(question).into());
+    let mut message = NetlinkMessage::new(header, SockDiagMessage::InetRequest(inet_request).into());
     message.finalize();
     let mut bytes = vec![0; message.buffer_len()];
     message.serialize(&mut bytes);
@@ -92,23 +92,23 @@ mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     /// `socket` must be bound to `local`.
-    fn is_found_until_it_is_closed<S>(transport: Transport, place: SocketAddr, socket: S) {
-        let mut listeners = Listeners::open().unwrap();
+    fn assert_found_until_closed<S>(transport: Transport, local: SocketAddr, socket: S) {
+        let mut listeners = SockDiag::open().unwrap();
         // An address that no other test uses.
-        let asked = if place.ip().is_unspecified() { SocketAddr::new([127, 3, 2, 2].into(), place.port()) } else { place };
-        assert!(listeners.has(transport, asked).unwrap(), "{transport} {place}");
+        let queried = if local.ip().is_unspecified() { SocketAddr::new([127, 3, 2, 2].into(), local.port()) } else { local };
+        assert!(listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
         drop(socket);
-        assert!(!listeners.has(transport, asked).unwrap(), "{transport} {place}");
+        assert!(!listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
     }
 
     #[test]
     fn listener_is_found_until_closed() {
-        for place in ["127.3.2.2:0", "0.0.0.0:0", "[::1]:0", "[::]:0"] {
-            if let Ok(listener) = TcpListener::bind(place) {
-                is_found_until_it_is_closed(Transport::Tcp, listener.local_addr().unwrap(), listener);
+        for local in ["127.3.2.2:0", "0.0.0.0:0", "[::1]:0", "[::]:0"] {
+            if let Ok(listener) = TcpListener::bind(local) {
+                assert_found_until_closed(Transport::Tcp, listener.local_addr().unwrap(), listener);
             }
-            if let Ok(socket) = UdpSocket::bind(place) {
-                is_found_until_it_is_closed(Transport::Udp, socket.local_addr().unwrap(), socket);
+            if let Ok(socket) = UdpSocket::bind(local) {
+                assert_found_until_closed(Transport::Udp, socket.local_addr().unwrap(), socket);
             }
         }
     }
@@ -117,6 +117,6 @@ mod tests {
     fn connected_udp_socket_is_no_listener() {
         let socket = UdpSocket::bind("127.3.2.2:0").unwrap();
         socket.connect("127.0.0.1:9").unwrap();
-        assert!(!Listeners::open().unwrap().has(Transport::Udp, socket.local_addr().unwrap()).unwrap());
+        assert!(!SockDiag::open().unwrap().is_listening(Transport::Udp, socket.local_addr().unwrap()).unwrap());
     }
 }

@@ -1,14 +1,14 @@
 //! Probe implementations. Each makes one attempt and returns one result within its timeout.
 
 mod deadline;
-mod dialogue;
+mod connection;
 pub mod dns;
 pub mod file_watch;
 mod files;
 mod grpc;
 pub mod http;
 pub mod listeners;
-mod number;
+mod file;
 pub mod packets;
 pub mod ping;
 pub mod post;
@@ -17,11 +17,11 @@ pub(super) mod probe_queue;
 pub mod prober;
 pub mod processes;
 mod protocol;
-pub mod script;
+pub mod script_client;
 pub mod script_runner;
 pub mod tcp;
 mod tls;
 pub mod track;
-mod way;
+mod context;
 
 pub use probe::probe;

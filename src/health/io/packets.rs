@@ -19,11 +19,11 @@ pub enum PacketError {
 /// One end of a pair, registered with the current runtime. Other processes may use the same end
 /// concurrently; each packet goes to one reader.
 #[derive(Debug)]
-pub struct Packets {
+pub struct PacketSocket {
     fd: AsyncFd<OwnedFd>,
 }
 
-impl Packets {
+impl PacketSocket {
     /// Registers one end with the runtime.
     ///
     /// # Errors
@@ -74,7 +74,7 @@ mod tests {
     async fn values_arrive_whole_and_close_is_detected() {
         let (one, other) = pair().unwrap();
         assert!(is_packet_socket(&one) && !is_packet_socket(io::stdin()));
-        let (one, other) = (Packets::new(one).unwrap(), Packets::new(other).unwrap());
+        let (one, other) = (PacketSocket::new(one).unwrap(), PacketSocket::new(other).unwrap());
         one.send(&"a".to_owned(), 100).await.unwrap();
         one.send(&"b".repeat(300), 400).await.unwrap();
         one.send(&"c".to_owned(), 100).await.unwrap();

@@ -1,11 +1,11 @@
 //! One HTTP request for a webhook, with the connections, TLS and file access of the HTTP check.
 
 use super::{
-    deadline::{ProbeDeadline, ProbeFault},
+    deadline::{ProbeDeadline, ProbeError},
     files,
-    http::{AGENT, client::broken},
+    http::{DEFAULT_USER_AGENT, client::from_hyper_error},
     tls,
-    way::ProbeWay,
+    context::ProbeContext,
 };
 use lvs_model::{ProbeSource, check::tls::TlsCheck, notify::WebhookUrl};
 use futures_util::{FutureExt, TryFutureExt};
@@ -43,8 +43,8 @@ impl Deadline {
         Self { limit, until: Instant::now() + limit }
     }
 
-    fn of_probe(self) -> ProbeDeadline {
-        ProbeDeadline { whole: self.limit, until: self.until }
+    fn to_probe_deadline(self) -> ProbeDeadline {
+        ProbeDeadline { total: self.limit, until: self.until }
     }
 }
 
@@ -53,7 +53,7 @@ impl Deadline {
 /// # Errors
 /// A message that includes the path.
 pub async fn read_file(path: &str, deadline: Deadline) -> Result<Zeroizing<Vec<u8>>, String> {
-    files::read(path, deadline.of_probe()).await.map(Zeroizing::new).map_err(reason)
+    files::read(path, deadline.to_probe_deadline()).await.map(Zeroizing::new).map_err(reason)
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -68,13 +68,13 @@ impl Connection {
     /// # Errors
     /// The connection or the handshake failed.
     pub async fn open(address: SocketAddr, url: &WebhookUrl, ca: &str, deadline: Deadline) -> Result<Self, String> {
-        let way = ProbeWay { address, source: &ProbeSource::default(), deadline: deadline.of_probe() };
-        let stream = way.connect().await.map_err(reason)?;
+        let context = ProbeContext { address, source: &ProbeSource::default(), deadline: deadline.to_probe_deadline() };
+        let stream = context.connect().await.map_err(reason)?;
         if !url.is_tls {
             return Ok(Self(Box::new(stream)));
         }
         let settings = TlsCheck { server_name: Some(url.host.clone()), ca: Some(ca.to_owned()), ..TlsCheck::default() };
-        let (stream, _) = tls::start(stream, &settings, None, &way).await.map_err(reason)?;
+        let (stream, _) = tls::start(stream, &settings, None, &context).await.map_err(reason)?;
         Ok(Self(Box::new(stream)))
     }
 
@@ -92,17 +92,17 @@ impl Connection {
         let mut request = Request::post(&url.path)
             .header(HOST, url.authority())
             .header(CONNECTION, "close")
-            .header(USER_AGENT, AGENT.as_str())
+            .header(USER_AGENT, DEFAULT_USER_AGENT.as_str())
             .header(CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(json.to_owned())))
             .map_err(|error| error.to_string())?;
         request.headers_mut().extend(headers.clone());
         let mut client = http1::Builder::new();
         client.ignore_invalid_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
-        let (mut sender, connection) = client.handshake(TokioIo::new(self.0)).await.map_err(|error| reason(broken(&error)))?;
+        let (mut sender, connection) = client.handshake(TokioIo::new(self.0)).await.map_err(|error| reason(from_hyper_error(&error)))?;
         let exchange = async {
-            let response = sender.send_request(request).map_err(|error| broken(&error));
-            let (head, body) = deadline.of_probe().with("request", response).await.map_err(reason)?.into_parts();
+            let response = sender.send_request(request).map_err(|error| from_hyper_error(&error));
+            let (head, body) = deadline.to_probe_deadline().run("request", response).await.map_err(reason)?.into_parts();
             // The status counts even if the body breaks off.
             let mut bytes = Vec::new();
             let _ = timeout_at(deadline.until.min(Instant::now() + BODY_TIMEOUT), read_body(body, &mut bytes)).await;
@@ -124,8 +124,8 @@ async fn read_body(mut body: Incoming, bytes: &mut Vec<u8>) {
     }
 }
 
-fn reason(fault: ProbeFault) -> String {
-    fault.what.to_string()
+fn reason(fault: ProbeError) -> String {
+    fault.reason.to_string()
 }
 
 #[cfg(test)]

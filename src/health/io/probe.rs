@@ -1,14 +1,14 @@
 //! Runs one probe of any check type.
 
 use super::{
-    deadline::{ProbeDeadline, ProbeFault, passed},
-    dialogue, dns, files, http, number, ping, protocol,
-    script::ScriptRunner,
+    deadline::{ProbeDeadline, ProbeError, passed},
+    connection, dns, files, http, file, ping, protocol,
+    script_client::ScriptRunner,
     tcp,
-    way::ProbeWay,
+    context::ProbeContext,
 };
-use crate::{hysteresis::Grade, observer::ProbeResult};
-use lvs_model::{Check, CheckKind, Weight, check::file_of, state::Target, verdict::Reason};
+use crate::{hysteresis::ProbeOutcome, observer::ProbeResult};
+use lvs_model::{Check, CheckKind, Weight, check::server_file_path, state::Target, verdict::Reason};
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
@@ -16,47 +16,47 @@ use tokio::time::Instant;
 /// that times out.
 pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr, check: &Check) -> ProbeResult {
     let started = Instant::now();
-    let deadline = ProbeDeadline { whole: check.timeout, until: started + check.timeout };
-    let way = ProbeWay { address, source: &check.source, deadline };
+    let deadline = ProbeDeadline { total: check.timeout, until: started + check.timeout };
+    let context = ProbeContext { address, source: &check.source, deadline };
     let result = async {
         // Boxed, because few checks have secret files and every probe's future would grow.
         let resolved = match check.kind.has_secret_files() {
             true => Some(Box::new(Box::pin(files::resolved(&check.kind, deadline)).await?)),
             false => None,
         };
-        by_kind(scripts, target, way, resolved.as_deref().unwrap_or(&check.kind)).await
+        dispatch(scripts, target, context, resolved.as_deref().unwrap_or(&check.kind)).await
     };
     match result.await {
-        Ok((what, weight)) => ProbeResult { grade: Grade::Passed, what, weight, took: started.elapsed() },
-        Err(ProbeFault { grade, what }) => ProbeResult { grade, what, weight: None, took: started.elapsed() },
+        Ok((reason_text, weight)) => ProbeResult { outcome: ProbeOutcome::Passed, reason: reason_text, weight, took: started.elapsed() },
+        Err(ProbeError { outcome, reason: reason_text }) => ProbeResult { outcome, reason: reason_text, weight: None, took: started.elapsed() },
     }
 }
 
 /// Dispatches on the check type. Returns the reason, and a weight if the check reports one.
-async fn by_kind(
+async fn dispatch(
     scripts: &ScriptRunner,
     target: &Target,
-    way: ProbeWay<'_>,
+    context: ProbeContext<'_>,
     kind: &CheckKind,
-) -> Result<(Reason, Option<Weight>), ProbeFault> {
-    let plain = |what: String| passed(what, None);
-    let weighted = |(what, weight)| (plain(what), weight);
+) -> Result<(Reason, Option<Weight>), ProbeError> {
+    let plain = |reason_text: String| passed(reason_text, None);
+    let weighted = |(reason_text, weight)| (plain(reason_text), weight);
     // A future is as large as its largest branch, so the large ones are boxed.
     let reason = match kind {
-        CheckKind::Tcp => tcp::probe(way).await.map(plain),
-        CheckKind::Ping => ping::probe(way).await.map(plain),
+        CheckKind::Tcp => tcp::probe(context).await.map(plain),
+        CheckKind::Ping => ping::probe(context).await.map(plain),
         // The server's own agent watches the process. Observers only ping the host.
-        CheckKind::Process(_) => ping::probe(way).await.map(|_| passed("host responds", None)),
-        CheckKind::Http(check) => Box::pin(http::probe(way, check)).await,
-        CheckKind::Steps(check) => Box::pin(dialogue::probe(way, check)).await,
-        CheckKind::Protocol(check) => Box::pin(protocol::probe(way, check)).await,
-        CheckKind::Dns(check) => Box::pin(dns::probe(way, check)).await.map(plain),
+        CheckKind::Process(_) => ping::probe(context).await.map(|_| passed("host responds", None)),
+        CheckKind::Http(check) => Box::pin(http::probe(context, check)).await,
+        CheckKind::Steps(check) => Box::pin(connection::probe(context, check)).await,
+        CheckKind::Protocol(check) => Box::pin(protocol::probe(context, check)).await,
+        CheckKind::Dns(check) => Box::pin(dns::probe(context, check)).await.map(plain),
         CheckKind::Script { script, args, dynamic_weight, .. } => {
-            let run = Box::pin(scripts.probe(target, way.address, script, args, *dynamic_weight, way.deadline.whole));
+            let run = Box::pin(scripts.probe(target, context.address, script, args, *dynamic_weight, context.deadline.total));
             return run.await.map(weighted);
         }
         CheckKind::File { path } => {
-            return Box::pin(number::probe(&file_of(path, &target.server), way.deadline)).await.map(weighted);
+            return Box::pin(file::probe(&server_file_path(path, &target.server), context.deadline)).await.map(weighted);
         }
     };
     Ok((reason?, None))
@@ -68,9 +68,9 @@ pub(super) mod tests {
     use std::time::Duration;
 
     /// Runs a probe without a script runner.
-    pub(in crate) async fn ask(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
+    pub(in crate) async fn run_probe(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
-        let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::of(kind) };
+        let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::new(kind) };
         probe(&ScriptRunner::off(), &target, address, &check).await
     }
 
@@ -78,7 +78,7 @@ pub(super) mod tests {
     #[test]
     fn tcp_probe_future_is_small() {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
-        let (scripts, check) = (ScriptRunner::off(), Check::of(CheckKind::Tcp));
+        let (scripts, check) = (ScriptRunner::off(), Check::new(CheckKind::Tcp));
         let bytes = size_of_val(&probe(&scripts, &target, "10.0.0.1:80".parse().unwrap(), &check));
         assert!(bytes <= 2048, "{bytes} bytes");
     }

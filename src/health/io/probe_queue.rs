@@ -11,31 +11,31 @@ use tokio::{
 
 /// Maximum probes in flight that started within one [`START_WINDOW`]. More would compete for CPU
 /// and time out because of it.
-const BEGINNING: usize = 256;
+const MAX_STARTS_PER_WINDOW: usize = 256;
 /// A probe older than this is waiting for its server and no longer counts against
 /// [`MAX_STARTS_PER_WINDOW`]. Thousands of silent servers therefore do not delay other probes.
-const TURN: Duration = Duration::from_millis(100);
+const START_WINDOW: Duration = Duration::from_millis(100);
 /// Maximum probes in flight. Each has a socket, and some have TLS buffers. A queued probe's timeout
 /// does not run yet.
 pub const MAX_PROBES: usize = 2048;
 
 /// Queue capacity kept while the queue is empty.
-const SPARE: usize = 32;
+const SPARE_CAPACITY: usize = 32;
 
 /// The result of one probe for each target that shares it.
-type Answers = Vec<(ProbedTarget, ProbeResult)>;
+type ProbeResults = Vec<(ProbedTarget, ProbeResult)>;
 
 /// Runs probes in FIFO order, at most [`MAX_PROBES`] at a time.
 pub struct ProbeQueue<P> {
     prober: P,
     /// Each task ends within its timeout, or twice that with an in-path check. It returns the
     /// window in which it started.
-    under_way: JoinSet<(u64, Answers)>,
+    in_flight: JoinSet<(u64, ProbeResults)>,
     /// Number of the current start window.
-    turn: u64,
-    turn_began: Instant,
+    window: u64,
+    window_start: Instant,
     /// Probes in flight that started in the current window.
-    beginning: usize,
+    started_in_window: usize,
     /// At most two per observer, plus those of removed observers. They are not tasks yet, which
     /// would take several times the memory: thousands queue up when a large cluster starts.
     waiting: VecDeque<(Shared<Assignment>, Vec<ProbedTarget>)>,
@@ -43,8 +43,8 @@ pub struct ProbeQueue<P> {
 
 impl<P: Prober> ProbeQueue<P> {
     pub fn new(prober: P) -> Self {
-        let (under_way, waiting) = (JoinSet::new(), VecDeque::new());
-        Self { prober, under_way, turn: 0, turn_began: Instant::now(), beginning: 0, waiting }
+        let (in_flight, waiting) = (JoinSet::new(), VecDeque::new());
+        Self { prober, in_flight, window: 0, window_start: Instant::now(), started_in_window: 0, waiting }
     }
 
     /// Queues one probe for all of `targets`; see [`probe_for`].
@@ -55,56 +55,56 @@ impl<P: Prober> ProbeQueue<P> {
 
     /// Waits for a probe to finish and returns the results of all finished probes. Pends while none
     /// is in flight. Cancel-safe.
-    pub async fn ended(&mut self) -> Answers {
+    pub async fn next_results(&mut self) -> ProbeResults {
         let first = loop {
-            let waits_for_turn = !self.waiting.is_empty() && self.under_way.len() < MAX_PROBES;
-            let next_turn = self.turn_began + TURN;
+            let waits_for_window = !self.waiting.is_empty() && self.in_flight.len() < MAX_PROBES;
+            let next_window = self.window_start + START_WINDOW;
             // Both arms are cancel-safe.
             tokio::select! {
                 biased;
-                Some(first) = self.under_way.join_next() => break first,
-                () = sleep_until(next_turn), if waits_for_turn => self.start(),
+                Some(first) = self.in_flight.join_next() => break first,
+                () = sleep_until(next_window), if waits_for_window => self.start(),
                 else => pending().await,
             }
         };
-        let mut answers = self.take(first);
-        while let Some(next) = self.under_way.try_join_next() {
-            answers.extend(self.take(next));
+        let mut results = self.finish(first);
+        while let Some(next) = self.in_flight.try_join_next() {
+            results.extend(self.finish(next));
         }
         self.start();
-        answers
+        results
     }
 
     fn start(&mut self) {
-        while !self.waiting.is_empty() && self.under_way.len() < MAX_PROBES && self.has_turn() {
+        while !self.waiting.is_empty() && self.in_flight.len() < MAX_PROBES && self.may_start() {
             let Some((assignment, targets)) = self.waiting.pop_front() else { return };
-            let (turn, probe) = (self.turn, probe_for(self.prober.clone(), assignment, targets));
-            self.beginning += 1;
-            self.under_way.spawn(async move { (turn, probe.await) });
+            let (window, probe) = (self.window, probe_for(self.prober.clone(), assignment, targets));
+            self.started_in_window += 1;
+            self.in_flight.spawn(async move { (window, probe.await) });
         }
         if self.waiting.is_empty() {
-            self.waiting.shrink_to(SPARE);
+            self.waiting.shrink_to(SPARE_CAPACITY);
         }
     }
 
     /// Returns true if another probe may start. Reads the clock only when the window is full.
-    fn has_turn(&mut self) -> bool {
-        if self.beginning < BEGINNING {
+    fn may_start(&mut self) -> bool {
+        if self.started_in_window < MAX_STARTS_PER_WINDOW {
             return true;
         }
         let now = Instant::now();
-        let is_over = now >= self.turn_began + TURN;
+        let is_over = now >= self.window_start + START_WINDOW;
         if is_over {
-            (self.turn, self.turn_began, self.beginning) = (self.turn + 1, now, 0);
+            (self.window, self.window_start, self.started_in_window) = (self.window + 1, now, 0);
         }
         is_over
     }
 
-    fn take(&mut self, ended: Result<(u64, Answers), JoinError>) -> Answers {
+    fn finish(&mut self, ended: Result<(u64, ProbeResults), JoinError>) -> ProbeResults {
         // Tasks are aborted only when the set is dropped, so this is a panic. Propagate it, or the
         // observer would wait forever.
-        let (turn, answers) = ended.unwrap_or_else(|error| resume_unwind(error.into_panic()));
-        self.beginning -= usize::from(turn == self.turn);
-        answers
+        let (window, results) = ended.unwrap_or_else(|error| resume_unwind(error.into_panic()));
+        self.started_in_window -= usize::from(window == self.window);
+        results
     }
 }

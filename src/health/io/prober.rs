@@ -1,8 +1,8 @@
 //! Runs one probe for all targets that share a check, then each target's in-path check.
 
-use super::{probe::probe, script::ScriptRunner};
+use super::{probe::probe, script_client::ScriptRunner};
 use lvs_model::{shared::Shared, state::Target, verdict::Reason};
-use crate::{assign::{Assignment, TargetCheck}, hysteresis::Grade, in_path::{InPath, ServerInPath}, observer::ProbeResult, path_probe::{Asker, Question, packets::AskedFor}};
+use crate::{assign::{Assignment, TargetCheck}, hysteresis::ProbeOutcome, in_path::{InPath, ServerInPath}, observer::ProbeResult, path_probe::{PathProber, PathProbe, packets::ProbeDestination}};
 use futures_util::future::join_all;
 use std::{future::Future, time::Duration};
 
@@ -13,7 +13,7 @@ pub trait Prober: Clone + Send + Sync + 'static {
 
     /// Runs the in-path check of a server whose probe passed. Returns the failure, or `None` if
     /// this node detects none.
-    fn ask_for_vips(&self, asked: &ServerInPath, patience: Duration) -> impl Future<Output = Option<Reason>> + Send;
+    fn check_in_path(&self, asked: &ServerInPath, reply_timeout: Duration) -> impl Future<Output = Option<Reason>> + Send;
 }
 
 /// Probes over the network or through the script runner.
@@ -21,7 +21,7 @@ pub trait Prober: Clone + Send + Sync + 'static {
 pub struct NetworkProber {
     pub scripts: ScriptRunner,
     /// Sends the in-path probes.
-    pub asker: Asker,
+    pub path_prober: PathProber,
 }
 
 impl Prober for NetworkProber {
@@ -29,17 +29,17 @@ impl Prober for NetworkProber {
         probe(&self.scripts, target, assignment.address, &assignment.check).await
     }
 
-    async fn ask_for_vips(&self, (server, asked): &ServerInPath, patience: Duration) -> Option<Reason> {
+    async fn check_in_path(&self, (server, asked): &ServerInPath, reply_timeout: Duration) -> Option<Reason> {
         let (server, forward) = (*server, asked.forward);
-        let ask = |to: AskedFor| self.asker.ask(Question { server, forward, to, patience });
-        asked.fault(&join_all(asked.questions(server).into_iter().map(ask)).await)
+        let ask = |to: ProbeDestination| self.path_prober.probe(PathProbe { server, forward, to, timeout: reply_timeout });
+        asked.fault(&join_all(asked.destinations(server).into_iter().map(ask)).await)
     }
 }
 
 /// A target that a probe is run for.
 #[derive(Clone, Debug)]
 pub struct ProbedTarget {
-    pub asked: TargetCheck,
+    pub check: TargetCheck,
     /// The probe's sequence number within the check's observer.
     pub number: u64,
     /// The in-path check to run if the probe passes.
@@ -53,24 +53,24 @@ pub async fn probe_for<P: Prober>(
     targets: Vec<ProbedTarget>,
 ) -> Vec<(ProbedTarget, ProbeResult)> {
     let Some(first) = targets.first() else { return Vec::new() };
-    let answer = prober.probe(&first.asked.target, &assignment).await;
-    let (prober, answer, check) = (&prober, &answer, &assignment.check);
-    let patience = if check.kind.is_exchange() { InPath::patience(answer.took, check.timeout) } else { check.timeout };
-    let judge = |probed: ProbedTarget| async move {
-        let fault = match probed.in_path.as_ref().filter(|_| answer.grade == Grade::Passed) {
-            Some(in_path) => prober.ask_for_vips(in_path, patience).await,
+    let result = prober.probe(&first.check.target, &assignment).await;
+    let (prober, result, check) = (&prober, &result, &assignment.check);
+    let reply_timeout = if check.kind.uses_network() { InPath::reply_timeout(result.took, check.timeout) } else { check.timeout };
+    let evaluate = |probed: ProbedTarget| async move {
+        let fault = match probed.in_path.as_ref().filter(|_| result.outcome == ProbeOutcome::Passed) {
+            Some(in_path) => prober.check_in_path(in_path, reply_timeout).await,
             None => None,
         };
-        let judged = match fault {
+        let target_result = match fault {
             // A missing NAT return path is only a warning: the server may have routes to all of its
             // real clients.
             Some(note) if probed.in_path.as_ref().is_some_and(|(_, in_path)| in_path.returns_to.is_some()) => {
-                ProbeResult { what: [note, answer.what.clone()].into_iter().collect(), ..answer.clone() }
+                ProbeResult { reason: [note, result.reason.clone()].into_iter().collect(), ..result.clone() }
             }
-            Some(what) => ProbeResult { grade: Grade::Failed, what, ..answer.clone() },
-            None => answer.clone(),
+            Some(what) => ProbeResult { outcome: ProbeOutcome::Failed, reason: what, ..result.clone() },
+            None => result.clone(),
         };
-        (probed, judged)
+        (probed, target_result)
     };
-    join_all(targets.into_iter().map(judge)).await
+    join_all(targets.into_iter().map(evaluate)).await
 }

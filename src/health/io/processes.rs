@@ -1,7 +1,7 @@
 //! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
 
 use lvs_base::io::plain_file;
-use crate::own_processes::ProcessState;
+use crate::process_watch::ProcessState;
 use lvs_model::check::process::ProcessCheck;
 use rustix::{
     io::Errno,
@@ -21,8 +21,8 @@ const PIDFILE_BYTES: u64 = 64;
 /// A running process.
 #[derive(Debug)]
 pub struct Process {
-    pub number: i32,
-    end: OwnedFd,
+    pub pid: i32,
+    pidfd: OwnedFd,
 }
 
 /// A process whose exit can be awaited.
@@ -42,7 +42,7 @@ impl Process {
         // A zombie keeps its PID until it is reaped.
         let stat = fs::read_to_string(format!("/proc/{number}/stat")).unwrap_or_default();
         let has_ended = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
-        Ok((!has_ended).then_some(Self { number, end }))
+        Ok((!has_ended).then_some(Self { pid: number, pidfd: end }))
     }
 
     /// Registers the pidfd with the runtime.
@@ -51,13 +51,13 @@ impl Process {
     /// epoll(7) cannot take another descriptor.
     pub fn watch(self) -> io::Result<WatchedProcess> {
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
-        Ok(WatchedProcess(unsafe { AsyncFd::register_with_interest(self.end, Interest::READABLE) }?))
+        Ok(WatchedProcess(unsafe { AsyncFd::register_with_interest(self.pidfd, Interest::READABLE) }?))
     }
 }
 
 impl WatchedProcess {
     /// Waits until the process exits. Cancel-safe.
-    pub async fn ended(&self) {
+    pub async fn exited(&self) {
         // An error means that the runtime is shutting down.
         drop(self.0.readable().await);
     }
@@ -103,7 +103,7 @@ fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessS
             // The PID may have been reused meanwhile.
             Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => drop(found.insert(name, Ok(process))),
             Ok(_) => {}
-            Err(error) => drop(found.insert(name, Err(unwatched(number, &error)))),
+            Err(error) => drop(found.insert(name, Err(watch_error(number, &error)))),
         }
         if found.len() == names.len() {
             break;
@@ -119,23 +119,23 @@ fn name_of(number: i32) -> Option<String> {
 }
 
 fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
-    let number = number_in(path).map_err(|error| match error.kind() {
+    let number = read_pidfile(path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
         _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
     })?;
     let number = number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
-    let process = Process::open(number).map_err(|error| unwatched(number, &error))?;
+    let process = Process::open(number).map_err(|error| watch_error(number, &error))?;
     process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
 }
 
-fn number_in(path: &str) -> io::Result<Option<i32>> {
+fn read_pidfile(path: &str) -> io::Result<Option<i32>> {
     let mut bytes = Vec::new();
     plain_file::open(path)?.take(PIDFILE_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     Ok(text.split_whitespace().next().and_then(|number| number.parse().ok()).filter(|number| *number > 0))
 }
 
-fn unwatched(number: i32, error: &io::Error) -> ProcessState {
+fn watch_error(number: i32, error: &io::Error) -> ProcessState {
     ProcessState::Hidden(format!("cannot watch process {number}: {error}"))
 }
 
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
     use std::{process::Command, time::Duration};
 
-    fn look(process: ProcessCheck) -> Result<Process, ProcessState> {
+    fn find_one(process: ProcessCheck) -> Result<Process, ProcessState> {
         find([process].into()).pop_first().unwrap().1
     }
 
@@ -153,31 +153,31 @@ mod tests {
         let path = std::env::temp_dir().join(format!("lvs-process-{}.pid", std::process::id()));
         let pidfile = ProcessCheck::Pidfile(path.display().to_string());
         let missing = |why: &str| ProcessState::Missing(why.to_owned());
-        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("{} does not exist", path.display())));
+        assert_eq!(find_one(pidfile.clone()).unwrap_err(), missing(&format!("{} does not exist", path.display())));
         fs::write(&path, "soon\n").unwrap();
-        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("{} does not contain a PID", path.display())));
+        assert_eq!(find_one(pidfile.clone()).unwrap_err(), missing(&format!("{} does not contain a PID", path.display())));
 
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         fs::write(&path, format!(" {}\nmore", child.id())).unwrap();
-        let found = look(pidfile.clone()).unwrap();
-        assert_eq!(found.number, i32::try_from(child.id()).unwrap());
+        let found = find_one(pidfile.clone()).unwrap();
+        assert_eq!(found.pid, i32::try_from(child.id()).unwrap());
         let watched = found.watch().unwrap();
-        assert!(tokio::time::timeout(Duration::from_millis(20), watched.ended()).await.is_err());
+        assert!(tokio::time::timeout(Duration::from_millis(20), watched.exited()).await.is_err());
         child.kill().unwrap();
-        tokio::time::timeout(Duration::from_secs(20), watched.ended()).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(20), watched.exited()).await.unwrap();
         // Not reaped yet, so it is a zombie.
         let ended = missing(&format!("process {} from {} has exited", child.id(), path.display()));
-        assert_eq!(look(pidfile.clone()).unwrap_err(), ended);
+        assert_eq!(find_one(pidfile.clone()).unwrap_err(), ended);
         child.wait().unwrap();
-        assert_eq!(look(pidfile).unwrap_err(), ended);
+        assert_eq!(find_one(pidfile).unwrap_err(), ended);
         fs::remove_file(&path).unwrap();
     }
 
     #[test]
     fn process_is_found_by_name() {
         let own = name_of(i32::try_from(std::process::id()).unwrap()).unwrap();
-        assert!(look(ProcessCheck::Name(own)).is_ok());
-        let nobody = look(ProcessCheck::Name("no such one".to_owned())).unwrap_err();
-        assert_eq!(nobody, ProcessState::Missing("no process named no such one".to_owned()));
+        assert!(find_one(ProcessCheck::Name(own)).is_ok());
+        let absent = find_one(ProcessCheck::Name("no such one".to_owned())).unwrap_err();
+        assert_eq!(absent, ProcessState::Missing("no process named no such one".to_owned()));
     }
 }

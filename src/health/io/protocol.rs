@@ -1,12 +1,12 @@
 //! Runs a built-in protocol check by driving its [`Conversation`] over a connection.
 
 use super::{
-    deadline::ProbeFault,
-    dialogue::Dialogue,
+    deadline::ProbeError,
+    connection::ProbeConnection,
     files, grpc,
-    way::{ProbeWay, unable},
+    context::{ProbeContext, unable},
 };
-use crate::recipes::{self, Occasion, conversation::{Conversation, Reaction}};
+use crate::protocols::{self, ProbeParams, conversation::{Conversation, Action}};
 use lvs_model::{check::{protocol::{AppProtocol, ProtocolCheck}, tls::TlsCheck}, verdict::Reason};
 use std::{
     collections::BTreeMap,
@@ -19,97 +19,97 @@ use tokio::time::Instant;
 const MAX_REMEMBERED_SERVERS: usize = 1 << 16;
 
 /// [`ProbeParams::user_name_index`] by server, where it is not 0.
-static NAMES_SPENT: Mutex<BTreeMap<SocketAddr, u8>> = Mutex::new(BTreeMap::new());
+static USER_NAME_INDEX: Mutex<BTreeMap<SocketAddr, u8>> = Mutex::new(BTreeMap::new());
 
 /// Why an attempt did not pass.
-enum Ended {
-    Fault(ProbeFault),
+enum AttemptError {
+    Fault(ProbeError),
     /// Optional TLS failed, so retry in plain text.
     TlsRefused,
 }
 
-impl From<ProbeFault> for Ended {
-    fn from(fault: ProbeFault) -> Self {
+impl From<ProbeError> for AttemptError {
+    fn from(fault: ProbeError) -> Self {
         Self::Fault(fault)
     }
 }
 
-pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeFault> {
+pub(super) async fn probe(context: ProbeContext<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeError> {
     if check.protocol == AppProtocol::Grpc {
-        return grpc::probe(way, check).await;
+        return grpc::probe(context, check).await;
     }
-    let password = files::password(check.password_file.as_deref(), way.deadline).await?;
-    let secret = files::password(check.secret_file.as_deref(), way.deadline).await?;
+    let password = files::password(check.password_file.as_deref(), context.deadline).await?;
+    let secret = files::password(check.secret_file.as_deref(), context.deadline).await?;
     let (password, secret) = (password.as_deref().map(Vec::as_slice), secret.as_deref().map(Vec::as_slice));
     let mut prefers_tls = true;
     loop {
-        let dialogue = Dialogue::connect(way, check.transport, password.into_iter().collect()).await?;
-        let spent = names_spent().get(&way.address).copied().unwrap_or_default();
-        let (local, server) = (dialogue.local, way.address);
-        let occasion = Occasion { local, server, password, secret, chance: rand::random(), prefers_tls, names_spent: spent };
-        let mut conversation = recipes::conversation(check, &occasion).expect("gRPC was handled above");
-        let ended = converse(dialogue, check, conversation.as_mut(), way.deadline.until).await;
+        let connection = ProbeConnection::connect(context, check.transport, password.into_iter().collect()).await?;
+        let name_index = user_name_indexes().get(&context.address).copied().unwrap_or_default();
+        let (local, server) = (connection.local, context.address);
+        let params = ProbeParams { local, server, password, secret, random: rand::random(), prefers_tls, user_name_index: name_index };
+        let mut conversation = protocols::conversation(check, &params).expect("gRPC was handled above");
+        let result = drive(connection, check, conversation.as_mut(), context.deadline.until).await;
         if conversation.wants_another_name() {
-            let mut names = names_spent();
+            let mut names = user_name_indexes();
             if names.len() >= MAX_REMEMBERED_SERVERS {
                 names.clear();
             }
-            names.insert(server, spent.wrapping_add(1));
+            names.insert(server, name_index.wrapping_add(1));
         }
-        match ended {
+        match result {
             Ok(reason) => return Ok(reason),
-            Err(Ended::Fault(fault)) => return Err(fault),
+            Err(AttemptError::Fault(fault)) => return Err(fault),
             // Happens at most once: the second attempt does not try TLS.
-            Err(Ended::TlsRefused) => prefers_tls = false,
+            Err(AttemptError::TlsRefused) => prefers_tls = false,
         }
     }
 }
 
-fn names_spent() -> MutexGuard<'static, BTreeMap<SocketAddr, u8>> {
-    NAMES_SPENT.lock().unwrap_or_else(PoisonError::into_inner)
+fn user_name_indexes() -> MutexGuard<'static, BTreeMap<SocketAddr, u8>> {
+    USER_NAME_INDEX.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn converse(
-    mut dialogue: Dialogue<'_>,
+async fn drive(
+    mut connection: ProbeConnection<'_>,
     check: &ProtocolCheck,
     conversation: &mut (dyn Conversation + '_),
     deadline: Instant,
-) -> Result<Reason, Ended> {
+) -> Result<Reason, AttemptError> {
     if let Some(tls) = check.tls.as_ref().filter(|_| !check.starttls) {
-        dialogue = dialogue.start_tls(tls).await?;
+        connection = connection.start_tls(tls).await?;
     }
     let mut reaction = conversation.begin();
     let goodbye = loop {
         match reaction {
-            Reaction::Listen => {}
-            Reaction::Say(bytes) => dialogue.send(&bytes).await?,
-            Reaction::StartTls(request) => {
-                dialogue.send(&request).await?;
+            Action::Receive => {}
+            Action::Send(bytes) => connection.send(&bytes).await?,
+            Action::StartTls(request) => {
+                connection.send(&request).await?;
                 let is_optional = check.tls.is_none();
-                dialogue = match dialogue.start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default())).await {
-                    Err(_) if is_optional && Instant::now() < deadline => return Err(Ended::TlsRefused),
+                connection = match connection.start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default())).await {
+                    Err(_) if is_optional && Instant::now() < deadline => return Err(AttemptError::TlsRefused),
                     secured => secured?,
                 };
                 reaction = conversation.begin();
                 continue;
             }
-            Reaction::RetryWithoutTls => return Err(Ended::TlsRefused),
-            Reaction::Pass(goodbye) => break goodbye,
-            Reaction::Refused(answer) => {
-                return Err(ProbeFault::failed(format!("unexpected response: {}", dialogue.shown(&answer))).into());
+            Action::RetryWithoutTls => return Err(AttemptError::TlsRefused),
+            Action::Pass(goodbye) => break goodbye,
+            Action::Refused(response) => {
+                return Err(ProbeError::failed(format!("unexpected response: {}", connection.render(&response))).into());
             }
-            Reaction::Failed(why) => return Err(ProbeFault::failed(why).into()),
-            Reaction::Unable(why) => return Err(unable(why.to_owned()).into()),
+            Action::Failed(why) => return Err(ProbeError::failed(why).into()),
+            Action::Unable(why) => return Err(unable(why.to_owned()).into()),
         }
-        reaction = match dialogue.message(|received| conversation.length(received)).await {
-            Ok(message) => conversation.hear(&message),
-            Err(_) if dialogue.is_closed && conversation.is_leaving() => Reaction::Pass(Vec::new()),
+        reaction = match connection.message(|received| conversation.message_length(received)).await {
+            Ok(message) => conversation.on_message(&message),
+            Err(_) if connection.is_closed && conversation.is_closing() => Action::Pass(Vec::new()),
             Err(fault) => return Err(fault.into()),
         };
     };
     if !goodbye.is_empty() {
         // The check has passed, and the server may already have closed.
-        let _ = dialogue.send(&goodbye).await;
+        let _ = connection.send(&goodbye).await;
     }
-    Ok(dialogue.close("response matched").await?)
+    Ok(connection.close("response matched").await?)
 }

@@ -1,15 +1,15 @@
 //! The TCP connect check.
 
-use super::{deadline::ProbeFault, way::ProbeWay};
+use super::{deadline::ProbeError, context::ProbeContext};
 
 /// Passes when the connection is established, and closes it at once.
-pub(super) async fn probe(way: ProbeWay<'_>) -> Result<String, ProbeFault> {
-    way.connect().await.map(|_| "connected".to_owned())
+pub(super) async fn probe(context: ProbeContext<'_>) -> Result<String, ProbeError> {
+    context.connect().await.map(|_| "connected".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{hysteresis::Grade, io::probe::tests::ask};
+    use crate::{hysteresis::ProbeOutcome, io::probe::tests::run_probe};
     use lvs_model::CheckKind;
     use tokio::net::{TcpListener, TcpSocket};
 
@@ -17,12 +17,12 @@ mod tests {
     async fn listener_passes_and_closed_port_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let answer = ask(address, CheckKind::Tcp, 10_000).await;
-        assert_eq!((answer.grade, answer.what.to_string().as_str()), (Grade::Passed, "connected"));
+        let result = run_probe(address, CheckKind::Tcp, 10_000).await;
+        assert_eq!((result.outcome, result.reason.to_string().as_str()), (ProbeOutcome::Passed, "connected"));
         // Bound but not listening, so that no other test takes the port.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let answer = ask(silent.local_addr().unwrap(), CheckKind::Tcp, 10_000).await;
-        assert_eq!((answer.grade, answer.reason().to_string().as_str()), (Grade::Failed, "connection refused"));
+        let result = run_probe(silent.local_addr().unwrap(), CheckKind::Tcp, 10_000).await;
+        assert_eq!((result.outcome, result.timed_reason().to_string().as_str()), (ProbeOutcome::Failed, "connection refused"));
     }
 }

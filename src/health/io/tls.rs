@@ -5,11 +5,11 @@ mod legacy;
 mod verify;
 
 use super::{
-    deadline::{ProbeDeadline, ProbeFault},
+    deadline::{ProbeDeadline, ProbeError},
     files,
-    way::{ProbeWay, unable},
+    context::{ProbeContext, unable},
 };
-use lvs_model::{check::tls::{ClientCertificate, TlsCheck}, verdict::{Cause, CertificateEnd}};
+use lvs_model::{check::tls::{ClientCertificate, TlsCheck}, verdict::{Cause, CertificateExpiry}};
 use ecdsa::{P521Group, P521Key};
 use rustls::{
     AlertDescription, ClientConfig, Error, PeerIncompatible, SignatureScheme,
@@ -41,9 +41,9 @@ pub(super) async fn start<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     tls: &TlsCheck,
     protocol: Option<&str>,
-    way: &ProbeWay<'_>,
-) -> Result<(TlsStream<S>, Option<Cause>), ProbeFault> {
-    start_for(None, stream, tls, protocol, way).await
+    context: &ProbeContext<'_>,
+) -> Result<(TlsStream<S>, Option<Cause>), ProbeError> {
+    start_for(None, stream, tls, protocol, context).await
 }
 
 /// As [`start`], with `host` as the default of `server_name`. The certificate may then be for that
@@ -53,41 +53,41 @@ pub(super) async fn start_for<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     tls: &TlsCheck,
     protocol: Option<&str>,
-    way: &ProbeWay<'_>,
-) -> Result<(TlsStream<S>, Option<Cause>), ProbeFault> {
+    context: &ProbeContext<'_>,
+) -> Result<(TlsStream<S>, Option<Cause>), ProbeError> {
     let names: Vec<ServerName<'static>> = match &tls.server_name {
         Some(name) => vec![ServerName::try_from(name.clone()).map_err(|error| unable(format!("server_name {name}: {error}")))?],
-        None => host.into_iter().chain([ServerName::from(way.address.ip())]).collect(),
+        None => host.into_iter().chain([ServerName::from(context.address.ip())]).collect(),
     };
     let sni = names[0].clone();
-    let verifier = verifier(tls, names, way.deadline).await?;
+    let verifier = verifier(tls, names, context.deadline).await?;
     let identity = match &tls.client {
-        Some(client) => Some(Arc::new(identity(client, way.deadline).await?)),
+        Some(client) => Some(Arc::new(identity(client, context.deadline).await?)),
         None => None,
     };
     let client = Arc::new(ClientIdentity { identity, was_requested: AtomicBool::new(false) });
     let connector = TlsConnector::from(Arc::new(config(verifier, client.clone(), protocol)));
     let handshake = async {
         let connected = connector.connect(sni, stream).await;
-        connected.map_err(|error| handshake_fault(&error, client.was_requested.load(Ordering::Relaxed)))
+        connected.map_err(|error| handshake_error(&error, client.was_requested.load(Ordering::Relaxed)))
     };
-    let stream = way.deadline.with("TLS handshake", handshake).await?;
+    let stream = context.deadline.run("TLS handshake", handshake).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let note = certificate.and_then(|certificate| ends_soon(certificate, tls));
+    let note = certificate.and_then(|certificate| expiry_warning(certificate, tls));
     Ok((stream, note))
 }
 
 /// Classifies an alert received after the handshake. In TLS 1.3 a server rejects a client
 /// certificate only then.
-pub(super) fn late_alert(error: &io::Error) -> Option<ProbeFault> {
+pub(super) fn late_alert(error: &io::Error) -> Option<ProbeError> {
     match error.get_ref()?.downcast_ref()? {
-        Error::AlertReceived(AlertDescription::CertificateRequired) => Some(ProbeFault::failed(format!("TLS: {CLIENT_REFUSED}"))),
-        Error::AlertReceived(_) => Some(ProbeFault::failed(format!("TLS: {error}"))),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => Some(ProbeError::failed(format!("TLS: {CLIENT_REFUSED}"))),
+        Error::AlertReceived(_) => Some(ProbeError::failed(format!("TLS: {error}"))),
         _ => None,
     }
 }
 
-fn handshake_fault(error: &io::Error, client_was_requested: bool) -> ProbeFault {
+fn handshake_error(error: &io::Error, client_was_requested: bool) -> ProbeError {
     use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
     let why = match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(Error::AlertReceived(HandshakeFailure)) if client_was_requested => CLIENT_REFUSED,
@@ -97,7 +97,7 @@ fn handshake_fault(error: &io::Error, client_was_requested: bool) -> ProbeFault 
         ) => NO_SHARED_VERSION,
         _ => &error.to_string(),
     };
-    ProbeFault::failed(format!("TLS: {why}"))
+    ProbeError::failed(format!("TLS: {why}"))
 }
 
 fn config(verifier: Verifier, client: Arc<ClientIdentity>, protocol: Option<&str>) -> ClientConfig {
@@ -111,30 +111,30 @@ fn config(verifier: Verifier, client: Arc<ClientIdentity>, protocol: Option<&str
     config
 }
 
-async fn verifier(tls: &TlsCheck, names: Vec<ServerName<'static>>, deadline: ProbeDeadline) -> Result<Verifier, ProbeFault> {
+async fn verifier(tls: &TlsCheck, names: Vec<ServerName<'static>>, deadline: ProbeDeadline) -> Result<Verifier, ProbeError> {
     let Some(path) = &tls.ca else { return Ok(Verifier(None)) };
     let trust = Trust::new(certificates(path, deadline).await?, if tls.any_name { Vec::new() } else { names });
-    Ok(Verifier(Some(trust.map_err(|error| wrong(path, &error))?)))
+    Ok(Verifier(Some(trust.map_err(|error| file_error(path, &error))?)))
 }
 
-async fn certificates(path: &str, deadline: ProbeDeadline) -> Result<Vec<CertificateDer<'static>>, ProbeFault> {
+async fn certificates(path: &str, deadline: ProbeDeadline) -> Result<Vec<CertificateDer<'static>>, ProbeError> {
     let pem = files::read(path, deadline).await?;
-    let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| wrong(path, &error))?;
-    if all.is_empty() { Err(wrong(path, &"it contains no PEM certificate")) } else { Ok(all) }
+    let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| file_error(path, &error))?;
+    if all.is_empty() { Err(file_error(path, &"it contains no PEM certificate")) } else { Ok(all) }
 }
 
-async fn identity(client: &ClientCertificate, deadline: ProbeDeadline) -> Result<CertifiedKey, ProbeFault> {
+async fn identity(client: &ClientCertificate, deadline: ProbeDeadline) -> Result<CertifiedKey, ProbeError> {
     let chain = certificates(&client.certificate, deadline).await?;
     let key =
-        PrivateKeyDer::from_pem_slice(&files::read(&client.key, deadline).await?).map_err(|error| wrong(&client.key, &error))?;
+        PrivateKeyDer::from_pem_slice(&files::read(&client.key, deadline).await?).map_err(|error| file_error(&client.key, &error))?;
     let key = ring::sign::any_supported_type(&key).or_else(|error| match P521Key::read(&key) {
         Some(key) => Ok(Arc::new(key) as Arc<dyn SigningKey>),
-        None => Err(wrong(&client.key, &error)),
+        None => Err(file_error(&client.key, &error)),
     })?;
     // rustls's own key check cannot parse X.509 v1.
-    let certified = legacy::parse(&chain[0]).map_err(|error| wrong(&client.certificate, &error))?.tbs_certificate.subject_pki.raw;
+    let certified = legacy::parse(&chain[0]).map_err(|error| file_error(&client.certificate, &error))?.tbs_certificate.subject_pki.raw;
     if key.public_key().is_some_and(|public| public.as_ref() != certified) {
-        return Err(wrong(&client.certificate, &format!("it does not match the key in {}", client.key)));
+        return Err(file_error(&client.certificate, &format!("it does not match the key in {}", client.key)));
     }
     Ok(CertifiedKey::new(chain, key))
 }
@@ -157,15 +157,15 @@ impl ResolvesClientCert for ClientIdentity {
     }
 }
 
-fn wrong(path: &str, error: &impl fmt::Display) -> ProbeFault {
+fn file_error(path: &str, error: &impl fmt::Display) -> ProbeError {
     unable(format!("{path} on this node cannot be used: {error}"))
 }
 
-fn ends_soon(certificate: &CertificateDer<'_>, tls: &TlsCheck) -> Option<Cause> {
+fn expiry_warning(certificate: &CertificateDer<'_>, tls: &TlsCheck) -> Option<Cause> {
     let limit = tls.expiry?;
     match legacy::parse(certificate).ok()?.validity().time_to_expiration() {
-        None => Some(Cause::Certificate(CertificateEnd::Invalid)),
-        Some(left) if left < limit => Some(Cause::Certificate(CertificateEnd::InDays(left.whole_days()))),
+        None => Some(Cause::Certificate(CertificateExpiry::Invalid)),
+        Some(left) if left < limit => Some(Cause::Certificate(CertificateExpiry::InDays(left.whole_days()))),
         Some(_) => None,
     }
 }

@@ -1,7 +1,7 @@
 //! Polls the subject of a track: a file, an interface, a process or a script.
 
 use lvs_base::io::plain_file;
-use crate::{own_processes::ProcessState, track::Look};
+use crate::{process_watch::ProcessState, track::TrackResult};
 use lvs_dataplane::kernel::io::address::Addresses;
 use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
 use futures_util::FutureExt;
@@ -14,7 +14,7 @@ use tokio::{task::JoinHandle, time::timeout};
 
 use super::{
     processes::{Process, WatchedProcess, find},
-    script::ScriptRunner,
+    script_client::ScriptRunner,
 };
 
 /// Maximum size of a number file, including whitespace.
@@ -22,44 +22,44 @@ const MAX_NUMBER_BYTES: u64 = 64;
 
 /// Polls one track repeatedly.
 #[derive(Debug)]
-pub struct Looker {
+pub struct TrackPoller {
     scripts: ScriptRunner,
     addresses: Option<Addresses>,
     /// A pending file read. A dead network file system thus blocks only one thread.
-    under_way: Option<JoinHandle<Look>>,
+    pending_read: Option<JoinHandle<TrackResult>>,
     /// A pending process search, kept for the same reason.
     search: Option<JoinHandle<Option<Result<Process, ProcessState>>>>,
     /// The last process found. No search runs while it is alive.
     running: Option<WatchedProcess>,
 }
 
-impl Looker {
+impl TrackPoller {
     pub fn new(scripts: ScriptRunner) -> Self {
-        Self { scripts, addresses: None, under_way: None, search: None, running: None }
+        Self { scripts, addresses: None, pending_read: None, search: None, running: None }
     }
 
     /// Polls once. Returns within the track's timeout, or slightly later for a script that times
     /// out.
-    pub async fn look(&mut self, track: &Track) -> Look {
+    pub async fn poll(&mut self, track: &Track) -> TrackResult {
         match &track.kind {
             TrackKind::Script { script, args } => self.scripts.track(&track.name, script, args, track.timeout).await,
             TrackKind::File { path, expects } => {
                 let (path, expects) = (path.clone(), *expects);
-                let reading = self.under_way.take().unwrap_or_else(|| tokio::task::spawn_blocking(move || file(&path, expects)));
+                let reading = self.pending_read.take().unwrap_or_else(|| tokio::task::spawn_blocking(move || file(&path, expects)));
                 self.wait(reading, track.timeout).await
             }
             TrackKind::Interface(interface) => {
-                let asked = timeout(track.timeout, self.carrier(interface)).await;
-                asked.unwrap_or_else(|_| too_late(track.timeout))
+                let result = timeout(track.timeout, self.carrier(interface)).await;
+                result.unwrap_or_else(|_| timed_out(track.timeout))
             }
             TrackKind::Process(process) => self.process(process, track.timeout).await,
         }
     }
 
-    async fn process(&mut self, process: &ProcessCheck, limit: Duration) -> Look {
-        let runs = |running: &WatchedProcess| running.ended().now_or_never().is_none();
+    async fn process(&mut self, process: &ProcessCheck, limit: Duration) -> TrackResult {
+        let runs = |running: &WatchedProcess| running.exited().now_or_never().is_none();
         if self.running.as_ref().is_some_and(runs) {
-            return Look::Passed;
+            return TrackResult::Passed;
         }
         self.running = None;
         let process = process.clone();
@@ -69,63 +69,63 @@ impl Looker {
             // A process that cannot be watched is searched for again next time.
             Ok(Ok(Some(Ok(found)))) => {
                 self.running = found.watch().ok();
-                Look::Passed
+                TrackResult::Passed
             }
-            Ok(Ok(Some(Err(ProcessState::Runs(_))))) => Look::Passed,
-            Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => Look::Failed(why),
-            Ok(Ok(None)) => Look::NotAsked,
-            Ok(Err(error)) => Look::Failed(error.to_string()),
+            Ok(Ok(Some(Err(ProcessState::Running(_))))) => TrackResult::Passed,
+            Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => TrackResult::Failed(why),
+            Ok(Ok(None)) => TrackResult::Skipped,
+            Ok(Err(error)) => TrackResult::Failed(error.to_string()),
             Err(_) => {
                 self.search = Some(search);
-                too_late(limit)
+                timed_out(limit)
             }
         }
     }
 
-    async fn wait(&mut self, mut reading: JoinHandle<Look>, limit: Duration) -> Look {
+    async fn wait(&mut self, mut reading: JoinHandle<TrackResult>, limit: Duration) -> TrackResult {
         match timeout(limit, &mut reading).await {
-            Ok(Ok(look)) => look,
-            Ok(Err(error)) => Look::Failed(error.to_string()),
+            Ok(Ok(poll)) => poll,
+            Ok(Err(error)) => TrackResult::Failed(error.to_string()),
             Err(_) => {
-                self.under_way = Some(reading);
-                too_late(limit)
+                self.pending_read = Some(reading);
+                timed_out(limit)
             }
         }
     }
 
-    async fn carrier(&mut self, interface: &str) -> Look {
+    async fn carrier(&mut self, interface: &str) -> TrackResult {
         let addresses = match self.addresses.take() {
             Some(addresses) => addresses,
             None => match Addresses::open() {
                 Ok(addresses) => addresses,
-                Err(error) => return Look::Failed(error.to_string()),
+                Err(error) => return TrackResult::Failed(error.to_string()),
             },
         };
         match self.addresses.insert(addresses).has_carrier(interface).await {
-            Ok(Some(true)) => Look::Passed,
-            Ok(Some(false)) => Look::Failed(format!("{interface} has no carrier")),
-            Ok(None) => Look::Failed(format!("interface {interface} does not exist")),
-            Err(error) => Look::Failed(error.to_string()),
+            Ok(Some(true)) => TrackResult::Passed,
+            Ok(Some(false)) => TrackResult::Failed(format!("{interface} has no carrier")),
+            Ok(None) => TrackResult::Failed(format!("interface {interface} does not exist")),
+            Err(error) => TrackResult::Failed(error.to_string()),
         }
     }
 }
 
-fn too_late(limit: Duration) -> Look {
-    Look::Failed(format!("timeout after {} ms", limit.as_millis()))
+fn timed_out(limit: Duration) -> TrackResult {
+    TrackResult::Failed(format!("timeout after {} ms", limit.as_millis()))
 }
 
-pub(super) fn file(path: &Path, expects: FileExpectation) -> Look {
+pub(super) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
     let shown = path.display();
     match (expects, std::fs::metadata(path)) {
-        (_, Err(error)) if error.kind() != ErrorKind::NotFound => Look::Failed(format!("cannot access {shown}: {error}")),
-        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => Look::Passed,
-        (FileExpectation::Present, Err(_)) => Look::Failed(format!("{shown} does not exist")),
-        (FileExpectation::Absent, Ok(_)) => Look::Failed(format!("{shown} exists")),
-        (FileExpectation::Number, Err(_)) => Look::Number(0),
+        (_, Err(error)) if error.kind() != ErrorKind::NotFound => TrackResult::Failed(format!("cannot access {shown}: {error}")),
+        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => TrackResult::Passed,
+        (FileExpectation::Present, Err(_)) => TrackResult::Failed(format!("{shown} does not exist")),
+        (FileExpectation::Absent, Ok(_)) => TrackResult::Failed(format!("{shown} exists")),
+        (FileExpectation::Number, Err(_)) => TrackResult::Number(0),
         (FileExpectation::Number, Ok(_)) => match number(path) {
-            Ok(Some(number)) => Look::Number(number),
-            Ok(None) => Look::Failed(format!("{shown} does not contain an integer")),
-            Err(error) => Look::Failed(format!("cannot read {shown}: {error}")),
+            Ok(Some(number)) => TrackResult::Number(number),
+            Ok(None) => TrackResult::Failed(format!("{shown} does not contain an integer")),
+            Err(error) => TrackResult::Failed(format!("cannot read {shown}: {error}")),
         },
     }
 }
@@ -147,8 +147,8 @@ mod tests {
         Track { name, kind, interval: second, timeout: second, fall: 1, rise: 1, weight: None, reverse: false, vips }
     }
 
-    async fn look(kind: TrackKind) -> Look {
-        Looker::new(ScriptRunner::off()).look(&track(kind)).await
+    async fn poll(kind: TrackKind) -> TrackResult {
+        TrackPoller::new(ScriptRunner::off()).poll(&track(kind)).await
     }
 
     #[tokio::test]
@@ -158,26 +158,26 @@ mod tests {
         let (there, absent) = (dir.join("there"), dir.join("absent"));
         let file = |path: &Path, expects| TrackKind::File { path: path.to_owned(), expects };
         for (text, found) in [
-            ("7\n", Look::Number(7)),
-            (" -12 ", Look::Number(-12)),
-            ("", Look::Failed(format!("{} does not contain an integer", there.display()))),
-            ("7.5", Look::Failed(format!("{} does not contain an integer", there.display()))),
-            (&format!("1{}", " ".repeat(64)), Look::Failed(format!("{} does not contain an integer", there.display()))),
+            ("7\n", TrackResult::Number(7)),
+            (" -12 ", TrackResult::Number(-12)),
+            ("", TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
+            ("7.5", TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
+            (&format!("1{}", " ".repeat(64)), TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
         ] {
             std::fs::write(&there, text).unwrap();
-            assert_eq!(look(file(&there, FileExpectation::Number)).await, found, "{text:?}");
+            assert_eq!(poll(file(&there, FileExpectation::Number)).await, found, "{text:?}");
         }
-        assert_eq!(look(file(&absent, FileExpectation::Number)).await, Look::Number(0));
-        assert_eq!(look(file(&there, FileExpectation::Present)).await, Look::Passed);
-        assert_eq!(look(file(&absent, FileExpectation::Absent)).await, Look::Passed);
+        assert_eq!(poll(file(&absent, FileExpectation::Number)).await, TrackResult::Number(0));
+        assert_eq!(poll(file(&there, FileExpectation::Present)).await, TrackResult::Passed);
+        assert_eq!(poll(file(&absent, FileExpectation::Absent)).await, TrackResult::Passed);
         assert_eq!(
-            look(file(&absent, FileExpectation::Present)).await,
-            Look::Failed(format!("{} does not exist", absent.display()))
+            poll(file(&absent, FileExpectation::Present)).await,
+            TrackResult::Failed(format!("{} does not exist", absent.display()))
         );
-        assert_eq!(look(file(&there, FileExpectation::Absent)).await, Look::Failed(format!("{} exists", there.display())));
+        assert_eq!(poll(file(&there, FileExpectation::Absent)).await, TrackResult::Failed(format!("{} exists", there.display())));
         assert_eq!(
-            look(file(&dir, FileExpectation::Number)).await,
-            Look::Failed(format!("cannot read {}: not a regular file", dir.display()))
+            poll(file(&dir, FileExpectation::Number)).await,
+            TrackResult::Failed(format!("cannot read {}: not a regular file", dir.display()))
         );
         std::fs::remove_dir_all(&dir).unwrap();
     }
@@ -188,15 +188,15 @@ mod tests {
         let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
         std::fs::write(&path, child.id().to_string()).unwrap();
         let track = track(TrackKind::Process(ProcessCheck::Pidfile(path.display().to_string())));
-        let mut looker = Looker::new(ScriptRunner::off());
+        let mut poller = TrackPoller::new(ScriptRunner::off());
         for _ in 0..2 {
-            assert_eq!(looker.look(&track).await, Look::Passed);
+            assert_eq!(poller.poll(&track).await, TrackResult::Passed);
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        let ended = Look::Failed(format!("process {} from {} has exited", child.id(), path.display()));
+        let ended = TrackResult::Failed(format!("process {} from {} has exited", child.id(), path.display()));
         let noticed = async {
-            while looker.look(&track).await != ended {
+            while poller.poll(&track).await != ended {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
@@ -206,13 +206,13 @@ mod tests {
 
     #[tokio::test]
     async fn missing_interface_fails() {
-        let found = look(TrackKind::Interface("no-such-if".to_owned())).await;
-        assert_eq!(found, Look::Failed("interface no-such-if does not exist".to_owned()));
+        let found = poll(TrackKind::Interface("no-such-if".to_owned())).await;
+        assert_eq!(found, TrackResult::Failed("interface no-such-if does not exist".to_owned()));
     }
 
     #[tokio::test]
     async fn script_track_fails_without_a_runner() {
-        let found = look(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
-        assert_eq!(found, Look::Failed(crate::script::OFF.to_owned()));
+        let found = poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
+        assert_eq!(found, TrackResult::Failed(crate::script::SCRIPTS_DISABLED.to_owned()));
     }
 }

@@ -6,14 +6,14 @@
 //! own probes.
 
 pub mod io;
-mod known;
+mod destinations;
 pub mod packets;
 pub mod task;
 
-pub use task::{Asker, Heard, Question};
+pub use task::{PathProber, PathReply, PathProbe};
 
 use lvs_model::{ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState};
-use packets::AskedFor;
+use packets::ProbeDestination;
 use std::net::SocketAddr;
 
 /// The destinations to probe on a server. With direct routing or a tunnel these are the VIPs: the
@@ -21,16 +21,16 @@ use std::net::SocketAddr;
 ///
 /// With NAT it is the server's own address and port. A TCP reply follows the same route as
 /// responses to clients, which a ping reply may not.
-pub fn asked_for(state: &ClusterState, service: &Service, server: &RealServer) -> Vec<AskedFor> {
+pub fn probe_destinations(state: &ClusterState, service: &Service, server: &RealServer) -> Vec<ProbeDestination> {
     let port = match &service.listener {
         Listener::Ports(Protocol::Tcp, _) => service.listener.first_port(),
         Listener::Ports(Protocol::Udp | Protocol::Sctp, _) | Listener::Mark(_) => None,
     };
-    let connection = |address, port| AskedFor::Connection(SocketAddr::new(address, port));
+    let connection = |address, port| ProbeDestination::Connection(SocketAddr::new(address, port));
     match server.forward {
         ForwardMethod::Dr | ForwardMethod::Tun(_) => {
-            let vips = state.rules.addresses_of(service).into_iter().filter(|vip| server.is_reached_for(vip));
-            vips.map(|vip| port.map_or(AskedFor::Echo(vip), |port| connection(vip, port))).collect()
+            let vips = state.rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
+            vips.map(|vip| port.map_or(ProbeDestination::Echo(vip), |port| connection(vip, port))).collect()
         }
         ForwardMethod::Nat => port.map(|port| connection(server.address, server.port.unwrap_or(port))).into_iter().collect(),
         // Responses return to the director by themselves.
@@ -39,7 +39,7 @@ pub fn asked_for(state: &ClusterState, service: &Service, server: &RealServer) -
 }
 
 /// Describes the forwarding method for messages.
-pub const fn by(forward: ForwardMethod) -> &'static str {
+pub const fn describe_path(forward: ForwardMethod) -> &'static str {
     match forward {
         ForwardMethod::Dr => "by direct routing",
         ForwardMethod::Tun(Tunnel::Ipip) => "through its IPIP tunnel",

@@ -10,33 +10,33 @@ use std::{
 
 /// The source port of probes, and the identifier of echo requests. Nothing listens on it, so the
 /// kernel resets any connection that a probe opens.
-pub const FROM_PORT: u16 = 7402;
+pub const SOURCE_PORT: u16 = 7402;
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = 64_240;
 
 /// The destination of one path probe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum AskedFor {
+pub enum ProbeDestination {
     /// A TCP SYN to this address and port.
     Connection(SocketAddr),
     /// A ping of this address.
     Echo(IpAddr),
 }
 
-impl AskedFor {
+impl ProbeDestination {
     pub const fn address(&self) -> IpAddr {
         match self {
-            AskedFor::Connection(to) => to.ip(),
-            AskedFor::Echo(address) => *address,
+            ProbeDestination::Connection(to) => to.ip(),
+            ProbeDestination::Echo(address) => *address,
         }
     }
 }
 
-impl fmt::Display for AskedFor {
+impl fmt::Display for ProbeDestination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            AskedFor::Connection(to) => to.fmt(f),
-            AskedFor::Echo(address) => address.fmt(f),
+            ProbeDestination::Connection(to) => to.fmt(f),
+            ProbeDestination::Echo(address) => address.fmt(f),
         }
     }
 }
@@ -47,11 +47,11 @@ pub struct Segment {
     /// The source address; the port is [`SOURCE_PORT`].
     pub from: IpAddr,
     /// Must be of the same family as `from`.
-    pub to: AskedFor,
+    pub to: ProbeDestination,
     /// Identifies the reply.
     pub sequence: u32,
     /// True for a reset.
-    pub is_end: bool,
+    pub is_reset: bool,
 }
 
 impl Segment {
@@ -68,14 +68,14 @@ impl Segment {
         // is 12 bytes longer.
         let echoed = [&self.sequence.to_be_bytes()[..], &[0; 8], &padding].concat();
         let written = match (self.to, self.from) {
-            (AskedFor::Connection(to), _) => {
-                let tcp = ip.tcp(FROM_PORT, to.port(), self.sequence, WINDOW);
-                let tcp = if self.is_end { tcp.rst() } else { tcp.syn() };
+            (ProbeDestination::Connection(to), _) => {
+                let tcp = ip.tcp(SOURCE_PORT, to.port(), self.sequence, WINDOW);
+                let tcp = if self.is_reset { tcp.rst() } else { tcp.syn() };
                 tcp.write(&mut packet, &padding)
             }
-            (AskedFor::Echo(_), _) if self.is_end => return None,
-            (AskedFor::Echo(_), IpAddr::V4(_)) => ip.icmpv4_echo_request(FROM_PORT, 0).write(&mut packet, &echoed),
-            (AskedFor::Echo(_), IpAddr::V6(_)) => ip.icmpv6_echo_request(FROM_PORT, 0).write(&mut packet, &echoed),
+            (ProbeDestination::Echo(_), _) if self.is_reset => return None,
+            (ProbeDestination::Echo(_), IpAddr::V4(_)) => ip.icmpv4_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed),
+            (ProbeDestination::Echo(_), IpAddr::V6(_)) => ip.icmpv6_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed),
         };
         written.ok().map(|()| packet)
     }
@@ -129,7 +129,7 @@ pub fn reply(frame: &[u8]) -> Option<Reply> {
     let (Some(NetSlice::Ipv4(_) | NetSlice::Ipv6(_)), Some(TransportSlice::Tcp(tcp))) = (packet.net, packet.transport) else {
         return None;
     };
-    let is_reply = tcp.destination_port() == FROM_PORT && tcp.ack() && (tcp.syn() || tcp.rst());
+    let is_reply = tcp.destination_port() == SOURCE_PORT && tcp.ack() && (tcp.syn() || tcp.rst());
     is_reply.then(|| Reply { sequence: tcp.acknowledgment_number().wrapping_sub(1), is_open: tcp.syn() && !tcp.rst() })
 }
 
@@ -141,7 +141,7 @@ fn echo_reply(frame: &[u8]) -> Option<u32> {
         _ => return None,
     };
     let [found, _, _, _, high, low, _, _, sequence @ ..] = frame.get(at..at + 12)? else { return None };
-    let is_ours = *frame.get(protocol.0)? == protocol.1 && *found == kind && u16::from_be_bytes([*high, *low]) == FROM_PORT;
+    let is_ours = *frame.get(protocol.0)? == protocol.1 && *found == kind && u16::from_be_bytes([*high, *low]) == SOURCE_PORT;
     sequence.try_into().ok().filter(|_| is_ours).map(u32::from_be_bytes)
 }
 
@@ -160,7 +160,7 @@ mod tests {
             _ => panic!("mixed address families"),
         };
         let mut packet = Vec::new();
-        flags(builder.tcp(80, FROM_PORT, 5, 100)).write(&mut packet, &[]).unwrap();
+        flags(builder.tcp(80, SOURCE_PORT, 5, 100)).write(&mut packet, &[]).unwrap();
         frame(Mac([1; 6]), Mac([2; 6]), &packet)
     }
 
@@ -171,29 +171,29 @@ mod tests {
             assert_eq!(reply(&answer(server, me, |tcp| tcp.rst().ack(8))), Some(Reply { sequence: 7, is_open: false }));
             assert_eq!(reply(&answer(server, me, |tcp| tcp.ack(8))), None);
         }
-        let to = |to: &str| AskedFor::Connection(to.parse().unwrap());
-        let question = Segment { from: "192.0.2.11".parse().unwrap(), to: to("192.0.2.100:80"), sequence: 7, is_end: false };
-        let packet = question.packet(1000).unwrap();
+        let to = |to: &str| ProbeDestination::Connection(to.parse().unwrap());
+        let probe = Segment { from: "192.0.2.11".parse().unwrap(), to: to("192.0.2.100:80"), sequence: 7, is_reset: false };
+        let packet = probe.packet(1000).unwrap();
         assert_eq!((packet.len(), reply(&frame(Mac([1; 6]), Mac([2; 6]), &packet))), (1040, None));
-        assert_eq!(Segment { to: to("[2001:db8::1]:80"), ..question }.packet(0), None);
+        assert_eq!(Segment { to: to("[2001:db8::1]:80"), ..probe }.packet(0), None);
     }
 
     #[test]
     fn truncated_echo_reply_is_matched_by_its_data() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             let server = server.parse().unwrap();
-            let question = Segment { from: me.parse().unwrap(), to: AskedFor::Echo(server), sequence: 7, is_end: false };
-            let by_tcp = Segment { to: AskedFor::Connection(SocketAddr::new(server, 80)), ..question };
-            let mut packet = question.packet(1000).unwrap();
+            let probe = Segment { from: me.parse().unwrap(), to: ProbeDestination::Echo(server), sequence: 7, is_reset: false };
+            let by_tcp = Segment { to: ProbeDestination::Connection(SocketAddr::new(server, 80)), ..probe };
+            let mut packet = probe.packet(1000).unwrap();
             assert_eq!(packet.len(), by_tcp.packet(1000).unwrap().len());
-            let told = |packet: &[u8]| reply(&frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
-            assert_eq!(told(&packet), None, "a request is not a reply");
-            let (kind, reply_kind) = if question.from.is_ipv4() { (20, 0) } else { (40, 129) };
+            let parse = |packet: &[u8]| reply(&frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
+            assert_eq!(parse(&packet), None, "a request is not a reply");
+            let (kind, reply_kind) = if probe.from.is_ipv4() { (20, 0) } else { (40, 129) };
             packet[kind] = reply_kind;
-            assert_eq!(told(&packet), Some(Reply { sequence: 7, is_open: true }));
+            assert_eq!(parse(&packet), Some(Reply { sequence: 7, is_open: true }));
             packet[kind + 5] ^= 1;
-            assert_eq!(told(&packet), None, "reply to another program's ping");
-            assert_eq!(Segment { is_end: true, ..question }.packet(0), None);
+            assert_eq!(parse(&packet), None, "reply to another program's ping");
+            assert_eq!(Segment { is_reset: true, ..probe }.packet(0), None);
         }
     }
 

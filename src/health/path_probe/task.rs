@@ -2,13 +2,13 @@
 
 use super::{
     io::{
-        ear::Ear,
-        way::{NoWay, OwnLinks, Way, source, towards},
+        reply_socket::ReplySocket,
+        route::{RouteError, LocalLinks, ProbeRoute, source, address_towards},
     },
-    known::{self, Destination, KnownDestinations},
-    packets::{AskedFor, Reply, Segment},
+    destinations::{self, Destination, DestinationTable},
+    packets::{ProbeDestination, Reply, Segment},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::Repeats, tasks::sleep_until_some};
+use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles, tasks::sleep_until_some};
 use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, network::is_own};
 use lvs_model::{ForwardMethod, Mac};
 use std::{
@@ -27,23 +27,23 @@ use tokio_util::sync::CancellationToken;
 const QUEUE: usize = 256;
 /// Probes sent before replies are read. With some network cards a socket buffers fewer than 100
 /// frames.
-const AT_ONCE: usize = 32;
+const BATCH_SIZE: usize = 32;
 /// Cache lifetime of this node's addresses.
-const ADDRESSES_STAND: Duration = Duration::from_secs(1);
+const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// One path probe. The check's interface and mark do not apply, because IPVS routes to a server by
 /// address alone (`do_output_route4` in net/netfilter/ipvs/ip_vs_xmit.c).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Question {
+pub struct PathProbe {
     /// The server's own address.
     pub server: IpAddr,
     pub forward: ForwardMethod,
-    pub to: AskedFor,
+    pub to: ProbeDestination,
     /// The probe is repeated after half of this time, in case a packet was lost.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
-impl Question {
+impl PathProbe {
     const fn destination(&self) -> Destination {
         (self.server, self.forward, self.to)
     }
@@ -51,7 +51,7 @@ impl Question {
 
 /// The outcome of a path probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Heard {
+pub enum PathReply {
     /// The server accepted the connection or answered the ping.
     Open,
     /// The server refused the connection, so it has the VIP.
@@ -59,40 +59,40 @@ pub enum Heard {
     /// No reply.
     Silence {
         /// True if some server has replied to this node on this VIP.
-        others_answer: bool,
+        others_replied: bool,
     },
     /// This node cannot tell: it is not on the server's network, has no address of the VIP's
     /// family, or lacks the capability.
     Unknown,
 }
 
-type Asked = (Question, oneshot::Sender<Heard>);
+type Request = (PathProbe, oneshot::Sender<PathReply>);
 
 /// A handle to the path probe task.
 #[derive(Clone, Debug)]
-pub struct Asker(mpsc::Sender<Asked>);
+pub struct PathProber(mpsc::Sender<Request>);
 
-impl Asker {
+impl PathProber {
     /// Returns the handle and the receiver for [`run`].
-    pub fn new() -> (Self, mpsc::Receiver<Asked>) {
-        let (asker, questions) = mpsc::channel(QUEUE);
-        (Self(asker), questions)
+    pub fn new() -> (Self, mpsc::Receiver<Request>) {
+        let (sender, probes) = mpsc::channel(QUEUE);
+        (Self(sender), probes)
     }
 
     /// Runs one probe. Returns `Unknown` after twice its timeout if the task is stalled.
-    pub async fn ask(&self, question: Question) -> Heard {
-        let (answer, heard) = oneshot::channel();
-        let asking = async {
-            self.0.send((question, answer)).await.ok()?;
-            heard.await.ok()
+    pub async fn probe(&self, probe: PathProbe) -> PathReply {
+        let (reply_to, result) = oneshot::channel();
+        let exchange = async {
+            self.0.send((probe, reply_to)).await.ok()?;
+            result.await.ok()
         };
-        timeout(question.patience * 2, asking).await.ok().flatten().unwrap_or(Heard::Unknown)
+        timeout(probe.timeout * 2, exchange).await.ok().flatten().unwrap_or(PathReply::Unknown)
     }
 }
 
 /// Serves probes until `shutdown`.
-pub async fn run(mut questions: mpsc::Receiver<Asked>, shutdown: CancellationToken) {
-    let (mut exchange, mut asked) = (Exchange::new(), Vec::new());
+pub async fn run(mut probes: mpsc::Receiver<Request>, shutdown: CancellationToken) {
+    let (mut exchange, mut requests) = (Exchange::new(), Vec::new());
     loop {
         let next = exchange.due.first().map(|(at, _)| *at);
         // All arms are cancel-safe. Replies come first, so that a stall of this node does not turn
@@ -100,205 +100,205 @@ pub async fn run(mut questions: mpsc::Receiver<Asked>, shutdown: CancellationTok
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            reply = hear(exchange.ear.as_ref()) => exchange.take(reply),
-            1.. = questions.recv_many(&mut asked, AT_ONCE) => exchange.begin(&mut asked).await,
+            reply = receive(exchange.socket.as_ref()) => exchange.on_reply(reply),
+            1.. = probes.recv_many(&mut requests, BATCH_SIZE) => exchange.begin(&mut requests).await,
             () = sleep_until_some(next) => exchange.wake().await,
         }
     }
 }
 
-async fn hear(ear: Option<&Ear>) -> io::Result<Reply> {
-    match ear {
-        Some(ear) => ear.hear().await,
+async fn receive(socket: Option<&ReplySocket>) -> io::Result<Reply> {
+    match socket {
+        Some(socket) => socket.receive().await,
         None => std::future::pending().await,
     }
 }
 
 /// A probe's sequence number and its unique serial number.
-type Number = (u32, u64);
+type ProbeId = (u32, u64);
 
-struct Waiting {
-    question: Question,
-    way: Way,
-    answer: oneshot::Sender<Heard>,
+struct PendingProbe {
+    probe: PathProbe,
+    route: ProbeRoute,
+    reply_to: oneshot::Sender<PathReply>,
     sent: Instant,
     is_repeated: bool,
 }
 
-impl Waiting {
+impl PendingProbe {
     /// The time to repeat the probe or give up.
     fn due(&self) -> Instant {
-        self.sent + self.question.patience / 2
+        self.sent + self.probe.timeout / 2
     }
 }
 
 struct Exchange {
     /// Opened on first use, since many members never need it.
-    ear: Option<Ear>,
+    socket: Option<ReplySocket>,
     netlink: Option<Addresses>,
-    own: OwnLinks,
+    links: LocalLinks,
     /// When the local addresses were last read.
-    own_read: Option<Instant>,
+    links_read_at: Option<Instant>,
     /// The origin of the times in `destinations`.
     began: Instant,
-    known: KnownDestinations,
-    waiting: BTreeMap<Number, Waiting>,
-    due: BTreeSet<(Instant, Number)>,
-    numbers: u64,
+    destinations: DestinationTable,
+    waiting: BTreeMap<ProbeId, PendingProbe>,
+    due: BTreeSet<(Instant, ProbeId)>,
+    last_serial: u64,
     /// The VIPs on which some server has replied to this node.
-    answered: BTreeSet<AskedFor>,
-    failing: Repeats<()>,
+    replied_vips: BTreeSet<ProbeDestination>,
+    log_throttle: LogThrottles<()>,
 }
 
 impl Exchange {
     fn new() -> Self {
         Self {
-            ear: None,
+            socket: None,
             netlink: None,
-            own: OwnLinks::default(),
-            own_read: None,
+            links: LocalLinks::default(),
+            links_read_at: None,
             began: Instant::now(),
-            known: KnownDestinations::new(rand::random()),
+            destinations: DestinationTable::new(rand::random()),
             waiting: BTreeMap::new(),
             due: BTreeSet::new(),
-            numbers: 0,
-            answered: BTreeSet::new(),
-            failing: Repeats::default(),
+            last_serial: 0,
+            replied_vips: BTreeSet::new(),
+            log_throttle: LogThrottles::default(),
         }
     }
 
     /// Sends new probes, draining `requests`.
-    async fn begin(&mut self, asked: &mut Vec<Asked>) {
-        asked.retain(|(_, answer)| !answer.is_closed());
-        let stands = |(question, _): &mut Asked| {
-            question.forward == ForwardMethod::Nat && self.known.of(question.destination()).way_back_stands(self.began.elapsed())
+    async fn begin(&mut self, requests: &mut Vec<Request>) {
+        requests.retain(|(_, reply_to)| !reply_to.is_closed());
+        let is_confirmed = |(probe, _): &mut Request| {
+            probe.forward == ForwardMethod::Nat && self.destinations.entry(probe.destination()).is_return_path_confirmed(self.began.elapsed())
         };
-        for (_, answer) in asked.extract_if(.., stands) {
-            let _ = answer.send(Heard::Open);
+        for (_, reply_to) in requests.extract_if(.., is_confirmed) {
+            let _ = reply_to.send(PathReply::Open);
         }
-        self.send(asked, false).await;
+        self.send(requests, false).await;
     }
 
     /// Repeats unanswered probes, and fails those that were already repeated.
     async fn wake(&mut self) {
         let (now, mut again) = (Instant::now(), Vec::new());
-        while let Some((_, number)) = self.due.first().copied().filter(|(at, _)| *at <= now && again.len() < AT_ONCE) {
+        while let Some((_, number)) = self.due.first().copied().filter(|(at, _)| *at <= now && again.len() < BATCH_SIZE) {
             self.due.pop_first();
-            let Some(Waiting { question, way, answer, is_repeated, .. }) = self.waiting.remove(&number) else { continue };
+            let Some(PendingProbe { probe, route, reply_to, is_repeated, .. }) = self.waiting.remove(&number) else { continue };
             if is_repeated {
                 // The server's reply may have gone elsewhere, and it would retransmit that for a
                 // minute.
-                self.ear.iter().for_each(|ear| way.end(ear));
-                let _ = answer.send(self.silence(&question, now));
+                self.socket.iter().for_each(|socket| route.reset(socket));
+                let _ = reply_to.send(self.silence(&probe, now));
             } else {
-                again.push((question, answer));
+                again.push((probe, reply_to));
             }
         }
         self.send(&mut again, true).await;
     }
 
     /// Interprets a missing reply.
-    fn silence(&mut self, question: &Question, now: Instant) -> Heard {
-        let is_near = self.own.is_on_ethernet(question.server) && question.server.is_ipv4() == question.to.address().is_ipv4();
-        let says_something = self.known.of(question.destination()).falls_silent(question.forward, is_near, now - self.began);
-        let others_answer = self.answered.contains(&question.to);
-        if says_something { Heard::Silence { others_answer } } else { Heard::Unknown }
+    fn silence(&mut self, probe: &PathProbe, now: Instant) -> PathReply {
+        let is_near = self.links.is_on_ethernet(probe.server) && probe.server.is_ipv4() == probe.to.address().is_ipv4();
+        let is_evidence = self.destinations.entry(probe.destination()).record_silence(probe.forward, is_near, now - self.began);
+        let others_replied = self.replied_vips.contains(&probe.to);
+        if is_evidence { PathReply::Silence { others_replied } } else { PathReply::Unknown }
     }
 
-    fn take(&mut self, reply: io::Result<Reply>) {
+    fn on_reply(&mut self, reply: io::Result<Reply>) {
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
                 // Replies may have been lost, so drop all pending probes as unknown.
-                (self.ear, self.waiting, self.due) = (None, BTreeMap::new(), BTreeSet::new());
-                return self.complain(&error);
+                (self.socket, self.waiting, self.due) = (None, BTreeMap::new(), BTreeSet::new());
+                return self.log_error(&error);
             }
         };
-        let numbers = (reply.sequence, 0)..=(reply.sequence, u64::MAX);
-        for (number, waiting) in self.waiting.extract_if(numbers, |_, _| true) {
+        let last_serial = (reply.sequence, 0)..=(reply.sequence, u64::MAX);
+        for (number, waiting) in self.waiting.extract_if(last_serial, |_, _| true) {
             self.due.remove(&(waiting.due(), number));
-            let Waiting { question, way, answer, sent, .. } = waiting;
-            self.known.of(question.destination()).answers(sent - self.began);
+            let PendingProbe { probe, route, reply_to, sent, .. } = waiting;
+            self.destinations.entry(probe.destination()).record_reply(sent - self.began);
             // A refusal has opened no connection.
-            self.ear.iter().filter(|_| reply.is_open).for_each(|ear| way.end(ear));
+            self.socket.iter().filter(|_| reply.is_open).for_each(|socket| route.reset(socket));
             // A server's own address is irrelevant to other servers.
-            if question.to.address() != question.server {
-                if self.answered.len() >= known::MOST {
-                    self.answered.clear();
+            if probe.to.address() != probe.server {
+                if self.replied_vips.len() >= destinations::MAX_DESTINATIONS {
+                    self.replied_vips.clear();
                 }
-                self.answered.insert(question.to);
+                self.replied_vips.insert(probe.to);
             }
-            let _ = answer.send(if reply.is_open { Heard::Open } else { Heard::Refused });
+            let _ = reply_to.send(if reply.is_open { PathReply::Open } else { PathReply::Refused });
         }
     }
 
     /// Sends all `requests`, then reads the replies that have arrived. A repeated probe resolves
     /// its route again. If a probe cannot be sent, its reply channel is dropped.
-    async fn send(&mut self, asked: &mut Vec<Asked>, is_repeated: bool) {
-        let mut on_their_way = Vec::with_capacity(asked.len());
-        for (question, answer) in asked.drain(..) {
-            match self.try_to_send(&question, is_repeated).await {
-                Ok(way) => on_their_way.push((question, way, answer)),
+    async fn send(&mut self, requests: &mut Vec<Request>, is_repeated: bool) {
+        let mut sent_probes = Vec::with_capacity(requests.len());
+        for (probe, reply_to) in requests.drain(..) {
+            match self.try_to_send(&probe, is_repeated).await {
+                Ok(route) => sent_probes.push((probe, route, reply_to)),
                 Err(why) => {
                     // Resolve the route again next time.
-                    self.known.of(question.destination()).way = None;
-                    if let NoWay::System(error) = why {
-                        self.complain(&error);
+                    self.destinations.entry(probe.destination()).mac = None;
+                    if let RouteError::System(error) = why {
+                        self.log_error(&error);
                     }
                 }
             }
         }
-        let (sent, count) = (Instant::now(), on_their_way.len());
-        for (question, way, answer) in on_their_way {
-            self.numbers += 1;
-            let (number, waiting) = ((way.sequence(), self.numbers), Waiting { question, way, answer, sent, is_repeated });
+        let (sent, count) = (Instant::now(), sent_probes.len());
+        for (probe, route, reply_to) in sent_probes {
+            self.last_serial += 1;
+            let (number, waiting) = ((route.sequence(), self.last_serial), PendingProbe { probe, route, reply_to, sent, is_repeated });
             self.due.insert((waiting.due(), number));
             self.waiting.insert(number, waiting);
         }
         for _ in 0..count {
-            let Some(reply) = self.ear.as_ref().and_then(|ear| ear.heard().transpose()) else { break };
-            self.take(reply);
+            let Some(reply) = self.socket.as_ref().and_then(|socket| socket.try_receive().transpose()) else { break };
+            self.on_reply(reply);
         }
     }
 
-    async fn try_to_send(&mut self, question: &Question, anew: bool) -> Result<Way, NoWay> {
-        let Question { server, forward, to, .. } = *question;
-        let known = self.known.of(question.destination());
-        let sequence = known.sequence;
-        let mac = match known.way.filter(|_| !anew) {
+    async fn try_to_send(&mut self, probe: &PathProbe, resolve_again: bool) -> Result<ProbeRoute, RouteError> {
+        let PathProbe { server, forward, to, .. } = *probe;
+        let destinations = self.destinations.entry(probe.destination());
+        let sequence = destinations.sequence;
+        let mac = match destinations.mac.filter(|_| !resolve_again) {
             Some(mac) => mac,
             None => {
-                let mac = self.find(question).await?;
-                *self.known.of(question.destination()).way.insert(mac)
+                let mac = self.resolve(probe).await?;
+                *self.destinations.entry(probe.destination()).mac.insert(mac)
             }
         };
-        let from = source(self.own.addresses(), forward, server, to.address()).ok_or(NoWay::NoSource)?;
-        let way = Way::to(server, forward, Segment { from, to, sequence, is_end: false }, &mut self.own, mac)?;
-        let ear = match self.ear.take() {
-            Some(ear) => ear,
-            None => Ear::open()?,
+        let from = source(self.links.addresses(), forward, server, to.address()).ok_or(RouteError::NoSource)?;
+        let route = ProbeRoute::new(server, forward, Segment { from, to, sequence, is_reset: false }, &mut self.links, mac)?;
+        let socket = match self.socket.take() {
+            Some(socket) => socket,
+            None => ReplySocket::open()?,
         };
-        way.send(self.ear.insert(ear), false)?;
-        Ok(way)
+        route.send(self.socket.insert(socket), false)?;
+        Ok(route)
     }
 
     /// Refreshes the local addresses if they are stale, and returns the server's MAC address if it
     /// is needed and known.
-    async fn find(&mut self, question: &Question) -> Result<Option<Mac>, NoWay> {
+    async fn resolve(&mut self, probe: &PathProbe) -> Result<Option<Mac>, RouteError> {
         let netlink = match self.netlink.take() {
             Some(netlink) => netlink,
             None => Addresses::open().map_err(system)?,
         };
         let netlink = self.netlink.insert(netlink);
-        if self.own_read.is_none_or(|read| read.elapsed() >= ADDRESSES_STAND) {
-            self.own = OwnLinks::of(netlink.list().await.map_err(system)?.into_iter().filter(is_own).collect());
-            self.own_read = Some(Instant::now());
+        if self.links_read_at.is_none_or(|read| read.elapsed() >= ADDRESS_CACHE_TTL) {
+            self.links = LocalLinks::new(netlink.list().await.map_err(system)?.into_iter().filter(is_own).collect());
+            self.links_read_at = Some(Instant::now());
         }
-        let Question { server, forward, .. } = *question;
-        if self.own.addresses().iter().any(|own| own.address == server) {
-            return Err(NoWay::NoNeighbour);
+        let PathProbe { server, forward, .. } = *probe;
+        if self.links.addresses().iter().any(|own| own.address == server) {
+            return Err(RouteError::NoNeighbour);
         }
-        match (forward, towards(self.own.addresses(), server)) {
+        match (forward, address_towards(self.links.addresses(), server)) {
             (ForwardMethod::Tun(_), _) | (_, None) => Ok(None),
             (ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat, Some(via)) => {
                 netlink.neighbour(via.index, server).await.map_err(system)
@@ -306,13 +306,13 @@ impl Exchange {
         }
     }
 
-    fn complain(&mut self, error: &io::Error) {
-        if let Some(times) = self.failing.due(&(), &error.to_string(), BootClock.now()) {
+    fn log_error(&mut self, error: &io::Error) {
+        if let Some(times) = self.log_throttle.due(&(), &error.to_string(), BootClock.now()) {
             tracing::warn!(%error, times, "cannot send in-path probes: servers are only checked at their own addresses");
         }
     }
 }
 
-fn system(error: AddressError) -> NoWay {
-    NoWay::System(io::Error::other(with_sources(&error)))
+fn system(error: AddressError) -> RouteError {
+    RouteError::System(io::Error::other(with_sources(&error)))
 }

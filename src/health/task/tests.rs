@@ -1,8 +1,8 @@
 //! Tests of the health task in virtual time, with three nodes, one server and delayed gossip.
 
 use super::*;
-use crate::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms, path_probe::packets::AskedFor};
-use lvs_model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight, verdict::{Finding, ObserverReport}};
+use crate::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms, path_probe::packets::ProbeDestination};
+use lvs_model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight, verdict::{HealthState, ObserverReport}};
 use std::{
     net::SocketAddr,
     sync::{
@@ -33,22 +33,22 @@ impl Clock for TestClock {
 #[derive(Clone, Default)]
 struct Server {
     crashed: Arc<AtomicBool>,
-    asked: Arc<AtomicUsize>,
+    probes: Arc<AtomicUsize>,
 }
 
 impl Prober for Server {
     async fn probe(&self, _: &Target, _: &Assignment) -> ProbeResult {
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.probes.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(1)).await;
         match self.crashed.load(Ordering::Relaxed) {
-            false => ProbeResult { grade: Grade::Passed, what: "200".into(), weight: None, took: Duration::from_millis(1) },
-            true => ProbeResult { grade: Grade::Failed, what: "connection refused".into(), weight: None, took: Duration::ZERO },
+            false => ProbeResult { outcome: ProbeOutcome::Passed, reason: "200".into(), weight: None, took: Duration::from_millis(1) },
+            true => ProbeResult { outcome: ProbeOutcome::Failed, reason: "connection refused".into(), weight: None, took: Duration::ZERO },
         }
     }
 
     /// Responds only on VIPs with port 80.
-    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
-        asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".into())
+    async fn check_in_path(&self, (_, asked): &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+        asked.vips.iter().any(|vip| matches!(vip, ProbeDestination::Connection(to) if to.port() != 80)).then(|| "no answer".into())
     }
 }
 
@@ -58,11 +58,11 @@ fn target(server: &str) -> Target {
 
 /// Each server has its own port.
 fn assignment(server: &str, position: usize) -> Assignment {
-    let check = Check { fall: 3, ..Check::of(CheckKind::Tcp) };
+    let check = Check { fall: 3, ..Check::new(CheckKind::Tcp) };
     let port = server[1..].parse().unwrap();
     let (address, fingerprint) = (SocketAddr::from(([10, 0, 0, 1], port)), port.into());
     let (check, weight, further) = (check.into(), Weight(1), Vec::new());
-    Assignment { address, fingerprint, check, position, of: 3, node: None, in_path: None, weight, further }
+    Assignment { address, fingerprint, check, position, observer_count: 3, node: None, in_path: None, weight, further }
 }
 
 fn inputs(targets: &[(&str, usize)]) -> HealthInputs {
@@ -70,26 +70,26 @@ fn inputs(targets: &[(&str, usize)]) -> HealthInputs {
     HealthInputs { assignments: Arc::new(assignments), ..HealthInputs::default() }
 }
 
-type Said = Arc<BTreeMap<Target, Observation>>;
+type Observations = Arc<BTreeMap<Target, Observation>>;
 
 struct Node {
     inputs: watch::Sender<HealthInputs>,
-    said: watch::Receiver<Said>,
+    published: watch::Receiver<Observations>,
     shutdown: CancellationToken,
 }
 
 impl Node {
     fn start<P: Prober>(server: P, first: HealthInputs, start: Instant, unix_error: Duration) -> Self {
         let (inputs, inputs_rx) = watch::channel(first);
-        let (out, said) = watch::channel(Arc::default());
+        let (out, published) = watch::channel(Arc::default());
         let shutdown = CancellationToken::new();
         let clock = Arc::new(TestClock { start, unix_error });
         tokio::spawn(run(server, inputs_rx, out, watch::channel(false).0, clock, shutdown.clone()));
-        Self { inputs, said, shutdown }
+        Self { inputs, published, shutdown }
     }
 
-    fn seen(&self, server: &str) -> Option<Finding> {
-        self.said.borrow().get(&target(server)).map(|observation| observation.seen)
+    fn state(&self, server: &str) -> Option<HealthState> {
+        self.published.borrow().get(&target(server)).map(|observation| observation.state)
     }
 }
 
@@ -97,23 +97,23 @@ impl Node {
 fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Vec<Node> {
     let start = Instant::now();
     let nodes: Vec<Node> = (0..3).map(|i| Node::start(server.clone(), inputs(&[("r1", i)]), start, unix_errors[i])).collect();
-    let heard: Arc<Mutex<Vec<Said>>> = Arc::new(Mutex::new(vec![Said::default(); 3]));
+    let gossiped: Arc<Mutex<Vec<Observations>>> = Arc::new(Mutex::new(vec![Observations::default(); 3]));
     let names: [NodeName; 3] = ["o0", "o1", "o2"].map(|name| name.parse().unwrap());
     for (from, node) in nodes.iter().enumerate() {
         let Some(delay) = gossip else { continue };
-        let (mut said, heard, names) = (node.said.clone(), heard.clone(), names.clone());
+        let (mut published, gossiped, names) = (node.published.clone(), gossiped.clone(), names.clone());
         let all: Vec<_> = nodes.iter().map(|node| node.inputs.clone()).collect();
         tokio::spawn(async move {
-            while said.changed().await.is_ok() {
-                let word = said.borrow_and_update().clone();
-                let (heard, names, all) = (heard.clone(), names.clone(), all.clone());
+            while published.changed().await.is_ok() {
+                let word = published.borrow_and_update().clone();
+                let (gossiped, names, all) = (gossiped.clone(), names.clone(), all.clone());
                 tokio::spawn(async move {
                     sleep(delay).await;
-                    let mut heard = heard.lock().unwrap();
-                    heard[from] = word;
-                    let words = names.iter().zip(heard.iter());
+                    let mut gossiped = gossiped.lock().unwrap();
+                    gossiped[from] = word;
+                    let words = names.iter().zip(gossiped.iter());
                     let words = words
-                        .map(|(name, word)| (name, ObserverReport { live: true, observations: word, found_up: None }))
+                        .map(|(name, word)| (name, ObserverReport { live: true, observations: word, up_bitmap: None }))
                         .collect();
                     for (i, inputs) in all.iter().enumerate() {
                         inputs.send_modify(|inputs| inputs.peer_alarms = peer_alarms(&names[i], &words, &inputs.assignments));
@@ -126,14 +126,14 @@ fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Dura
 }
 
 /// The time from a crash at `phase` of the interval until two of three observers report down.
-async fn noticed_after(phase: Duration, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Duration {
+async fn detection_time(phase: Duration, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Duration {
     let server = Server::default();
     let nodes = three_observers(&server, gossip, unix_errors);
     sleep(Duration::from_secs(5) + phase).await;
-    assert!(nodes.iter().all(|node| node.seen("r1") == Some(Finding::Up)));
+    assert!(nodes.iter().all(|node| node.state("r1") == Some(HealthState::Up)));
     server.crashed.store(true, Ordering::Relaxed);
     let crash = Instant::now();
-    while nodes.iter().filter(|node| node.seen("r1") == Some(Finding::Down)).count() < 2 {
+    while nodes.iter().filter(|node| node.state("r1") == Some(HealthState::Down)).count() < 2 {
         sleep(Duration::from_millis(1)).await;
     }
     let took = crash.elapsed();
@@ -144,7 +144,7 @@ async fn noticed_after(phase: Duration, gossip: Option<Duration>, unix_errors: [
 async fn mean_and_worst(gossip: Option<Duration>, unix_errors: [Duration; 3]) -> (Duration, Duration) {
     let mut all = Vec::new();
     for step in 0..50 {
-        all.push(noticed_after(Duration::from_millis(step * 20), gossip, unix_errors).await);
+        all.push(detection_time(Duration::from_millis(step * 20), gossip, unix_errors).await);
     }
     (all.iter().sum::<Duration>() / 50, all.into_iter().max().unwrap())
 }
@@ -186,10 +186,10 @@ async fn recovery_takes_rise_probes() {
     server.crashed.store(true, Ordering::Relaxed);
     let node = Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(node.seen("r1"), Some(Finding::Down));
+    assert_eq!(node.state("r1"), Some(HealthState::Down));
     server.crashed.store(false, Ordering::Relaxed);
     sleep(Duration::from_millis(2_600)).await;
-    assert_eq!(node.seen("r1"), Some(Finding::Up));
+    assert_eq!(node.state("r1"), Some(HealthState::Up));
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,21 +197,21 @@ async fn healthy_server_is_probed_each_interval_and_published_once() {
     let server = Server::default();
     let mut node = Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(100)).await;
-    let asked = server.asked.load(Ordering::Relaxed);
+    let asked = server.probes.load(Ordering::Relaxed);
     assert!((100..=102).contains(&asked), "{asked}");
-    assert!(node.said.has_changed().unwrap());
-    node.said.mark_unchanged();
+    assert!(node.published.has_changed().unwrap());
+    node.published.mark_unchanged();
     sleep(Duration::from_secs(100)).await;
-    assert!(!node.said.has_changed().unwrap());
+    assert!(!node.published.has_changed().unwrap());
 }
 
 /// Three services share a server, each with its own VIP. Two are added later.
 #[tokio::test(start_paused = true)]
 async fn shared_probe_has_separate_in_path_checks() {
     let of = |service: &str, port: u16| {
-        let vips = vec![AskedFor::Connection(SocketAddr::from(([192, 0, 2, 100], port)))];
+        let vips = vec![ProbeDestination::Connection(SocketAddr::from(([192, 0, 2, 100], port)))];
         let (server, forward) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Dr);
-        let in_path = Some((server, InPath { forward, vips, must_listen: false, word: None, returns_to: None }.into()));
+        let in_path = Some((server, InPath { forward, vips, must_listen: false, reported_by: None, returns_to: None }.into()));
         let target = Target { service: service.parse().unwrap(), server: "r1".parse().unwrap() };
         (target, Assignment { in_path, ..assignment("r1", 0) }.into())
     };
@@ -225,30 +225,30 @@ async fn shared_probe_has_separate_in_path_checks() {
     sleep(Duration::from_millis(10_300)).await;
     node.inputs.send_replace(inputs(3));
     sleep(Duration::from_secs(90)).await;
-    let seen: Vec<Finding> = all.iter().map(|(target, _)| node.said.borrow()[target].seen).collect();
-    assert_eq!(seen, [Finding::Up, Finding::Up, Finding::Down]);
-    let asked = server.asked.load(Ordering::Relaxed);
+    let state: Vec<HealthState> = all.iter().map(|(target, _)| node.published.borrow()[target].state).collect();
+    assert_eq!(state, [HealthState::Up, HealthState::Up, HealthState::Down]);
+    let asked = server.probes.load(Ordering::Relaxed);
     assert!((98..=106).contains(&asked), "{asked} probes in 100 seconds");
     server.crashed.store(true, Ordering::Relaxed);
     sleep(Duration::from_secs(2)).await;
-    assert!(node.said.borrow().values().all(|found| found.seen == Finding::Down));
+    assert!(node.published.borrow().values().all(|found| found.state == HealthState::Down));
 }
 
 #[tokio::test(start_paused = true)]
 async fn missing_nat_return_path_only_warns() {
     let own = ("front".parse::<VipName>().unwrap(), "d1".parse::<NodeName>().unwrap());
-    let vips = vec![AskedFor::Connection("10.0.0.1:8080".parse().unwrap())];
+    let vips = vec![ProbeDestination::Connection("10.0.0.1:8080".parse().unwrap())];
     let (server, forward, returns_to) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Nat, Some(own.clone()));
-    let in_path = Some((server, InPath { forward, vips, must_listen: false, word: None, returns_to }.into()));
+    let in_path = Some((server, InPath { forward, vips, must_listen: false, reported_by: None, returns_to }.into()));
     let assignments = Arc::new(BTreeMap::from([(target("r1"), Assignment { in_path, ..assignment("r1", 0) }.into())]));
     let held_elsewhere = HealthInputs { assignments, ..HealthInputs::default() };
     let node = Node::start(Server::default(), held_elsewhere.clone(), Instant::now(), Duration::ZERO);
-    let said = || (node.seen("r1"), node.said.borrow()[&target("r1")].reason.to_string());
+    let published = || (node.state("r1"), node.published.borrow()[&target("r1")].reason.to_string());
     sleep(Duration::from_secs(2)).await;
-    assert_eq!(said(), (Some(Finding::Up), "200 in 1 ms".to_owned()));
+    assert_eq!(published(), (Some(HealthState::Up), "200 in 1 ms".to_owned()));
     node.inputs.send_replace(HealthInputs { held: [own].into(), ..held_elsewhere });
     sleep(Duration::from_secs(2)).await;
-    assert_eq!(said(), (Some(Finding::Up), "no answer; 200 in 1 ms".to_owned()));
+    assert_eq!(published(), (Some(HealthState::Up), "no answer; 200 in 1 ms".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -256,21 +256,21 @@ async fn reassignment_stops_restarts_or_keeps_observers() {
     let server = Server::default();
     let node = Node::start(server.clone(), inputs(&[("r1", 0), ("r2", 0), ("r3", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(2)).await;
-    let since = |server: &str| node.said.borrow().get(&target(server)).map(|seen| (seen.since_unix_ms, seen.fingerprint));
+    let since = |server: &str| node.published.borrow().get(&target(server)).map(|state| (state.since_unix_ms, state.fingerprint));
     let (before, kept) = (since("r2").unwrap(), since("r3"));
     let mut changed = inputs(&[("r2", 0), ("r3", 1)]);
     Arc::make_mut(&mut changed.assignments).get_mut(&target("r2")).unwrap().fingerprint = 22;
     node.inputs.send_replace(changed);
     sleep(Duration::from_secs(2)).await;
-    assert_eq!((node.seen("r1"), since("r3")), (None, kept));
+    assert_eq!((node.state("r1"), since("r3")), (None, kept));
     let after = since("r2").unwrap();
     assert!(after.0 > before.0 && after.1 != before.1);
     node.inputs.send_replace(inputs(&[]));
     sleep(Duration::from_secs(1)).await;
-    assert!(node.said.borrow().is_empty());
-    let asked = server.asked.load(Ordering::Relaxed);
+    assert!(node.published.borrow().is_empty());
+    let asked = server.probes.load(Ordering::Relaxed);
     sleep(Duration::from_secs(60)).await;
-    assert_eq!(server.asked.load(Ordering::Relaxed), asked);
+    assert_eq!(server.probes.load(Ordering::Relaxed), asked);
 }
 
 /// Responds only on port 1.
@@ -279,11 +279,11 @@ struct OnePort;
 
 impl Prober for OnePort {
     async fn probe(&self, _: &Target, asked: &Assignment) -> ProbeResult {
-        let grade = if asked.address.port() == 1 { Grade::Passed } else { Grade::Failed };
-        ProbeResult { grade, what: "by its port".into(), weight: None, took: Duration::ZERO }
+        let grade = if asked.address.port() == 1 { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
+        ProbeResult { outcome: grade, reason: "by its port".into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -298,19 +298,19 @@ async fn one_failing_check_keeps_the_server_down() {
     let both = Assignment { fingerprint: 3, further: vec![closed.into()], ..assignment("r1", 0) };
     let node = Node::start(OnePort, by(both), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(5)).await;
-    let said = node.said.borrow()[&target("r1")].clone();
-    assert_eq!((said.seen, said.reason.to_string().as_str(), said.fingerprint), (Finding::Down, "check 2 (tcp): by its port", 3));
+    let published = node.published.borrow()[&target("r1")].clone();
+    assert_eq!((published.state, published.reason.to_string().as_str(), published.fingerprint), (HealthState::Down, "check 2 (tcp): by its port", 3));
     node.inputs.send_replace(by(assignment("r1", 0)));
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(node.seen("r1"), Some(Finding::Up));
+    assert_eq!(node.state("r1"), Some(HealthState::Up));
 }
 
 /// Every server except the first times out.
 #[derive(Clone, Default)]
 struct SilentButOne {
     first: Server,
-    under_way: Arc<AtomicUsize>,
-    most: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
+    max_in_flight: Arc<AtomicUsize>,
 }
 
 impl Prober for SilentButOne {
@@ -318,13 +318,13 @@ impl Prober for SilentButOne {
         if target.server.as_str() == "s0" {
             return self.first.probe(target, assignment).await;
         }
-        self.most.fetch_max(self.under_way.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+        self.max_in_flight.fetch_max(self.in_flight.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
         sleep(assignment.check.timeout).await;
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
-        ProbeResult { grade: Grade::Failed, what: "timeout".into(), weight: None, took: assignment.check.timeout }
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+        ProbeResult { outcome: ProbeOutcome::Failed, reason: "timeout".into(), weight: None, took: assignment.check.timeout }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -343,8 +343,8 @@ async fn silent_servers_are_probed_with_bounded_concurrency() {
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(5000), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(12)).await;
-    assert_eq!(node.said.borrow().values().filter(|seen| seen.seen == Finding::Down).count(), 4999);
-    assert_eq!(servers.most.load(Ordering::Relaxed), MAX_PROBES);
+    assert_eq!(node.published.borrow().values().filter(|state| state.state == HealthState::Down).count(), 4999);
+    assert_eq!(servers.max_in_flight.load(Ordering::Relaxed), MAX_PROBES);
 }
 
 #[tokio::test(start_paused = true)]
@@ -352,11 +352,11 @@ async fn silent_servers_do_not_delay_other_probes() {
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(1500), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(20)).await;
-    assert_eq!(node.seen("s0"), Some(Finding::Up));
+    assert_eq!(node.state("s0"), Some(HealthState::Up));
     servers.first.crashed.store(true, Ordering::Relaxed);
     // One interval until the next probe, plus two retries.
     sleep(Duration::from_millis(1600)).await;
-    assert_eq!(node.seen("s0"), Some(Finding::Down));
+    assert_eq!(node.state("s0"), Some(HealthState::Down));
 }
 
 /// Returns a different reason and latency on every probe.
@@ -367,10 +367,10 @@ impl Prober for Chatty {
     async fn probe(&self, _: &Target, _: &Assignment) -> ProbeResult {
         let number = self.0.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(number as u64 % 500)).await;
-        ProbeResult { grade: Grade::Passed, what: format!("answer {number}").into(), weight: None, took: Duration::ZERO }
+        ProbeResult { outcome: ProbeOutcome::Passed, reason: format!("answer {number}").into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -381,11 +381,11 @@ async fn reason_only_changes_are_debounced_longer() {
     let targets: Vec<(&str, usize)> = names.iter().map(|name| (name.as_str(), 0)).collect();
     let mut node = Node::start(Chatty::default(), inputs(&targets), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(10)).await;
-    assert_eq!(node.said.borrow_and_update().len(), 1200);
-    let (end, mut told) = (Instant::now() + Duration::from_secs(10), 0);
-    while tokio::time::timeout_at(end, node.said.changed()).await.is_ok() {
-        told += 1;
+    assert_eq!(node.published.borrow_and_update().len(), 1200);
+    let (end, mut updates) = (Instant::now() + Duration::from_secs(10), 0);
+    while tokio::time::timeout_at(end, node.published.changed()).await.is_ok() {
+        updates += 1;
     }
     // Once per 100 ms, whereas state changes are published once per 10 ms.
-    assert!((30..=100).contains(&told), "{told}");
+    assert!((30..=100).contains(&updates), "{updates}");
 }

@@ -115,11 +115,11 @@ impl HttpRequest {
     }
 
     /// True if the response body must be read.
-    pub fn wants_body(&self) -> bool {
+    pub fn needs_body(&self) -> bool {
         self.body.is_some() || self.body_not.is_some() || self.md5.is_some() || self.sha256.is_some()
     }
 
-    fn tell(&self, keys: &mut CheckKeys) {
+    fn append_keys(&self, keys: &mut CheckKeys) {
         if self.method != DEFAULT_METHOD {
             keys.text("method", &self.method);
         }
@@ -132,11 +132,11 @@ impl HttpRequest {
             };
             keys.list("status", self.status.iter().map(text));
         }
-        self.tell_rest(keys);
+        self.append_extra_keys(keys);
     }
 
     /// Appends the keys that `Display` does not spell out itself.
-    fn tell_rest(&self, keys: &mut CheckKeys) {
+    fn append_extra_keys(&self, keys: &mut CheckKeys) {
         let inline = self.headers.iter().map(|(name, value)| format!("{name} = {}", quoted(value)));
         let headers: Vec<String> =
             inline.chain(self.header_files.iter().map(|(name, file)| format!("{name} = {file}"))).collect();
@@ -165,7 +165,7 @@ impl fmt::Display for HttpRequest {
         let ranges: Vec<String> = self.status.iter().map(ToString::to_string).collect();
         write!(f, " expects {}", ranges.join(","))?;
         let mut rest = CheckKeys::default();
-        self.tell_rest(&mut rest);
+        self.append_extra_keys(&mut rest);
         write!(f, "{rest}")
     }
 }
@@ -196,25 +196,25 @@ impl HttpCheck {
         std::iter::once(&mut self.request).chain(&mut self.further)
     }
 
-    fn tell_connection(&self, keys: &mut CheckKeys) {
+    fn append_connection_keys(&self, keys: &mut CheckKeys) {
         if self.version != HttpVersion::default() {
             keys.text("version", self.version.name());
         }
         keys.flag("tls", self.tls.is_some());
         if let Some(tls) = &self.tls {
-            tls.tell(keys);
+            tls.append_keys(keys);
         }
     }
 
     pub(super) fn keys(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
-        self.request.tell(&mut keys);
-        self.tell_connection(&mut keys);
+        self.request.append_keys(&mut keys);
+        self.append_connection_keys(&mut keys);
         keys.list(
             "url",
             self.further.iter().map(|request| {
                 let mut keys = CheckKeys::default();
-                request.tell(&mut keys);
+                request.append_keys(&mut keys);
                 keys.as_table()
             }),
         );
@@ -226,7 +226,7 @@ impl HttpCheck {
 impl fmt::Display for HttpCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut connection = CheckKeys::default();
-        self.tell_connection(&mut connection);
+        self.append_connection_keys(&mut connection);
         write!(f, "{}{connection}", self.request)?;
         self.further.iter().try_for_each(|request| write!(f, ", {request}"))
     }

@@ -65,47 +65,47 @@ impl BytePattern {
     }
 
     /// The literal bytes; `None` if the pattern has wildcards.
-    pub fn exactly(&self) -> Option<Vec<u8>> {
+    pub fn as_literal(&self) -> Option<Vec<u8>> {
         self.0.iter().map(|(value, mask)| (*mask == u8::MAX).then_some(*value)).collect()
     }
 
     /// Tests whether `bytes` starts with the pattern; `None` if more input is needed.
-    pub fn begins(&self, bytes: &[u8]) -> Option<bool> {
-        let alike = self.0.iter().zip(bytes).all(|((value, mask), byte)| byte & mask == *value);
-        if alike && bytes.len() < self.0.len() { None } else { Some(alike) }
+    pub fn matches_prefix(&self, bytes: &[u8]) -> Option<bool> {
+        let is_match = self.0.iter().zip(bytes).all(|((value, mask), byte)| byte & mask == *value);
+        if is_match && bytes.len() < self.0.len() { None } else { Some(is_match) }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid hex bytes: expected 1 to {MAX_BYTES} bytes, like `4e 0a ff`")]
-pub struct BadBytes;
+pub struct InvalidHexBytes;
 
 impl FromStr for BytePattern {
-    type Err = BadBytes;
+    type Err = InvalidHexBytes;
 
-    fn from_str(text: &str) -> Result<Self, BadBytes> {
+    fn from_str(text: &str) -> Result<Self, InvalidHexBytes> {
         let digits: Vec<char> = text.chars().filter(|c| !c.is_ascii_whitespace()).collect();
-        let half = |c: char| match c {
+        let nibble = |c: char| match c {
             '?' => Some((0, 0)),
             _ => c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()).map(|digit| (digit, 0xf)),
         };
         let byte = |pair: &[char]| match pair {
-            [high, low] => half(*high).zip(half(*low)).map(|(high, low)| (high.0 << 4 | low.0, high.1 << 4 | low.1)),
+            [high, low] => nibble(*high).zip(nibble(*low)).map(|(high, low)| (high.0 << 4 | low.0, high.1 << 4 | low.1)),
             _ => None,
         };
-        let bytes: Vec<(u8, u8)> = digits.chunks(2).map(byte).collect::<Option<_>>().ok_or(BadBytes)?;
-        if (1..=MAX_BYTES).contains(&bytes.len()) { Ok(Self(bytes)) } else { Err(BadBytes) }
+        let bytes: Vec<(u8, u8)> = digits.chunks(2).map(byte).collect::<Option<_>>().ok_or(InvalidHexBytes)?;
+        if (1..=MAX_BYTES).contains(&bytes.len()) { Ok(Self(bytes)) } else { Err(InvalidHexBytes) }
     }
 }
 
 impl fmt::Display for BytePattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (value, mask)) in self.0.iter().enumerate() {
-            let half = |shift: u8| match mask >> shift & 0xf {
+            let nibble = |shift: u8| match mask >> shift & 0xf {
                 0 => '?',
                 _ => char::from_digit(u32::from(value >> shift & 0xf), 16).expect("a nibble is one hex digit"),
             };
-            write!(f, "{}{}{}", if at == 0 { "" } else { " " }, half(4), half(0))?;
+            write!(f, "{}{}{}", if at == 0 { "" } else { " " }, nibble(4), nibble(0))?;
         }
         Ok(())
     }
@@ -119,11 +119,11 @@ mod tests {
     fn byte_pattern_honours_wildcards() {
         let pattern: BytePattern = "4e??0? 01".parse().unwrap();
         assert_eq!(pattern.to_string(), "4e ?? 0? 01");
-        assert_eq!(pattern.begins(b"\x4e\xff\x0a\x01more"), Some(true));
-        assert_eq!(pattern.begins(b"\x4e\xff\x1a\x01"), Some(false));
-        assert_eq!((pattern.begins(b"\x4e\x00"), pattern.begins(b"\x4f"), pattern.begins(b"")), (None, Some(false), None));
+        assert_eq!(pattern.matches_prefix(b"\x4e\xff\x0a\x01more"), Some(true));
+        assert_eq!(pattern.matches_prefix(b"\x4e\xff\x1a\x01"), Some(false));
+        assert_eq!((pattern.matches_prefix(b"\x4e\x00"), pattern.matches_prefix(b"\x4f"), pattern.matches_prefix(b"")), (None, Some(false), None));
         for wrong in ["", "4", "4e 0", "xy", "é0"] {
-            assert_eq!(wrong.parse::<BytePattern>(), Err(BadBytes), "{wrong}");
+            assert_eq!(wrong.parse::<BytePattern>(), Err(InvalidHexBytes), "{wrong}");
         }
     }
 

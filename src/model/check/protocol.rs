@@ -144,7 +144,7 @@ pub struct ProtocolCheck {
 
 impl ProtocolCheck {
     /// A check with default settings.
-    pub const fn of(protocol: AppProtocol) -> Self {
+    pub const fn new(protocol: AppProtocol) -> Self {
         Self {
             protocol,
             transport: protocol.transport(),
@@ -174,7 +174,7 @@ impl ProtocolCheck {
         keys.flag("tls", tls.is_some() && !starttls);
         keys.flag("starttls", tls.is_some() && *starttls);
         if let Some(tls) = tls {
-            tls.tell(&mut keys);
+            tls.append_keys(&mut keys);
         }
         keys
     }

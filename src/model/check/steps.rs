@@ -77,15 +77,15 @@ pub struct StepsCheck {
 }
 
 impl StepsCheck {
-    pub fn upgrades(&self) -> bool {
+    pub fn has_starttls(&self) -> bool {
         self.steps.contains(&Step::StartTls)
     }
 
     pub(super) fn keys(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
-        keys.flag("tls", self.tls.is_some() && !self.upgrades());
+        keys.flag("tls", self.tls.is_some() && !self.has_starttls());
         if let Some(tls) = &self.tls {
-            tls.tell(&mut keys);
+            tls.append_keys(&mut keys);
         }
         keys.list("steps", self.steps.iter().map(Step::as_table));
         keys

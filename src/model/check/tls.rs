@@ -32,7 +32,7 @@ pub struct ClientCertificate {
 
 impl TlsCheck {
     /// Appends the TLS keys, except the one that enables TLS.
-    pub(super) fn tell(&self, keys: &mut CheckKeys) {
+    pub(super) fn append_keys(&self, keys: &mut CheckKeys) {
         let Self { server_name, ca, client, expiry, any_name } = self;
         keys.optional("server_name", server_name.as_deref());
         keys.optional("ca", ca.as_deref());

@@ -4,7 +4,7 @@ mod notify;
 mod track;
 
 use super::{
-    document::{At, Decoded, Parser, Part, Table, clip, integer, other_format, parsed, text},
+    document::{Located, Decoded, Parser, Part, Table, clip, integer, other_format, parsed, text},
     problem::{ProblemCollector, Problems},
     value,
 };
@@ -117,11 +117,11 @@ impl AgentConfig {
     /// Like [`Self::parse`], for a node that may be in a cluster. Where the file sets no `node`,
     /// the name that `member_name` finds in the data directory takes precedence over `hostname`.
     pub(super) fn parse_on_node(file: &str, text: &str, hostname: &str, member_name: MemberName<'_>) -> Result<Self, Problems> {
-        let mut findings = ProblemCollector::new(file, text);
-        let Some(whole) = Part::whole(text, &mut findings) else { return findings.finish(None) };
+        let mut problems = ProblemCollector::new(file, text);
+        let Some(whole) = Part::whole(text, &mut problems) else { return problems.finish(None) };
         let mut parser = Parser::new(text);
         let config = parser
-            .parse(&whole, |document, _| read(Table::root(document, &whole, "agent.toml"), hostname, member_name, &mut findings))
+            .parse(&whole, |document, _| read(Table::root(document, &whole, "agent.toml"), hostname, member_name, &mut problems))
             .flatten();
         parser.errors.check(file, Format::AgentFile)?;
         if config.is_none()
@@ -129,7 +129,7 @@ impl AgentConfig {
         {
             return Err(Problems::one(file, text, at, message));
         }
-        findings.finish(config)
+        problems.finish(config)
     }
 }
 
@@ -140,31 +140,31 @@ fn read(
     mut table: Table<'_>,
     hostname: &str,
     member_name: MemberName<'_>,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> Option<AgentConfig> {
-    let named = table.optional("node", text(value::node_name), findings);
-    let roles = roles(&mut table, findings);
-    let address = table.required("address", text(value::node_address), findings);
-    let interface = table.optional("interface", text(value::interface), findings);
-    let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), findings);
-    let data_dir = table.optional("data_dir", text(absolute_path), findings).map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
+    let named = table.optional("node", text(value::node_name), problems);
+    let roles = roles(&mut table, problems);
+    let address = table.required("address", text(value::node_address), problems);
+    let interface = table.optional("interface", text(value::interface), problems);
+    let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), problems);
+    let data_dir = table.optional("data_dir", text(absolute_path), problems).map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
     let node = if table.has("node") {
         named.map(inner)
     } else {
-        member_name(&data_dir).or_else(|| name_of_host(&table, hostname, findings))
+        member_name(&data_dir).or_else(|| name_from_hostname(&table, hostname, problems))
     };
-    let socket = table.optional("socket", text(socket_path), findings);
-    let timing = table.optional("timing", parsed::<TimingProfile>, findings);
-    let log = table.optional("log", text(log_filter), findings);
-    let zone = table.optional("zone", text(value::zone), findings);
-    let tls = tls(&mut table, findings);
-    let scripts = scripts(&mut table, findings);
-    let api_listen = api_listen(&mut table, findings);
+    let socket = table.optional("socket", text(socket_path), problems);
+    let timing = table.optional("timing", parsed::<TimingProfile>, problems);
+    let log = table.optional("log", text(log_filter), problems);
+    let zone = table.optional("zone", text(value::zone), problems);
+    let tls = tls(&mut table, problems);
+    let scripts = scripts(&mut table, problems);
+    let api_listen = api_listen(&mut table, problems);
     let runs_scripts = table.has("scripts");
-    let tracks = track::read(&mut table, runs_scripts, findings);
-    let (notify, moves) = notify::read(&mut table, runs_scripts, findings);
-    let interfaces = interfaces(&mut table, findings);
-    table.finish(findings);
+    let tracks = track::read(&mut table, runs_scripts, problems);
+    let (notify, moves) = notify::read(&mut table, runs_scripts, problems);
+    let interfaces = interfaces(&mut table, problems);
+    table.finish(problems);
     Some(AgentConfig {
         node: node?,
         roles: roles?,
@@ -186,36 +186,36 @@ fn read(
     })
 }
 
-fn inner<T>(at: At<T>) -> T {
+fn inner<T>(at: Located<T>) -> T {
     at.value
 }
 
-fn name_of_host(table: &Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_>) -> Option<NodeName> {
+fn name_from_hostname(table: &Table<'_>, hostname: &str, problems: &mut ProblemCollector<'_>) -> Option<NodeName> {
     let label = hostname.split('.').next().unwrap_or_default().to_ascii_lowercase();
     match label.parse() {
         Ok(name) => Some(name),
         Err(why) => {
-            findings.add(table.at, format!("agent.toml needs `node`, because the host name is not a valid node name: {why}"));
+            problems.add(table.at, format!("agent.toml needs `node`, because the host name is not a valid node name: {why}"));
             None
         }
     }
 }
 
-fn roles(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Roles> {
-    let listed = table.required_list("roles", text(value::role), findings)?;
+fn roles(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Roles> {
+    let listed = table.required_list("roles", text(value::role), problems)?;
     let roles = Roles::new(listed.items.iter().map(|role| role.value));
     if listed.is_empty {
-        findings.add(listed.at, "`roles`: at least one role is required: use director, real-server or witness");
+        problems.add(listed.at, "`roles`: at least one role is required: use director, real-server or witness");
     }
     roles
 }
 
 /// Gossip is sent from the address `own`, so it cannot reach seeds of the other family.
-fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, findings: &mut ProblemCollector<'_>) -> Vec<SocketAddr> {
-    let Some(seeds) = table.list("seeds", text(value::node_address), findings) else { return Vec::new() };
-    let is_of_other_family = |seed: &&At<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
+fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, problems: &mut ProblemCollector<'_>) -> Vec<SocketAddr> {
+    let Some(seeds) = table.list("seeds", text(value::node_address), problems) else { return Vec::new() };
+    let is_of_other_family = |seed: &&Located<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
     for seed in seeds.items.iter().filter(is_of_other_family) {
-        findings.add(
+        problems.add(
             seed.at,
             format!(
                 "`seeds`: {} is not in the same address family as `address`: all nodes must use IPv4 or all IPv6",
@@ -224,25 +224,25 @@ fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, findings: &mut ProblemC
         );
     }
     if seeds.items.len() > MAX_SEEDS {
-        findings.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
+        problems.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
     }
     seeds.items.into_iter().map(inner).collect()
 }
 
-fn tls(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<TlsConfig> {
-    let mut table = table.table("tls", "[tls]", findings)?;
-    let certificate = table.required("certificate", text(absolute_path), findings);
-    let key = table.required("key", text(absolute_path), findings);
-    let ca = table.required("ca", text(absolute_path), findings);
-    table.finish(findings);
+fn tls(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<TlsConfig> {
+    let mut table = table.table("tls", "[tls]", problems)?;
+    let certificate = table.required("certificate", text(absolute_path), problems);
+    let key = table.required("key", text(absolute_path), problems);
+    let ca = table.required("ca", text(absolute_path), problems);
+    table.finish(problems);
     Some(TlsConfig { certificate: certificate?.value, key: key?.value, ca: ca?.value })
 }
 
-fn scripts(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<ScriptsConfig> {
-    let mut table = table.table("scripts", "[scripts]", findings)?;
-    let user = table.required("user", script_user, findings);
-    let directory = table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), findings);
-    table.finish(findings);
+fn scripts(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<ScriptsConfig> {
+    let mut table = table.table("scripts", "[scripts]", problems)?;
+    let user = table.required("user", script_user, problems);
+    let directory = table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), problems);
+    table.finish(problems);
     Some(ScriptsConfig { user: user?.value, directory: directory? })
 }
 
@@ -267,16 +267,16 @@ fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
     })(value)
 }
 
-fn api_listen(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<SocketAddr> {
-    let mut table = table.table("api", "[api]", findings)?;
-    let listen = table.required("listen", text(value::socket_address), findings);
-    table.finish(findings);
+fn api_listen(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<SocketAddr> {
+    let mut table = table.table("api", "[api]", problems)?;
+    let listen = table.required("listen", text(value::socket_address), problems);
+    table.finish(problems);
     listen.map(inner)
 }
 
-fn interfaces(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> BTreeMap<String, String> {
-    let table = table.table("interfaces", "[interfaces]", findings);
-    table.map(|table| table.each(value::interface, text(value::interface), findings)).unwrap_or_default()
+fn interfaces(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> BTreeMap<String, String> {
+    let table = table.table("interfaces", "[interfaces]", problems);
+    table.map(|table| table.each(value::interface, text(value::interface), problems)).unwrap_or_default()
 }
 
 fn absolute_path(text: &str) -> Result<PathBuf, String> {

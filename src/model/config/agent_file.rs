@@ -44,10 +44,10 @@ pub enum FileOrigin {
 
 impl AgentFile {
     pub fn text(&self) -> String {
-        let address = short(self.address);
+        let address = short_address(self.address);
         let (port, guard) = (self.address.port(), self.address.port().saturating_add(1));
         let roles: Vec<String> = self.roles.iter().map(|role| quoted(&role.to_string())).collect();
-        let seeds: Vec<String> = self.seeds.iter().map(|seed| quoted(&short(*seed))).collect();
+        let seeds: Vec<String> = self.seeds.iter().map(|seed| quoted(&short_address(*seed))).collect();
         let seeds = Some(format!("[{}]", seeds.join(", "))).filter(|_| !self.seeds.is_empty());
         let node = self.node.as_ref().map(|node| quoted(node.as_str()));
         let zone = self.zone.as_ref().map(|zone| quoted(zone.as_str()));
@@ -77,7 +77,7 @@ impl AgentFile {
     }
 
     /// True if `config` already has all these settings. It may also set keys that are unset here.
-    pub fn is_said_by(&self, config: &AgentConfig) -> bool {
+    pub fn is_satisfied_by(&self, config: &AgentConfig) -> bool {
         self.roles == config.roles
             && self.address == config.address
             && self.node.as_ref().is_none_or(|node| *node == config.node)
@@ -89,10 +89,10 @@ impl AgentFile {
 }
 
 impl FileOrigin {
-    pub fn of(text: &str) -> Self {
+    pub fn detect(text: &str) -> Self {
         match keys(text) {
             Some(keys) if keys.is_empty() => FileOrigin::SetsNothing,
-            Some(_) if has_its_checksum(text) => FileOrigin::Configure,
+            Some(_) if checksum_matches(text) => FileOrigin::Configure,
             Some(_) | None => FileOrigin::Edited,
         }
     }
@@ -104,7 +104,7 @@ pub fn keys(text: &str) -> Option<BTreeSet<String>> {
     Parser::new(text).parse(&whole, |document, _| document.iter().map(|(key, _)| key.get_ref().to_string()).collect())
 }
 
-fn has_its_checksum(text: &str) -> bool {
+fn checksum_matches(text: &str) -> bool {
     let Some(at) = text.rfind(CHECKSUM).filter(|at| text[..*at].ends_with('\n')) else { return false };
     let (before, line) = text.split_at(at);
     let line = &line[CHECKSUM.len()..];
@@ -131,7 +131,7 @@ fn key_or(comment: &str, name: &str, value: Option<String>, example: &str) -> St
 }
 
 /// Formats an address, omitting the default port.
-pub fn short(address: SocketAddr) -> String {
+pub fn short_address(address: SocketAddr) -> String {
     if address.port() == DEFAULT_PORT { address.ip().to_string() } else { address.to_string() }
 }
 

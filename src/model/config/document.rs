@@ -26,23 +26,23 @@ const VALUE_BYTES: usize = 96;
 
 /// A value with its byte offset in the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct At<T> {
+pub(super) struct Located<T> {
     pub(super) value: T,
     pub(super) at: usize,
 }
 
-impl<T> At<Vec<T>> {
+impl<T> Located<Vec<T>> {
     /// Splits a list into values that share its position.
-    pub(super) fn each(self) -> impl Iterator<Item = At<T>> {
+    pub(super) fn each(self) -> impl Iterator<Item = Located<T>> {
         let at = self.at;
-        self.value.into_iter().map(move |value| At { value, at })
+        self.value.into_iter().map(move |value| Located { value, at })
     }
 }
 
 /// The valid items of a list, with their positions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct List<T> {
-    pub(super) items: Vec<At<T>>,
+    pub(super) items: Vec<Located<T>>,
     pub(super) at: usize,
     /// The list was written empty, as opposed to having only invalid items.
     pub(super) is_empty: bool,
@@ -57,7 +57,7 @@ struct Node<'t> {
 }
 
 impl<'t> Node<'t> {
-    fn of(value: &'t Spanned<DeValue<'t>>, part: &'t Part) -> Self {
+    fn new(value: &'t Spanned<DeValue<'t>>, part: &'t Part) -> Self {
         Self { value: value.get_ref(), at: part.in_file(value.span().start), part }
     }
 }
@@ -68,14 +68,14 @@ struct Entries<'t>(&'t DeTable<'t>, &'t Part);
 
 impl<'t> Entries<'t> {
     fn get(self, key: &str) -> Option<Node<'t>> {
-        self.0.get(key).map(|value| Node::of(value, self.1))
+        self.0.get(key).map(|value| Node::new(value, self.1))
     }
 
-    fn iter(self) -> impl Iterator<Item = (At<&'t str>, Node<'t>)> {
+    fn iter(self) -> impl Iterator<Item = (Located<&'t str>, Node<'t>)> {
         let Self(table, part) = self;
         table
             .iter()
-            .map(|(key, value)| (At { value: &**key.get_ref(), at: part.in_file(key.span().start) }, Node::of(value, part)))
+            .map(|(key, value)| (Located { value: &**key.get_ref(), at: part.in_file(key.span().start) }, Node::new(value, part)))
     }
 }
 
@@ -85,7 +85,7 @@ impl<'t> Entries<'t> {
 pub(super) struct Table<'t> {
     entries: Entries<'t>,
     /// Supplies the keys that this table lacks.
-    usual: Option<Entries<'t>>,
+    inherited: Option<Entries<'t>>,
     /// The table's offset, where missing keys are reported.
     pub(super) at: usize,
     /// The table's name in messages, such as `[[service]]`.
@@ -95,17 +95,17 @@ pub(super) struct Table<'t> {
 
 impl<'t> Table<'t> {
     pub(super) fn root(document: &'t DeTable<'t>, part: &'t Part, title: &'static str) -> Self {
-        Self { entries: Entries(document, part), usual: None, at: 0, title, known: Vec::new() }
+        Self { entries: Entries(document, part), inherited: None, at: 0, title, known: Vec::new() }
     }
 
     /// Makes this table inherit missing keys from `inherited`.
-    pub(super) fn with_usual(self, usual: &Self) -> Self {
-        Self { usual: Some(usual.entries), ..self }
+    pub(super) fn inheriting(self, inherited: &Self) -> Self {
+        Self { inherited: Some(inherited.entries), ..self }
     }
 
     fn value(&mut self, key: &'static str) -> Option<Node<'t>> {
         self.known.push(key);
-        self.entries.get(key).or_else(|| self.usual?.get(key))
+        self.entries.get(key).or_else(|| self.inherited?.get(key))
     }
 
     /// The value of `key`, if it is present and valid.
@@ -113,9 +113,9 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
-        findings: &mut ProblemCollector<'_>,
-    ) -> Option<At<T>> {
-        self.value(key).and_then(|value| decode_at(key, value, &decode, findings))
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<Located<T>> {
+        self.value(key).and_then(|value| decode_at(key, value, &decode, problems))
     }
 
     /// Like [`Table::optional`], but reports a missing key.
@@ -123,10 +123,10 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
-        findings: &mut ProblemCollector<'_>,
-    ) -> Option<At<T>> {
-        self.require(key, findings);
-        self.optional(key, decode, findings)
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<Located<T>> {
+        self.require(key, problems);
+        self.optional(key, decode, problems)
     }
 
     /// The value of `key`, or `default` if it is absent; `None` if it is invalid.
@@ -135,10 +135,10 @@ impl<'t> Table<'t> {
         key: &'static str,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
         default: T,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Option<T> {
         if self.has(key) {
-            return self.optional(key, decode, findings).map(|found| found.value);
+            return self.optional(key, decode, problems).map(|found| found.value);
         }
         self.known.push(key);
         Some(default)
@@ -149,7 +149,7 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Option<List<T>> {
         let node @ Node { value, at, part } = self.value(key)?;
         let fault = match value {
@@ -157,15 +157,15 @@ impl<'t> Table<'t> {
                 format!("the list has {} entries: {MAX_ITEMS} at most", items.len())
             }
             DeValue::Array(items) => {
-                let read = items.iter().filter_map(|item| decode_at(key, Node::of(item, part), &decode, findings)).collect();
+                let read = items.iter().filter_map(|item| decode_at(key, Node::new(item, part), &decode, problems)).collect();
                 return Some(List { items: read, at, is_empty: items.is_empty() });
             }
-            DeValue::String(text) if holds_several(text, &decode) => {
+            DeValue::String(text) if looks_like_several(text, &decode) => {
                 "write a list with each value quoted separately, like [\"a\", \"b\"]".to_owned()
             }
-            _ => return Some(List { items: vec![decode_at(key, node, &decode, findings)?], at, is_empty: false }),
+            _ => return Some(List { items: vec![decode_at(key, node, &decode, problems)?], at, is_empty: false }),
         };
-        findings.add(at, format!("`{key}`: {fault}"));
+        problems.add(at, format!("`{key}`: {fault}"));
         None
     }
 
@@ -174,10 +174,10 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Option<List<T>> {
-        self.require(key, findings);
-        self.list(key, decode, findings)
+        self.require(key, problems);
+        self.list(key, decode, problems)
     }
 
     /// The subtable `key`, if present.
@@ -185,14 +185,14 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         title: &'static str,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Option<Table<'t>> {
         let value = self.value(key)?;
         if is_tables(value.value) {
-            findings.add(value.at, format!("write {title} with single brackets: there can be only one"));
+            problems.add(value.at, format!("write {title} with single brackets: there can be only one"));
             return None;
         }
-        as_table(value, title, findings)
+        as_table(value, title, problems)
     }
 
     /// Accepts either one table `[… key]` or an array `[[… key]]`.
@@ -200,11 +200,11 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         title: &'static str,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Vec<Table<'t>> {
         match self.entries.get(key) {
-            Some(node) if is_tables(node.value) => self.tables(key, title, findings),
-            _ => self.table(key, title, findings).into_iter().collect(),
+            Some(node) if is_tables(node.value) => self.tables(key, title, problems),
+            _ => self.table(key, title, problems).into_iter().collect(),
         }
     }
 
@@ -213,11 +213,11 @@ impl<'t> Table<'t> {
         self,
         read_key: impl Fn(&str) -> Decoded<K>,
         decode: impl Fn(&DeValue<'_>) -> Decoded<T>,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> BTreeMap<K, T> {
-        let entries = self.user_entries(read_key, findings).into_iter();
+        let entries = self.user_entries(read_key, problems).into_iter();
         let decoded =
-            entries.map(|(named, key, value)| named.zip(decode_at(key, value, &decode, findings).map(|found| found.value)));
+            entries.map(|(named, key, value)| named.zip(decode_at(key, value, &decode, problems).map(|found| found.value)));
         decoded.flatten().collect()
     }
 
@@ -226,10 +226,10 @@ impl<'t> Table<'t> {
         self,
         read_key: impl Fn(&str) -> Decoded<K>,
         title: &'static str,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Vec<(K, Table<'t>)> {
-        let entries = self.user_entries(read_key, findings).into_iter();
-        entries.filter_map(|(named, _, value)| named.zip(as_table(value, title, findings))).collect()
+        let entries = self.user_entries(read_key, problems).into_iter();
+        entries.filter_map(|(named, _, value)| named.zip(as_table(value, title, problems))).collect()
     }
 
     /// The array of tables `[[… key]]`; empty if absent.
@@ -237,34 +237,34 @@ impl<'t> Table<'t> {
         &mut self,
         key: &'static str,
         title: &'static str,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Vec<Table<'t>> {
         let Some(Node { value, at, part }) = self.value(key) else { return Vec::new() };
         match value {
             DeValue::Array(items) => {
-                return items.iter().filter_map(|item| as_table(Node::of(item, part), title, findings)).collect();
+                return items.iter().filter_map(|item| as_table(Node::new(item, part), title, problems)).collect();
             }
-            DeValue::Table(entries) => single_brackets(key, title, at, Entries(entries, part), findings),
-            other => findings.add(at, expected(&format!("tables headed {title}"), other)),
+            DeValue::Table(entries) => single_brackets(key, title, at, Entries(entries, part), problems),
+            other => problems.add(at, expected(&format!("tables headed {title}"), other)),
         }
         Vec::new()
     }
 
     /// Rejects an inline list `key` that the file continues with `[[…]]` headers in `more`.
-    pub(super) fn refuse_both_forms(&self, key: &str, more: Option<&Part>, findings: &mut ProblemCollector<'_>) {
+    pub(super) fn refuse_both_forms(&self, key: &str, more: Option<&Part>, problems: &mut ProblemCollector<'_>) {
         if let (Some(Node { value: DeValue::Array(_), at, .. }), Some(more)) = (self.entries.get(key), more) {
-            let line = findings.line_of(at);
-            findings.add(more.in_file(0), format!("`{key}` is already an inline list (line {line}): write all entries in one form"));
+            let line = problems.line_of(at);
+            problems.add(more.in_file(0), format!("`{key}` is already an inline list (line {line}): write all entries in one form"));
         }
     }
 
     /// True if `key` is present, even if it is invalid.
     pub(super) fn has(&self, key: &str) -> bool {
-        self.has_itself(key) || self.usual.is_some_and(|usual| usual.0.contains_key(key))
+        self.has_own(key) || self.inherited.is_some_and(|inherited| inherited.0.contains_key(key))
     }
 
     /// Like [`Table::has`], but ignores inherited keys.
-    pub(super) fn has_itself(&self, key: &str) -> bool {
+    pub(super) fn has_own(&self, key: &str) -> bool {
         self.entries.0.contains_key(key)
     }
 
@@ -276,23 +276,23 @@ impl<'t> Table<'t> {
     }
 
     /// Reports every unread key as unknown.
-    pub(super) fn finish(self, findings: &mut ProblemCollector<'_>) {
-        self.finish_knowing(&[], findings);
+    pub(super) fn finish(self, problems: &mut ProblemCollector<'_>) {
+        self.finish_with_hints(&[], problems);
     }
 
     /// Like [`Table::finish`], with `hints` for tables that belong elsewhere.
-    pub(super) fn finish_knowing(self, homes: &[(&str, &str)], findings: &mut ProblemCollector<'_>) {
-        for (At { value: name, at }, node) in self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value)) {
-            if findings.has_stopped() {
+    pub(super) fn finish_with_hints(self, hints: &[(&str, &str)], problems: &mut ProblemCollector<'_>) {
+        for (Located { value: name, at }, node) in self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value)) {
+            if problems.has_stopped() {
                 return;
             }
-            let homes = if node.value.is_table() || is_tables(node.value) { homes } else { &[] };
-            let home = |name: &str| homes.iter().find(|(key, _)| *key == name).map(|(_, hint)| (*hint).to_owned());
+            let hints = if node.value.is_table() || is_tables(node.value) { hints } else { &[] };
+            let hint_for = |name: &str| hints.iter().find(|(key, _)| *key == name).map(|(_, hint)| (*hint).to_owned());
             let near = || closest(name, self.known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
-            let near_home = || closest(name, homes.iter().map(|(key, _)| *key)).and_then(home);
+            let near_hint = || closest(name, hints.iter().map(|(key, _)| *key)).and_then(hint_for);
             let all = || format!("expected one of {}", self.known.join(", "));
-            let hint = home(name).or_else(|| keepalived::keyword_hint(name)).or_else(near).or_else(near_home).unwrap_or_else(all);
-            findings.add(at, format!("{} has no key `{}`: {hint}", self.title, clip(name)));
+            let hint = hint_for(name).or_else(|| keepalived::keyword_hint(name)).or_else(near).or_else(near_hint).unwrap_or_else(all);
+            problems.add(at, format!("{} has no key `{}`: {hint}", self.title, clip(name)));
         }
     }
 
@@ -300,25 +300,25 @@ impl<'t> Table<'t> {
     fn user_entries<K: Ord + Clone>(
         &self,
         read: impl Fn(&str) -> Decoded<K>,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) -> Vec<(Option<K>, &'t str, Node<'t>)> {
         let (mut entries, mut spellings) = (Vec::new(), BTreeMap::new());
         for (key, value) in self.entries.iter() {
-            findings.spend(key.at, VALUE_BYTES + key.value.len());
+            problems.spend(key.at, VALUE_BYTES + key.value.len());
             let named = read(key.value).map_err(|why| with_suspect(why, key.value)).and_then(|named| {
                 match spellings.insert(named.clone(), key.value) {
                     Some(first) => Err(format!("`{}` and `{first}` are the same key: remove one", key.value)),
                     None => Ok(named),
                 }
             });
-            entries.push((named.map_err(|why| findings.add(key.at, format!("{}: {why}", self.title))).ok(), key.value, value));
+            entries.push((named.map_err(|why| problems.add(key.at, format!("{}: {why}", self.title))).ok(), key.value, value));
         }
         entries
     }
 
-    fn require(&self, key: &'static str, findings: &mut ProblemCollector<'_>) {
+    fn require(&self, key: &'static str, problems: &mut ProblemCollector<'_>) {
         if !self.has(key) {
-            findings.add(self.at, format!("{} needs `{key}`", self.title));
+            problems.add(self.at, format!("{} needs `{key}`", self.title));
         }
     }
 }
@@ -327,24 +327,24 @@ fn decode_at<T>(
     key: &str,
     Node { value, at, .. }: Node<'_>,
     decode: &impl Fn(&DeValue<'_>) -> Decoded<T>,
-    findings: &mut ProblemCollector<'_>,
-) -> Option<At<T>> {
-    findings.spend(at, VALUE_BYTES + value.as_str().map_or(0, str::len));
-    if findings.has_stopped() {
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Located<T>> {
+    problems.spend(at, VALUE_BYTES + value.as_str().map_or(0, str::len));
+    if problems.has_stopped() {
         return None;
     }
     match decode(value) {
-        Ok(value) => Some(At { value, at }),
+        Ok(value) => Some(Located { value, at }),
         Err(why) => {
             let hint = keepalived::number_hint(key).filter(|_| value.is_integer());
-            findings.add(at, format!("`{}`: {}", clip(key), hint.unwrap_or(&why)));
+            problems.add(at, format!("`{}`: {}", clip(key), hint.unwrap_or(&why)));
             None
         }
     }
 }
 
 /// True if a string given for a list looks like several items, as `"-p 80"` does for `args`.
-fn holds_several<T>(text: &str, decode: &impl Fn(&DeValue<'_>) -> Decoded<T>) -> bool {
+fn looks_like_several<T>(text: &str, decode: &impl Fn(&DeValue<'_>) -> Decoded<T>) -> bool {
     let words = text.split([' ', ',']).filter(|word| !word.is_empty()).take(MAX_ITEMS);
     words.clone().count() > 1 && words.into_iter().all(|word| decode(&DeValue::String(word.into())).is_ok())
 }
@@ -352,14 +352,14 @@ fn holds_several<T>(text: &str, decode: &impl Fn(&DeValue<'_>) -> Decoded<T>) ->
 fn as_table<'t>(
     Node { value, at, part }: Node<'t>,
     title: &'static str,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> Option<Table<'t>> {
-    findings.spend(at, TABLE_BYTES);
+    problems.spend(at, TABLE_BYTES);
     match value {
-        _ if findings.has_stopped() => None,
+        _ if problems.has_stopped() => None,
         DeValue::Table(entries) => Some(Table { at, ..Table::root(entries, part, title) }),
         other => {
-            findings.add(at, expected(&format!("a table headed {title}"), other));
+            problems.add(at, expected(&format!("a table headed {title}"), other));
             None
         }
     }
@@ -371,19 +371,19 @@ fn is_tables(value: &DeValue<'_>) -> bool {
 }
 
 /// Reports `[key]` where `[[key]]` is meant, or `[key.…]` tables that come before any.
-fn single_brackets(key: &str, title: &str, at: usize, entries: Entries<'_>, findings: &mut ProblemCollector<'_>) {
+fn single_brackets(key: &str, title: &str, at: usize, entries: Entries<'_>, problems: &mut ProblemCollector<'_>) {
     if entries.0.is_empty() || !entries.iter().all(|(_, node)| node.value.is_table() || is_tables(node.value)) {
-        return findings.add(at, format!("write {title} with double brackets: there may be several"));
+        return problems.add(at, format!("write {title} with double brackets: there may be several"));
     }
     for (inner, node) in entries.iter() {
         let path = format!("[{key}.{}]", clip(inner.value));
         let heading = if node.value.is_table() { path } else { format!("[{path}]") };
-        findings.add(node.at, format!("{heading} comes before any {title}: put it below its {title}"));
+        problems.add(node.at, format!("{heading} comes before any {title}: put it below its {title}"));
     }
 }
 
 /// Converts an optional, possibly invalid value: `None` if it is present but invalid.
-pub(super) fn whole<T>(part: Option<Option<T>>) -> Option<Option<T>> {
+pub(super) fn valid_or_absent<T>(part: Option<Option<T>>) -> Option<Option<T>> {
     match part {
         None => Some(None),
         Some(read) => read.map(Some),

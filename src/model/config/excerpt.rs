@@ -26,7 +26,7 @@ pub(super) fn excerpt(text: &str, at: usize) -> String {
     let show = |from: usize, to: usize| {
         let shown = text[from..to].char_indices().map(|(offset, c)| match c {
             '\t' => ' ',
-            _ if from + offset < hidden_from || " \"'[]{},=".contains(c) || Suspect::of(c).is_some() => c,
+            _ if from + offset < hidden_from || " \"'[]{},=".contains(c) || Suspect::classify(c).is_some() => c,
             _ => '*',
         });
         visible(&shown.collect::<String>()).into_owned()

@@ -34,8 +34,8 @@ const KEYWORDS: [(&[&str], &str, &str); 29] = [
 ];
 
 pub(super) fn keyword_hint(word: &str) -> Option<String> {
-    let is_it = |keywords: &[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word));
-    let (_, key, table) = KEYWORDS.iter().find(|(keywords, ..)| is_it(keywords))?;
+    let matches_word = |keywords: &[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word));
+    let (_, key, table) = KEYWORDS.iter().find(|(keywords, ..)| matches_word(keywords))?;
     Some(format!("that is a keepalived or ldirectord keyword: did you mean `{key}` in {table}?"))
 }
 

@@ -1,6 +1,6 @@
 //! Warns about checks that make MySQL block the checker.
 
-use crate::state::LOOKED_AT;
+use crate::state::MAX_EXAMINED;
 use crate::{Check, CheckKind, RealServer, Service, check::{protocol::MYSQL_PORT, steps::{Step, Transport}}, state::{RuleSet, Warning}, verdict::check_address};
 
 /// One warning for each service that connects to MySQL's port without logging in.
@@ -13,7 +13,7 @@ pub fn bare_checks(rules: &RuleSet) -> impl Iterator<Item = Warning> {
     };
     let affected =
         rules.services.values().filter(move |service| service.servers.values().any(|server| is_affected(service, server)));
-    affected.map(|service| Warning::TcpCheckOfMysql { service: service.name.clone() }).take(LOOKED_AT)
+    affected.map(|service| Warning::TcpCheckOfMysql { service: service.name.clone() }).take(MAX_EXAMINED)
 }
 
 fn sends_nothing(kind: &CheckKind) -> bool {

@@ -26,16 +26,16 @@ pub struct Problems {
 }
 
 /// Maximum problems shown. Beyond that, most share one cause.
-const SHOWN: usize = 100;
+const MAX_SHOWN: usize = 100;
 /// Reading stops at this many problems.
 const MAX_PROBLEMS: usize = 1000;
 
 impl Problems {
     /// A single problem at the byte `at` of `text`.
     pub(super) fn one(file: &str, text: &str, at: usize, message: impl Into<String>) -> Self {
-        let mut findings = ProblemCollector::new(file, text);
-        findings.add(at, message);
-        findings.into_problems()
+        let mut collector = ProblemCollector::new(file, text);
+        collector.add(at, message);
+        collector.into_problems()
     }
 
     /// The summary line printed before the problems.
@@ -50,9 +50,9 @@ impl Problems {
     /// One `file:line:column: message` line per problem, and a count of any that were omitted.
     pub fn lines(&self) -> Vec<String> {
         let place = |p: &Problem| format!("{}:{}:{}: {}", self.file, p.line, p.column, p.message);
-        let mut lines: Vec<String> = self.list.iter().take(SHOWN).map(place).collect();
-        if self.list.len() > SHOWN {
-            lines.push(format!("{}: … and {} more problems", self.file, self.list.len() - SHOWN));
+        let mut lines: Vec<String> = self.list.iter().take(MAX_SHOWN).map(place).collect();
+        if self.list.len() > MAX_SHOWN {
+            lines.push(format!("{}: … and {} more problems", self.file, self.list.len() - MAX_SHOWN));
         }
         lines
     }
@@ -138,7 +138,7 @@ impl<'s> ProblemCollector<'s> {
     }
 
     /// The 1-based line and column of byte offset `at`.
-    pub(super) fn place(&self, at: usize) -> (usize, usize) {
+    pub(super) fn position(&self, at: usize) -> (usize, usize) {
         let before = &self.text[..self.text.floor_char_boundary(at)];
         let start = before.rfind('\n').map_or(0, |end| end + 1);
         (self.line_of(at), before[start..].chars().count() + 1)
@@ -156,8 +156,8 @@ impl<'s> ProblemCollector<'s> {
         self.found.sort();
         self.found.dedup();
         let problem = |(number, (at, message)): (usize, &(usize, String))| {
-            let (line, column) = self.place(*at);
-            let excerpt = if number < SHOWN { excerpt(self.text, *at) } else { String::new() };
+            let (line, column) = self.position(*at);
+            let excerpt = if number < MAX_SHOWN { excerpt(self.text, *at) } else { String::new() };
             Problem { line, column, message: visible(message).into_owned(), excerpt }
         };
         Problems { file: self.file.to_owned(), list: self.found.iter().enumerate().map(problem).collect() }

@@ -24,7 +24,7 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     if let Some((address, _)) = text.split_once('%')
         && address.trim_start_matches('[').parse::<Ipv6Addr>().is_ok()
     {
-        return Err(of_one_link(&clip(text)));
+        return Err(link_local_error(&clip(text)));
     }
     let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let address = match text.parse::<SocketAddr>() {
@@ -40,7 +40,7 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     }
     if let IpAddr::V6(six) = ip {
         if six.is_unicast_link_local() {
-            return Err(of_one_link(&ip.to_string()));
+            return Err(link_local_error(&ip.to_string()));
         }
         if let Some(four) = six.to_ipv4_mapped() {
             return Err(format!("{ip} is an IPv4-mapped address: write {four}"));
@@ -62,7 +62,7 @@ pub fn socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| format!("`{}` is not an address with a port: write one like 10.0.0.11:7443", clip(text)))
 }
 
-fn of_one_link(address: &str) -> String {
+fn link_local_error(address: &str) -> String {
     format!("{address} is link-local: use a global or unique local address (fd00::/8)")
 }
 
@@ -136,11 +136,11 @@ pub fn ip_address(text: &str) -> Result<IpAddr, String> {
 /// removing it could remove other addresses of that network (`promote_secondaries`).
 pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
     let ip = ip_address(text)?;
-    let is_odd = match ip {
+    let is_reserved = match ip {
         IpAddr::V4(ip) => ip.is_broadcast() || ip.octets()[0] == 0,
         IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),
     };
-    if is_odd || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
+    if is_reserved || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
         return Err(format!("{ip} is not a routable unicast address"));
     }
     Ok(ip)
@@ -176,14 +176,14 @@ pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
 }
 
 /// Charges an expanded range to the memory budget.
-pub(super) fn spend_range(at: usize, addresses: &[IpAddr], findings: &mut ProblemCollector<'_>) {
+pub(super) fn spend_range(at: usize, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) {
     const ADDRESS_BYTES: usize = 128;
-    findings.spend(at, addresses.len() * ADDRESS_BYTES);
+    problems.spend(at, addresses.len() * ADDRESS_BYTES);
 }
 
 /// Parses an address or range with an optional interface, in `ip address` syntax: `10.1.0.1 dev
 /// eth1`.
-pub(super) fn placed_addresses(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
+pub(super) fn addresses_with_interface(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
     match text.split_once(" dev ") {
         Some((addresses, on)) => Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?))),
         None => Ok((host_addresses(text)?, None)),

@@ -11,7 +11,7 @@ thread_local! {
     static SEEN: RefCell<Option<Layout>> = const { RefCell::new(None) };
 }
 
-pub(super) fn note(container: Container, names: &'static [&'static str]) {
+pub(super) fn record_layout(container: Container, names: &'static [&'static str]) {
     SEEN.with_borrow_mut(|seen| {
         let Some(seen) = seen else { return };
         let name = container.variant.map_or(container.name.to_owned(), |variant| format!("{}::{variant}", container.name));

@@ -60,12 +60,12 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Reader<'_, D> {
     }
 
     fn deserialize_struct<V: Visitor<'de>>(self, name: &'static str, names: Names, visitor: V) -> Result<V::Value, D::Error> {
-        let fields = Fields::new(visitor, Container::of(name), names, self.1);
-        self.0.deserialize_tuple(fields.most_elements(), fields)
+        let fields = Fields::new(visitor, Container::named(name), names, self.1);
+        self.0.deserialize_tuple(fields.max_elements(), fields)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, names: Names, visitor: V) -> Result<V::Value, D::Error> {
-        self.1.note(Container::of(name), names);
+        self.1.record_layout(Container::named(name), names);
         self.0.deserialize_enum(name, names, Variants { inner: visitor, name, names, schema: self.1 })
     }
 }
@@ -141,12 +141,12 @@ struct Fields<'a, T> {
 
 impl<'a, T> Fields<'a, T> {
     fn new(inner: T, container: Container, names: Names, schema: &'a Schema) -> Self {
-        schema.note(container, names);
+        schema.record_layout(container, names);
         Self { inner, container, names, schema }
     }
 
     /// An added field takes two elements: a presence flag and the value.
-    fn most_elements(&self) -> usize {
+    fn max_elements(&self) -> usize {
         2 * self.names.len()
     }
 }
@@ -208,7 +208,7 @@ impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for Variants<'a, A> {
         let (index, inner): (u32, _) = inner.variant()?;
         let variant = usize::try_from(index).ok().and_then(|index| names.get(index)).copied();
         if let Some(variant) = variant {
-            schema.allow(Container::of(name), variant).map_err(A::Error::custom)?;
+            schema.allow(Container::named(name), variant).map_err(A::Error::custom)?;
         }
         let value = seed.deserialize(IntoDeserializer::<A::Error>::into_deserializer(index))?;
         Ok((value, Content { inner, container: Container { name, variant }, schema }))
@@ -239,6 +239,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Content<'_, A> {
 
     fn struct_variant<V: Visitor<'de>>(self, names: Names, visitor: V) -> Result<V::Value, A::Error> {
         let fields = Fields::new(visitor, self.container, names, self.schema);
-        self.inner.tuple_variant(fields.most_elements(), fields)
+        self.inner.tuple_variant(fields.max_elements(), fields)
     }
 }

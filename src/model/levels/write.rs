@@ -28,7 +28,7 @@ macro_rules! forward_primitives {
 
 impl<S: Serializer> Writer<'_, S> {
     fn allow_variant(&self, name: &'static str, variant: &str) -> Result<(), S::Error> {
-        self.1.allow(Container::of(name), variant).map(drop).map_err(S::Error::custom)
+        self.1.allow(Container::named(name), variant).map(drop).map_err(S::Error::custom)
     }
 }
 
@@ -88,7 +88,7 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
     }
 
     fn serialize_struct(self, name: &'static str, len: usize) -> Result<Self::SerializeStruct, S::Error> {
-        Ok(Fields { inner: self.0.serialize_struct(name, len)?, container: Container::of(name), schema: self.1 })
+        Ok(Fields { inner: self.0.serialize_struct(name, len)?, container: Container::named(name), schema: self.1 })
     }
 
     fn serialize_unit_variant(self, name: &'static str, index: u32, variant: &'static str) -> Result<S::Ok, S::Error> {

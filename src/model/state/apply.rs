@@ -1,7 +1,7 @@
 //! Applies commands to the replicated state, with the same result on every node.
 
 use super::{
-    change::{Command, Joining},
+    command::{Command, Joining},
     edit::RulesEdit,
     security::{Founding, Security, SecurityRefusal},
     state::{ClusterState, RuleSet, Target, Verdict, VerdictReason},
@@ -110,7 +110,7 @@ impl ClusterState {
     /// # Errors
     /// On a [`CommandRefusal`] the state is unchanged.
     pub fn apply_at(&mut self, change: &Command, unix_s: u64) -> Result<Option<NodeId>, CommandRefusal> {
-        let about = match change {
+        let node_id = match change {
             Command::Init { cluster_id, timing, founding } => self.init(cluster_id, *timing, founding)?,
             // Applying it as an edit keeps unchanged services shared, so later stages only see the
             // difference.
@@ -119,11 +119,11 @@ impl ClusterState {
             }
             Command::Edit { base_revision, edit } => self.edit(Some(*base_revision), edit, unix_s)?,
             Command::Verdicts(changes) => {
-                self.judge(changes.iter().map(|change| (&change.target, change.to, &change.why)));
+                self.record_verdicts(changes.iter().map(|change| (&change.target, change.to, &change.why)));
                 None
             }
             Command::NodeJoined(joining) => Some(self.join(joining)?),
-            Command::NodeRoles { name, roles } => Some(self.give_roles(name, roles)?),
+            Command::NodeRoles { name, roles } => Some(self.set_roles(name, roles)?),
             // An expired server is not barred: an autoscaler may use its name again.
             Command::NodeLeft(name) | Command::ServerExpired(name) => Some(self.leave(name)?),
             Command::RaiseLevel(level) => {
@@ -141,8 +141,8 @@ impl ClusterState {
             }
             Command::NodeMaintenance { name, on: false, force: _, at_unix_s } => Some(self.end_maintenance(name, *at_unix_s)?),
         };
-        self.count_pools(change);
-        Ok(about)
+        self.update_pool_quorums(change);
+        Ok(node_id)
     }
 
     fn join(&mut self, joining: &Joining) -> Result<NodeId, CommandRefusal> {
@@ -159,7 +159,7 @@ impl ClusterState {
             _ => self.new_id(),
         };
         if replaces {
-            self.security.keyring.somebody_left();
+            self.security.keyring.record_departure();
         }
         let record = NodeRecord { id, name: name.clone(), roles: roles.clone(), addr: *addr, zone: zone.clone(), key: *key };
         self.nodes.insert(name.clone(), record);
@@ -172,7 +172,7 @@ impl ClusterState {
     /// The reason why it may not.
     pub fn check_joining(&self, joining: &Joining) -> Result<(), CommandRefusal> {
         let Joining { name, roles, addr, key, token, .. } = joining;
-        if self.security.barred.has(name) {
+        if self.security.barred.contains(name) {
             return Err(CommandRefusal::Barred(name.clone()));
         }
         if let Some(owner) = self.nodes.values().find(|node| node.name != *name && is_same_machine(node.addr, *addr)) {
@@ -200,8 +200,8 @@ impl ClusterState {
         self.check_directors(name, Some(roles))
     }
 
-    fn give_roles(&mut self, name: &NodeName, roles: &Roles) -> Result<NodeId, CommandRefusal> {
-        if self.security.is_foreign() && self.nodes.contains_key(name) {
+    fn set_roles(&mut self, name: &NodeName, roles: &Roles) -> Result<NodeId, CommandRefusal> {
+        if self.security.uses_external_ca() && self.nodes.contains_key(name) {
             return Err(CommandRefusal::RolesFromCertificate(name.clone()));
         }
         self.check_directors(name, Some(roles))?;
@@ -217,12 +217,12 @@ impl ClusterState {
             self.end_maintenance(name, 0)?;
         }
         let node = self.nodes.remove(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
-        self.security.keyring.somebody_left();
+        self.security.keyring.record_departure();
         Ok(node.id)
     }
 
     fn remove(&mut self, name: &NodeName) -> Result<Option<NodeId>, CommandRefusal> {
-        if !self.security.is_foreign() {
+        if !self.security.uses_external_ca() {
             return self.leave(name).map(Some);
         }
         self.check_directors(name, None)?;
@@ -234,12 +234,12 @@ impl ClusterState {
     /// Checks that the other members keep a director, and one in service if this one is in service.
     /// The very last member may leave. `after` holds the future roles of `name`.
     fn check_directors(&self, name: &NodeName, after: Option<&Roles>) -> Result<(), CommandRefusal> {
-        let directs = |roles: &Roles| roles.has(Role::Director);
-        let is_one = self.nodes.get(name).is_some_and(|node| directs(&node.roles));
+        let is_director = |roles: &Roles| roles.has(Role::Director);
+        let is_director_now = self.nodes.get(name).is_some_and(|node| is_director(&node.roles));
         let mut others = self.nodes.values().filter(|node| node.name != *name).peekable();
         let is_last = after.is_none() && others.peek().is_none();
         let replaces = |node: &NodeRecord| self.is_in_maintenance(name) || !self.is_in_maintenance(&node.name);
-        if !is_one || is_last || after.is_some_and(directs) || others.any(|node| directs(&node.roles) && replaces(node)) {
+        if !is_director_now || is_last || after.is_some_and(is_director) || others.any(|node| is_director(&node.roles) && replaces(node)) {
             return Ok(());
         }
         Err(CommandRefusal::OnlyDirector(name.clone()))
@@ -251,7 +251,7 @@ impl ClusterState {
         }
         self.cluster_id = cluster_id.to_owned();
         self.timing = timing;
-        self.security = Security::found(founding);
+        self.security = Security::bootstrap(founding);
         Ok(None)
     }
 
@@ -277,14 +277,14 @@ impl ClusterState {
         self.revision += 1;
         // A verdict applies to one address and port. Drop it if the server moved, or gained or lost
         // its check.
-        let judged = |rules: &RuleSet, target: &Target| {
+        let checked_endpoint = |rules: &RuleSet, target: &Target| {
             let service = rules.services.get(&target.service)?;
             service.servers.get(&target.server).filter(|server| service.is_checked(server)).map(|server| service.endpoint(server))
         };
         let is_stale = |target: &&Target| {
             edit.touches(&target.service) && {
-                let new = judged(&self.rules, target);
-                new.is_none() || new != judged(&before, target)
+                let new = checked_endpoint(&self.rules, target);
+                new.is_none() || new != checked_endpoint(&before, target)
             }
         };
         let stale: Vec<Target> = self.verdicts.keys().filter(is_stale).cloned().collect();
@@ -292,20 +292,20 @@ impl ClusterState {
             self.verdicts.remove(&target);
         }
         self.carry_overrides(&before, unix_s);
-        self.drain_their_servers();
+        self.sync_node_drains();
         Ok(None)
     }
 
     /// Deduplicates names and reasons after deserialising, so that a restored state uses as little
     /// memory as one built from the log.
     #[must_use]
-    pub fn restored(mut self) -> Self {
+    pub fn deduplicated(mut self) -> Self {
         let verdicts = std::mem::take(&mut self.verdicts);
-        self.judge(verdicts.iter().map(|(target, (verdict, why))| (target, *verdict, &**why)));
+        self.record_verdicts(verdicts.iter().map(|(target, (verdict, why))| (target, *verdict, &**why)));
         self
     }
 
-    fn judge<'a>(&mut self, changes: impl Iterator<Item = (&'a Target, Verdict, &'a VerdictReason)>) {
+    fn record_verdicts<'a>(&mut self, changes: impl Iterator<Item = (&'a Target, Verdict, &'a VerdictReason)>) {
         let (before, mut last) = (self.verdicts.len(), Shared::<VerdictReason>::default());
         for (target, to, why) in changes {
             let Some(service) = self.rules.services.get(&target.service) else { continue };

@@ -16,7 +16,7 @@ pub const MAX_BARRED: usize = 4096;
 pub struct Barred(BTreeSet<NodeName>);
 
 impl Barred {
-    pub fn has(&self, name: &NodeName) -> bool {
+    pub fn contains(&self, name: &NodeName) -> bool {
         self.0.contains(name)
     }
 
@@ -25,7 +25,7 @@ impl Barred {
     }
 
     pub(super) fn add(&mut self, name: &NodeName) -> Result<(), SecurityRefusal> {
-        if self.0.len() >= MAX_BARRED && !self.has(name) {
+        if self.0.len() >= MAX_BARRED && !self.contains(name) {
             return Err(SecurityRefusal::TooManyBarred(MAX_BARRED));
         }
         self.0.insert(name.clone());

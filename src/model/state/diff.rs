@@ -1,7 +1,7 @@
 //! The differences between two rule sets, for `lvs-agent plan`.
 
 use super::state::RuleSet;
-use crate::{DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer, ServerName, Service, ServiceName, Thresholds, VipGroup, check::in_one_line, vip::placed};
+use crate::{DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer, ServerName, Service, ServiceName, Thresholds, VipGroup, check::describe_checks, vip::describe_address};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
@@ -44,29 +44,29 @@ impl fmt::Display for Difference {
 ///
 /// Unchanged items are compared but never formatted, since there may be 250,000 servers.
 pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
-    let mut found = compared(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
-    found.extend(compared(
+    let mut differences = diff_maps(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
+    differences.extend(diff_maps(
         &old.services,
         &new.services,
         |name| format!("service {name}"),
         |service| service_line(service),
         |old, new| old.common_checks().ne(new.common_checks()),
     ));
-    let (were, are) = changed_servers(old, new);
-    found.extend(compared(
-        &were,
-        &are,
+    let (old_servers, new_servers) = changed_servers(old, new);
+    differences.extend(diff_maps(
+        &old_servers,
+        &new_servers,
         |(service, server)| format!("server {service}/{server}"),
         |server| server_line(server),
         |old, new| old.checks != new.checks,
     ));
-    found.extend(compared(&settings(old), &settings(new), Clone::clone, Clone::clone, |_, _| false));
-    found
+    differences.extend(diff_maps(&settings(old), &settings(new), Clone::clone, Clone::clone, |_, _| false));
+    differences
 }
 
 /// Lists removals, then additions and changes, each sorted by name. `checks_differ` detects changes
 /// that redaction hides from the lines.
-fn compared<K: Ord, V: PartialEq>(
+fn diff_maps<K: Ord, V: PartialEq>(
     old: &BTreeMap<K, V>,
     new: &BTreeMap<K, V>,
     named: impl Fn(&K) -> String,
@@ -116,7 +116,7 @@ fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {
 }
 
 fn vip_line(vip: &VipGroup) -> String {
-    let addresses: Vec<String> = vip.addresses.iter().map(|address| placed(address, &vip.elsewhere)).collect();
+    let addresses: Vec<String> = vip.addresses.iter().map(|address| describe_address(address, &vip.elsewhere)).collect();
     let without_quorum = match vip.on_quorum_loss {
         OnQuorumLoss::Fallback => "",
         OnQuorumLoss::Release => ", released on quorum loss",
@@ -137,7 +137,7 @@ fn service_line(service: &Service) -> String {
         line += &format!(" ({})", addresses.join(", "));
     }
     line += &format!(", {scheduler}");
-    for flag in scheduler_flags.texts(scheduler) {
+    for flag in scheduler_flags.to_names(scheduler) {
         line += &format!(" {flag}");
     }
     if *one_packet {
@@ -167,7 +167,7 @@ fn service_line(service: &Service) -> String {
     if let Some(server) = &when_down.sorry_server {
         line += &format!(", sorry server {}", server_line(server));
     }
-    match in_one_line(service.common_checks()) {
+    match describe_checks(service.common_checks()) {
         None => line + ", no check",
         Some(check) => format!("{line}, check {check}"),
     }
@@ -184,7 +184,7 @@ fn server_line(server: &RealServer) -> String {
     if server.agentless {
         line += ", agentless";
     }
-    match in_one_line(&server.checks) {
+    match describe_checks(&server.checks) {
         None => line,
         Some(check) => format!("{line}, check {check}"),
     }

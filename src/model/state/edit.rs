@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Maximum services named in an edit's summary.
-const SERVICES_NAMED: usize = 8;
+const MAX_SUMMARY_SERVICES: usize = 8;
 
 /// The changed parts of a rule set. Valid only against the rule set that it was computed from.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -46,8 +46,8 @@ impl RulesEdit {
         let gone = old.services.keys().filter(|name| !new.services.contains_key(*name));
         let gone = gone.map(|name| (name.clone(), ServiceEdit::Removed));
         let others = new.services.iter().filter_map(|(name, service)| match old.services.get(name) {
-            Some(former) if former == service => None,
-            former => Some((name.clone(), ServiceEdit::between(former, service))),
+            Some(previous) if previous == service => None,
+            previous => Some((name.clone(), ServiceEdit::between(previous, service))),
         });
         Self {
             vips: (old.vips != new.vips).then(|| new.vips.clone()),
@@ -83,7 +83,7 @@ impl RulesEdit {
     }
 
     /// True if applying the edit to `rules` would change nothing.
-    pub fn is_made_in(&self, rules: &RuleSet) -> bool {
+    pub fn is_applied_in(&self, rules: &RuleSet) -> bool {
         let mut after = rules.clone();
         self.apply_to(&mut after);
         after == *rules
@@ -91,7 +91,7 @@ impl RulesEdit {
 
     /// A one-line summary such as `services http, mail and 3 more; VIP groups`.
     pub(super) fn summary(&self) -> String {
-        let names: Vec<&str> = self.services.keys().take(SERVICES_NAMED).map(ServiceName::as_str).collect();
+        let names: Vec<&str> = self.services.keys().take(MAX_SUMMARY_SERVICES).map(ServiceName::as_str).collect();
         let more = self.services.len() - names.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let services = (!names.is_empty()).then(|| format!("services {}{more}", names.join(", ")));
@@ -108,13 +108,13 @@ impl RulesEdit {
 }
 
 impl ServiceEdit {
-    fn between(former: Option<&Shared<Service>>, service: &Shared<Service>) -> Self {
-        let Some(former) = former.filter(|former| differ_in_servers_only(former, service)) else {
+    fn between(previous: Option<&Shared<Service>>, service: &Shared<Service>) -> Self {
+        let Some(previous) = previous.filter(|previous| differ_in_servers_only(previous, service)) else {
             return Self::Whole(service.clone());
         };
-        let is_new = |(name, server): &(&ServerName, &RealServer)| former.servers.get(*name) != Some(*server);
+        let is_new = |(name, server): &(&ServerName, &RealServer)| previous.servers.get(*name) != Some(*server);
         let put = service.servers.iter().filter(is_new).map(|(name, server)| (name.clone(), server.clone()));
-        let removed = former.servers.keys().filter(|name| !service.servers.contains_key(*name));
+        let removed = previous.servers.keys().filter(|name| !service.servers.contains_key(*name));
         Self::Servers { put: put.collect(), removed: removed.cloned().collect() }
     }
 }
@@ -153,20 +153,20 @@ fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::strategies::some_rules;
+    use crate::state::strategies::arb_rules;
     use crate::{Weight, state::fixture::{name, server_of, web}};
     use proptest::prelude::*;
 
     proptest! {
         #[test]
-        fn edit_transforms_old_into_new(old in some_rules(), new in some_rules()) {
+        fn edit_transforms_old_into_new(old in arb_rules(), new in arb_rules()) {
             let edit = RulesEdit::between(&old, &new);
             prop_assert_eq!(edit.is_empty(), old == new);
-            prop_assert_eq!(edit.is_made_in(&old), old == new);
+            prop_assert_eq!(edit.is_applied_in(&old), old == new);
             let mut rules = old;
             edit.apply_to(&mut rules);
             prop_assert_eq!(&rules, &new);
-            prop_assert!(edit.is_made_in(&rules));
+            prop_assert!(edit.is_applied_in(&rules));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Test builders and proptest strategies for members and rule sets.
 
 use super::{
-    change::{Command, Joining, VerdictChange},
+    command::{Command, Joining, VerdictChange},
     security::{Authorities, Founding},
     state::{ClusterState, RuleSet, Target, Verdict},
 };
@@ -77,7 +77,7 @@ pub fn server(n: u8) -> RealServer {
 }
 
 pub fn check(kind: CheckKind) -> Check {
-    Check::of(kind)
+    Check::new(kind)
 }
 
 pub fn http(path: &str) -> CheckKind {
@@ -139,7 +139,7 @@ pub fn cluster() -> ClusterState {
 }
 
 /// Like [`cluster`], with an external CA.
-pub fn foreign_cluster() -> ClusterState {
+pub fn external_ca_cluster() -> ClusterState {
     let mut state = cluster();
     state.security.authorities = Authorities::default();
     state

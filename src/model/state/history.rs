@@ -1,7 +1,7 @@
 //! Derives events from applied commands. Every node derives the same events.
 
 use super::{
-    change::{Command, Joining, VerdictChange},
+    command::{Command, Joining, VerdictChange},
     edit::RulesEdit,
     state::{ClusterState, Target, Verdict},
 };
@@ -15,9 +15,9 @@ use std::{
 
 /// Maximum individual server events per log entry. A dead switch can take down thousands of
 /// servers.
-const SERVERS_TOLD: usize = 50;
+const MAX_SERVER_EVENTS: usize = 50;
 /// Maximum service quorum events per log entry.
-const SERVICES_TOLD: usize = 40;
+const MAX_SERVICE_EVENTS: usize = 40;
 
 /// Where and when a command was issued.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -35,13 +35,13 @@ impl Origin {
 }
 
 /// The part of the state captured before a command, to work out what it changed.
-pub struct Before<'a> {
+pub struct EventBaseline<'a> {
     command: &'a Command,
-    known: Known,
+    captured: Captured,
     without_quorum: Shared<BTreeSet<ServiceName>>,
 }
 
-enum Known {
+enum Captured {
     Nothing,
     /// The configuration delta and the old revision.
     Rules(RulesEdit, u64),
@@ -53,41 +53,41 @@ enum Known {
     Node(Option<NodeRecord>),
 }
 
-impl<'a> Before<'a> {
+impl<'a> EventBaseline<'a> {
     /// Call this before applying `command` to `state`.
-    pub fn of(state: &ClusterState, command: &'a Command) -> Self {
-        let node = |name: &NodeName| Known::Node(state.nodes.get(name).cloned());
-        let known = match command {
-            Command::Apply { rules, .. } => Known::Rules(RulesEdit::between(&state.rules, rules), state.revision),
-            Command::Edit { edit, .. } => Known::Rules(edit.clone(), state.revision),
+    pub fn capture(state: &ClusterState, command: &'a Command) -> Self {
+        let node = |name: &NodeName| Captured::Node(state.nodes.get(name).cloned());
+        let captured = match command {
+            Command::Apply { rules, .. } => Captured::Rules(RulesEdit::between(&state.rules, rules), state.revision),
+            Command::Edit { edit, .. } => Captured::Rules(edit.clone(), state.revision),
             Command::Verdicts(changes) => {
                 let verdict = |change: &VerdictChange| state.verdicts.get(&change.target).map(|(verdict, _)| *verdict);
-                Known::Verdicts(changes.iter().map(verdict).collect())
+                Captured::Verdicts(changes.iter().map(verdict).collect())
             }
-            Command::Maintenance { .. } => Known::Maintenance(state.maintenance.clone()),
-            Command::NodeMaintenance { name, .. } => Known::NodeMaintenance(state.is_in_maintenance(name)),
+            Command::Maintenance { .. } => Captured::Maintenance(state.maintenance.clone()),
+            Command::NodeMaintenance { name, .. } => Captured::NodeMaintenance(state.is_in_maintenance(name)),
             Command::NodeJoined(Joining { name, .. })
             | Command::NodeRoles { name, .. }
             | Command::NodeLeft(name)
             | Command::ServerExpired(name)
             | Command::NodeRemoved(name) => node(name),
-            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => Known::Nothing,
+            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => Captured::Nothing,
         };
-        Self { command, known, without_quorum: state.without_quorum.clone() }
+        Self { command, captured, without_quorum: state.without_quorum.clone() }
     }
 
     /// The events for the command. `state` is the state after it, and `index` its log index.
     pub fn events(self, state: &ClusterState, index: u64, origin: &Origin) -> Vec<Event> {
-        let mut told: Vec<(EventKind, String, String)> = match (self.command, self.known) {
-            (Command::Apply { .. } | Command::Edit { .. }, Known::Rules(edit, revision)) if state.revision != revision => {
+        let mut entries: Vec<(EventKind, String, String)> = match (self.command, self.captured) {
+            (Command::Apply { .. } | Command::Edit { .. }, Captured::Rules(edit, revision)) if state.revision != revision => {
                 let text = format!("applied on {}: {} changed", origin.node, edit.summary());
                 vec![(EventKind::RulesApplied, format!("revision {}", state.revision), text)]
             }
-            (Command::Verdicts(changes), Known::Verdicts(before)) => verdicts(state, changes, &before),
-            (Command::Maintenance { of, change, .. }, Known::Maintenance(before)) if state.maintenance != before => {
-                vec![(EventKind::ServerMaintained, of.to_string(), maintained(state, of, *change, &origin.node))]
+            (Command::Verdicts(changes), Captured::Verdicts(before)) => verdicts(state, changes, &before),
+            (Command::Maintenance { of, change, .. }, Captured::Maintenance(before)) if state.maintenance != before => {
+                vec![(EventKind::ServerMaintained, of.to_string(), maintenance_text(state, of, *change, &origin.node))]
             }
-            (Command::NodeMaintenance { name, on, .. }, Known::NodeMaintenance(before)) if *on != before => {
+            (Command::NodeMaintenance { name, on, .. }, Captured::NodeMaintenance(before)) if *on != before => {
                 let text =
                     if *on { "entered maintenance: it holds no VIPs and gets no new connections" } else { "is back in service" };
                 vec![(
@@ -96,67 +96,67 @@ impl<'a> Before<'a> {
                     format!("{text} (requested on {})", origin.node),
                 )]
             }
-            (Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. }, Known::Node(before)) => {
-                state.nodes.get(name).and_then(|now| member(before.as_ref(), now)).into_iter().collect()
+            (Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. }, Captured::Node(before)) => {
+                state.nodes.get(name).and_then(|now| member_event(before.as_ref(), now)).into_iter().collect()
             }
-            (Command::NodeLeft(name), Known::Node(Some(_))) => {
+            (Command::NodeLeft(name), Captured::Node(Some(_))) => {
                 vec![(EventKind::NodeLeft, name.to_string(), "has left the cluster".to_owned())]
             }
-            (Command::NodeRemoved(name), Known::Node(Some(_))) => {
+            (Command::NodeRemoved(name), Captured::Node(Some(_))) => {
                 vec![(EventKind::NodeRemoved, name.to_string(), format!("was removed by an administrator on {}", origin.node))]
             }
-            (Command::ServerExpired(name), Known::Node(Some(_))) => {
+            (Command::ServerExpired(name), Captured::Node(Some(_))) => {
                 let text = "was removed: it was unreachable for longer than `remove_servers_after`";
                 vec![(EventKind::NodeRemoved, name.to_string(), text.to_owned())]
             }
             _ => Vec::new(),
         };
-        told.extend(quorums(state, &self.without_quorum));
+        entries.extend(quorum_events(state, &self.without_quorum));
         let event = |(number, (kind, subject, text)): (usize, (EventKind, String, String))| {
             // Zero padding makes IDs sort chronologically.
             Event::new(format!("log/{index:012}/{number:02}"), origin.unix_ms, &origin.node, kind, &subject, &text)
         };
-        told.into_iter().enumerate().map(event).collect()
+        entries.into_iter().enumerate().map(event).collect()
     }
 }
 
 /// A new server's first `Up` verdict produces no event.
 fn verdicts(state: &ClusterState, changes: &[VerdictChange], before: &[Option<Verdict>]) -> Vec<(EventKind, String, String)> {
     let edges = changes.iter().zip(before).filter(|(change, before)| {
-        let stands = state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
-        stands && before.unwrap_or(Verdict::Up) != change.to
+        let is_current = state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
+        is_current && before.unwrap_or(Verdict::Up) != change.to
     });
-    let mut told: Vec<_> = edges
+    let mut entries: Vec<_> = edges
         .map(|(change, _)| match change.to {
             Verdict::Up => (EventKind::ServerUp, change.target.to_string(), format!("is up ({})", change.why)),
             Verdict::Down => (EventKind::ServerDown, change.target.to_string(), format!("is down ({})", change.why)),
         })
         .collect();
-    let more = told.split_off(told.len().min(SERVERS_TOLD));
+    let more = entries.split_off(entries.len().min(MAX_SERVER_EVENTS));
     for kind in [EventKind::ServerDown, EventKind::ServerUp] {
         let count = more.iter().filter(|(of, ..)| *of == kind).count();
-        let word = if kind == EventKind::ServerUp { "up" } else { "down" };
-        told.extend((count > 0).then(|| (kind, format!("{count} more servers"), format!("are {word} at the same time"))));
+        let state_name = if kind == EventKind::ServerUp { "up" } else { "down" };
+        entries.extend((count > 0).then(|| (kind, format!("{count} more servers"), format!("are {state_name} at the same time"))));
     }
-    told
+    entries
 }
 
-fn quorums(state: &ClusterState, before: &Shared<BTreeSet<ServiceName>>) -> Vec<(EventKind, String, String)> {
+fn quorum_events(state: &ClusterState, before: &Shared<BTreeSet<ServiceName>>) -> Vec<(EventKind, String, String)> {
     if state.without_quorum.is_same(before) {
         return Vec::new();
     }
     let differs = state.without_quorum.symmetric_difference(before).filter_map(|name| state.rules.services.get(name));
-    let told = differs.filter_map(|service| {
+    let entries = differs.filter_map(|service| {
         let is_lost = state.without_quorum.contains(&service.name);
         let kind = if is_lost { EventKind::ServiceShort } else { EventKind::ServiceRestored };
         Some((kind, service.name.to_string(), state.quorum_text(service)?))
     });
-    told.take(SERVICES_TOLD).collect()
+    entries.take(MAX_SERVICE_EVENTS).collect()
 }
 
-fn maintained(state: &ClusterState, of: &ServerSelector, change: MaintenanceChange, by: &NodeName) -> String {
-    let count = state.rules.meant(of).count();
-    let wherein = if count > 1 { format!(", in {count} services") } else { String::new() };
+fn maintenance_text(state: &ClusterState, of: &ServerSelector, change: MaintenanceChange, by: &NodeName) -> String {
+    let count = state.rules.select(of).count();
+    let scope = if count > 1 { format!(", in {count} services") } else { String::new() };
     let done = match change {
         MaintenanceChange::Drain => "drained".to_owned(),
         MaintenanceChange::Disable => "disabled".to_owned(),
@@ -164,10 +164,10 @@ fn maintained(state: &ClusterState, of: &ServerSelector, change: MaintenanceChan
         MaintenanceChange::Weight(weight) => format!("set to weight {}", weight.0),
         MaintenanceChange::ResetWeight => "reset to its configured weight".to_owned(),
     };
-    format!("{done} by an administrator on {by}{wherein}")
+    format!("{done} by an administrator on {by}{scope}")
 }
 
-fn member(before: Option<&NodeRecord>, now: &NodeRecord) -> Option<(EventKind, String, String)> {
+fn member_event(before: Option<&NodeRecord>, now: &NodeRecord) -> Option<(EventKind, String, String)> {
     let subject = now.name.to_string();
     let Some(before) = before.filter(|before| before.id == now.id) else {
         let again = if before.is_some() { " again, with an empty disk" } else { "" };

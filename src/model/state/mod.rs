@@ -5,10 +5,10 @@
 mod strategies;
 mod apply;
 mod barred;
-mod change;
+mod command;
 mod diff;
 mod edit;
-mod empty;
+mod node_maintenance;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 mod history;
@@ -23,11 +23,11 @@ mod warning;
 
 pub use apply::{CommandRefusal, MAX_MEMBERS};
 pub use barred::{Barred, MAX_BARRED};
-pub use change::{Command, Joining, VerdictChange};
+pub use command::{Command, Joining, VerdictChange};
 pub use diff::{Difference, diff};
 pub use edit::RulesEdit;
-pub use history::{Before, Origin};
+pub use history::{EventBaseline, Origin};
 pub use removals::removals;
 pub use security::{Security, SecurityChange, SecurityRefusal};
 pub use state::{ClusterState, NodeMaintenance, RemovedServer, RuleSet, Target, Verdict, VerdictReason, Verdicts};
-pub use warning::{LOOKED_AT, MissingInterface, Warning, listed};
+pub use warning::{MAX_EXAMINED, MissingInterface, Warning, join_abbreviated};

@@ -1,7 +1,7 @@
 //! Notes on surprising consequences of a configuration. `plan` and `apply` print them but never
 //! fail because of them.
 
-use super::{RuleSet, listed};
+use super::{RuleSet, join_abbreviated};
 use crate::{Listener, Protocol, Service};
 
 impl RuleSet {
@@ -21,19 +21,19 @@ impl RuleSet {
         let affected = uncovered.filter(|service| service.servers.values().any(|server| server.forward.needs_vip()));
         let names: Vec<_> = affected.map(|service| &service.name).collect();
         (!names.is_empty()).then(|| {
-            format!("service {}: programs on the active director cannot use it, since the kernel gives their connections the VIP as the source", listed(&names))
+            format!("service {}: programs on the active director cannot use it, since the kernel gives their connections the VIP as the source", join_abbreviated(&names))
         })
     }
 
     /// Services with persistence on several ports. IPVS tracks persistence per port.
     fn persistence_note(&self) -> Option<String> {
-        let is_parted = |service: &&Service| service.persistence.is_some() && service.listener.count() > 1;
+        let spans_ports = |service: &&Service| service.persistence.is_some() && service.listener.count() > 1;
         let names: Vec<_> =
-            self.services.values().map(|service| &**service).filter(is_parted).map(|service| &service.name).collect();
+            self.services.values().map(|service| &**service).filter(spans_ports).map(|service| &service.name).collect();
         (!names.is_empty()).then(|| {
             format!(
                 "service {}: each port is a separate IPVS service, so persistence may send a client to different servers on different ports; use `mark` instead of `port` to keep it on one server",
-                listed(&names)
+                join_abbreviated(&names)
             )
         })
     }

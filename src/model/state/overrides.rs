@@ -24,7 +24,7 @@ struct Arrival<'a> {
 
 /// The ways to match an arrival to a removed server, best first.
 #[derive(Clone, Copy)]
-enum Likeness {
+enum MatchRule {
     /// Same service, address and port.
     Endpoint,
     /// Same service and name.
@@ -41,7 +41,7 @@ impl ClusterState {
         change: MaintenanceChange,
         unix_s: u64,
     ) -> Result<(), CommandRefusal> {
-        let targets: Vec<Target> = self.rules.meant(selector).collect();
+        let targets: Vec<Target> = self.rules.select(selector).collect();
         if targets.is_empty() {
             return Err(CommandRefusal::NoSuchServer(selector.clone()));
         }
@@ -52,7 +52,7 @@ impl ClusterState {
             for target in &targets {
                 self.take_node_drain(target);
             }
-            self.drain_their_servers();
+            self.sync_node_drains();
         }
         Ok(())
     }
@@ -110,13 +110,13 @@ impl ClusterState {
         for (target, arrival) in &arrivals {
             by_endpoint.entry(arrival.endpoint).or_default().push(target.clone());
         }
-        for likeness in [Likeness::Endpoint, Likeness::Name, Likeness::RenamedService] {
+        for rule in [MatchRule::Endpoint, MatchRule::Name, MatchRule::RenamedService] {
             self.removed_servers.retain(|former, removed| {
                 let is_match = |target: &&Target| {
-                    arrivals.get(*target).is_some_and(|arrival| match likeness {
-                        Likeness::Endpoint => target.service == former.service && arrival.endpoint == removed.endpoint,
-                        Likeness::Name => *target == former,
-                        Likeness::RenamedService => {
+                    arrivals.get(*target).is_some_and(|arrival| match rule {
+                        MatchRule::Endpoint => target.service == former.service && arrival.endpoint == removed.endpoint,
+                        MatchRule::Name => *target == former,
+                        MatchRule::RenamedService => {
                             let is_renamed = arrival.is_service_new && !rules.services.contains_key(&former.service);
                             is_renamed && arrival.service.listener == removed.listener
                         }

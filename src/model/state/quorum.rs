@@ -1,7 +1,7 @@
 //! Tracks which services have less weight in rotation than their `quorum`.
 
 use super::{
-    change::Command,
+    command::Command,
     state::{ClusterState, Target, Verdict, Verdicts},
 };
 use crate::{PoolQuorum, Service, ServiceName};
@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 
 impl ClusterState {
     /// Re-evaluates the services that the applied `change` may have affected.
-    pub(super) fn count_pools(&mut self, change: &Command) {
+    pub(super) fn update_pool_quorums(&mut self, change: &Command) {
         let counted: Vec<(ServiceName, bool)> = match change {
             Command::Verdicts(changes) => {
                 let touched: BTreeSet<&ServiceName> = changes.iter().map(|change| &change.target.service).collect();
                 touched
                     .into_iter()
                     .filter_map(|name| self.rules.services.get(name))
-                    .filter_map(|service| self.count(service))
+                    .filter_map(|service| self.evaluate_quorum(service))
                     .collect()
             }
             // A departing member's maintenance ends, which enables its servers.
@@ -26,7 +26,7 @@ impl ClusterState {
             | Command::NodeMaintenance { .. }
             | Command::NodeLeft(_)
             | Command::ServerExpired(_)
-            | Command::NodeRemoved(_) => self.rules.services.values().filter_map(|service| self.count(service)).collect(),
+            | Command::NodeRemoved(_) => self.rules.services.values().filter_map(|service| self.evaluate_quorum(service)).collect(),
             Command::Init { .. }
             | Command::NodeJoined(_)
             | Command::NodeRoles { .. }
@@ -34,9 +34,9 @@ impl ClusterState {
             | Command::RaiseLevel(_) => return,
         };
         let rules = &self.rules;
-        let wants_one = |name: &ServiceName| rules.services.get(name).is_some_and(|service| service.when_down.quorum.is_some());
-        if !self.without_quorum.iter().all(wants_one) {
-            self.without_quorum.retain(wants_one);
+        let has_quorum = |name: &ServiceName| rules.services.get(name).is_some_and(|service| service.when_down.quorum.is_some());
+        if !self.without_quorum.iter().all(has_quorum) {
+            self.without_quorum.retain(has_quorum);
         }
         for (name, is_lost) in counted {
             if is_lost && !self.without_quorum.contains(&name) {
@@ -48,46 +48,46 @@ impl ClusterState {
     }
 
     /// Whether the service has lost its quorum; `None` if it has none configured.
-    fn count(&self, service: &Service) -> Option<(ServiceName, bool)> {
+    fn evaluate_quorum(&self, service: &Service) -> Option<(ServiceName, bool)> {
         let quorum = service.when_down.quorum?;
         Some((service.name.clone(), self.is_lost(service, quorum, self.pool_weights(service, &Verdicts::new()))))
     }
 
     /// Describes a service's weight relative to its quorum; `None` if it has none configured.
     pub fn quorum_text(&self, service: &Service) -> Option<String> {
-        Some(text(service.when_down.quorum?, self.pool_weights(service, &Verdicts::new())))
+        Some(describe_quorum(service.when_down.quorum?, self.pool_weights(service, &Verdicts::new())))
     }
 
     /// The reason why the sorry server replaces a pool that still has healthy servers, if it does.
     /// `local_verdicts` override the committed ones while there is no leader.
-    pub fn why_gives_way(&self, service: &Service, heard: &Verdicts) -> Option<String> {
-        let quorum = service.when_down.quorum.filter(|_| service.when_down.gives_way_below_quorum(service.servers.len()))?;
-        let weights = self.pool_weights(service, heard);
-        self.is_lost(service, quorum, weights).then(|| text(quorum, weights))
+    pub fn sorry_server_reason(&self, service: &Service, local_verdicts: &Verdicts) -> Option<String> {
+        let quorum = service.when_down.quorum.filter(|_| service.when_down.uses_sorry_server_below_quorum(service.servers.len()))?;
+        let weights = self.pool_weights(service, local_verdicts);
+        self.is_lost(service, quorum, weights).then(|| describe_quorum(quorum, weights))
     }
 
-    fn is_lost(&self, service: &Service, quorum: PoolQuorum, (in_traffic, whole): (u64, u64)) -> bool {
-        quorum.is_lost(self.without_quorum.contains(&service.name), in_traffic, whole)
+    fn is_lost(&self, service: &Service, quorum: PoolQuorum, (active_weight, total_weight): (u64, u64)) -> bool {
+        quorum.is_lost(self.without_quorum.contains(&service.name), active_weight, total_weight)
     }
 
     /// The weight of the servers that are not down, drained or disabled, and the total weight.
     /// Servers without a verdict count as up.
-    fn pool_weights(&self, service: &Service, heard: &Verdicts) -> (u64, u64) {
-        let (mut in_traffic, mut whole) = (0, 0);
+    fn pool_weights(&self, service: &Service, local_verdicts: &Verdicts) -> (u64, u64) {
+        let (mut active_weight, mut total_weight) = (0, 0);
         for server in service.servers.values() {
             let target = Target { service: service.name.clone(), server: server.name.clone() };
-            let said = self.maintenance.get(&target).copied().unwrap_or_default();
-            let weight = u64::from(said.weight.map_or(server.weight, |weight| weight.value).0);
-            let is_down = heard.get(&target).or_else(|| self.verdicts.get(&target)).is_some_and(|(to, _)| *to == Verdict::Down);
-            whole += weight;
-            in_traffic += if is_down || said.halt.is_some() { 0 } else { weight };
+            let overrides = self.maintenance.get(&target).copied().unwrap_or_default();
+            let weight = u64::from(overrides.weight.map_or(server.weight, |weight| weight.value).0);
+            let is_down = local_verdicts.get(&target).or_else(|| self.verdicts.get(&target)).is_some_and(|(to, _)| *to == Verdict::Down);
+            total_weight += weight;
+            active_weight += if is_down || overrides.halt.is_some() { 0 } else { weight };
         }
-        (in_traffic, whole)
+        (active_weight, total_weight)
     }
 }
 
-fn text(quorum: PoolQuorum, (in_traffic, whole): (u64, u64)) -> String {
-    format!("weight in rotation is {in_traffic} of {whole}, quorum is {quorum}")
+fn describe_quorum(quorum: PoolQuorum, (active_weight, total_weight): (u64, u64)) -> String {
+    format!("weight in rotation is {active_weight} of {total_weight}, quorum is {quorum}")
 }
 
 #[cfg(test)]
@@ -99,10 +99,10 @@ mod tests {
     fn quorum_is_lost_and_regained_with_hysteresis() {
         let mut state = cluster();
         let mut rules = web();
-        let like = rules.services[&name("http")].servers[&name("r1")].clone();
+        let template = rules.services[&name("http")].servers[&name("r1")].clone();
         let http = rules.services.get_mut(&name("http")).unwrap();
         for server in ["r1", "r2", "r3"] {
-            http.servers.insert(name(server), RealServer { name: name(server), ..like.clone() });
+            http.servers.insert(name(server), RealServer { name: name(server), ..template.clone() });
         }
         http.when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 1 });
         let apply = |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
@@ -138,9 +138,9 @@ mod tests {
         let mut state = cluster();
         let mut rules = web();
         let http = rules.services.get_mut(&name("http")).unwrap();
-        let like = http.servers[&name("r1")].clone();
+        let template = http.servers[&name("r1")].clone();
         for (server, weight) in [("r1", 5), ("r2", 1), ("r3", 0)] {
-            http.servers.insert(name(server), RealServer { name: name(server), weight: Weight(weight), ..like.clone() });
+            http.servers.insert(name(server), RealServer { name: name(server), weight: Weight(weight), ..template.clone() });
         }
         http.when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 0 });
         let of_http = http.clone();
@@ -153,28 +153,28 @@ mod tests {
             state.without_quorum.contains(&name("http"))
         };
         assert_eq!([weigh(1), weigh(2)], [true, false]);
-        let told = "weight in rotation is 2 of 3, quorum is 2";
-        assert_eq!(state.quorum_text(&of_http).as_deref(), Some(told));
+        let expected = "weight in rotation is 2 of 3, quorum is 2";
+        assert_eq!(state.quorum_text(&of_http).as_deref(), Some(expected));
     }
 
     #[test]
     fn sorry_server_takes_over_below_quorum_without_floor() {
         let (mut state, mut rules) = (cluster(), web());
         let http = rules.services.get_mut(&name("http")).unwrap();
-        let like = http.servers[&name("r1")].clone();
+        let template = http.servers[&name("r1")].clone();
         http.when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 0 });
         let mut service = http.clone();
         state.apply(&Command::Apply { base_revision: None, rules: rules.into() }).unwrap();
         let none = Verdicts::new();
-        let heard = Verdicts::from([(target("http", "r2"), (Verdict::Down, Default::default()))]);
-        assert_eq!(state.why_gives_way(&service, &heard), None, "there is no sorry server");
-        service.when_down.sorry_server = Some(like);
-        let told = "weight in rotation is 1 of 2, quorum is 2";
-        assert_eq!(state.why_gives_way(&service, &none), None);
-        assert_eq!(state.why_gives_way(&service, &heard).as_deref(), Some(told), "while there is no leader");
+        let local_verdicts = Verdicts::from([(target("http", "r2"), (Verdict::Down, Default::default()))]);
+        assert_eq!(state.sorry_server_reason(&service, &local_verdicts), None, "there is no sorry server");
+        service.when_down.sorry_server = Some(template);
+        let expected = "weight in rotation is 1 of 2, quorum is 2";
+        assert_eq!(state.sorry_server_reason(&service, &none), None);
+        assert_eq!(state.sorry_server_reason(&service, &local_verdicts).as_deref(), Some(expected), "while there is no leader");
         state.apply(&Command::Verdicts(vec![verdict_change("http", "r2", Verdict::Down, "")])).unwrap();
-        assert_eq!(state.why_gives_way(&service, &none).as_deref(), Some(told));
+        assert_eq!(state.sorry_server_reason(&service, &none).as_deref(), Some(expected));
         service.when_down.floor = Some(Floor::Servers(1));
-        assert_eq!(state.why_gives_way(&service, &none), None);
+        assert_eq!(state.sorry_server_reason(&service, &none), None);
     }
 }

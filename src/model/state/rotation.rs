@@ -43,7 +43,7 @@ pub enum RotationStage {
 
 impl RotationStage {
     /// The current stage; `None` if no rotation is in progress.
-    pub fn of(security: &Security) -> Option<Self> {
+    pub fn current(security: &Security) -> Option<Self> {
         let Security { keyring, authorities, .. } = security;
         let renewing = authorities.issuing.filter(|_| authorities.trusted.len() > 1);
         let key = keyring.next().map(Self::Key);
@@ -51,20 +51,20 @@ impl RotationStage {
     }
 
     /// The members that the stage waits for.
-    pub fn held_up_by(self, live: &BTreeMap<NodeName, KeyInventory>) -> impl Iterator<Item = &NodeName> {
-        live.iter().filter(move |(_, held)| !self.is_done_by(held)).map(|(name, _)| name)
+    pub fn pending_members(self, live: &BTreeMap<NodeName, KeyInventory>) -> impl Iterator<Item = &NodeName> {
+        live.iter().filter(move |(_, inventory)| !self.is_done_by(inventory)).map(|(name, _)| name)
     }
 
     fn is_done(self, live: &BTreeMap<NodeName, KeyInventory>) -> bool {
-        self.held_up_by(live).next().is_none()
+        self.pending_members(live).next().is_none()
     }
 
-    fn is_done_by(self, held: &KeyInventory) -> bool {
+    fn is_done_by(self, inventory: &KeyInventory) -> bool {
         match self {
-            Self::Key(id) => held.keys.contains(&id),
-            Self::Authority(ca) => held.authorities.contains(&ca),
+            Self::Key(id) => inventory.keys.contains(&id),
+            Self::Authority(ca) => inventory.authorities.contains(&ca),
             // A certificate of an external CA does not depend on the cluster's CAs.
-            Self::Certificates(ca) => held.authorities.contains(&ca) && held.issuer.is_none_or(|issuer| issuer == ca),
+            Self::Certificates(ca) => inventory.authorities.contains(&ca) && inventory.issuer.is_none_or(|issuer| issuer == ca),
         }
     }
 }
@@ -91,12 +91,12 @@ pub struct RotationInput<'a> {
     /// Time since this leader first saw the current issuing CA.
     pub authority_age: Duration,
     /// No departed node still receives log entries, so none can learn a new key.
-    pub leavers_are_out: bool,
+    pub departed_nodes_detached: bool,
 }
 
 /// The next rotation step. Steps are idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wanted {
+pub enum RotationStep {
     AddKey,
     PromoteKey(KeyId),
     DropKey(KeyId),
@@ -105,39 +105,39 @@ pub enum Wanted {
 }
 
 /// The next step that is both needed and safe now.
-pub fn next(input: &RotationInput) -> Option<Wanted> {
+pub fn next(input: &RotationInput) -> Option<RotationStep> {
     if !input.live.contains_key(input.me) {
         return None;
     }
     key(input, &input.security.keyring).or_else(|| authority(input, &input.security.authorities))
 }
 
-fn key(input: &RotationInput, ring: &KeyRing) -> Option<Wanted> {
+fn key(input: &RotationInput, ring: &KeyRing) -> Option<RotationStep> {
     let primary = ring.primary?;
     if let Some(next) = ring.next() {
-        return RotationStage::Key(next).is_done(input.live).then_some(Wanted::PromoteKey(next));
+        return RotationStage::Key(next).is_done(input.live).then_some(RotationStep::PromoteKey(next));
     }
     let may_drop = input.key_age >= DROP_AFTER && RotationStage::Key(primary).is_done(input.live);
-    let former = ring.keys.keys().copied().find(|id| *id != primary).filter(|_| may_drop);
-    let renew = ring.stale && input.leavers_are_out && ring.keys.len() < MAX_KEYS;
-    former.map(Wanted::DropKey).or(renew.then_some(Wanted::AddKey))
+    let old_key = ring.keys.keys().copied().find(|id| *id != primary).filter(|_| may_drop);
+    let renew = ring.stale && input.departed_nodes_detached && ring.keys.len() < MAX_KEYS;
+    old_key.map(RotationStep::DropKey).or(renew.then_some(RotationStep::AddKey))
 }
 
-fn authority(input: &RotationInput, authorities: &Authorities) -> Option<Wanted> {
+fn authority(input: &RotationInput, authorities: &Authorities) -> Option<RotationStep> {
     let issuing = authorities.issuing?;
     // A CA whose private key no member has cannot sign certificates.
-    let somebody_signs = |ca: Fingerprint| input.live.values().any(|held| held.signs.contains(&ca));
+    let has_signer = |ca: Fingerprint| input.live.values().any(|inventory| inventory.signs.contains(&ca));
     if let Some(upcoming) = authorities.upcoming
         && RotationStage::Authority(upcoming).is_done(input.live)
-        && somebody_signs(upcoming)
+        && has_signer(upcoming)
     {
-        return Some(Wanted::PromoteAuthority(upcoming));
+        return Some(RotationStep::PromoteAuthority(upcoming));
     }
     if input.authority_age < DROP_AFTER || !RotationStage::Certificates(issuing).is_done(input.live) {
         return None;
     }
-    let is_former = |ca: &Fingerprint| *ca != issuing && authorities.upcoming != Some(*ca);
-    authorities.trusted.keys().copied().find(is_former).map(Wanted::DropAuthority)
+    let is_old = |ca: &Fingerprint| *ca != issuing && authorities.upcoming != Some(*ca);
+    authorities.trusted.keys().copied().find(is_old).map(RotationStep::DropAuthority)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub use refusal::SecurityRefusal;
 /// Maximum join tokens at a time. Expired ones are evicted to make room.
 pub const MAX_TOKENS: usize = 1000;
 /// An expired token is kept this long, space permitting, so that using it reports "expired".
-const FORGOTTEN_AFTER_S: u64 = 86_400;
+const KEEP_EXPIRED_S: u64 = 86_400;
 pub const MAX_IDENTITIES: usize = 1000;
 /// The security part of the replicated state.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -132,7 +132,7 @@ pub enum SecurityChange {
 }
 
 impl Security {
-    pub(super) fn found(founding: &Founding) -> Self {
+    pub(super) fn bootstrap(founding: &Founding) -> Self {
         let first = KeyId(1);
         let authorities = match &founding.authority {
             Some((fingerprint, der)) => {
@@ -146,13 +146,13 @@ impl Security {
         Self { authorities, keyring, ..Self::default() }
     }
 
-    pub fn is_foreign(&self) -> bool {
+    pub fn uses_external_ca(&self) -> bool {
         self.authorities.issuing.is_none()
     }
 
     pub(super) fn apply(&mut self, change: &SecurityChange) -> Result<(), SecurityRefusal> {
         match change {
-            SecurityChange::TokenMade { id, token, at_unix_s } => self.make_token(*id, token, *at_unix_s),
+            SecurityChange::TokenMade { id, token, at_unix_s } => self.create_token(*id, token, *at_unix_s),
             SecurityChange::TokenRevoked(id) => self.tokens.remove(id).map(|_| ()).ok_or(SecurityRefusal::NotThere(*id)),
             SecurityChange::KeyAdded { key, departures } => self.keyring.add(key, *departures),
             SecurityChange::KeyPromoted(id) => self.keyring.promote(*id),
@@ -176,20 +176,20 @@ impl Security {
             SecurityChange::IdentityRevoked(name) => {
                 self.identities.remove(name).map(|_| ()).ok_or_else(|| SecurityRefusal::NoSuchIdentity(name.clone()))
             }
-            SecurityChange::NodeAllowed(name) if self.is_foreign() => self.barred.lift(name),
+            SecurityChange::NodeAllowed(name) if self.uses_external_ca() => self.barred.lift(name),
             SecurityChange::NodeAllowed(name) => Err(SecurityRefusal::NeedsToken(name.clone())),
         }
     }
 
-    fn make_token(&mut self, id: TokenId, token: &Token, now: u64) -> Result<(), SecurityRefusal> {
+    fn create_token(&mut self, id: TokenId, token: &Token, now: u64) -> Result<(), SecurityRefusal> {
         self.authorities.check(token.authority)?;
-        let is_over = |token: &Token, for_s: u64| token.expires_unix_s.saturating_add(for_s) <= now;
-        if self.tokens.values().filter(|token| !is_over(token, 0)).count() >= MAX_TOKENS {
+        let is_expired = |token: &Token, for_s: u64| token.expires_unix_s.saturating_add(for_s) <= now;
+        if self.tokens.values().filter(|token| !is_expired(token, 0)).count() >= MAX_TOKENS {
             return Err(SecurityRefusal::TooMany(MAX_TOKENS, "tokens".to_owned()));
         }
         // While there is room, a leader whose clock is ahead must not delete tokens that other leaders would still accept.
-        let keep_s = if self.tokens.len() < MAX_TOKENS { FORGOTTEN_AFTER_S } else { 0 };
-        self.tokens.retain(|_, token| !is_over(token, keep_s));
+        let keep_s = if self.tokens.len() < MAX_TOKENS { KEEP_EXPIRED_S } else { 0 };
+        self.tokens.retain(|_, token| !is_expired(token, keep_s));
         self.tokens.insert(id, token.clone());
         Ok(())
     }

@@ -79,14 +79,14 @@ impl RuleSet {
     }
 
     /// The servers that `selector` matches.
-    pub fn meant<'a>(&'a self, selector: &'a ServerSelector) -> impl Iterator<Item = Target> + 'a {
+    pub fn select<'a>(&'a self, selector: &'a ServerSelector) -> impl Iterator<Item = Target> + 'a {
         let services =
-            self.services.values().filter(|service| selector.service.as_ref().is_none_or(|meant| meant.matches(&service.name)));
+            self.services.values().filter(|service| selector.service.as_ref().is_none_or(|wanted| wanted.matches(&service.name)));
         let servers = services.flat_map(|service| targets_of(service));
-        let is_meant = |(_, service, server): &(Target, &Service, &RealServer)| {
-            selector.is_meant(&service.name, &server.name, server.address)
+        let is_selected = |(_, service, server): &(Target, &Service, &RealServer)| {
+            selector.matches(&service.name, &server.name, server.address)
         };
-        servers.filter(is_meant).map(|(target, _, _)| target)
+        servers.filter(is_selected).map(|(target, _, _)| target)
     }
 
     /// Every real server that has a check.
@@ -222,7 +222,7 @@ impl ClusterState {
     }
 
     /// True if the member at address `own` runs `server`.
-    pub fn is_at(&self, server: &RealServer, own: IpAddr) -> bool {
+    pub fn is_server_at(&self, server: &RealServer, own: IpAddr) -> bool {
         let named = server.node.as_ref().and_then(|name| self.nodes.get(name));
         named.map_or(server.address, |node| node.addr.ip()) == own
     }

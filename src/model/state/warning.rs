@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
 
 /// Maximum names listed in one line.
-const NAMED: usize = 8;
+const MAX_LISTED: usize = 8;
 
 /// A problem that an operator should review before applying a configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -175,11 +175,11 @@ pub struct MissingInterface {
 
 impl fmt::Display for MissingInterface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let whose = if self.configured { " (set in its agent.toml)" } else { "" };
-        write!(f, "{} has no {}{whose}", self.node, self.interface)?;
+        let origin = if self.configured { " (set in its agent.toml)" } else { "" };
+        write!(f, "{} has no {}{origin}", self.node, self.interface)?;
         match self.has.as_slice() {
             [] => Ok(()),
-            has => write!(f, ", only {}", listed(has)),
+            has => write!(f, ", only {}", join_abbreviated(has)),
         }
     }
 }
@@ -202,7 +202,7 @@ impl Warning {
             Warning::DirectorsLackSyncInterface { .. } => "set `interface` in [ipvs.sync]".to_owned(),
             Warning::NodesLackModule { .. } => format!("install the kernel modules package there ({MODULE_PACKAGES})"),
             Warning::DirectorsLackSysctl { near, .. } => {
-                format!("correct the name{}, or use a newer kernel there", meant(near.as_deref()))
+                format!("correct the name{}, or use a newer kernel there", suggestion(near.as_deref()))
             }
             Warning::VipIsAHostsAddress { .. } => "use an unused address".to_owned(),
             _ => return None,
@@ -226,9 +226,9 @@ impl Warning {
                 roles.to_string().replace(' ', "")
             ),
             Warning::NoDirectorHasInterface { vip, holder, directors, unknown } => {
-                write!(f, "vip {vip}: no reachable director has its interface: {}", joined(directors))?;
+                write!(f, "vip {vip}: no reachable director has its interface: {}", describe_missing(directors))?;
                 if !unknown.is_empty() {
-                    write!(f, "; unknown for {}", listed(unknown))?;
+                    write!(f, "; unknown for {}", join_abbreviated(unknown))?;
                 }
                 match holder {
                     Some(holder) => write!(f, "; {holder} will release it, leaving no active director")?,
@@ -237,16 +237,16 @@ impl Warning {
                 Ok(())
             }
             Warning::SomeDirectorsLackInterface { vip, holder, directors } => {
-                write!(f, "vip {vip}: {}", joined(directors))?;
+                write!(f, "vip {vip}: {}", describe_missing(directors))?;
                 match holder {
                     Some(holder) => write!(f, "; {holder} is active and will release it")?,
                     None => write!(f, "; it cannot fail over there")?,
                 }
                 Ok(())
             }
-            Warning::VipNamesNoDirectors { vip, nodes, nobody } => {
-                let then = if *nobody { ", and no other director may hold it" } else { "" };
-                let nodes = listed(nodes);
+            Warning::VipNamesNoDirectors { vip, nodes, nobody: no_candidate } => {
+                let then = if *no_candidate { ", and no other director may hold it" } else { "" };
+                let nodes = join_abbreviated(nodes);
                 write!(
                     f,
                     "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or `only`, or join it as a director"
@@ -255,38 +255,38 @@ impl Warning {
             Warning::DirectorsLackSyncInterface { nodes } => write!(
                 f,
                 "[ipvs.sync] has no effect on {}: the agent's address there is a /32 or /128, or on lo, so the sync interface cannot be inferred",
-                listed(nodes)
+                join_abbreviated(nodes)
             ),
             Warning::NodesLackModule { module, service, nodes } => {
-                write!(f, "service {service}: needs the kernel module {module}, which {} cannot load", listed(nodes))
+                write!(f, "service {service}: needs the kernel module {module}, which {} cannot load", join_abbreviated(nodes))
             }
             Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
-                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there", listed(nodes))
+                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there", join_abbreviated(nodes))
             }
             Warning::IpvsNamesNoDirector { node, near } => write!(
                 f,
                 "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; correct the name{}, or join it as a director",
-                meant(near.as_deref())
+                suggestion(near.as_deref())
             ),
             Warning::ObserversLackScripts { service, nodes, decided: true } => write!(
                 f,
                 "service {service}: {} cannot run its check script, so the other checkers decide alone; set [scripts] in agent.toml there",
-                listed(nodes)
+                join_abbreviated(nodes)
             ),
             Warning::ObserversLackScripts { service, nodes, decided: false } => write!(
                 f,
                 "service {service}: some server has no checker that can run its check script, so its health stays unknown; set [scripts] in agent.toml on {}",
-                listed(nodes)
+                join_abbreviated(nodes)
             ),
             Warning::ObserversLackInterface { service, interface, nodes } => write!(
                 f,
                 "service {service}: its check uses interface {interface}, which is missing on {}; correct the check's `interface`, or create that interface",
-                listed(nodes)
+                join_abbreviated(nodes)
             ),
             Warning::ObserversLackAddress { service, from, nodes } => write!(
                 f,
                 "service {service}: its check needs a source address ({from}), which is missing on {}; add one there, or correct the check",
-                listed(nodes)
+                join_abbreviated(nodes)
             ),
             Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => write!(
                 f,
@@ -307,14 +307,14 @@ impl Warning {
                  make sure that there is one (`ip route get {server}` on each director)"
             ),
             Warning::ServicesAreRemoved { services } => {
-                write!(f, "service {} would be removed; check that the file is complete, or pass --prune", listed(services))
+                write!(f, "service {} would be removed; check that the file is complete, or pass --prune", join_abbreviated(services))
             }
             Warning::ServiceHasNoServers { service } => {
                 write!(f, "service {service} would have no servers; check that the file is complete, or pass --prune")
             }
             Warning::VipIsOutside { vip, address, node, interface, networks } => {
                 let none = if address.is_ipv4() { "no IPv4 network" } else { "no IPv6 network" };
-                let networks = if networks.is_empty() { none.to_owned() } else { listed(networks) };
+                let networks = if networks.is_empty() { none.to_owned() } else { join_abbreviated(networks) };
                 write!(
                     f,
                     "vip {vip}: {address} is outside the networks of {interface} on {node} ({networks}), so neighbours will not find it; correct the address or the interface, or route it to that network"
@@ -334,23 +334,23 @@ impl Warning {
     }
 }
 
-fn meant(near: Option<&str>) -> String {
+fn suggestion(near: Option<&str>) -> String {
     near.map(|near| format!(" (did you mean `{near}`?)")).unwrap_or_default()
 }
 
-fn joined(directors: &[MissingInterface]) -> String {
-    let shown: Vec<String> = directors.iter().take(NAMED).map(ToString::to_string).collect();
+fn describe_missing(directors: &[MissingInterface]) -> String {
+    let shown: Vec<String> = directors.iter().take(MAX_LISTED).map(ToString::to_string).collect();
     let more = directors.len() - shown.len();
     if more == 0 { shown.join("; ") } else { format!("{}; and {more} more", shown.join("; ")) }
 }
 
 /// Joins names with commas, abbreviating a long list to `… and N more`.
-pub fn listed<T: ToString>(names: &[T]) -> String {
-    let shown: Vec<String> = names.iter().take(NAMED).map(ToString::to_string).collect();
+pub fn join_abbreviated<T: ToString>(names: &[T]) -> String {
+    let shown: Vec<String> = names.iter().take(MAX_LISTED).map(ToString::to_string).collect();
     let more = names.len() - shown.len();
     if more == 0 { shown.join(", ") } else { format!("{} and {more} more", shown.join(", ")) }
 }
 
 /// Maximum services, and servers per service, whose observers are computed. Each costs one hash per
 /// member.
-pub const LOOKED_AT: usize = 20;
+pub const MAX_EXAMINED: usize = 20;

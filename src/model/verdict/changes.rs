@@ -1,8 +1,8 @@
 //! Computes the verdict changes that follow from the current votes.
 
 use super::{
-    Ballot, ChosenObservers, Finding, ObserverReports, TargetObservers, VoteOutcome, decide,
-    fingerprint::{asked_if_checked, asked_of},
+    Ballot, ChosenObservers, HealthState, ObserverReports, TargetObservers, VoteOutcome, decide,
+    fingerprint::{fingerprint_or_zero, target_fingerprint},
     summary,
 };
 use lvs_base::clock::unix_ms;
@@ -19,12 +19,12 @@ use std::{
 /// observers are not counted.
 pub fn verdict_changes(
     state: &ClusterState,
-    heard: &ObserverReports<'_>,
+    reports: &ObserverReports<'_>,
     observers: &TargetObservers,
     lost: &BTreeSet<NodeName>,
 ) -> Vec<VerdictChange> {
-    let is_lost = |ballot: &Ballot<'_>| !ballot.is_own && lost.contains(&ballot.observer);
-    changes(state, heard, observers, |ballots| {
+    let is_lost = |ballot: &Ballot<'_>| !ballot.is_self_report && lost.contains(&ballot.observer);
+    changes(state, reports, observers, |ballots| {
         if ballots.iter().any(is_lost) {
             decide(&ballots.iter().filter(|ballot| !is_lost(ballot)).cloned().collect::<Vec<_>>())
         } else {
@@ -36,24 +36,24 @@ pub fn verdict_changes(
 /// Drops changes for servers whose check differs between `before`, from which the changes were
 /// computed, and `now`. A verdict on an old address or check would otherwise stand until the
 /// observers agree on a different one.
-pub fn still_asked(mut changes: Vec<VerdictChange>, before: &ClusterState, now: &ClusterState) -> Vec<VerdictChange> {
+pub fn drop_stale_changes(mut changes: Vec<VerdictChange>, before: &ClusterState, now: &ClusterState) -> Vec<VerdictChange> {
     if before.revision != now.revision {
-        changes.retain(|change| asked_of(before, &change.target) == asked_of(now, &change.target));
+        changes.retain(|change| target_fingerprint(before, &change.target) == target_fingerprint(now, &change.target));
     }
     changes
 }
 
 /// Sets the start time of each verdict. A change of reason alone keeps the old time.
-pub fn dated(mut changes: Vec<VerdictChange>, state: &ClusterState, unix_now: Duration) -> Vec<VerdictChange> {
+pub fn with_start_times(mut changes: Vec<VerdictChange>, state: &ClusterState, unix_now: Duration) -> Vec<VerdictChange> {
     for change in &mut changes {
-        let stands = state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
-        change.why.since_unix_ms = stands.map_or(unix_ms(unix_now), |(_, why)| why.since_unix_ms);
+        let current = state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
+        change.why.since_unix_ms = current.map_or(unix_ms(unix_now), |(_, why)| why.since_unix_ms);
     }
     changes
 }
 
 /// Verdicts computed locally from gossip, not committed through Raft.
-pub type HeardVerdicts = Verdicts;
+pub type LocalVerdicts = Verdicts;
 
 /// Returns the verdicts that differ from the committed ones according to the observers reachable
 /// from `me`. A director uses them while there is no Raft leader.
@@ -61,44 +61,44 @@ pub type HeardVerdicts = Verdicts;
 /// A majority of the votes cast decides, and `me` breaks ties, so an isolated director uses its own
 /// results. Observers with an unreadable bitmap are ignored: only their down votes would be
 /// visible, and a few of those would decide.
-pub fn heard_verdicts(
+pub fn local_verdicts(
     me: &NodeName,
     state: &ClusterState,
-    heard: &ObserverReports<'_>,
+    reports: &ObserverReports<'_>,
     observers: &TargetObservers,
-) -> HeardVerdicts {
-    let is_understood = |observer: &NodeName| heard.get(observer).is_none_or(|report| report.is_understood());
+) -> LocalVerdicts {
+    let is_readable = |observer: &NodeName| reports.get(observer).is_none_or(|report| report.is_readable());
     let decide_by = |ballots: &[Ballot<'_>], counts: &dyn Fn(&Ballot<'_>) -> bool| {
-        let votes = |ballot: &Ballot<'_>| ballot.vote().is_some() && is_understood(&ballot.observer) && counts(ballot);
-        let counted = ballots.iter().filter(|ballot| ballot.is_own || votes(ballot));
+        let votes = |ballot: &Ballot<'_>| ballot.vote().is_some() && is_readable(&ballot.observer) && counts(ballot);
+        let counted = ballots.iter().filter(|ballot| ballot.is_self_report || votes(ballot));
         decide(&counted.cloned().collect::<Vec<_>>())
     };
-    let found = changes(state, heard, observers, |ballots| match decide_by(ballots, &|_| true) {
+    let found = changes(state, reports, observers, |ballots| match decide_by(ballots, &|_| true) {
         VoteOutcome::Undecided => decide_by(ballots, &|ballot| ballot.observer == *me),
         decided @ VoteOutcome::Decided(_) => decided,
     });
     let differs = |change: &VerdictChange| state.verdicts.get(&change.target).is_none_or(|(verdict, _)| *verdict != change.to);
-    let told = |VerdictChange { target, to, why }| (target, (to, format!("{why}; decided without a leader").into()));
-    found.into_iter().filter(differs).map(told).collect()
+    let labelled = |VerdictChange { target, to, why }| (target, (to, format!("{why}; decided without a leader").into()));
+    found.into_iter().filter(differs).map(labelled).collect()
 }
 
 fn changes(
     state: &ClusterState,
-    heard: &ObserverReports<'_>,
+    reports: &ObserverReports<'_>,
     observers: &TargetObservers,
     decide: impl Fn(&[Ballot<'_>]) -> VoteOutcome,
 ) -> Vec<VerdictChange> {
-    let own_words = own_words(state, heard, observers);
+    let self_reports = self_reports(state, reports, observers);
     state
         .rules
         .checked_targets()
         .filter_map(|(target, service, server)| {
-            let mut ballots = cast(state, heard, observers, &target, service, server);
-            ballots.extend(own_words.get(&target).cloned());
+            let mut ballots = collect_ballots(state, reports, observers, &target, service, server);
+            ballots.extend(self_reports.get(&target).cloned());
             let VoteOutcome::Decided(to) = decide(&ballots) else { return None };
             // A damped server gets a fresh reason when damping ends, even if it is down by then.
-            let stands = state.verdicts.get(&target).is_some_and(|(known, why)| *known == to && why.held_back.is_none());
-            (!stands).then(|| VerdictChange { target, to, why: summary(to, &ballots).unwrap_or_default().into() })
+            let current = state.verdicts.get(&target).is_some_and(|(known, why)| *known == to && why.held_back.is_none());
+            (!current).then(|| VerdictChange { target, to, why: summary(to, &ballots).unwrap_or_default().into() })
         })
         .collect()
 }
@@ -107,66 +107,66 @@ fn changes(
 /// an unknown or unchecked target.
 pub fn ballots<'a>(
     state: &ClusterState,
-    heard: &ObserverReports<'a>,
+    reports: &ObserverReports<'a>,
     observers: &TargetObservers,
     target: &Target,
 ) -> Vec<Ballot<'a>> {
     let Some((service, server)) = state.rules.server(target) else { return Vec::new() };
-    let mut ballots = cast(state, heard, observers, target, service, server);
-    if ballots.iter().all(|ballot| !ballot.is_own) {
-        ballots.extend(unasked(state, heard, target, service, server));
+    let mut ballots = collect_ballots(state, reports, observers, target, service, server);
+    if ballots.iter().all(|ballot| !ballot.is_self_report) {
+        ballots.extend(unsolicited(state, reports, target, service, server));
     }
     ballots
 }
 
 /// The unsolicited report of the agent on the server's own machine, if any.
-fn unasked<'a>(
+fn unsolicited<'a>(
     state: &ClusterState,
-    heard: &ObserverReports<'a>,
+    reports: &ObserverReports<'a>,
     target: &Target,
     service: &Service,
     server: &RealServer,
 ) -> Option<Ballot<'a>> {
     let own = state.node_of(server).filter(|_| !server.agentless)?;
-    let said = heard.get(&own.name).filter(|report| report.live)?.found(target, asked_if_checked(service, server))?;
-    Some(Ballot { is_own: true, observer: own.name.clone(), fresh: true, observation: Some(said) })
+    let reported = reports.get(&own.name).filter(|report| report.live)?.observation(target, fingerprint_or_zero(service, server))?;
+    Some(Ballot { is_self_report: true, observer: own.name.clone(), reachable: true, observation: Some(reported) })
 }
 
 /// All reports by agents that a server on their own node is down.
-fn own_words<'a>(state: &ClusterState, heard: &ObserverReports<'a>, observers: &TargetObservers) -> BTreeMap<Target, Ballot<'a>> {
-    let live = heard.iter().filter(|(_, report)| report.live);
-    let said = live.flat_map(|(node, report)| report.observations.iter().map(move |(target, said)| (*node, target, said)));
+fn self_reports<'a>(state: &ClusterState, reports: &ObserverReports<'a>, observers: &TargetObservers) -> BTreeMap<Target, Ballot<'a>> {
+    let live = reports.iter().filter(|(_, report)| report.live);
+    let reported = live.flat_map(|(node, report)| report.observations.iter().map(move |(target, reported)| (*node, target, reported)));
     // Nodes rarely report on targets they do not observe, so filter by that before the costlier
     // lookup of the server's node.
-    let unasked = said.filter(|(node, target, said)| {
-        let is_meant = |chosen: &ChosenObservers| chosen.asked == said.fingerprint && !chosen.names.contains(*node);
-        said.seen == Finding::Down && observers.get(*target).is_some_and(is_meant)
+    let unsolicited = reported.filter(|(node, target, reported)| {
+        let is_unsolicited = |chosen: &ChosenObservers| chosen.fingerprint == reported.fingerprint && !chosen.names.contains(*node);
+        reported.state == HealthState::Down && observers.get(*target).is_some_and(is_unsolicited)
     });
-    let admitted = unasked.filter(|(node, target, _)| {
+    let about_own_server = unsolicited.filter(|(node, target, _)| {
         state.rules.server(target).is_some_and(|(service, server)| {
             state.node_of(server).is_some_and(|own| own.name == **node) && !service.needs_process(server)
         })
     });
-    admitted
-        .map(|(node, target, said)| {
-            (target.clone(), Ballot { is_own: true, observer: node.clone(), fresh: true, observation: Some(Cow::Borrowed(said)) })
+    about_own_server
+        .map(|(node, target, reported)| {
+            (target.clone(), Ballot { is_self_report: true, observer: node.clone(), reachable: true, observation: Some(Cow::Borrowed(reported)) })
         })
         .collect()
 }
 
-fn cast<'a>(
+fn collect_ballots<'a>(
     state: &ClusterState,
-    heard: &ObserverReports<'a>,
+    reports: &ObserverReports<'a>,
     observers: &TargetObservers,
     target: &Target,
     service: &Service,
     server: &RealServer,
 ) -> Vec<Ballot<'a>> {
-    let Some(ChosenObservers { asked, names }) = observers.get(target) else { return Vec::new() };
+    let Some(ChosenObservers { fingerprint: asked, names }) = observers.get(target) else { return Vec::new() };
     let ballot = |observer: &NodeName, is_own| {
-        let report = heard.get(observer);
-        let observation = report.and_then(|report| report.found(target, *asked));
-        Ballot { is_own, fresh: report.is_some_and(|report| report.live), observer: observer.clone(), observation }
+        let report = reports.get(observer);
+        let observation = report.and_then(|report| report.observation(target, *asked));
+        Ballot { is_self_report: is_own, reachable: report.is_some_and(|report| report.live), observer: observer.clone(), observation }
     };
     let own = if service.needs_process(server) { state.node_of(server) } else { None };
     names.iter().map(|observer| ballot(observer, false)).chain(own.map(|own| ballot(&own.name, true))).collect()

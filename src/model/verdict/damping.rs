@@ -1,7 +1,7 @@
 //! Flap damping: delays the return of a server that keeps going up and down, since every removal
 //! costs client connections.
 
-use super::{fingerprint::asked_of, summary::held_back_reason};
+use super::{fingerprint::target_fingerprint, summary::held_back_reason};
 use crate::{shared::Shared, ServiceName, state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts}};
 use lvs_base::clock::BootInstant;
 use std::{
@@ -14,9 +14,9 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Required uptime before a server returns, by the number of verdict changes in the window. Removal
 /// is never delayed, so the counts are odd. At three changes the server has already returned once
 /// without delay.
-const STEADY: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
+const REQUIRED_UPTIME: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
 /// Interval at which the reason of a damped server that is down is re-evaluated.
-const RELOOK: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Recent verdict changes. Every node tracks them, so that a new leader has the history.
 #[derive(Debug, Default)]
@@ -32,22 +32,22 @@ pub struct Damping {
 /// fixing a wrong check restores its servers at once.
 #[derive(Debug)]
 struct Changes {
-    asked: Option<u32>,
+    fingerprint: Option<u32>,
     at: Vec<BootInstant>,
 }
 
 impl Damping {
     /// Records the verdict changes since the last call. A server's first verdict does not count.
-    pub fn note(&mut self, state: &ClusterState, now: BootInstant) {
+    pub fn record(&mut self, state: &ClusterState, now: BootInstant) {
         if std::mem::replace(&mut self.revision, state.revision) != state.revision {
-            self.changes.retain(|target, changes| changes.asked == asked_of(state, target));
+            self.changes.retain(|target, changes| changes.fingerprint == target_fingerprint(state, target));
         }
         let verdicts = &state.verdicts;
-        let former = self.seen.replace(verdicts.clone()).filter(|former| !former.is_same(verdicts));
-        for (target, (verdict, _)) in former.iter().flat_map(|_| verdicts.iter()) {
-            if former.as_ref().and_then(|former| former.get(target)).is_some_and(|(before, _)| before != verdict) {
+        let previous = self.seen.replace(verdicts.clone()).filter(|previous| !previous.is_same(verdicts));
+        for (target, (verdict, _)) in previous.iter().flat_map(|_| verdicts.iter()) {
+            if previous.as_ref().and_then(|previous| previous.get(target)).is_some_and(|(before, _)| before != verdict) {
                 let changes = self.changes.entry(target.clone());
-                changes.or_insert_with(|| Changes { asked: asked_of(state, target), at: Vec::new() }).at.push(now);
+                changes.or_insert_with(|| Changes { fingerprint: target_fingerprint(state, target), at: Vec::new() }).at.push(now);
             }
         }
         self.changes.retain(|_, changes| {
@@ -64,7 +64,7 @@ impl Damping {
     /// The time for which a server must be up before it returns; `None` unless it is flapping.
     fn required_uptime(&self, target: &Target) -> Option<Duration> {
         let times = self.changes.get(target).map_or(0, |changes| changes.at.len());
-        STEADY.into_iter().find(|(changes, _)| times >= *changes).map(|(_, steady)| steady)
+        REQUIRED_UPTIME.into_iter().find(|(changes, _)| times >= *changes).map(|(_, uptime)| uptime)
     }
 
     /// Returns the changes of `due` that may be committed now, and the time at which others may be.
@@ -80,29 +80,29 @@ impl Damping {
         let rising: BTreeSet<&Target> =
             due.iter().filter(|change| change.to == Verdict::Up).map(|change| &change.target).collect();
         self.up_since.retain(|target, _| rising.contains(target));
-        let (mut again, mut admitted) = (None::<BootInstant>, Vec::new());
+        let (mut next_due, mut admitted) = (None::<BootInstant>, Vec::new());
         for change in due {
-            let stands = verdicts.get(&change.target);
-            let steady = self.required_uptime(&change.target);
-            let until = match (change.to, steady) {
+            let current = verdicts.get(&change.target);
+            let uptime = self.required_uptime(&change.target);
+            let until = match (change.to, uptime) {
                 (_, None) => None,
                 (Verdict::Up, Some(_)) if short.contains(&change.target.service) => None,
-                (Verdict::Up, Some(steady)) => Some(*self.up_since.entry(change.target.clone()).or_insert(now) + steady),
+                (Verdict::Up, Some(uptime)) => Some(*self.up_since.entry(change.target.clone()).or_insert(now) + uptime),
                 // Already out of rotation; its reason would otherwise change with every flap.
-                (Verdict::Down, Some(_)) => stands.filter(|(verdict, _)| *verdict == Verdict::Down).map(|_| now + RELOOK),
+                (Verdict::Down, Some(_)) => current.filter(|(verdict, _)| *verdict == Verdict::Down).map(|_| now + RECHECK_INTERVAL),
             };
             let Some(until) = until.filter(|until| *until > now) else {
                 admitted.push(change);
                 continue;
             };
-            again = Some(again.map_or(until, |again| again.min(until)));
-            if change.to == Verdict::Up && stands.is_none_or(|(_, why)| why.held_back.is_none()) {
-                let text = held_back_reason(steady.unwrap_or_default(), &change.why.text);
-                let why = VerdictReason { held_back: steady, ..VerdictReason::from(text) };
+            next_due = Some(next_due.map_or(until, |next_due| next_due.min(until)));
+            if change.to == Verdict::Up && current.is_none_or(|(_, why)| why.held_back.is_none()) {
+                let text = held_back_reason(uptime.unwrap_or_default(), &change.why.text);
+                let why = VerdictReason { held_back: uptime, ..VerdictReason::from(text) };
                 admitted.push(VerdictChange { to: Verdict::Down, why, ..change });
             }
         }
-        (admitted, again)
+        (admitted, next_due)
     }
 }
 
@@ -114,25 +114,25 @@ mod tests {
 
     /// Feeds one result per second and returns the verdict changes. The check is edited at second
     /// `edited_at`.
-    fn changes(found: impl Iterator<Item = bool>, mended: Option<u64>) -> Vec<(u64, Verdict)> {
+    fn changes(results: impl Iterator<Item = bool>, edited_at: Option<u64>) -> Vec<(u64, Verdict)> {
         let (mut damping, mut state) = (Damping::default(), cluster());
         let target = target("http", "r1");
         state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
         let mut changed = Vec::new();
-        for (second, is_up) in (0..).zip(found) {
+        for (second, is_up) in (0..).zip(results) {
             let now = BootInstant::from_boot(Duration::from_secs(1000 + second));
-            if mended == Some(second) {
+            if edited_at == Some(second) {
                 state.revision += 1;
                 state.rules.services.values_mut().for_each(|service| service.check.as_mut().unwrap().kind = CheckKind::Ping);
             }
-            damping.note(&state, now);
+            damping.record(&state, now);
             let to = if is_up { Verdict::Up } else { Verdict::Down };
-            let stands = state.verdicts[&target].0;
-            let due = (stands != to).then(|| verdict_change("http", "r1", to, "votes"));
+            let current = state.verdicts[&target].0;
+            let due = (current != to).then(|| verdict_change("http", "r1", to, "votes"));
             for VerdictChange { target, to, why } in
                 damping.admit(due.into_iter().collect(), &state.verdicts, &BTreeSet::new(), now).0
             {
-                changed.extend((to != stands).then_some((second, to)));
+                changed.extend((to != current).then_some((second, to)));
                 state.verdicts.insert(target, (to, why.into()));
             }
         }
@@ -154,15 +154,15 @@ mod tests {
         let (mut damping, mut state) = (Damping::default(), cluster());
         let (target, now) = (target("http", "r1"), BootInstant::from_boot(Duration::from_secs(1000)));
         state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
-        let told = [Verdict::Down, Verdict::Up, Verdict::Down, Verdict::Up].map(|to| {
-            damping.note(&state, now);
+        let holds = [Verdict::Down, Verdict::Up, Verdict::Down, Verdict::Up].map(|to| {
+            damping.record(&state, now);
             let due = vec![verdict_change("http", "r1", to, "votes")];
             for VerdictChange { target, to, why } in damping.admit(due, &state.verdicts, &BTreeSet::new(), now).0 {
                 state.verdicts.insert(target, (to, why.into()));
             }
             state.verdicts[&target].1.held_back
         });
-        assert_eq!(told, [None, None, None, Some(Duration::from_secs(10))]);
+        assert_eq!(holds, [None, None, None, Some(Duration::from_secs(10))]);
     }
 
     #[test]
@@ -173,9 +173,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn changes_are_bounded_and_last_result_wins(mut found in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
-            found.extend([last; 130]);
-            let changed = changes(found.into_iter(), None);
+        fn changes_are_bounded_and_last_result_wins(mut results in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
+            results.extend([last; 130]);
+            let changed = changes(results.into_iter(), None);
             prop_assert!(changed.windows(9).all(|some| some[8].0 - some[0].0 >= WINDOW.as_secs()), "{changed:?}");
             let end = changed.last().map_or(Verdict::Up, |(_, to)| *to);
             prop_assert_eq!(end == Verdict::Up, last);

@@ -17,31 +17,31 @@ pub fn check_address(service: &Service, server: &RealServer, check: &Check) -> S
 /// therefore agree as long as both know all keys of the check.
 pub fn check_fingerprint(address: SocketAddr, kind: &CheckKind, source: &ProbeSource) -> u32 {
     let (name, mut keys) = kind.keys();
-    source.tell(&mut keys);
+    source.append_keys(&mut keys);
     upper_half(stable_hash(format!("{address} {name}{keys}").as_bytes()))
 }
 
 /// The fingerprint of a target's checks, or `None` if it has none.
-pub(super) fn asked_of(state: &ClusterState, target: &Target) -> Option<u32> {
+pub(super) fn target_fingerprint(state: &ClusterState, target: &Target) -> Option<u32> {
     let service = state.rules.services.get(&target.service)?;
-    asked(service, service.servers.get(&target.server)?)
+    server_fingerprint(service, service.servers.get(&target.server)?)
 }
 
 /// The fingerprint of one of several checks of a server.
-pub fn asked_by(service: &Service, server: &RealServer, check: &Check) -> u32 {
+pub fn single_check_fingerprint(service: &Service, server: &RealServer, check: &Check) -> u32 {
     check_fingerprint(check_address(service, server, check), &check.kind, &check.source)
 }
 
 /// The combined fingerprint of all checks of a server, or `None` if it has none. With a single
 /// check it equals that check's fingerprint.
-pub fn asked(service: &Service, server: &RealServer) -> Option<u32> {
-    let each = service.checks_of(server).map(|check| asked_by(service, server, check));
-    each.reduce(|all, next| upper_half(StableHash::default().and(&all.to_be_bytes()).and(&next.to_be_bytes()).mixed()))
+pub fn server_fingerprint(service: &Service, server: &RealServer) -> Option<u32> {
+    let each = service.checks_of(server).map(|check| single_check_fingerprint(service, server, check));
+    each.reduce(|all, next| upper_half(StableHash::default().update(&all.to_be_bytes()).update(&next.to_be_bytes()).finish()))
 }
 
 /// Like [`server_fingerprint`], but 0 for an unchecked server.
-pub fn asked_if_checked(service: &Service, server: &RealServer) -> u32 {
-    asked(service, server).unwrap_or(0)
+pub fn fingerprint_or_zero(service: &Service, server: &RealServer) -> u32 {
+    server_fingerprint(service, server).unwrap_or(0)
 }
 
 fn upper_half(hash: u64) -> u32 {
@@ -51,7 +51,7 @@ fn upper_half(hash: u64) -> u32 {
 /// FNV-1a followed by `MurmurHash3`'s `fmix64`, since FNV alone mixes the last bytes poorly. Unlike
 /// std's hashers, it is the same on every machine and in every release.
 pub fn stable_hash(bytes: &[u8]) -> u64 {
-    StableHash::default().and(bytes).mixed()
+    StableHash::default().update(bytes).finish()
 }
 
 /// An incremental [`stable_hash`].
@@ -65,11 +65,11 @@ impl Default for StableHash {
 }
 
 impl StableHash {
-    pub(super) fn and(self, bytes: &[u8]) -> Self {
+    pub(super) fn update(self, bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)))
     }
 
-    pub(super) const fn mixed(self) -> u64 {
+    pub(super) const fn finish(self) -> u64 {
         let Self(fnv) = self;
         let mixed = (fnv ^ (fnv >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
         let mixed = (mixed ^ (mixed >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
@@ -93,24 +93,24 @@ mod tests {
     #[test]
     fn each_set_of_checks_has_its_own_fingerprint() {
         let mut rules = fixture::web();
-        let of = |rules: &mut RuleSet| {
+        let fingerprints = |rules: &mut RuleSet| {
             let service = fixture::service(rules);
-            ["r1", "r2"].map(|server| asked(service, &service.servers[&fixture::name::<ServerName>(server)]).unwrap())
+            ["r1", "r2"].map(|server| server_fingerprint(service, &service.servers[&fixture::name::<ServerName>(server)]).unwrap())
         };
-        let mut seen = BTreeSet::from(of(&mut rules));
-        fixture::service(&mut rules).further_checks = vec![Check::of(CheckKind::Ping)];
-        seen.extend(of(&mut rules));
-        fixture::service(&mut rules).further_checks.push(Check::of(CheckKind::Tcp));
-        seen.extend(of(&mut rules));
+        let mut seen = BTreeSet::from(fingerprints(&mut rules));
+        fixture::service(&mut rules).further_checks = vec![Check::new(CheckKind::Ping)];
+        seen.extend(fingerprints(&mut rules));
+        fixture::service(&mut rules).further_checks.push(Check::new(CheckKind::Tcp));
+        seen.extend(fingerprints(&mut rules));
         assert_eq!(seen.len(), 6);
-        fixture::server_of(&mut rules, "r1").checks = vec![Check { port: Some(81), ..Check::of(CheckKind::Tcp) }];
-        let [r1, r2] = of(&mut rules);
+        fixture::server_of(&mut rules, "r1").checks = vec![Check { port: Some(81), ..Check::new(CheckKind::Tcp) }];
+        let [r1, r2] = fingerprints(&mut rules);
         assert!(!seen.contains(&r1) && seen.contains(&r2));
         let service = fixture::service(&mut rules);
         service.check = None;
         service.further_checks.clear();
-        assert_eq!(asked(service, &service.servers[&fixture::name::<ServerName>("r1")]), Some(r1));
-        assert_eq!(asked(service, &service.servers[&fixture::name::<ServerName>("r2")]), None);
+        assert_eq!(server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r1")]), Some(r1));
+        assert_eq!(server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r2")]), None);
     }
 
     #[test]
@@ -133,8 +133,8 @@ mod tests {
             http(|request| request.send = Some("up".to_owned())),
             http(|request| request.body = Some("up".to_owned())),
             http(|request| request.body_not = Some("up".to_owned())),
-            CheckKind::Protocol(ProtocolCheck::of(AppProtocol::Smtp)),
-            CheckKind::Protocol(ProtocolCheck::of(AppProtocol::Imap)),
+            CheckKind::Protocol(ProtocolCheck::new(AppProtocol::Smtp)),
+            CheckKind::Protocol(ProtocolCheck::new(AppProtocol::Imap)),
             CheckKind::File { path: "/run/up".to_owned() },
             CheckKind::File { path: "/run/{server}".to_owned() },
             CheckKind::Process(ProcessCheck::Name("nginx".to_owned())),

@@ -6,42 +6,42 @@ use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
 /// Longer than an election, and short enough for the last director to decide alone within 10 s.
-const PATIENCE: Duration = Duration::from_secs(4);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(4);
 /// A new leader commits the current votes within this time, even if observers are lost.
-const SETTLED: Duration = LOST_AFTER.saturating_add(Duration::from_secs(2));
+const LEADER_SETTLE_TIME: Duration = LOST_AFTER.saturating_add(Duration::from_secs(2));
 
 /// Tracks for how long the cluster has been without a stable leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leaderless {
     /// Whether a leader with a quorum exists, and since when that has been so.
-    led: Option<(bool, BootInstant)>,
+    leadership: Option<(bool, BootInstant)>,
     /// The last time there was a stable leader. One that loses its quorum right away commits
     /// nothing.
-    last: BootInstant,
-    is_alone: bool,
+    last_stable: BootInstant,
+    use_local_verdicts: bool,
 }
 
 impl Leaderless {
     /// Records whether there is a leader with a quorum.
-    pub fn step(&mut self, is_led: bool, now: BootInstant) {
-        if self.led.is_none_or(|(was_led, since)| was_led && since + SETTLED <= now) {
-            self.last = now;
+    pub fn step(&mut self, has_leader: bool, now: BootInstant) {
+        if self.leadership.is_none_or(|(had_leader, since)| had_leader && since + LEADER_SETTLE_TIME <= now) {
+            self.last_stable = now;
         }
-        let since = self.led.filter(|(before, _)| *before == is_led).map_or(now, |(_, since)| since);
-        self.led = Some((is_led, since));
-        self.is_alone =
-            if is_led { self.is_alone && now < since + SETTLED } else { self.is_alone || self.last + PATIENCE <= now };
+        let since = self.leadership.filter(|(before, _)| *before == has_leader).map_or(now, |(_, since)| since);
+        self.leadership = Some((has_leader, since));
+        self.use_local_verdicts =
+            if has_leader { self.use_local_verdicts && now < since + LEADER_SETTLE_TIME } else { self.use_local_verdicts || self.last_stable + LEADERLESS_TIMEOUT <= now };
     }
 
     /// Returns true if this node should use locally computed verdicts.
-    pub fn is_alone(&self) -> bool {
-        self.is_alone
+    pub fn use_local_verdicts(&self) -> bool {
+        self.use_local_verdicts
     }
 
     /// The next time at which [`Leaderless::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
-        let (is_led, since) = self.led.filter(|(is_led, _)| *is_led == self.is_alone)?;
-        Some(if is_led { since + SETTLED } else { self.last + PATIENCE })
+        let (has_leader, since) = self.leadership.filter(|(has_leader, _)| *has_leader == self.use_local_verdicts)?;
+        Some(if has_leader { since + LEADER_SETTLE_TIME } else { self.last_stable + LEADERLESS_TIMEOUT })
     }
 }
 
@@ -56,9 +56,9 @@ mod tests {
     #[test]
     fn short_elections_are_ignored_and_new_leader_gets_time() {
         let mut leaderless = Leaderless::default();
-        let mut step = |is_led, second| {
-            leaderless.step(is_led, at(second));
-            (leaderless.is_alone(), leaderless.deadline())
+        let mut step = |has_leader, second| {
+            leaderless.step(has_leader, at(second));
+            (leaderless.use_local_verdicts(), leaderless.deadline())
         };
         assert_eq!(step(true, 0), (false, None));
         assert_eq!(step(false, 10), (false, Some(at(14))));

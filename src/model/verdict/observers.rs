@@ -3,7 +3,7 @@
 
 use super::{
     ObserverReports,
-    fingerprint::{StableHash, asked_if_checked},
+    fingerprint::{StableHash, fingerprint_or_zero},
 };
 use crate::{NodeName, NodeRecord, Preference, RealServer, Role, Service, state::{ClusterState, RuleSet}};
 use std::{
@@ -12,34 +12,34 @@ use std::{
 };
 
 /// With three observers, one can be wrong.
-const FEWEST: usize = 3;
+const MIN_OBSERVERS: usize = 3;
 
 /// The properties of a target that determine its observers.
 #[derive(Clone, Copy, Debug)]
-pub struct Observed<'a> {
+pub struct ObserverCriteria<'a> {
     /// The node that the server runs on. `None` for an agentless server.
-    pub own: Option<&'a NodeName>,
+    pub own_node: Option<&'a NodeName>,
     /// The directors that may hold its VIP. `None` means all.
     pub preference: Option<&'a Preference>,
     /// Minimum number of non-director observers: the highest `witnesses` of its checks.
     pub witnesses: u8,
     /// The check fingerprint. Identical checks get the same observers.
-    pub asked: u32,
+    pub fingerprint: u32,
 }
 
-impl<'a> Observed<'a> {
+impl<'a> ObserverCriteria<'a> {
     /// Describes a server of `rules`, which may differ from the committed configuration.
-    pub fn of(state: &'a ClusterState, rules: &'a RuleSet, service: &Service, server: &RealServer) -> Self {
+    pub fn for_server(state: &'a ClusterState, rules: &'a RuleSet, service: &Service, server: &RealServer) -> Self {
         Self {
-            own: state.node_of(server).map(|node| &node.name),
+            own_node: state.node_of(server).map(|node| &node.name),
             preference: rules.vips.get(&service.vip).map(|group| &group.preference),
             witnesses: service.checks_of(server).map(|check| check.witnesses).max().unwrap_or(0),
-            asked: asked_if_checked(service, server),
+            fingerprint: fingerprint_or_zero(service, server),
         }
     }
 
     /// Returns true if `node` is a director that may hold the VIP.
-    pub fn is_directed_by(&self, node: &NodeRecord) -> bool {
+    pub fn is_eligible_director(&self, node: &NodeRecord) -> bool {
         node.roles.has(Role::Director) && self.preference.is_none_or(|preference| preference.allows(&node.name))
     }
 }
@@ -56,24 +56,24 @@ impl<'a> Observed<'a> {
 /// Losing contact thus never lowers the number of votes needed, and an isolated node is never a
 /// majority by itself.
 pub fn observers(
-    target: &Observed<'_>,
+    target: &ObserverCriteria<'_>,
     nodes: &BTreeMap<NodeName, NodeRecord>,
     live: &BTreeSet<NodeName>,
     unable: &BTreeSet<NodeName>,
 ) -> BTreeSet<NodeName> {
-    let hash = StableHash::default().and(&target.asked.to_be_bytes());
+    let hash = StableHash::default().update(&target.fingerprint.to_be_bytes());
     let mut directors = 0;
-    let eligible = nodes.values().filter(|node| Some(&node.name) != target.own);
+    let eligible = nodes.values().filter(|node| Some(&node.name) != target.own_node);
     let mut candidates: Vec<_> = eligible
         .map(|node| {
-            let (name, is_director, is_live) = (&node.name, target.is_directed_by(node), live.contains(&node.name));
+            let (name, is_director, is_live) = (&node.name, target.is_eligible_director(node), live.contains(&node.name));
             directors += usize::from(is_director);
             let may_vote = is_director || is_live;
-            let hash = Reverse(hash.and(name.as_str().as_bytes()).mixed());
+            let hash = Reverse(hash.update(name.as_str().as_bytes()).finish());
             (unable.contains(name), !may_vote, !is_director, !is_live, hash, name)
         })
         .collect();
-    let wanted = (directors + usize::from(target.witnesses)).max(FEWEST) | 1;
+    let wanted = (directors + usize::from(target.witnesses)).max(MIN_OBSERVERS) | 1;
     if wanted < candidates.len() {
         candidates.select_nth_unstable(wanted);
         candidates.truncate(wanted);
@@ -83,8 +83,8 @@ pub fn observers(
 
 /// Returns true if enough other members are reachable to observe every target without `me`.
 /// `max_observers` is the largest number of observers of any target.
-pub fn others_suffice(me: &NodeName, nodes: &BTreeMap<NodeName, NodeRecord>, heard: &ObserverReports<'_>, most: usize) -> bool {
-    let others = nodes.keys().filter(|name| *name != me && heard.get(name).is_some_and(|report| report.live));
+pub fn others_suffice(me: &NodeName, nodes: &BTreeMap<NodeName, NodeRecord>, reports: &ObserverReports<'_>, max_observers: usize) -> bool {
+    let others = nodes.keys().filter(|name| *name != me && reports.get(name).is_some_and(|report| report.live));
     // One of them may be the server's own node, which cannot observe it.
-    others.count() > most
+    others.count() > max_observers
 }

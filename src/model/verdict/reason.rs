@@ -36,7 +36,7 @@ pub enum Cause {
     /// This node lacked a resource for the moment, so no probe was made.
     Skipped(String),
     /// The check passed, but the server's certificate expires within the check's `expiry`.
-    Certificate(CertificateEnd),
+    Certificate(CertificateExpiry),
     /// The check passed, but NAT responses do not return through this director.
     NoReturnPath,
     /// Text from outside: a script, a file, the operating system or the server's own agent.
@@ -57,14 +57,14 @@ pub enum Cause {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Notes {
     /// The earliest expiry among the certificates that expire soon.
-    pub certificate: Option<CertificateEnd>,
+    pub certificate: Option<CertificateExpiry>,
     /// See [`Cause::NoReturnPath`].
     pub no_return_path: bool,
 }
 
 /// A certificate's expiry, in whole days because every change is gossiped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum CertificateEnd {
+pub enum CertificateExpiry {
     /// Expired, or not valid yet.
     Invalid,
     /// Valid for this many more days.
@@ -169,7 +169,7 @@ impl fmt::Display for Reason {
     }
 }
 
-impl fmt::Display for CertificateEnd {
+impl fmt::Display for CertificateExpiry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Invalid => f.write_str("has expired or is not valid yet"),
@@ -190,8 +190,8 @@ impl PartialEq<&str> for Reason {
 mod tests {
     use super::*;
 
-    fn ending(days: i64) -> Reason {
-        [Cause::Passed("200".to_owned()), Cause::Certificate(CertificateEnd::InDays(days))]
+    fn expiring(days: i64) -> Reason {
+        [Cause::Passed("200".to_owned()), Cause::Certificate(CertificateExpiry::InDays(days))]
             .map(Reason::from)
             .into_iter()
             .collect()
@@ -199,15 +199,15 @@ mod tests {
 
     #[test]
     fn nested_reasons_render_and_keep_the_earliest_certificate() {
-        let checks = [ending(20).labelled("a"), Reason::from(Cause::PassedIn(ending(3), 7)).labelled("b")];
+        let checks = [expiring(20).labelled("a"), Reason::from(Cause::PassedIn(expiring(3), 7)).labelled("b")];
         let reason: Reason = checks.into_iter().collect();
         assert_eq!(reason, "a: 200; certificate expires in 20 days; b: 200; certificate expires in 3 days in 7 ms");
-        assert_eq!(reason.notes(), Notes { certificate: Some(CertificateEnd::InDays(3)), no_return_path: false });
+        assert_eq!(reason.notes(), Notes { certificate: Some(CertificateExpiry::InDays(3)), no_return_path: false });
     }
 
     #[test]
     fn server_text_cannot_pose_as_a_note() {
-        let echoed = Reason::from(Cause::BadResponse(format!("{} in 1 ms; {}", ending(3), Reason::from(Cause::NoRoute))));
+        let echoed = Reason::from(Cause::BadResponse(format!("{} in 1 ms; {}", expiring(3), Reason::from(Cause::NoRoute))));
         assert!(echoed.notes().is_empty() && !echoed.causes().contains(&&Cause::NoRoute));
     }
 }

@@ -1,7 +1,7 @@
 //! Summarizes the votes on a server as one reason, for `status`, `explain`, events and the log.
 
-use super::{Ballot, Finding, VoteOutcome, decide};
-use crate::{DurationText, state::{Verdict, VerdictReason, listed}};
+use super::{Ballot, HealthState, VoteOutcome, decide};
+use crate::{DurationText, state::{Verdict, VerdictReason, join_abbreviated}};
 use std::time::Duration;
 
 /// Longest probe result in a summary, which goes into the Raft log.
@@ -11,7 +11,7 @@ const REASON_CHARS: usize = 120;
 /// supports it.
 pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
     let agrees = |ballot: &&Ballot<'_>| ballot.vote() == Some(verdict);
-    if let Some(own) = ballots.iter().filter(agrees).find(|ballot| ballot.is_own && verdict == Verdict::Down) {
+    if let Some(own) = ballots.iter().filter(agrees).find(|ballot| ballot.is_self_report && verdict == Verdict::Down) {
         return Some(format!("its agent on {}: {}", own.observer, commonest_result(&[own])?));
     }
     let checkers: Vec<&Ballot<'_>> = ballots.iter().filter(|ballot| ballot.counts()).collect();
@@ -21,7 +21,7 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
     for (vote, label) in [(Some(Verdict::Up), "up for"), (Some(Verdict::Down), "down for"), (None, "no result from")] {
         let names: Vec<_> = checkers.iter().filter(|ballot| ballot.vote() == vote).map(|ballot| &ballot.observer).collect();
         if vote != Some(verdict) && !names.is_empty() {
-            text += &format!("; {label} {}", listed(&names));
+            text += &format!("; {label} {}", join_abbreviated(&names));
         }
     }
     Some(text)
@@ -30,7 +30,7 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
 /// Explains why a server with the committed verdict "down" is out of rotation now. `committed` has
 /// the votes from the time of the verdict, and is only a fallback.
 pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) -> String {
-    let voting: Vec<Ballot<'_>> = ballots.iter().filter(|ballot| ballot.is_own || ballot.vote().is_some()).cloned().collect();
+    let voting: Vec<Ballot<'_>> = ballots.iter().filter(|ballot| ballot.is_self_report || ballot.vote().is_some()).cloned().collect();
     let current = match decide(&voting) {
         VoteOutcome::Decided(Verdict::Up) => summary(Verdict::Up, ballots).map(|up| match committed.held_back {
             Some(time) => held_back_reason(time, &up),
@@ -53,6 +53,6 @@ fn commonest_result(ballots: &[&Ballot<'_>]) -> Option<String> {
     let best = all
         .clone()
         .rev()
-        .max_by_key(|one| (one.seen != Finding::Suspect, all.clone().filter(|other| other.reason == one.reason).count()))?;
+        .max_by_key(|one| (one.state != HealthState::Suspect, all.clone().filter(|other| other.reason == one.reason).count()))?;
     Some(best.reason.to_string().chars().take(REASON_CHARS).collect())
 }

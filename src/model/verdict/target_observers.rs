@@ -2,9 +2,9 @@
 //! valid until the configuration, the members or their availability change.
 
 use super::{
-    Finding, ObserverReports,
-    fingerprint::asked_of,
-    observers::{Observed, observers},
+    HealthState, ObserverReports,
+    fingerprint::target_fingerprint,
+    observers::{ObserverCriteria, observers},
 };
 use crate::{shared::Shared, NodeName, NodeRecord, RealServer, Service, state::{ClusterState, Target}};
 use std::{
@@ -16,7 +16,7 @@ use std::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenObservers {
     /// The combined check fingerprint, cached because computing it is slower than a lookup.
-    pub asked: u32,
+    pub fingerprint: u32,
     /// Shared between targets that have the same observers.
     pub names: Shared<BTreeSet<NodeName>>,
 }
@@ -26,7 +26,7 @@ pub type TargetObservers = BTreeMap<Target, ChosenObservers>;
 
 /// The nodes available as observers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Witnesses {
+pub struct ObserverPool {
     /// The reachable nodes.
     pub live: BTreeSet<NodeName>,
     /// By target, the nodes that are unable to check it or run late. Others replace them if
@@ -34,15 +34,15 @@ pub struct Witnesses {
     pub unable: BTreeMap<Target, BTreeSet<NodeName>>,
 }
 
-impl Witnesses {
+impl ObserverPool {
     /// Builds the pool from gossip, ignoring observations of outdated checks.
-    pub fn heard(state: &ClusterState, heard: &ObserverReports<'_>) -> Self {
+    pub fn from_reports(state: &ClusterState, heard: &ObserverReports<'_>) -> Self {
         let (mut live, mut unable) = (BTreeSet::new(), BTreeMap::<Target, BTreeSet<NodeName>>::new());
         for (node, report) in heard.iter().filter(|(_, report)| report.live) {
             live.insert((*node).clone());
-            for (target, said) in report.observations {
-                let has_no_vote = matches!(said.seen, Finding::Unable | Finding::Late);
-                if has_no_vote && asked_of(state, target) == Some(said.fingerprint) {
+            for (target, observation) in report.observations {
+                let has_no_vote = matches!(observation.state, HealthState::Unable | HealthState::Late);
+                if has_no_vote && target_fingerprint(state, target) == Some(observation.fingerprint) {
                     unable.entry(target.clone()).or_default().insert((*node).clone());
                 }
             }
@@ -52,21 +52,21 @@ impl Witnesses {
 }
 
 /// Chooses the observers of all targets.
-pub fn observers_of_targets(state: &ClusterState, witnesses: &Witnesses) -> TargetObservers {
+pub fn observers_of_targets(state: &ClusterState, pool: &ObserverPool) -> TargetObservers {
     let none = BTreeSet::new();
     let mut known = BTreeMap::<BTreeSet<NodeName>, Shared<BTreeSet<NodeName>>>::new();
-    let of = |(target, service, server): (Target, &Service, &RealServer)| {
-        let unable = witnesses.unable.get(&target).unwrap_or(&none);
-        let observed = Observed::of(state, &state.rules, service, server);
-        let names = observers(&observed, &state.nodes, &witnesses.live, unable);
+    let choose = |(target, service, server): (Target, &Service, &RealServer)| {
+        let unable = pool.unable.get(&target).unwrap_or(&none);
+        let observed = ObserverCriteria::for_server(state, &state.rules, service, server);
+        let names = observers(&observed, &state.nodes, &pool.live, unable);
         let names = known.entry(names).or_insert_with_key(|names| names.clone().into()).clone();
-        (target, ChosenObservers { asked: observed.asked, names })
+        (target, ChosenObservers { fingerprint: observed.fingerprint, names })
     };
-    state.rules.checked_targets().map(of).collect()
+    state.rules.checked_targets().map(choose).collect()
 }
 
 /// The largest number of observers of any target.
-pub fn most_observers(observers: &TargetObservers) -> usize {
+pub fn max_observers(observers: &TargetObservers) -> usize {
     observers.values().map(|chosen| chosen.names.len()).max().unwrap_or(0)
 }
 
@@ -74,15 +74,15 @@ pub fn most_observers(observers: &TargetObservers) -> usize {
 ///
 /// They keep probing, so that they return as soon as possible. This includes a replacement that is
 /// itself unable: if it stopped reporting that, it would be chosen again in an endless cycle.
-pub fn replaced(state: &ClusterState, witnesses: &Witnesses, observers: &TargetObservers, target: &Target) -> BTreeSet<NodeName> {
-    let unable = witnesses.unable.get(target).into_iter().flatten();
-    unable.filter(|node| tries_on(state, witnesses, observers, target, node)).cloned().collect()
+pub fn replaced_observers(state: &ClusterState, pool: &ObserverPool, observers: &TargetObservers, target: &Target) -> BTreeSet<NodeName> {
+    let unable = pool.unable.get(target).into_iter().flatten();
+    unable.filter(|node| is_replaced(state, pool, observers, target, node)).cloned().collect()
 }
 
 /// Returns true if `node` is one of [`replaced_observers`].
-pub fn tries_on(
+pub fn is_replaced(
     state: &ClusterState,
-    witnesses: &Witnesses,
+    pool: &ObserverPool,
     observers: &TargetObservers,
     target: &Target,
     node: &NodeName,
@@ -90,40 +90,40 @@ pub fn tries_on(
     let service = state.rules.services.get(&target.service);
     let observed = service.and_then(|service| {
         let server = service.servers.get(&target.server)?;
-        Some(Observed::of(state, &state.rules, service, server))
+        Some(ObserverCriteria::for_server(state, &state.rules, service, server))
     });
-    let (Some(unable), Some(observed)) = (witnesses.unable.get(target), observed) else { return false };
-    let stands = observers.get(target).is_some_and(|chosen| chosen.names.contains(node));
+    let (Some(unable), Some(observed)) = (pool.unable.get(target), observed) else { return false };
+    let is_current = observers.get(target).is_some_and(|chosen| chosen.names.contains(node));
     let others: BTreeSet<NodeName> = unable.iter().filter(|other| *other != node).cloned().collect();
-    let chosen = || super::observers(&observed, &state.nodes, &witnesses.live, &others);
-    unable.contains(node) && !stands && chosen().contains(node)
+    let chosen = || super::observers(&observed, &state.nodes, &pool.live, &others);
+    unable.contains(node) && !is_current && chosen().contains(node)
 }
 
 /// Caches the observers, keyed by their inputs.
 #[derive(Default)]
-pub struct KnownObservers {
-    from: Option<From>,
+pub struct ObserverCache {
+    key: Option<CacheKey>,
     observers: Arc<TargetObservers>,
 }
 
 #[derive(PartialEq)]
-struct From {
+struct CacheKey {
     revision: u64,
     nodes: BTreeMap<NodeName, NodeRecord>,
-    witnesses: Witnesses,
+    pool: ObserverPool,
 }
 
-impl KnownObservers {
+impl ObserverCache {
     /// Returns the cached observers if the inputs are unchanged. Within a cluster, equal revisions
     /// mean equal configurations.
-    pub fn get(&self, state: &ClusterState, witnesses: &Witnesses) -> Option<Arc<TargetObservers>> {
-        let stands = |from: &&From| from.revision == state.revision && from.witnesses == *witnesses && from.nodes == state.nodes;
-        self.from.as_ref().filter(stands).map(|_| self.observers.clone())
+    pub fn get(&self, state: &ClusterState, pool: &ObserverPool) -> Option<Arc<TargetObservers>> {
+        let is_current = |from: &&CacheKey| from.revision == state.revision && from.pool == *pool && from.nodes == state.nodes;
+        self.key.as_ref().filter(is_current).map(|_| self.observers.clone())
     }
 
     /// Stores the result of [`observers_of_targets`] for these inputs.
-    pub fn put(&mut self, state: &ClusterState, witnesses: &Witnesses, observers: TargetObservers) -> Arc<TargetObservers> {
-        self.from = Some(From { revision: state.revision, nodes: state.nodes.clone(), witnesses: witnesses.clone() });
+    pub fn put(&mut self, state: &ClusterState, pool: &ObserverPool, observers: TargetObservers) -> Arc<TargetObservers> {
+        self.key = Some(CacheKey { revision: state.revision, nodes: state.nodes.clone(), pool: pool.clone() });
         self.observers = Arc::new(observers);
         self.observers.clone()
     }
@@ -137,20 +137,20 @@ mod tests {
     #[test]
     fn cache_is_invalidated_by_inputs_but_not_by_verdicts() {
         let first = cluster();
-        let mut judged = first.clone();
-        judged.verdicts.values_mut().for_each(|verdict| verdict.0 = Verdict::Down);
+        let mut with_verdicts = first.clone();
+        with_verdicts.verdicts.values_mut().for_each(|verdict| verdict.0 = Verdict::Down);
         let mut fewer = first.clone();
         fewer.revision += 1;
         fewer.rules.services.values_mut().for_each(|service| drop(service.servers.pop_first()));
         let mut smaller = first.clone();
         smaller.nodes.pop_last();
-        let heard = |names: &[&str]| Witnesses { live: names.iter().map(|node| name(node)).collect(), ..Witnesses::default() };
+        let heard = |names: &[&str]| ObserverPool { live: names.iter().map(|node| name(node)).collect(), ..ObserverPool::default() };
         let (all, some) = (heard(&["d1", "d2", "r1", "r2"]), heard(&["d1", "r2"]));
-        let mut known = KnownObservers::default();
+        let mut known = ObserverCache::default();
         assert_eq!(known.get(&first, &all), None);
         let before = known.put(&first, &all, observers_of_targets(&first, &all));
-        assert_eq!(*before, observers_of_targets(&judged, &all));
-        assert!(known.get(&judged, &all).is_some_and(|now| Arc::ptr_eq(&before, &now)));
+        assert_eq!(*before, observers_of_targets(&with_verdicts, &all));
+        assert!(known.get(&with_verdicts, &all).is_some_and(|now| Arc::ptr_eq(&before, &now)));
         for (state, live) in [(&first, &some), (&fewer, &all), (&smaller, &all)] {
             assert_eq!(known.get(state, live), None);
         }

@@ -19,20 +19,20 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
 /// capital letter means that the observer is unreachable.
 fn ballot(observer: &str, letter: char) -> Ballot<'static> {
     let seen = match letter.to_ascii_lowercase() {
-        'u' => Some(Finding::Up),
-        's' => Some(Finding::Suspect),
-        'd' => Some(Finding::Down),
-        'x' => Some(Finding::Unable),
-        'l' => Some(Finding::Late),
+        'u' => Some(HealthState::Up),
+        's' => Some(HealthState::Suspect),
+        'd' => Some(HealthState::Down),
+        'x' => Some(HealthState::Unable),
+        'l' => Some(HealthState::Late),
         _ => None,
     };
-    let reason = if seen == Some(Finding::Up) { "200 in 1 ms" } else { "connection refused" };
+    let reason = if seen == Some(HealthState::Up) { "200 in 1 ms" } else { "connection refused" };
     let observation =
-        seen.map(|seen| Observation { seen, reason: reason.into(), weight: None, since_unix_ms: 0, fingerprint: 0 });
+        seen.map(|seen| Observation { state: seen, reason: reason.into(), weight: None, since_unix_ms: 0, fingerprint: 0 });
     Ballot {
-        is_own: false,
+        is_self_report: false,
         observer: name(observer),
-        fresh: !letter.is_ascii_uppercase(),
+        reachable: !letter.is_ascii_uppercase(),
         observation: observation.map(Cow::Owned),
     }
 }
@@ -44,7 +44,7 @@ fn ballots_of(letters: &str) -> Vec<Ballot<'static>> {
 #[test]
 fn self_report_of_down_is_decisive() {
     let with_own = |letters: &str, own: char| {
-        let own = Ballot { is_own: true, ..ballot("r1", own) };
+        let own = Ballot { is_self_report: true, ..ballot("r1", own) };
         (decide(&[ballots_of(letters), vec![own.clone()]].concat()), summary(Verdict::Down, &[own]))
     };
     assert_eq!(with_own("uuu", 'd').0, VoteOutcome::Decided(Verdict::Down));
@@ -59,26 +59,26 @@ fn self_report_of_down_is_decisive() {
 #[test]
 fn others_suffice_only_with_enough_reachable_members() {
     let mut state = fixture::cluster();
-    let is_missed = |state: &ClusterState, silent: &str| {
+    let is_needed = |state: &ClusterState, silent: &str| {
         let (me, none) = (name("d1"), BTreeMap::new());
-        let most = most_observers(&observers_of_targets(state, &Witnesses::default()));
+        let most = max_observers(&observers_of_targets(state, &ObserverPool::default()));
         let reports = state
             .nodes
             .keys()
-            .map(|node| (node, ObserverReport { live: node.as_str() != silent, observations: &none, found_up: None }));
-        let heard: ObserverReports<'_> = reports.collect();
-        !others_suffice(&me, &state.nodes, &heard, most)
+            .map(|node| (node, ObserverReport { live: node.as_str() != silent, observations: &none, up_bitmap: None }));
+        let reports_by_node: ObserverReports<'_> = reports.collect();
+        !others_suffice(&me, &state.nodes, &reports_by_node, most)
     };
-    assert!(is_missed(&state, "none"), "d2 and r2 are too few for r1");
+    assert!(is_needed(&state, "none"), "d2 and r2 are too few for r1");
     state.apply(&fixture::joined("r3", 23, Role::RealServer)).unwrap();
-    assert!(!is_missed(&state, "none"));
-    assert!(is_missed(&state, "r2"));
+    assert!(!is_needed(&state, "none"));
+    assert!(is_needed(&state, "r2"));
     fixture::service(&mut state.rules).check.as_mut().unwrap().witnesses = 2;
-    assert!(is_missed(&state, "none"), "the check requires more observers");
+    assert!(is_needed(&state, "none"), "the check requires more observers");
 }
 
 /// Reference model: a majority of the observers that are not unable decides.
-fn twin(letters: &str) -> VoteOutcome {
+fn reference_model(letters: &str) -> VoteOutcome {
     let letters = letters.replace('x', "");
     let says = |of: &str| letters.chars().filter(|letter| of.contains(*letter)).count();
     let rest = |votes: usize| letters.len() - votes;
@@ -99,7 +99,7 @@ proptest! {
     #[test]
     fn decide_matches_reference_model(cast in prop::collection::vec(0_usize..11, 0..10)) {
         let (letters, ballots): (String, Vec<Ballot<'_>>) = cast.into_iter().map(|letter| BALLOTS[letter].clone()).unzip();
-        prop_assert_eq!(decide(&ballots), twin(&letters), "{}", letters);
+        prop_assert_eq!(decide(&ballots), reference_model(&letters), "{}", letters);
     }
 
     #[test]
@@ -143,8 +143,8 @@ fn target(service: &str, server: &str) -> Target {
 }
 
 /// An agentless target whose VIP any director may hold.
-fn observed(asked: u32) -> Observed<'static> {
-    Observed { own: None, preference: None, witnesses: 0, asked }
+fn observed(fingerprint: u32) -> ObserverCriteria<'static> {
+    ObserverCriteria { own_node: None, preference: None, witnesses: 0, fingerprint }
 }
 
 #[test]
@@ -165,12 +165,12 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
         let nodes = members(nodes);
         let own = own.map(name::<NodeName>);
         let live = nodes.keys().cloned().collect();
-        let electors = observers(&Observed { own: own.as_ref(), ..observed(7) }, &nodes, &live, &BTreeSet::new());
-        assert_eq!(electors.len(), size, "{electors:?} of {:?}", nodes.keys());
+        let chosen = observers(&ObserverCriteria { own_node: own.as_ref(), ..observed(7) }, &nodes, &live, &BTreeSet::new());
+        assert_eq!(chosen.len(), size, "{chosen:?} of {:?}", nodes.keys());
         for node in nodes.values().filter(|node| node.roles.has(Role::Director)) {
-            assert_eq!(electors.contains(&node.name), Some(&node.name) != own.as_ref(), "{electors:?}");
+            assert_eq!(chosen.contains(&node.name), Some(&node.name) != own.as_ref(), "{chosen:?}");
         }
-        assert!(own.is_none_or(|own| !electors.contains(&own)));
+        assert!(own.is_none_or(|own| !chosen.contains(&own)));
     }
 }
 
@@ -178,12 +178,12 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
 fn only_and_witnesses_change_the_observer_count() {
     let nodes = members("d1 d2 d3 d4 r1 r2 r3 r4");
     let (live, none) = (nodes.keys().cloned().collect(), BTreeSet::new());
-    let size = |witnesses| observers(&Observed { witnesses, ..observed(7) }, &nodes, &live, &none).len();
+    let size = |witnesses| observers(&ObserverCriteria { witnesses, ..observed(7) }, &nodes, &live, &none).len();
     assert_eq!([0, 1, 2, 3, 9].map(size), [5, 5, 7, 7, 8]);
     let only = Preference { only: ["d1", "d2"].map(name).into(), ..Preference::default() };
     let (mut sizes, mut others) = (BTreeSet::new(), BTreeSet::new());
-    for asked in 0..100 {
-        let observers = observers(&Observed { preference: Some(&only), ..observed(asked) }, &nodes, &live, &none);
+    for fingerprint in 0..100 {
+        let observers = observers(&ObserverCriteria { preference: Some(&only), ..observed(fingerprint) }, &nodes, &live, &none);
         assert!(only.only.is_subset(&observers), "{observers:?}");
         sizes.insert(observers.len());
         others.extend(&observers - &only.only);
@@ -196,8 +196,8 @@ fn witnesses_are_spread_over_the_nodes() {
     let nodes = members("d1 d2 r1 r2 r3 r4 r5 r6 r7 r8");
     let live = nodes.keys().cloned().collect();
     let mut load: BTreeMap<NodeName, u32> = BTreeMap::new();
-    for asked in 0..800 {
-        for elector in observers(&observed(asked), &nodes, &live, &BTreeSet::new()) {
+    for fingerprint in 0..800 {
+        for elector in observers(&observed(fingerprint), &nodes, &live, &BTreeSet::new()) {
             *load.entry(elector).or_default() += 1;
         }
     }
@@ -219,10 +219,10 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn observer_count_depends_only_on_membership((nodes, live) in some_cluster(), asked: u32) {
+    fn observer_count_depends_only_on_membership((nodes, live) in some_cluster(), fingerprint: u32) {
         let all = nodes.keys().cloned().collect();
         let none = BTreeSet::new();
-        let target = observed(asked);
+        let target = observed(fingerprint);
         let size = observers(&target, &nodes, &live, &none).len();
         prop_assert_eq!(size, observers(&target, &nodes, &all, &none).len());
         prop_assert_eq!(size, observers(&target, &nodes, &none, &none).len());
@@ -232,7 +232,7 @@ proptest! {
 
     #[test]
     fn silence_never_makes_a_majority_smaller(
-        (nodes, live) in some_cluster(), unable in prop::collection::btree_set(0_usize..14, 0..14), silent in 0_usize..14, asked: u32,
+        (nodes, live) in some_cluster(), unable in prop::collection::btree_set(0_usize..14, 0..14), silent in 0_usize..14, fingerprint: u32,
     ) {
         let Some(silent) = live.iter().nth(silent) else { return Ok(()) };
         let unable: BTreeSet<NodeName> =
@@ -240,7 +240,7 @@ proptest! {
         // An unreachable node cannot report that it is unable.
         let counted = |live: &BTreeSet<NodeName>| {
             let unable = &unable & live;
-            observers(&observed(asked), &nodes, live, &unable).difference(&unable).count()
+            observers(&observed(fingerprint), &nodes, live, &unable).difference(&unable).count()
         };
         let mut left = live.clone();
         left.remove(silent);
@@ -248,12 +248,12 @@ proptest! {
     }
 
     #[test]
-    fn a_death_replaces_at_most_the_dead_node((nodes, live) in some_cluster(), asked: u32, who in 0_usize..14) {
+    fn a_death_replaces_at_most_the_dead_node((nodes, live) in some_cluster(), fingerprint: u32, who in 0_usize..14) {
         let Some(dead) = live.iter().nth(who) else { return Ok(()) };
         let mut left = live.clone();
         left.remove(dead);
-        let before = observers(&observed(asked), &nodes, &live, &BTreeSet::new());
-        let after = observers(&observed(asked), &nodes, &left, &BTreeSet::new());
+        let before = observers(&observed(fingerprint), &nodes, &live, &BTreeSet::new());
+        let after = observers(&observed(fingerprint), &nodes, &left, &BTreeSet::new());
         let gone: Vec<_> = before.difference(&after).collect();
         prop_assert!(gone.is_empty() || gone == vec![dead], "{before:?} became {after:?} when {dead} died");
     }
@@ -264,7 +264,7 @@ fn web(check: bool) -> ClusterState {
         let server = RealServer { name: name(text), address: ip.parse().unwrap(), ..fixture::server(1) };
         (server.name.clone(), server)
     };
-    let check = check.then(|| Check { fall: 3, ..Check::of(CheckKind::Tcp) });
+    let check = check.then(|| Check { fall: 3, ..Check::new(CheckKind::Tcp) });
     let service = Service {
         when_down: crate::WhenDown::default(),
         name: name("web"),
@@ -280,29 +280,29 @@ fn web(check: bool) -> ClusterState {
 
 /// Calls `make` with reports on r1 and r2 of `web`, written as `d1:du` (down, up). Capitals mean
 /// that the node is unreachable.
-fn made_of<T>(state: &ClusterState, words: &str, make: impl FnOnce(&ObserverReports<'_>, &TargetObservers) -> T) -> T {
-    let questions = ["10.0.0.3:80", "10.0.0.4:80"]
+fn with_reports<T>(state: &ClusterState, spec: &str, make: impl FnOnce(&ObserverReports<'_>, &TargetObservers) -> T) -> T {
+    let fingerprints = ["10.0.0.3:80", "10.0.0.4:80"]
         .map(|address| check_fingerprint(address.parse().unwrap(), &CheckKind::Tcp, &Default::default()));
     let said = |letters: &str| -> (bool, BTreeMap<Target, Observation>) {
         let live = !letters.contains(|letter: char| letter.is_ascii_uppercase());
         let about = |(i, letter): (usize, char)| {
             let mut observation = ballot("x", letter).observation?.into_owned();
-            observation.fingerprint = questions[i];
+            observation.fingerprint = fingerprints[i];
             Some((target("web", ["r1", "r2"][i]), observation))
         };
         (live, letters.chars().enumerate().filter_map(about).collect())
     };
-    let heard: BTreeMap<NodeName, (bool, BTreeMap<Target, Observation>)> =
-        words.split_whitespace().map(|word| word.split_once(':').unwrap()).map(|(node, l)| (name(node), said(l))).collect();
-    let heard = heard
+    let reports_by_node: BTreeMap<NodeName, (bool, BTreeMap<Target, Observation>)> =
+        spec.split_whitespace().map(|word| word.split_once(':').unwrap()).map(|(node, l)| (name(node), said(l))).collect();
+    let reports_by_node = reports_by_node
         .iter()
-        .map(|(node, (live, observations))| (node, ObserverReport { live: *live, observations, found_up: None }))
+        .map(|(node, (live, observations))| (node, ObserverReport { live: *live, observations, up_bitmap: None }))
         .collect();
-    make(&heard, &observers_of_targets(state, &Witnesses::heard(state, &heard)))
+    make(&reports_by_node, &observers_of_targets(state, &ObserverPool::from_reports(state, &reports_by_node)))
 }
 
-fn edges_of(state: &ClusterState, words: &str) -> Vec<String> {
-    let edges = made_of(state, words, |heard, observers| verdict_changes(state, heard, observers, &BTreeSet::new()));
+fn changes_for(state: &ClusterState, spec: &str) -> Vec<String> {
+    let edges = with_reports(state, spec, |reports_by_node, observers| verdict_changes(state, reports_by_node, observers, &BTreeSet::new()));
     edges.into_iter().map(|edge| format!("{} {:?}", edge.target, edge.to)).collect()
 }
 
@@ -312,7 +312,7 @@ fn local_verdicts_follow_reachable_observers() {
     state.verdicts.insert(target("web", "r1"), (Verdict::Up, Default::default()));
     state.verdicts.insert(target("web", "r2"), (Verdict::Down, Default::default()));
     let d1 = name("d1");
-    for (words, expected) in [
+    for (spec, expected) in [
         ("d1:ud d2:UU r1:?U r2:U?", &[][..]),
         ("d1:uu d2:DD r1:?D r2:D?", &["web/r2 Up"]),
         ("d1:du d2:UD r1:?D r2:U?", &["web/r1 Down", "web/r2 Up"]),
@@ -327,15 +327,15 @@ fn local_verdicts_follow_reachable_observers() {
         // The server's own agent overrides the observers.
         ("d1:uu d2:uu r1:du r2:u?", &["web/r1 Down", "web/r2 Up"]),
     ] {
-        let found = made_of(&state, words, |heard, observers| heard_verdicts(&d1, &state, heard, observers));
+        let found = with_reports(&state, spec, |reports_by_node, observers| local_verdicts(&d1, &state, reports_by_node, observers));
         let found: Vec<String> = found.into_iter().map(|(target, (to, _))| format!("{target} {to:?}")).collect();
-        assert_eq!(found, expected, "{words}");
+        assert_eq!(found, expected, "{spec}");
     }
 }
 
 #[test]
 fn unchecked_target_gets_no_verdict() {
-    assert_eq!(edges_of(&web(false), "d1:dd d2:dd r1:?d r2:d?"), [""; 0]);
+    assert_eq!(changes_for(&web(false), "d1:dd d2:dd r1:?d r2:d?"), [""; 0]);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn result_for_old_address_is_no_vote() {
     let mut state = web(true);
     let service = state.rules.services.get_mut(&name("web")).unwrap();
     service.servers.get_mut(&name("r1")).unwrap().address = "10.0.0.99".parse().unwrap();
-    assert_eq!(edges_of(&state, "d1:dd d2:dd r1:?d r2:d?"), ["web/r2 Down"]);
+    assert_eq!(changes_for(&state, "d1:dd d2:dd r1:?d r2:d?"), ["web/r2 Down"]);
 }
 
 #[test]
@@ -353,18 +353,18 @@ fn new_reason_keeps_start_time() {
         state.verdicts.insert(target("web", server), (to, VerdictReason { since_unix_ms: 7, ..VerdictReason::default() }.into()));
     }
     let due = ["r1", "r2", "r3"].map(|server| fixture::verdict_change("web", server, Verdict::Down, "votes"));
-    let since = dated(due.into(), &state, std::time::Duration::from_secs(2)).into_iter().map(|change| change.why.since_unix_ms);
+    let since = with_start_times(due.into(), &state, std::time::Duration::from_secs(2)).into_iter().map(|change| change.why.since_unix_ms);
     assert_eq!(since.collect::<Vec<_>>(), [7, 2000, 2000]);
 }
 
 #[test]
 fn stale_changes_are_dropped() {
     let (before, mut now) = (web(true), web(true));
-    let due = made_of(&before, "d1:dd d2:dd r1:?d r2:d?", |heard, observers| {
-        verdict_changes(&before, heard, observers, &BTreeSet::new())
+    let due = with_reports(&before, "d1:dd d2:dd r1:?d r2:d?", |reports_by_node, observers| {
+        verdict_changes(&before, reports_by_node, observers, &BTreeSet::new())
     });
     let left = |now: &ClusterState| -> Vec<String> {
-        still_asked(due.clone(), &before, now).iter().map(|change| change.target.to_string()).collect()
+        drop_stale_changes(due.clone(), &before, now).iter().map(|change| change.target.to_string()).collect()
     };
     now.revision += 1;
     let service = now.rules.services.get_mut(&name("web")).unwrap();

@@ -4,7 +4,7 @@ pub use crate::vrrp::OWNER;
 use std::{fmt, net::IpAddr, time::Duration};
 
 /// The priority with which a Master resigns (RFC 9568 §5.2.4).
-pub const RESIGNS: u8 = 0;
+pub const RESIGN_PRIORITY: u8 = 0;
 
 /// A Master's periodic advertisement (RFC 9568 §5.2).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ pub struct Password(pub [u8; 8]);
 
 impl Password {
     /// Truncates or zero-pads `text` to eight bytes, as keepalived does with `auth_pass`.
-    pub fn of_text(text: &str) -> Self {
+    pub fn from_text(text: &str) -> Self {
         let mut bytes = [0; 8];
         bytes.iter_mut().zip(text.bytes()).for_each(|(byte, of_text)| *byte = of_text);
         Self(bytes)

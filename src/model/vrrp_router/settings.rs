@@ -11,9 +11,9 @@ const DEFAULT_PRIORITY: u8 = 100;
 /// RFC 9568 §6.1.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// The address count field has 8 bits.
-const MOST_ADDRESSES: usize = 255;
+const MAX_ADDRESSES: usize = 255;
 /// This many fit into an Ethernet frame together with a signature. keepalived has the same limit.
-const MOST_IPV6_ADDRESSES: usize = 89;
+const MAX_IPV6_ADDRESSES: usize = 89;
 /// keepalived's limit for `preempt_delay`.
 const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(1000);
 
@@ -63,8 +63,8 @@ impl RouterSettings {
     /// `vrid` is 1 to 255. There must be 1 to 255 `addresses` (IPv6: 1 to 89) of one family. RFC
     /// 9568 §5.2.9 requires a link-local address first for IPv6; like keepalived, this does not.
     pub fn new(version: VrrpVersion, vrid: u8, addresses: Vec<IpAddr>) -> Result<Self, SettingsError> {
-        let most = |first: &IpAddr| if first.is_ipv4() { MOST_ADDRESSES } else { MOST_IPV6_ADDRESSES };
-        let Some(first) = addresses.first().copied().filter(|first| addresses.len() <= most(first)) else {
+        let limit = |first: &IpAddr| if first.is_ipv4() { MAX_ADDRESSES } else { MAX_IPV6_ADDRESSES };
+        let Some(first) = addresses.first().copied().filter(|first| addresses.len() <= limit(first)) else {
             return Err(SettingsError::AddressCount(addresses.len()));
         };
         if let Some(other) = addresses.iter().copied().find(|address| address.is_ipv4() != first.is_ipv4()) {

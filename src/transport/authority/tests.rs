@@ -15,7 +15,7 @@ fn sign(ca: &Authority, key: &NodeKey, now: Duration) -> Certificate {
 
 #[test]
 fn ca_round_trips_through_storage() {
-    let ca = Authority::make("c1", NOW);
+    let ca = Authority::generate("c1", NOW);
     let read = Authority::from_parts(ca.certificate(), &ca.pkcs8()).unwrap();
     assert_eq!((read.certificate(), read.fingerprint()), (ca.certificate(), ca.fingerprint()));
     let signed = sign(&read, &NodeKey::generate(), NOW);
@@ -27,7 +27,7 @@ fn ca_round_trips_through_storage() {
 
 #[test]
 fn mismatched_certificate_and_key_are_rejected() {
-    let (ca, other) = (Authority::make("c1", NOW), Authority::make("c1", NOW));
+    let (ca, other) = (Authority::generate("c1", NOW), Authority::generate("c1", NOW));
     let error = Authority::from_parts(ca.certificate(), &other.pkcs8()).unwrap_err();
     assert!(error.to_string().contains("does not match key"), "{error}");
     let key = NodeKey::generate();
@@ -40,20 +40,20 @@ fn mismatched_certificate_and_key_are_rejected() {
 
 #[test]
 fn ca_signs_only_leaves_and_lasts_ten_years() {
-    let ca = Authority::make("c1", NOW);
+    let ca = Authority::generate("c1", NOW);
     let (_, x509) = X509Certificate::from_der(ca.certificate()).unwrap();
     let constraints = x509.basic_constraints().unwrap().unwrap();
     assert!(constraints.critical && constraints.value.ca);
     assert_eq!(constraints.value.path_len_constraint, Some(0));
     assert_eq!(x509.validity().not_after.timestamp(), (NOW + AUTHORITY_LIFETIME).as_secs().cast_signed());
     // Two CAs of one cluster have different names.
-    let other = Authority::make("c1", NOW);
+    let other = Authority::generate("c1", NOW);
     assert_ne!(x509.subject(), X509Certificate::from_der(other.certificate()).unwrap().1.subject());
 }
 
 #[test]
 fn node_certificate_is_dual_use_and_backdated() {
-    let (ca, key) = (Authority::make("c1", NOW), NodeKey::generate());
+    let (ca, key) = (Authority::generate("c1", NOW), NodeKey::generate());
     let signed = sign(&ca, &key, NOW);
     assert_eq!(signed.key, Some(key.public()));
     assert_eq!(signed.not_before_unix_s, (NOW - BACKDATED).as_secs());
@@ -67,8 +67,8 @@ fn node_certificate_is_dual_use_and_backdated() {
 
 #[test]
 fn remote_identity_is_client_only() {
-    let ca = Authority::make("c1", NOW);
-    let (made, _) = ca.make_identity("c1", &"alice".parse().unwrap(), Access::Admin, NODE_LIFETIME, NOW).unwrap();
+    let ca = Authority::generate("c1", NOW);
+    let (made, _) = ca.issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, NODE_LIFETIME, NOW).unwrap();
     let (_, x509) = X509Certificate::from_der(&made.der).unwrap();
     let usage = x509.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.client_auth && !usage.server_auth && !usage.any);
@@ -77,7 +77,7 @@ fn remote_identity_is_client_only() {
 #[test]
 fn extreme_clock_does_not_panic() {
     for now in [Duration::ZERO, Duration::from_secs(LAST_UNIX_S), Duration::MAX] {
-        let ca = Authority::make("c1", now);
+        let ca = Authority::generate("c1", now);
         assert!(matches!(sign(&ca, &NodeKey::generate(), now).subject, Subject::Node { .. }));
     }
 }
@@ -105,7 +105,7 @@ fn request_must_be_signed_by_its_key() {
 
 #[test]
 fn debug_hides_private_key() {
-    let ca = Authority::make("c1", NOW);
+    let ca = Authority::generate("c1", NOW);
     assert_eq!(format!("{ca:?}"), format!("ca {}", ca.fingerprint()));
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-fn made_by_openssl(pem: &str) -> Vec<Vec<u8>> {
+fn pem_to_der(pem: &str) -> Vec<Vec<u8>> {
     rustls::pki_types::CertificateDer::pem_slice_iter(pem.as_bytes()).map(|der| der.unwrap().to_vec()).collect()
 }
 
-fn of_our_own(roles: &Roles) -> Certificate {
-    let (ca, key) = (Authority::make("c1", NOW), NodeKey::generate());
+fn built_in_certificate(roles: &Roles) -> Certificate {
+    let (ca, key) = (Authority::generate("c1", NOW), NodeKey::generate());
     let subject = NodeSubject { cluster_id: "c1", name: &"d1".parse().unwrap(), id: NodeId(7), roles };
     ca.sign_node(&request(&key), &subject, NOW).unwrap()
 }
@@ -22,7 +22,7 @@ fn of_our_own(roles: &Roles) -> Certificate {
 fn all_role_combinations_round_trip() {
     for bits in 1..8 {
         let roles = Roles::new((0..3).filter(|bit| bits >> bit & 1 == 1).map(|bit| Role::ALL[bit])).unwrap();
-        let certificate = of_our_own(&roles);
+        let certificate = built_in_certificate(&roles);
         assert_eq!(certificate.subject, Subject::Node { name: "d1".parse().unwrap(), roles, id: Some(NodeId(7)) });
         assert_eq!(certificate.cluster_id.as_deref(), Some("c1"));
         assert_eq!(Certificate::parse(&certificate.der), Ok(certificate));
@@ -31,10 +31,10 @@ fn all_role_combinations_round_trip() {
 
 #[test]
 fn remote_identities_round_trip() {
-    let ca = Authority::make("c1", NOW);
+    let ca = Authority::generate("c1", NOW);
     for access in [Access::ReadOnly, Access::Admin] {
         let name: IdentityName = "alice".parse().unwrap();
-        let (certificate, key) = ca.make_identity("c1", &name, access, Duration::from_secs(60), NOW).unwrap();
+        let (certificate, key) = ca.issue_identity("c1", &name, access, Duration::from_secs(60), NOW).unwrap();
         assert_eq!(certificate.subject, Subject::Identity { name, access });
         assert_eq!(certificate.cluster_id.as_deref(), Some("c1"));
         assert_eq!(certificate.key, Some(NodeKey::from_pkcs8(&key).unwrap().public()));
@@ -44,7 +44,7 @@ fn remote_identities_round_trip() {
 
 #[test]
 fn openssl_certificates_have_no_cluster_or_node_id() {
-    let read = |pem: &str| Certificate::parse(&made_by_openssl(pem)[0]).unwrap();
+    let read = |pem: &str| Certificate::parse(&pem_to_der(pem)[0]).unwrap();
     let d1 = read(include_str!("../testdata/rsa.pem"));
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
     assert_eq!(d1.subject, Subject::Node { name: "d1".parse().unwrap(), roles, id: None });
@@ -73,7 +73,7 @@ fn bad_subject_is_rejected_with_reason() {
         "none of lvs-director",
         "no serialNumber",
     ];
-    let wrong = made_by_openssl(include_str!("../testdata/wrong.pem"));
+    let wrong = pem_to_der(include_str!("../testdata/wrong.pem"));
     assert_eq!(wrong.len(), expected.len());
     for (der, expected) in wrong.iter().zip(expected) {
         let error = Certificate::parse(der).unwrap_err();
@@ -84,12 +84,12 @@ fn bad_subject_is_rejected_with_reason() {
 
 #[test]
 fn ca_certificate_has_no_subject() {
-    assert!(matches!(Certificate::parse(Authority::make("c1", NOW).certificate()), Err(BadCertificate::Subject(_))));
+    assert!(matches!(Certificate::parse(Authority::generate("c1", NOW).certificate()), Err(BadCertificate::Subject(_))));
 }
 
 #[test]
 fn oversized_or_trailing_data_is_rejected() {
-    let mut der = of_our_own(&Roles::new([Role::Witness]).unwrap()).der;
+    let mut der = built_in_certificate(&Roles::new([Role::Witness]).unwrap()).der;
     der.push(0);
     assert!(matches!(Certificate::parse(&der), Err(BadCertificate::Unreadable(_))));
     der.resize(MAX_CERTIFICATE_BYTES + 1, 0);
@@ -105,7 +105,7 @@ proptest! {
     #[test]
     fn corruption_changes_fingerprint_and_never_panics(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
         for pem in [include_str!("../testdata/rsa.pem"), include_str!("../testdata/ed25519.pem")] {
-            let der = made_by_openssl(pem).remove(0);
+            let der = pem_to_der(pem).remove(0);
             let mut changed = der.clone();
             changed[at.index(der.len())] = byte;
             if let Ok(read) = Certificate::parse(&changed) {

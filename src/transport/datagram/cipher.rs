@@ -5,7 +5,7 @@
 
 use super::{
     header::{Header, Kind},
-    session_key::Shared,
+    session_key::PairSecret,
     size::PUBLIC_BYTES,
 };
 use lvs_model::{NodeId, Secret};
@@ -19,11 +19,11 @@ use zeroize::Zeroizing;
 pub(super) struct Cipher(LessSafeKey);
 
 /// Authentication failed.
-pub(super) struct NotOpened;
+pub(super) struct DecryptError;
 
 /// One end of a pair: a session of a node's process.
 #[derive(Clone, Copy)]
-pub(super) struct End {
+pub(super) struct Endpoint {
     pub node: NodeId,
     pub session: u64,
     /// The session's X25519 public key.
@@ -32,17 +32,17 @@ pub(super) struct End {
 
 impl Cipher {
     /// The cipher for one sender's signed datagrams. Any member can derive it.
-    pub fn for_all(secret: &Secret, cluster_id: &str, kind: Kind, sender: NodeId, session: u64) -> Self {
+    pub fn for_sender(secret: &Secret, cluster_id: &str, kind: Kind, sender: NodeId, session: u64) -> Self {
         let prk = extract(cluster_id, secret.expose());
         Self::expand(&prk, &[b"lvs-agent datagram 3", &[kind.code()], &sender.0.to_be_bytes(), &session.to_be_bytes()])
     }
 
     /// The ciphers for paired datagrams: from `here` to `there`, and back. Only the two ends know
     /// `shared`. The gossip key is mixed in so that a node without a current ring key is rejected.
-    pub fn for_pair(secret: &Secret, shared: &Shared, cluster_id: &str, kind: Kind, [here, there]: [End; 2]) -> [Self; 2] {
+    pub fn for_pair(secret: &Secret, shared: &PairSecret, cluster_id: &str, kind: Kind, [local, remote]: [Endpoint; 2]) -> [Self; 2] {
         let both = Zeroizing::new([&secret.expose()[..], shared.expose()].concat());
         let prk = extract(cluster_id, &both);
-        [[here, there], [there, here]].map(|[from, to]| {
+        [[local, remote], [remote, local]].map(|[from, to]| {
             let numbers = [from.node.0, from.session, to.node.0, to.session].map(u64::to_be_bytes).concat();
             Self::expand(&prk, &[b"lvs-agent pair 3", &[kind.code()], &numbers, &from.public, &to.public])
         })
@@ -56,13 +56,13 @@ impl Cipher {
     /// Encrypts the part of `bytes` after the header for one receiver, and appends the tag.
     pub fn seal(&self, to: NodeId, header: &Header, header_bytes: usize, bytes: &mut Vec<u8>) {
         let (head, text) = bytes.split_at_mut(header_bytes);
-        let tag = self.0.seal_in_place_separate_tag(nonce(header), associated(to, head), text);
+        let tag = self.0.seal_in_place_separate_tag(nonce(header), associated_data(to, head), text);
         bytes.extend_from_slice(tag.expect("a datagram is shorter than AES-GCM's limit").as_ref());
     }
 
     /// Decrypts in place a datagram addressed to `to`.
-    pub fn open(&self, to: NodeId, header: &Header, header_bytes: &[u8], sealed: &mut [u8]) -> Result<(), NotOpened> {
-        self.0.open_in_place(nonce(header), associated(to, header_bytes), sealed).map(|_| ()).map_err(|_| NotOpened)
+    pub fn open(&self, to: NodeId, header: &Header, header_bytes: &[u8], sealed: &mut [u8]) -> Result<(), DecryptError> {
+        self.0.open_in_place(nonce(header), associated_data(to, header_bytes), sealed).map(|_| ()).map_err(|_| DecryptError)
     }
 }
 
@@ -72,7 +72,7 @@ fn extract(cluster_id: &str, secret: &[u8]) -> Prk {
     Salt::new(HKDF_SHA256, cluster_id.as_bytes()).extract(secret)
 }
 
-fn associated(to: NodeId, header: &[u8]) -> Aad<Vec<u8>> {
+fn associated_data(to: NodeId, header: &[u8]) -> Aad<Vec<u8>> {
     Aad::from([&to.0.to_be_bytes(), header].concat())
 }
 

@@ -22,7 +22,7 @@
 //! | notice | `10` | as signed, with an empty body | as signed |
 
 use super::{
-    refusal::Rejected,
+    rejection::Rejected,
     size::{MAX_DATAGRAM_BYTES, TAG_BYTES, TRAILER_BYTES, VERSION},
 };
 use lvs_model::{KeyId, NodeId};
@@ -69,7 +69,7 @@ impl Form {
         }
     }
 
-    const fn of(code: u8) -> Option<Self> {
+    const fn from_code(code: u8) -> Option<Self> {
         match code & Self::MASK {
             0 => Some(Form::Paired),
             0x40 => Some(Form::Signed),
@@ -128,7 +128,7 @@ impl Fields {
         if bytes.len() > MAX_DATAGRAM_BYTES {
             return Err(Rejected::Length);
         }
-        let mut rest = Rest(bytes);
+        let mut rest = Cursor(bytes);
         if rest.take::<4>()? != MAGIC {
             return Err(Rejected::Magic);
         }
@@ -136,7 +136,7 @@ impl Fields {
         if version != VERSION {
             return Err(Rejected::Version(version));
         }
-        let form = Form::of(code).filter(|_| code & !Form::MASK == kind.code()).ok_or(Rejected::Kind(code))?;
+        let form = Form::from_code(code).filter(|_| code & !Form::MASK == kind.code()).ok_or(Rejected::Kind(code))?;
         let key = KeyId(u16::from_be_bytes(rest.take()?));
         if rest.number()? != cluster_tag {
             return Err(Rejected::Cluster);
@@ -157,9 +157,9 @@ impl Fields {
 }
 
 /// The unread remainder of a datagram.
-struct Rest<'a>(&'a [u8]);
+struct Cursor<'a>(&'a [u8]);
 
-impl Rest<'_> {
+impl Cursor<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], Rejected> {
         let (field, rest) = self.0.split_first_chunk::<N>().ok_or(Rejected::Length)?;
         self.0 = rest;

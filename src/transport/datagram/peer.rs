@@ -3,10 +3,10 @@
 use super::{
     cipher::Cipher,
     header::{Form, Header},
-    refusal::Rejected,
-    session_key::Shared,
+    rejection::Rejected,
+    session_key::PairSecret,
     size::PUBLIC_BYTES,
-    window::Window,
+    window::ReplayWindow,
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{KeyId, PublicKey, state::security::MAX_KEYS};
@@ -15,15 +15,15 @@ use std::{
     time::Duration,
 };
 
-/// Burst of notices per peer. One more is allowed every [`NOTICE_EVERY`].
-const NOTICES: u32 = 10;
-const NOTICE_EVERY: Duration = Duration::from_millis(100);
+/// Burst of notices per peer. One more is allowed every [`NOTICE_INTERVAL`].
+const NOTICE_BURST: u32 = 10;
+const NOTICE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A socket address in canonical form: no IPv4-mapped IPv6, no flow label.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Place(IpAddr, u16);
+pub(super) struct CanonicalAddr(IpAddr, u16);
 
-impl From<SocketAddr> for Place {
+impl From<SocketAddr> for CanonicalAddr {
     fn from(addr: SocketAddr) -> Self {
         Self(addr.ip().to_canonical(), addr.port())
     }
@@ -31,12 +31,12 @@ impl From<SocketAddr> for Place {
 
 /// State of one peer, bounded in size.
 pub(super) struct Peer {
-    pub place: Place,
+    pub addr: CanonicalAddr,
     pub key: PublicKey,
     /// The latest authenticated session. Session numbers only increase.
     pub session: Option<Session>,
-    last: Option<LastSaid>,
-    notices: Budget,
+    last_sent: Option<LastSent>,
+    notices: TokenBucket,
 }
 
 /// A peer's session and the secrets shared with it.
@@ -45,22 +45,22 @@ pub(super) struct Session {
     pub number: u64,
     /// The peer's X25519 public key.
     pub public: [u8; PUBLIC_BYTES],
-    shared: Shared,
-    window: Window,
+    shared: PairSecret,
+    window: ReplayWindow,
     /// The peer's latest datagram named this node's current session, so it has our session key.
-    knows_us: bool,
+    has_our_session: bool,
     /// Derived on demand, per ring key.
-    ciphers: Vec<(KeyId, Pair)>,
+    ciphers: Vec<(KeyId, PairCiphers)>,
 }
 
 /// The ciphers for both directions.
-pub(super) struct Pair {
-    pub to_it: Cipher,
-    pub from_it: Cipher,
+pub(super) struct PairCiphers {
+    pub outbound: Cipher,
+    pub inbound: Cipher,
 }
 
 /// The last message sent, kept for retransmission.
-struct LastSaid {
+struct LastSent {
     body: Vec<u8>,
     to_session: u64,
     form: Form,
@@ -68,22 +68,22 @@ struct LastSaid {
 
 impl Session {
     /// Creates a session from an authenticated datagram.
-    pub fn new(number: u64, public: [u8; PUBLIC_BYTES], shared: Shared) -> Self {
-        let (window, knows_us, ciphers) = Default::default();
-        Self { number, public, shared, window, knows_us, ciphers }
+    pub fn new(number: u64, public: [u8; PUBLIC_BYTES], shared: PairSecret) -> Self {
+        let (window, has_our_session, ciphers) = Default::default();
+        Self { number, public, shared, window, has_our_session, ciphers }
     }
 
     /// Records an authenticated datagram and whether it named this node's current session. The
     /// highest sequence number wins.
-    pub fn heard(&mut self, sequence: u64, for_us: bool) {
+    pub fn record_received(&mut self, sequence: u64, for_us: bool) {
         if self.window.is_latest(sequence) {
-            self.knows_us = for_us;
+            self.has_our_session = for_us;
         }
         self.window.mark(sequence);
     }
 
     /// Returns the ciphers for a ring key, calling `derive` on first use.
-    pub fn ciphers(&mut self, key: KeyId, derive: impl FnOnce(&Shared) -> Pair) -> &Pair {
+    pub fn ciphers(&mut self, key: KeyId, derive: impl FnOnce(&PairSecret) -> PairCiphers) -> &PairCiphers {
         let known = self.ciphers.iter().position(|(id, _)| *id == key).unwrap_or_else(|| {
             if self.ciphers.len() >= MAX_KEYS {
                 self.ciphers.clear();
@@ -96,8 +96,8 @@ impl Session {
 }
 
 impl Peer {
-    pub fn new(place: Place, key: PublicKey) -> Self {
-        Self { place, key, session: None, last: None, notices: Budget::default() }
+    pub fn new(place: CanonicalAddr, key: PublicKey) -> Self {
+        Self { addr: place, key, session: None, last_sent: None, notices: TokenBucket::default() }
     }
 
     /// The current session number, or 0 before the first datagram.
@@ -109,7 +109,7 @@ impl Peer {
     ///
     /// # Errors
     /// The datagram is from an old session or was already received.
-    pub fn may_be_new(&self, header: &Header) -> Result<(), Rejected> {
+    pub fn check_replay(&self, header: &Header) -> Result<(), Rejected> {
         match &self.session {
             Some(present) if header.session < present.number => Err(Rejected::OldSession(header.sender)),
             Some(present) if header.session == present.number && !present.window.is_new(header.sequence) => {
@@ -130,30 +130,30 @@ impl Peer {
 
     /// The form to use for the next message.
     pub fn form(&self) -> Form {
-        if self.session.as_ref().is_some_and(|session| session.knows_us) { Form::Paired } else { Form::Signed }
+        if self.session.as_ref().is_some_and(|session| session.has_our_session) { Form::Paired } else { Form::Signed }
     }
 
     /// Drops cached ciphers after the key ring has changed.
-    pub fn forget_ciphers(&mut self) {
+    pub fn clear_ciphers(&mut self) {
         self.session.iter_mut().for_each(|session| session.ciphers.clear());
     }
 
     /// Keeps a sent message for retransmission.
-    pub fn said(&mut self, said: &[u8], form: Form) {
+    pub fn record_sent(&mut self, body: &[u8], form: Form) {
         let to_session = self.session();
-        let last = self.last.get_or_insert_with(|| LastSaid { body: Vec::new(), to_session, form });
+        let last = self.last_sent.get_or_insert_with(|| LastSent { body: Vec::new(), to_session, form });
         (last.to_session, last.form) = (to_session, form);
         last.body.clear();
-        last.body.extend_from_slice(said);
+        last.body.extend_from_slice(body);
     }
 
     /// After a notice, returns the last message if the peer cannot have read it: it was for an
     /// earlier session, or used a pair key that the peer lacks. It is returned once, and must be
     /// resent in signed form.
-    pub fn missed(&mut self) -> Option<&[u8]> {
+    pub fn take_retransmission(&mut self) -> Option<&[u8]> {
         let present = self.session.as_ref()?;
-        let unread = |last: &LastSaid| last.form == Form::Paired && !present.knows_us;
-        let last = self.last.as_mut().filter(|last| last.to_session != present.number || unread(last))?;
+        let unread = |last: &LastSent| last.form == Form::Paired && !present.has_our_session;
+        let last = self.last_sent.as_mut().filter(|last| last.to_session != present.number || unread(last))?;
         (last.to_session, last.form) = (present.number, Form::Signed);
         Some(&last.body)
     }
@@ -166,26 +166,26 @@ impl Peer {
 
 /// A token bucket.
 #[derive(Clone, Copy)]
-struct Budget {
+struct TokenBucket {
     left: u32,
     since: BootInstant,
 }
 
-impl Default for Budget {
+impl Default for TokenBucket {
     fn default() -> Self {
-        Self { left: NOTICES, since: BootInstant::default() }
+        Self { left: NOTICE_BURST, since: BootInstant::default() }
     }
 }
 
-impl Budget {
+impl TokenBucket {
     fn take(&mut self, now: BootInstant) -> bool {
-        if self.left == NOTICES {
+        if self.left == NOTICE_BURST {
             self.since = now;
         }
-        let gained = (now - self.since).as_millis() / NOTICE_EVERY.as_millis();
-        let gained = u32::try_from(gained).unwrap_or(NOTICES).min(NOTICES - self.left);
+        let gained = (now - self.since).as_millis() / NOTICE_INTERVAL.as_millis();
+        let gained = u32::try_from(gained).unwrap_or(NOTICE_BURST).min(NOTICE_BURST - self.left);
         self.left += gained;
-        self.since = if self.left == NOTICES { now } else { self.since + NOTICE_EVERY * gained };
+        self.since = if self.left == NOTICE_BURST { now } else { self.since + NOTICE_INTERVAL * gained };
         let allowed = self.left > 0;
         self.left = self.left.saturating_sub(1);
         allowed
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn notices_allow_burst_of_ten_then_ten_per_second() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
-        let mut budget = Budget::default();
-        let count = |budget: &mut Budget, now| (0..100).filter(|_| budget.take(now)).count();
+        let mut budget = TokenBucket::default();
+        let count = |budget: &mut TokenBucket, now| (0..100).filter(|_| budget.take(now)).count();
         assert_eq!(count(&mut budget, at(5000)), 10);
         assert_eq!(count(&mut budget, at(5099)), 0);
         assert_eq!(count(&mut budget, at(5100)), 1);
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn ipv4_mapped_address_is_canonicalised() {
-        let place = |text: &str| Place::from(text.parse::<SocketAddr>().unwrap());
+        let place = |text: &str| CanonicalAddr::from(text.parse::<SocketAddr>().unwrap());
         assert_eq!(place("[::ffff:192.0.2.1]:7400"), place("192.0.2.1:7400"));
         assert_ne!(place("192.0.2.1:7401"), place("192.0.2.1:7400"));
     }

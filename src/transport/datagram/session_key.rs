@@ -13,7 +13,7 @@ pub(super) struct SessionKey {
 }
 
 /// The Diffie-Hellman secret of two sessions. Zeroed on drop.
-pub(super) struct Shared(SharedSecret);
+pub(super) struct PairSecret(SharedSecret);
 
 impl SessionKey {
     pub fn generate() -> Self {
@@ -34,13 +34,13 @@ impl SessionKey {
 
     /// Computes the shared secret. Returns `None` for a low-order key, whose secret is always zero
     /// (RFC 7748 §6.1).
-    pub fn agree(&self, public: [u8; PUBLIC_BYTES]) -> Option<Shared> {
+    pub fn agree(&self, public: [u8; PUBLIC_BYTES]) -> Option<PairSecret> {
         let shared = self.secret.diffie_hellman(&PublicKey::from(public));
-        shared.was_contributory().then_some(Shared(shared))
+        shared.was_contributory().then_some(PairSecret(shared))
     }
 }
 
-impl Shared {
+impl PairSecret {
     /// The raw secret, for key derivation.
     pub fn expose(&self) -> &[u8; 32] {
         self.0.as_bytes()

@@ -12,7 +12,7 @@ use std::time::Duration;
 const NOW: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
 /// The key for this seed, in *ring*'s PKCS#8 format (RFC 5958).
-fn key_of(seed: u8) -> Arc<NodeKey> {
+fn node_key(seed: u8) -> Arc<NodeKey> {
     let seed = [seed; 32];
     let pair = Ed25519KeyPair::from_seed_unchecked(&seed).unwrap();
     let head = [0x30, 0x51, 2, 1, 1, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -30,58 +30,58 @@ fn ring(keys: &[u16], primary: u16) -> KeyRing {
 }
 
 fn members(ids: &[u64]) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
-    ids.iter().map(|id| (NodeId(*id), (addr(*id), key_of(u8::try_from(*id).unwrap()).public()))).collect()
+    ids.iter().map(|id| (NodeId(*id), (addr(*id), node_key(u8::try_from(*id).unwrap()).public()))).collect()
 }
 
 /// Node `id` of a three-node cluster, in session `session`.
-fn node(id: u64, session: u64) -> Seal {
-    let seal = seal_as(id, session, Kind::Lease, "blue");
+fn node(id: u64, session: u64) -> DatagramCipher {
+    let seal = bare_node(id, session, Kind::Lease, "blue");
     seal.update(&ring(&[1], 1), &members(&[1, 2, 3]));
     seal
 }
 
 /// A node without keys or members. Its session key is deterministic.
-fn seal_as(id: u64, session: u64, kind: Kind, cluster_id: &str) -> Seal {
+fn bare_node(id: u64, session: u64, kind: Kind, cluster_id: &str) -> DatagramCipher {
     let [number, start] = [id, session].map(|number| u8::try_from(number % 251).unwrap());
     let mut secret = [start; 32];
     secret[7] = number;
-    Seal::with(SessionKey::from_bytes(&secret), kind, cluster_id, NodeId(id), session, key_of(number))
+    DatagramCipher::with_session_key(SessionKey::from_bytes(&secret), kind, cluster_id, NodeId(id), session, node_key(number))
 }
 
 /// An owned copy of `Opened`.
 #[derive(PartialEq, Eq, Debug)]
-enum Got {
+enum Outcome {
     Body(Vec<u8>),
-    Answer(Vec<u8>),
+    Reply(Vec<u8>),
     Nothing,
 }
 
-fn deliver(to: &Seal, from: SocketAddr, datagram: &[u8]) -> Result<Got, Rejected> {
+fn deliver(to: &DatagramCipher, from: SocketAddr, datagram: &[u8]) -> Result<Outcome, Rejected> {
     deliver_at(NOW, to, from, datagram)
 }
 
-fn deliver_at(now: BootInstant, to: &Seal, from: SocketAddr, datagram: &[u8]) -> Result<Got, Rejected> {
+fn deliver_at(now: BootInstant, to: &DatagramCipher, from: SocketAddr, datagram: &[u8]) -> Result<Outcome, Rejected> {
     let mut bytes = datagram.to_vec();
     to.open(from, &mut bytes, now).map(|opened| match opened {
-        Opened::Body { body, .. } => Got::Body(body.to_vec()),
-        Opened::Answer(answer) => Got::Answer(answer),
-        Opened::Nothing => Got::Nothing,
+        Opened::Body { body, .. } => Outcome::Body(body.to_vec()),
+        Opened::Reply(expect_reply) => Outcome::Reply(expect_reply),
+        Opened::Nothing => Outcome::Nothing,
     })
 }
 
-fn answer(got: Result<Got, Rejected>) -> Vec<u8> {
+fn expect_reply(got: Result<Outcome, Rejected>) -> Vec<u8> {
     match got {
-        Ok(Got::Answer(datagram)) => datagram,
+        Ok(Outcome::Reply(datagram)) => datagram,
         other => panic!("expected a reply, got {other:?}"),
     }
 }
 
 /// Nodes 1 and 2 after exchanging sessions.
-fn paired() -> (Seal, Seal) {
+fn paired() -> (DatagramCipher, DatagramCipher) {
     let (a, b) = (node(1, 10), node(2, 20));
-    let notice = answer(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
-    let again = answer(deliver(&a, addr(2), &notice));
-    assert_eq!(deliver(&b, addr(1), &again), Ok(Got::Body(b"hello".to_vec())));
+    let notice = expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
+    let again = expect_reply(deliver(&a, addr(2), &notice));
+    assert_eq!(deliver(&b, addr(1), &again), Ok(Outcome::Body(b"hello".to_vec())));
     (a, b)
 }
 
@@ -94,10 +94,10 @@ fn form(datagram: &[u8]) -> Form {
 fn first_message_costs_one_extra_round_trip() {
     let (a, b) = paired();
     let reply = b.seal(addr(1), b"yes").unwrap();
-    assert_eq!(deliver(&a, addr(2), &reply), Ok(Got::Body(b"yes".to_vec())));
+    assert_eq!(deliver(&a, addr(2), &reply), Ok(Outcome::Body(b"yes".to_vec())));
     let next = a.seal(addr(2), b"and now").unwrap();
-    assert_eq!(deliver(&b, addr(1), &next), Ok(Got::Body(b"and now".to_vec())));
-    assert_eq!((a.rejections().total(), b.rejections().total(), a.unsent()), (0, 0, 0));
+    assert_eq!(deliver(&b, addr(1), &next), Ok(Outcome::Body(b"and now".to_vec())));
+    assert_eq!((a.rejections().total(), b.rejections().total(), a.send_failures()), (0, 0, 0));
 }
 
 #[test]
@@ -105,15 +105,15 @@ fn restarted_member_gets_last_message_again() {
     let (a, b) = paired();
     let recorded: Vec<Vec<u8>> = (0..5).map(|i| a.seal(addr(2), &[i]).unwrap()).collect();
     let restarted = node(2, 21);
-    let notice = answer(deliver(&restarted, addr(1), &recorded[4]));
-    let again = answer(deliver(&a, addr(2), &notice));
+    let notice = expect_reply(deliver(&restarted, addr(1), &recorded[4]));
+    let again = expect_reply(deliver(&a, addr(2), &notice));
     assert_eq!((form(&notice), form(&again)), (Form::Notice, Form::Signed));
-    assert_eq!(deliver(&restarted, addr(1), &again), Ok(Got::Body(vec![4])));
+    assert_eq!(deliver(&restarted, addr(1), &again), Ok(Outcome::Body(vec![4])));
     assert_eq!(deliver(&restarted, addr(1), &again), Err(Rejected::Replayed(NodeId(1))));
     for old in &recorded {
         // These use the old pair key and are not the latest, so they are neither decrypted nor
         // answered.
-        assert_eq!(deliver(&restarted, addr(1), old), Err(Rejected::NotForThisStart(NodeId(1))));
+        assert_eq!(deliver(&restarted, addr(1), old), Err(Rejected::WrongSession(NodeId(1))));
     }
     // The old session is no longer accepted.
     let late = b.seal(addr(1), b"late").unwrap();
@@ -125,33 +125,33 @@ fn replay_flood_gets_bounded_replies() {
     let (a, _) = paired();
     let recorded: Vec<Vec<u8>> = (0..500).map(|_| a.seal(addr(2), b"ask").unwrap()).collect();
     let restarted = node(2, 21);
-    let answers = recorded.iter().filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Got::Answer(_)))).count();
+    let answers = recorded.iter().filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Outcome::Reply(_)))).count();
     assert_eq!(answers, 10);
     // After 100 ms the genuine datagram gets a notice, and all replays are rejected without
     // decryption.
     let genuine = a.seal(addr(2), b"ask").unwrap();
     let later = NOW + Duration::from_millis(100);
-    let notice = answer(deliver_at(later, &restarted, addr(1), &genuine));
-    let again = answer(deliver(&a, addr(2), &notice));
-    assert_eq!(deliver(&restarted, addr(1), &again), Ok(Got::Body(b"ask".to_vec())));
+    let notice = expect_reply(deliver_at(later, &restarted, addr(1), &genuine));
+    let again = expect_reply(deliver(&a, addr(2), &notice));
+    assert_eq!(deliver(&restarted, addr(1), &again), Ok(Outcome::Body(b"ask".to_vec())));
     let much_later = NOW + Duration::from_secs(60);
     for old in recorded {
         let refused = deliver_at(much_later, &restarted, addr(1), &old).unwrap_err();
-        assert!(matches!(refused, Rejected::NotForThisStart(_) | Rejected::Replayed(_)), "{refused}");
+        assert!(matches!(refused, Rejected::WrongSession(_) | Rejected::Replayed(_)), "{refused}");
     }
 }
 
 #[test]
 fn redundant_notice_is_not_answered() {
     let (a, b) = paired();
-    let notice = |seal: &Seal| seal.inner().envelope(Form::Notice, NodeId(1), &[]).unwrap();
-    assert_eq!(deliver(&a, addr(2), &notice(&b)), Ok(Got::Nothing));
+    let notice = |seal: &DatagramCipher| seal.inner().envelope(Form::Notice, NodeId(1), &[]).unwrap();
+    assert_eq!(deliver(&a, addr(2), &notice(&b)), Ok(Outcome::Nothing));
     // Notices for an old session of node 1, from node 2's current session and from an unknown one.
     for session in [20, 21] {
         let from = node(2, session);
-        answer(deliver(&from, addr(1), &node(1, 9).seal(addr(2), b"hello").unwrap()));
+        expect_reply(deliver(&from, addr(1), &node(1, 9).seal(addr(2), b"hello").unwrap()));
         from.inner().sequence += 10;
-        assert_eq!(deliver(&a, addr(2), &notice(&from)), Err(Rejected::NotForThisStart(NodeId(2))));
+        assert_eq!(deliver(&a, addr(2), &notice(&from)), Err(Rejected::WrongSession(NodeId(2))));
     }
 }
 
@@ -179,16 +179,16 @@ fn each_corruption_has_its_own_rejection() {
     assert_eq!(with(60, 0xff), Err(Rejected::Forged(NodeId(1))));
     assert_eq!(deliver(&b, addr(3), &good), Err(Rejected::Address(NodeId(1))));
     assert_eq!(deliver(&b, addr(1), &[0; MAX_DATAGRAM_BYTES + 1]), Err(Rejected::Length));
-    assert_eq!(b.rejections().of(Rejected::Length), 2);
+    assert_eq!(b.rejections().count(Rejected::Length), 2);
     assert_eq!(b.rejections().total(), 14);
-    assert_eq!(deliver(&b, addr(1), &good), Ok(Got::Body(b"ask".to_vec())));
+    assert_eq!(deliver(&b, addr(1), &good), Ok(Outcome::Body(b"ask".to_vec())));
 }
 
 #[test]
 fn member_cannot_impersonate_another() {
     let (_, b) = paired();
     // Node 3 has the ring keys and can spoof node 1's address.
-    let forger = Seal::new(Kind::Lease, "blue", NodeId(1), 11, key_of(3));
+    let forger = DatagramCipher::new(Kind::Lease, "blue", NodeId(1), 11, node_key(3));
     forger.update(&ring(&[1], 1), &members(&[1, 2, 3]));
     for form in [Form::Signed, Form::Notice] {
         let body = if form == Form::Signed { &b"release"[..] } else { &[] };
@@ -209,7 +209,7 @@ fn wrong_receiver_kind_or_cluster_is_rejected() {
     for (good, what) in [(&signed, Form::Signed), (&c.seal(addr(2), b"ask").unwrap(), Form::Paired)] {
         assert_eq!(form(good), what);
         for (kind, cluster, why) in [(Kind::Gossip, "blue", Rejected::Kind(2)), (Kind::Lease, "green", Rejected::Cluster)] {
-            let other = seal_as(2, 20, kind, cluster);
+            let other = bare_node(2, 20, kind, cluster);
             other.update(&ring(&[1], 1), &members(&[1, 2]));
             let code = good[5];
             let why = if why == Rejected::Kind(2) { Rejected::Kind(code) } else { why };
@@ -222,17 +222,17 @@ fn wrong_receiver_kind_or_cluster_is_rejected() {
     let mut opened = signed.clone();
     let Ok(Opened::Body { header, .. }) = b.open(addr(1), &mut opened, NOW) else { panic!("it is for node 2") };
     opened.truncate(opened.len() - TAG_BYTES);
-    let cipher = Cipher::for_all(&Secret::new([1; 32]), "blue", Kind::Lease, NodeId(1), 10);
+    let cipher = Cipher::for_sender(&Secret::new([1; 32]), "blue", Kind::Lease, NodeId(1), 10);
     cipher.seal(NodeId(3), &header, HEADER_BYTES, &mut opened);
     assert_eq!(deliver(&node(3, 20), addr(1), &opened), Err(Rejected::Signature(NodeId(1))));
     // Node 3 cannot open a paired datagram, even with identical session numbers.
     let paired = c.seal(addr(2), b"ask").unwrap();
     let third = node(3, 20);
-    let notice = answer(deliver(&third, addr(1), &c.seal(addr(3), b"hello").unwrap()));
-    let again = answer(deliver(&c, addr(3), &notice));
-    assert_eq!(deliver(&third, addr(1), &again), Ok(Got::Body(b"hello".to_vec())));
+    let notice = expect_reply(deliver(&third, addr(1), &c.seal(addr(3), b"hello").unwrap()));
+    let again = expect_reply(deliver(&c, addr(3), &notice));
+    assert_eq!(deliver(&third, addr(1), &again), Ok(Outcome::Body(b"hello".to_vec())));
     assert_eq!(deliver(&third, addr(1), &paired), Err(Rejected::Forged(NodeId(1))));
-    assert_eq!(deliver(&d, addr(1), &paired), Ok(Got::Body(b"ask".to_vec())));
+    assert_eq!(deliver(&d, addr(1), &paired), Ok(Outcome::Body(b"ask".to_vec())));
 }
 
 #[test]
@@ -241,11 +241,11 @@ fn nothing_is_sent_or_accepted_without_a_key() {
     let good = a.seal(addr(2), b"ask").unwrap();
     b.update(&KeyRing::default(), &members(&[1, 2, 3]));
     assert_eq!(deliver(&b, addr(1), &good), Err(Rejected::Key(KeyId(1))));
-    assert_eq!(b.seal(addr(1), b"yes"), Err(Unsent::NoKey));
-    assert_eq!(b.seal(addr(9), b"yes"), Err(Unsent::NotAMember(addr(9))));
-    assert_eq!(b.unsent(), 2);
-    let untold = seal_as(2, 20, Kind::Lease, "blue");
-    assert_eq!(deliver(&untold, addr(1), &good), Err(Rejected::Sender(NodeId(1))));
+    assert_eq!(b.seal(addr(1), b"yes"), Err(SendError::NoKey));
+    assert_eq!(b.seal(addr(9), b"yes"), Err(SendError::NotAMember(addr(9))));
+    assert_eq!(b.send_failures(), 2);
+    let unconfigured = bare_node(2, 20, Kind::Lease, "blue");
+    assert_eq!(deliver(&unconfigured, addr(1), &good), Err(Rejected::Sender(NodeId(1))));
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn rotation_loses_nothing_and_revokes_old_key() {
             next.update(&step, &all);
             for (from, to, at, source) in [(&a, &b, addr(2), addr(1)), (&b, &a, addr(1), addr(2))] {
                 last = from.seal(at, b"renew").unwrap();
-                assert_eq!(deliver(to, source, &last), Ok(Got::Body(b"renew".to_vec())));
+                assert_eq!(deliver(to, source, &last), Ok(Outcome::Body(b"renew".to_vec())));
             }
         }
     }
@@ -272,10 +272,10 @@ fn removed_member_is_rejected_immediately() {
     let (a, b) = paired();
     let (before, after) = (a.seal(addr(2), b"1").unwrap(), a.seal(addr(2), b"2").unwrap());
     b.update(&ring(&[1], 1), &members(&[1, 2]));
-    assert_eq!(deliver(&b, addr(1), &before), Ok(Got::Body(b"1".to_vec())));
+    assert_eq!(deliver(&b, addr(1), &before), Ok(Outcome::Body(b"1".to_vec())));
     b.update(&ring(&[1], 1), &members(&[2, 3]));
     assert_eq!(deliver(&b, addr(1), &after), Err(Rejected::Sender(NodeId(1))));
-    assert_eq!(b.seal(addr(1), b"no"), Err(Unsent::NotAMember(addr(1))));
+    assert_eq!(b.seal(addr(1), b"no"), Err(SendError::NotAMember(addr(1))));
     assert_eq!(b.inner().peers.len(), 1);
 }
 
@@ -284,18 +284,18 @@ fn new_key_and_address_replace_the_old() {
     let (a, b) = paired();
     let old = a.seal(addr(2), b"1").unwrap();
     let mut all = members(&[1, 2, 3]);
-    all.insert(NodeId(1), (addr(7), key_of(7).public()));
+    all.insert(NodeId(1), (addr(7), node_key(7).public()));
     b.update(&ring(&[1], 1), &all);
     assert_eq!(deliver(&b, addr(1), &old), Err(Rejected::Address(NodeId(1))));
     // The old key's session is gone, so the datagram only triggers a notice.
-    assert_eq!(form(&answer(deliver(&b, addr(7), &old))), Form::Notice);
+    assert_eq!(form(&expect_reply(deliver(&b, addr(7), &old))), Form::Notice);
     let signed = a.inner().envelope(Form::Signed, NodeId(2), b"1").unwrap();
     assert_eq!(deliver(&b, addr(7), &signed), Err(Rejected::Signature(NodeId(1))));
-    let renewed = Seal::new(Kind::Lease, "blue", NodeId(1), 5, key_of(7));
+    let renewed = DatagramCipher::new(Kind::Lease, "blue", NodeId(1), 5, node_key(7));
     renewed.update(&ring(&[1], 1), &all);
-    let notice = answer(deliver(&b, addr(7), &renewed.seal(addr(2), b"2").unwrap()));
-    let again = answer(deliver(&renewed, addr(2), &notice));
-    assert_eq!(deliver(&b, addr(7), &again), Ok(Got::Body(b"2".to_vec())));
+    let notice = expect_reply(deliver(&b, addr(7), &renewed.seal(addr(2), b"2").unwrap()));
+    let again = expect_reply(deliver(&renewed, addr(2), &notice));
+    assert_eq!(deliver(&b, addr(7), &again), Ok(Outcome::Body(b"2".to_vec())));
 }
 
 #[test]
@@ -305,11 +305,11 @@ fn body_size_limit_is_exact() {
     let bytes = a.inner().envelope(Form::Signed, NodeId(2), &body).unwrap();
     assert_eq!(bytes.len(), MAX_DATAGRAM_BYTES);
     assert_eq!(MAX_DATAGRAM_BYTES, 1232);
-    assert_eq!(deliver(&b, addr(1), &bytes), Ok(Got::Body(body.clone())));
+    assert_eq!(deliver(&b, addr(1), &bytes), Ok(Outcome::Body(body.clone())));
     let bytes = a.seal(addr(2), &body).unwrap();
     assert_eq!(bytes.len(), MAX_DATAGRAM_BYTES - 96);
-    assert_eq!(deliver(&b, addr(1), &bytes), Ok(Got::Body(body)));
-    assert_eq!(a.seal(addr(2), &vec![1; MAX_BODY_BYTES + 1]), Err(Unsent::TooLong(MAX_BODY_BYTES + 1)));
+    assert_eq!(deliver(&b, addr(1), &bytes), Ok(Outcome::Body(body)));
+    assert_eq!(a.seal(addr(2), &vec![1; MAX_BODY_BYTES + 1]), Err(SendError::TooLong(MAX_BODY_BYTES + 1)));
 }
 
 #[test]
@@ -319,10 +319,10 @@ fn rejections_log_once_a_minute_per_reason() {
     for _ in 0..3 {
         deliver(&b, addr(1), b"lvs").unwrap_err();
     }
-    assert_eq!(b.line_due(Rejected::Length, at(0)), Some(3));
-    assert_eq!(b.line_due(Rejected::Length, at(59)), None);
-    assert_eq!(b.line_due(Rejected::Magic, at(59)), Some(0));
-    assert_eq!(b.line_due(Rejected::Length, at(60)), Some(3));
+    assert_eq!(b.log_due(Rejected::Length, at(0)), Some(3));
+    assert_eq!(b.log_due(Rejected::Length, at(59)), None);
+    assert_eq!(b.log_due(Rejected::Magic, at(59)), Some(0));
+    assert_eq!(b.log_due(Rejected::Length, at(60)), Some(3));
 }
 
 /// The expected payloads come from independent implementations of RFC 5869, RFC 7748, RFC 8032 and
@@ -362,7 +362,7 @@ proptest! {
         let middle = order.index(datagrams.len());
         datagrams.rotate_left(middle);
         for (body, datagram) in &datagrams {
-            prop_assert_eq!(deliver(&b, addr(1), datagram), Ok(Got::Body((*body).clone())));
+            prop_assert_eq!(deliver(&b, addr(1), datagram), Ok(Outcome::Body((*body).clone())));
         }
         for (_, datagram) in &datagrams {
             prop_assert_eq!(deliver(&b, addr(1), datagram), Err(Rejected::Replayed(NodeId(1))));
@@ -381,10 +381,10 @@ proptest! {
         changed[bit / 8] ^= 1 << (bit % 8);
         // A corrupted session number can at most trigger a notice.
         let came = deliver(&b, addr(1), &changed);
-        prop_assert!(came.is_err() || matches!(&came, Ok(Got::Answer(notice)) if Form::Notice == self::form(notice)), "{came:?}");
+        prop_assert!(came.is_err() || matches!(&came, Ok(Outcome::Reply(notice)) if Form::Notice == self::form(notice)), "{came:?}");
         prop_assert_eq!(deliver(&b, addr(1), &good[..end.index(good.len())]), Err(Rejected::Length));
         // The genuine datagram is still accepted.
-        prop_assert_eq!(deliver(&b, addr(1), &good), Ok(Got::Body(body)));
+        prop_assert_eq!(deliver(&b, addr(1), &good), Ok(Outcome::Body(body)));
     }
 
     #[test]

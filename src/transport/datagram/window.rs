@@ -4,14 +4,14 @@
 const WIDTH: u64 = 128;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Window {
+pub(super) struct ReplayWindow {
     /// One more than the highest sequence number seen.
     next: u64,
     /// Bit `i` is number `next - 1 - i`.
     seen: u128,
 }
 
-impl Window {
+impl ReplayWindow {
     /// True if `sequence` is unseen and not older than the window.
     pub fn is_new(&self, sequence: u64) -> bool {
         // `u64::MAX` has no successor, so it is never valid.
@@ -51,17 +51,17 @@ mod tests {
         fn window_matches_reference_model(
             steps in prop::collection::vec((0_u64..400, prop::bool::weighted(0.05)), 1..300), base in prop_oneof![Just(0), any::<u64>()]
         ) {
-            let (mut window, mut twin) = (Window::default(), BTreeSet::new());
+            let (mut window, mut model) = (ReplayWindow::default(), BTreeSet::new());
             let base = base.min(u64::MAX - 1_000_000);
             for (step, leap) in steps {
                 let sequence = base + if leap { step * 1000 } else { step };
-                let highest = twin.last().copied();
+                let highest = model.last().copied();
                 let behind = highest.is_some_and(|highest: u64| highest.saturating_sub(sequence) >= WIDTH);
-                prop_assert_eq!(window.is_new(sequence), !behind && !twin.contains(&sequence));
+                prop_assert_eq!(window.is_new(sequence), !behind && !model.contains(&sequence));
                 prop_assert_eq!(window.is_latest(sequence), highest.is_none_or(|highest| sequence > highest));
                 if window.is_new(sequence) {
                     window.mark(sequence);
-                    twin.insert(sequence);
+                    model.insert(sequence);
                 }
             }
         }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn maximum_sequence_does_not_overflow() {
-        let mut window = Window::default();
+        let mut window = ReplayWindow::default();
         window.mark(u64::MAX - 1);
         assert!(!window.is_new(u64::MAX - 1) && !window.is_new(u64::MAX) && !window.is_new(0));
         window.mark(u64::MAX);

@@ -18,7 +18,7 @@ mod store;
 
 pub use external::{ChainAndKey, external, external_authorities};
 
-use lvs_base::io::durable::{self, FileFault};
+use lvs_base::io::durable::{self, FileIoError};
 use crate::{authority::Authority, node_key::NodeKey};
 use lvs_model::Fingerprint;
 use std::{
@@ -31,7 +31,7 @@ use zeroize::Zeroizing;
 const NODE_KEY: &str = "node.key";
 const CERTIFICATE: &str = "node.crt";
 const TRUSTED: &str = "trusted.crt";
-const AHEAD: &str = "ahead.crt";
+const ADOPTED: &str = "ahead.crt";
 /// The Raft log.
 pub const RAFT_LOG: &str = "raft.redb";
 /// The Raft log as it was before the last recovery or resync replaced it.
@@ -45,14 +45,14 @@ pub const CLONE_MARKER: &str = "clone-of";
 const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
-const NEW_KEY: &str = "restore it from a backup; or stop the agent, move it, node.crt, identity.json and raft.redb out of the data directory, start the agent, and run `lvs-agent join SEED --token T` with a token for all of the node's roles";
-const NEW_CERTIFICATE: &str = "remove it and restart lvs-agent, which then requests a new certificate";
-const NEW_TRUST: &str = "remove it and restart lvs-agent, which restores the CAs from the cluster state; if that fails, run `lvs-agent join SEED --token TOKEN`";
-const NEW_AHEAD: &str =
+const KEY_HINT: &str = "restore it from a backup; or stop the agent, move it, node.crt, identity.json and raft.redb out of the data directory, start the agent, and run `lvs-agent join SEED --token T` with a token for all of the node's roles";
+const CERTIFICATE_HINT: &str = "remove it and restart lvs-agent, which then requests a new certificate";
+const TRUSTED_HINT: &str = "remove it and restart lvs-agent, which restores the CAs from the cluster state; if that fails, run `lvs-agent join SEED --token TOKEN`";
+const ADOPTED_HINT: &str =
     "remove it; if `lvs-agent status` then reports that no member trusts this node, run `lvs-agent join SEED --token TOKEN` again";
-const NEW_AUTHORITY: &str =
+const AUTHORITY_HINT: &str =
     "remove it and restart lvs-agent, which fetches it from another director; if no director has it, run `lvs-agent ca rotate`";
-const NEW_SESSION: &str = "check this machine's clock, then remove the file; numbering resumes from the current time";
+const SESSION_HINT: &str = "check this machine's clock, then remove the file; numbering resumes from the current time";
 
 /// Errors accessing a file in the data directory.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +76,7 @@ pub enum FileError {
     #[error(
         "{} can be read by other users (mode {mode:04o}): run `chmod 600` on it and restart lvs-agent; if the key may have leaked, also {}",
         path.display(),
-        replacing(path)
+        revocation_hint(path)
     )]
     Exposed {
         path: PathBuf,
@@ -84,7 +84,7 @@ pub enum FileError {
     },
     /// A file named in `[tls]` is invalid.
     #[error("{} cannot be used: {why}; {hint}", path.display())]
-    Unsuitable {
+    Invalid {
         path: PathBuf,
         why: String,
         /// The next step for the operator.
@@ -92,15 +92,15 @@ pub enum FileError {
     },
 }
 
-impl From<FileFault> for FileError {
-    fn from(fault: FileFault) -> Self {
-        let FileFault { doing, path, source } = fault;
+impl From<FileIoError> for FileError {
+    fn from(fault: FileIoError) -> Self {
+        let FileIoError { operation: doing, path, source } = fault;
         FileError::Io { path, doing, source }
     }
 }
 
 /// Advice on revoking a key that may have leaked.
-fn replacing(path: &Path) -> &'static str {
+fn revocation_hint(path: &Path) -> &'static str {
     if path.file_name().is_some_and(|name| name == NODE_KEY) {
         "run `lvs-agent leave` and join again with a token"
     } else {
@@ -120,14 +120,14 @@ pub fn node_key(data_dir: &Path) -> Result<NodeKey, FileError> {
         durable::write(&path, &pem::encode(pem::PRIVATE_KEY, &[key.pkcs8()]))?;
         return Ok(key);
     };
-    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: NEW_KEY };
+    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: KEY_HINT };
     let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key"))?;
     NodeKey::from_pkcs8(&der).map_err(|error| damaged(&error.to_string()))
 }
 
 /// Loads the node's certificate chain (DER, leaf first), if it has one.
 pub fn certificate(data_dir: &Path) -> Result<Option<Vec<Vec<u8>>>, FileError> {
-    certificates(&data_dir.join(CERTIFICATE), NEW_CERTIFICATE)
+    certificates(&data_dir.join(CERTIFICATE), CERTIFICATE_HINT)
 }
 
 /// Stores the node's certificate chain.
@@ -137,7 +137,7 @@ pub fn save_certificate(data_dir: &Path, chain: &[Vec<u8>]) -> Result<(), FileEr
 
 /// Loads the trusted CAs (DER). Empty if none are stored.
 pub fn trusted(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
-    Ok(certificates(&data_dir.join(TRUSTED), NEW_TRUST)?.unwrap_or_default())
+    Ok(certificates(&data_dir.join(TRUSTED), TRUSTED_HINT)?.unwrap_or_default())
 }
 
 /// Stores the trusted CAs.
@@ -147,13 +147,13 @@ pub fn save_trusted(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), File
 
 /// Loads the CAs (DER) that were adopted through a join token and are not yet in the local
 /// replicated state.
-pub fn ahead(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
-    Ok(certificates(&data_dir.join(AHEAD), NEW_AHEAD)?.unwrap_or_default())
+pub fn adopted_authorities(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
+    Ok(certificates(&data_dir.join(ADOPTED), ADOPTED_HINT)?.unwrap_or_default())
 }
 
 /// Stores the adopted CAs.
-pub fn save_ahead(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
-    save_authorities(&data_dir.join(AHEAD), authorities)
+pub fn save_adopted_authorities(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
+    save_authorities(&data_dir.join(ADOPTED), authorities)
 }
 
 fn save_authorities(path: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
@@ -172,7 +172,7 @@ fn save_authorities(path: &Path, authorities: &[Vec<u8>]) -> Result<(), FileErro
 pub fn authority(data_dir: &Path, certificate: &[u8]) -> Result<Option<Authority>, FileError> {
     let path = data_dir.join(authority_file(&crate::fingerprint::fingerprint(certificate)));
     let Some(text) = store::read_secret(&path)? else { return Ok(None) };
-    let damaged = |why: String| FileError::Damaged { path: path.clone(), why, hint: NEW_AUTHORITY };
+    let damaged = |why: String| FileError::Damaged { path: path.clone(), why, hint: AUTHORITY_HINT };
     let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key".to_owned()))?;
     Authority::from_parts(certificate, &der).map(Some).map_err(|error| damaged(error.to_string()))
 }
@@ -184,7 +184,7 @@ pub fn save_authority(data_dir: &Path, authority: &Authority) -> Result<(), File
 }
 
 /// Wipes the private keys of all CAs except those in `kept`.
-pub fn keep_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), FileError> {
+pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), FileError> {
     let kept: Vec<String> = kept.iter().map(authority_file).collect();
     let listed = fs::read_dir(data_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     for entry in listed.map_err(|source| FileError::Io { path: data_dir.to_owned(), doing: "read", source })? {
@@ -201,9 +201,9 @@ pub fn keep_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), Fil
 ///
 /// # Errors
 /// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.
-pub fn next_session(data_dir: &Path, which: &str, unix_ms: u64) -> Result<u64, FileError> {
-    let path = data_dir.join(format!("{SESSION}{which}"));
-    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: NEW_SESSION };
+pub fn next_session(data_dir: &Path, process: &str, unix_ms: u64) -> Result<u64, FileError> {
+    let path = data_dir.join(format!("{SESSION}{process}"));
+    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: SESSION_HINT };
     let last = match store::read(&path)? {
         Some(bytes) => {
             let text = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
@@ -217,7 +217,7 @@ pub fn next_session(data_dir: &Path, which: &str, unix_ms: u64) -> Result<u64, F
 }
 
 /// Builds a self-contained PEM bundle for a remote identity: private key, certificate, trusted CAs.
-pub fn bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroizing<String> {
+pub fn identity_bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroizing<String> {
     let parts = [
         pem::encode(pem::PRIVATE_KEY, &[key]),
         pem::encode(pem::CERTIFICATE, &[certificate]),
@@ -236,14 +236,14 @@ pub fn bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroiz
 ///
 /// # Errors
 /// [`FileError::Io`]. Calling this again removes the remaining files.
-pub fn forget(data_dir: &Path) -> Result<(), FileError> {
-    keep_authorities(data_dir, &[])?;
+pub fn remove_credentials(data_dir: &Path) -> Result<(), FileError> {
+    retain_authorities(data_dir, &[])?;
     store::wipe(&data_dir.join(NODE_KEY))?;
-    for file in [CERTIFICATE, TRUSTED, AHEAD, ADDRESS, CLONE_MARKER, REPLACED_RAFT_LOG] {
+    for file in [CERTIFICATE, TRUSTED, ADOPTED, ADDRESS, CLONE_MARKER, REPLACED_RAFT_LOG] {
         durable::remove(&data_dir.join(file))?;
     }
-    for which in SESSIONS {
-        durable::remove(&data_dir.join(format!("{SESSION}{which}")))?;
+    for process in SESSIONS {
+        durable::remove(&data_dir.join(format!("{SESSION}{process}")))?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use zeroize::Zeroizing;
 
 /// Initial buffer size for a frame. Frames that carry a private key are much shorter.
-const AT_ONCE: usize = 16 << 10;
+const INITIAL_CAPACITY: usize = 16 << 10;
 
 /// Errors reading or writing a frame. The stream is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub async fn read_frame<T: DeserializeOwned>(
     }
     // The buffer grows as data arrives, so a bogus length allocates little. Short frames may hold a
     // key and are never reallocated, which would leave copies in memory.
-    let mut body = Zeroizing::new(Vec::with_capacity(bytes.min(AT_ONCE) + 1));
+    let mut body = Zeroizing::new(Vec::with_capacity(bytes.min(INITIAL_CAPACITY) + 1));
     reader.take(bytes as u64).read_to_end(&mut body).await.map_err(FrameError::Stream)?;
     if body.len() < bytes {
         return Err(ended_inside_a_frame());

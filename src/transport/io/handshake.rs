@@ -17,39 +17,39 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 /// # Errors
 /// A handshake failure, with its cause: an unknown CA, an expired certificate, a wrong clock.
 pub async fn connect(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Certificate)> {
-    let seen = Arc::new(PeerLeaf::default());
+    let leaf = Arc::new(PeerLeaf::default());
     let name = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
-    let connector = TlsConnector::from(credentials.client_noting(&seen));
-    let stream = connector.connect(name, stream).await.map_err(|error| explained(error, &seen))?;
+    let connector = TlsConnector::from(credentials.client_recording(&leaf));
+    let stream = connector.connect(name, stream).await.map_err(|error| explain_with_leaf(error, &leaf))?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let peer = peer.ok_or_else(|| unusable("it presented no certificate"))?;
-    let peer = Certificate::parse(peer).map_err(|error| unusable(&error.to_string()))?;
+    let peer = peer.ok_or_else(|| unidentified_peer("it presented no certificate"))?;
+    let peer = Certificate::parse(peer).map_err(|error| unidentified_peer(&error.to_string()))?;
     Ok((stream.into(), peer))
 }
 
 /// Accepts as a server. Returns the client's certificate, if it presented one.
 pub async fn accept(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Option<Certificate>)> {
-    let seen = Arc::new(PeerLeaf::default());
-    let acceptor = TlsAcceptor::from(credentials.server_noting(&seen));
-    let stream = acceptor.accept(stream).await.map_err(|error| explained(error, &seen))?;
+    let leaf = Arc::new(PeerLeaf::default());
+    let acceptor = TlsAcceptor::from(credentials.server_recording(&leaf));
+    let stream = acceptor.accept(stream).await.map_err(|error| explain_with_leaf(error, &leaf))?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let peer = peer.map(|der| Certificate::parse(der)).transpose().map_err(|error| unusable(&error.to_string()))?;
+    let peer = peer.map(|der| Certificate::parse(der)).transpose().map_err(|error| unidentified_peer(&error.to_string()))?;
     Ok((stream.into(), peer))
 }
 
 /// Rewrites a TLS error to name its cause. Use it for reads and writes after [`connect`].
 pub fn explain(error: io::Error) -> io::Error {
-    explained(error, &PeerLeaf::default())
+    explain_with_leaf(error, &PeerLeaf::default())
 }
 
-fn unusable(why: &str) -> io::Error {
+fn unidentified_peer(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("cannot identify the peer: {why}"))
 }
 
-fn explained(error: io::Error, seen: &PeerLeaf) -> io::Error {
+fn explain_with_leaf(error: io::Error, leaf: &PeerLeaf) -> io::Error {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match tls {
-        Some(tls) => io::Error::new(error.kind(), words(tls, seen)),
+        Some(tls) => io::Error::new(error.kind(), describe_error(tls, leaf)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => io::Error::new(
             error.kind(),
             "the peer closed the connection during the TLS handshake: check that this is an lvs-agent port",
@@ -62,10 +62,10 @@ fn explained(error: io::Error, seen: &PeerLeaf) -> io::Error {
     }
 }
 
-fn words(error: &Error, seen: &PeerLeaf) -> String {
+fn describe_error(error: &Error, leaf: &PeerLeaf) -> String {
     match error {
-        Error::InvalidCertificate(why) => refusal(why, seen),
-        Error::AlertReceived(alert) => refused(*alert),
+        Error::InvalidCertificate(why) => describe_rejection(why, leaf),
+        Error::AlertReceived(alert) => describe_alert(*alert),
         Error::InvalidMessage(_) => "the peer does not use TLS: this is another program's port, or an older lvs-agent".to_owned(),
         Error::PeerIncompatible(_) => "the peer does not support TLS 1.3".to_owned(),
         Error::General(why) if why.contains("no server certificate") => "this node has no certificate yet".to_owned(),
@@ -74,18 +74,18 @@ fn words(error: &Error, seen: &PeerLeaf) -> String {
 }
 
 /// Explains why this side rejected the peer's certificate.
-fn refusal(why: &CertificateError, seen: &PeerLeaf) -> String {
-    let shown = seen.describe();
+fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
+    let shown = leaf.describe();
     match why {
         CertificateError::UnknownIssuer => {
             format!("its certificate was issued by another cluster's CA, or by one that is not trusted any more ({shown})")
         }
         CertificateError::ExpiredContext { time, not_after } => {
-            let (now, end) = (date(time.as_secs()), date(not_after.as_secs()));
+            let (now, end) = (format_time(time.as_secs()), format_time(not_after.as_secs()));
             format!("its certificate has expired: valid until {end}, local time is {now} ({shown})")
         }
         CertificateError::NotValidYetContext { time, not_before } => {
-            let (now, begin) = (date(time.as_secs()), date(not_before.as_secs()));
+            let (now, begin) = (format_time(time.as_secs()), format_time(not_before.as_secs()));
             format!(
                 "its certificate is not valid yet: valid from {begin}, local time is {now}; synchronise the clocks ({shown})"
             )
@@ -104,7 +104,7 @@ fn refusal(why: &CertificateError, seen: &PeerLeaf) -> String {
 }
 
 /// Explains the alert with which the peer rejected this side.
-fn refused(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::CertificateUnknown => {
             "the peer rejected our certificate: it does not trust the issuing CA, so it belongs to another cluster or our certificate is outdated"
@@ -126,7 +126,7 @@ fn refused(alert: AlertDescription) -> String {
 }
 
 /// Formats Unix time to the minute.
-fn date(unix_s: u64) -> String {
+fn format_time(unix_s: u64) -> String {
     match i64::try_from(unix_s).ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()) {
         Some(at) => {
             let (year, month, day) = at.to_calendar_date();

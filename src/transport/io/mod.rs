@@ -3,5 +3,5 @@
 pub mod files;
 pub mod frame;
 pub mod handshake;
-pub mod parcel;
+pub mod bulk_message;
 pub mod udp;

@@ -58,7 +58,7 @@ pub(in crate) struct NotPinned;
 pub(in crate) struct PeerLeaf(OnceLock<Result<Certificate, BadCertificate>>);
 
 impl PeerLeaf {
-    fn note(&self, leaf: &[u8]) {
+    fn record(&self, leaf: &[u8]) {
         self.0.get_or_init(|| Certificate::parse(leaf));
     }
 
@@ -68,12 +68,12 @@ impl PeerLeaf {
             None => "it presented no certificate".to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(shown)) => {
-                let whose = match &shown.subject {
+                let owner = match &shown.subject {
                     Subject::Node { name, .. } => format!("node {name}"),
                     Subject::Identity { name, .. } => format!("remote identity {name}"),
                 };
                 let cluster = shown.cluster_id.as_ref().map(|id| format!(" of cluster {id}")).unwrap_or_default();
-                format!("it claims to be {whose}{cluster}, fingerprint {}", shown.fingerprint)
+                format!("it claims to be {owner}{cluster}, fingerprint {}", shown.fingerprint)
             }
         }
     }
@@ -84,25 +84,25 @@ impl PeerLeaf {
 pub(super) struct Verifier {
     pub(super) anchors: Anchors,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
-    pub(super) seen: Arc<PeerLeaf>,
+    pub(super) peer_leaf: Arc<PeerLeaf>,
 }
 
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.seen.note(leaf);
+        self.peer_leaf.record(leaf);
         let roots = match &self.anchors {
             Anchors::Roots { servers, .. } => servers.clone(),
-            Anchors::Pinned(pin) => Arc::new(pinned(others, pin)?),
+            Anchors::Pinned(pin) => Arc::new(pinned(intermediates, pin)?),
         };
         let leaf = ParsedCertificate::try_from(leaf)?;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, others, now, self.algorithms.all)?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, self.algorithms.all)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -131,16 +131,16 @@ impl ServerCertVerifier for Verifier {
 
 impl Verifier {
     /// Verifies a chain for both server and client use, since a node is both.
-    pub(super) fn both_sides(
+    pub(super) fn verify_node_chain(
         &self,
         leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         unix_s: u64,
     ) -> Result<(), TlsError> {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
-        let nobody = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
-        let server = self.verify_server_cert(leaf, others, &nobody, &[], now).map(|_| ());
-        server.and_then(|()| self.verify_client_cert(leaf, others, now).map(|_| ())).map_err(|error| TlsError(words(&error)))
+        let any_name = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
+        let server = self.verify_server_cert(leaf, intermediates, &any_name, &[], now).map(|_| ());
+        server.and_then(|()| self.verify_client_cert(leaf, intermediates, now).map(|_| ())).map_err(|error| TlsError(describe_error(&error)))
     }
 
     fn clients(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
@@ -167,12 +167,12 @@ impl ClientCertVerifier for Verifier {
     fn verify_client_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.seen.note(leaf);
+        self.peer_leaf.record(leaf);
         match self.clients() {
-            Some(clients) => clients.verify_client_cert(leaf, others, now),
+            Some(clients) => clients.verify_client_cert(leaf, intermediates, now),
             None => Err(CertificateError::UnknownIssuer.into()),
         }
     }
@@ -201,7 +201,7 @@ impl ClientCertVerifier for Verifier {
 }
 
 /// Explains why this node's own chain is invalid.
-fn words(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     let Error::InvalidCertificate(why) = error else { return error.to_string() };
     match why {
         CertificateError::UnknownIssuer => "it is not signed by a trusted CA".to_owned(),
@@ -219,7 +219,7 @@ fn words(error: &Error) -> String {
 /// Finds the pinned CA in the server's chain and returns it as the only root.
 fn pinned(presented: &[CertificateDer<'_>], pin: &[u8; 16]) -> Result<RootCertStore, Error> {
     let is_pinned = |der: &&CertificateDer<'_>| {
-        fingerprint(der).0.starts_with(pin) && certificate::read(der).is_ok_and(|x509| certificate::is_authority(&x509))
+        fingerprint(der).0.starts_with(pin) && certificate::parse_x509(der).is_ok_and(|x509| certificate::is_authority(&x509))
     };
     let not_pinned = || Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(NotPinned))));
     let authority = presented.iter().find(is_pinned).ok_or_else(not_pinned)?;

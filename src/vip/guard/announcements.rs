@@ -12,12 +12,12 @@ use std::{
 
 /// Burst size in VIPs, two frames each. Equals the largest leased group, so that a single group
 /// never waits. The last address of the largest VRRP group waits 24 ms.
-const AT_ONCE: u32 = 64;
+const BURST: u32 = 64;
 /// Interval per VIP after the burst: 16 frames per millisecond. Of 1000 VIPs, the last is announced
 /// 117 ms after the first.
-const EACH: Duration = Duration::from_micros(125);
+const INTERVAL: Duration = Duration::from_micros(125);
 /// VIPs announced per wakeup of the event loop.
-const AT_A_TIME: u32 = 8;
+const BATCH: u32 = 8;
 
 /// Pending announcements, by interface.
 #[derive(Clone, Default, Debug)]
@@ -26,30 +26,30 @@ pub struct Announcements(BTreeMap<String, Queue>);
 #[derive(Clone, Default, Debug)]
 struct Queue {
     /// New VIPs that have not been announced yet.
-    first: BTreeSet<IpAddr>,
+    new: BTreeSet<IpAddr>,
     /// VIPs due for a repeat.
-    again: BTreeSet<IpAddr>,
+    repeats: BTreeSet<IpAddr>,
     /// VIPs announced since they were installed.
-    known: BTreeSet<IpAddr>,
+    announced: BTreeSet<IpAddr>,
     /// Time at which the bucket is full again, at one announcement per [`INTERVAL`].
-    paid: BootInstant,
+    refilled_at: BootInstant,
 }
 
 impl Announcements {
     /// Queues announcements for installed VIPs.
-    pub fn put<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
+    pub fn push<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         for (interface, vip) in places {
             let queue = self.0.entry(interface.clone()).or_default();
-            let to = if queue.known.contains(vip) { &mut queue.again } else { &mut queue.first };
+            let to = if queue.announced.contains(vip) { &mut queue.repeats } else { &mut queue.new };
             to.insert(*vip);
         }
     }
 
     /// Cancels pending announcements of released VIPs.
-    pub fn forget<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
+    pub fn cancel<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         for (interface, address) in places {
             if let Some(queue) = self.0.get_mut(interface) {
-                for set in [&mut queue.first, &mut queue.again, &mut queue.known] {
+                for set in [&mut queue.new, &mut queue.repeats, &mut queue.announced] {
                     set.remove(address);
                 }
             }
@@ -70,12 +70,12 @@ impl Announcements {
 
 impl Queue {
     fn is_empty(&self) -> bool {
-        self.first.is_empty() && self.again.is_empty()
+        self.new.is_empty() && self.repeats.is_empty()
     }
 
     /// Time at which a full batch may be sent.
     fn free_at(&self) -> BootInstant {
-        self.paid.saturating_sub(EACH * (AT_ONCE - AT_A_TIME))
+        self.refilled_at.saturating_sub(INTERVAL * (BURST - BATCH))
     }
 
     fn take_due(&mut self, now: BootInstant) -> Vec<IpAddr> {
@@ -83,10 +83,10 @@ impl Queue {
         if now < self.free_at() {
             return due;
         }
-        while self.paid.saturating_since(now) + EACH <= EACH * AT_ONCE {
-            let Some(vip) = self.first.pop_first().or_else(|| self.again.pop_first()) else { break };
-            self.known.insert(vip);
-            self.paid = self.paid.max(now) + EACH;
+        while self.refilled_at.saturating_since(now) + INTERVAL <= INTERVAL * BURST {
+            let Some(vip) = self.new.pop_first().or_else(|| self.repeats.pop_first()) else { break };
+            self.announced.insert(vip);
+            self.refilled_at = self.refilled_at.max(now) + INTERVAL;
             due.push(vip);
         }
         due
@@ -111,7 +111,7 @@ mod tests {
     }
 
     /// Drains the queue and returns each batch with its time.
-    fn sends(queue: &mut Announcements, from: u64) -> Vec<(u64, Vec<IpAddr>)> {
+    fn drain(queue: &mut Announcements, from: u64) -> Vec<(u64, Vec<IpAddr>)> {
         let mut log = Vec::new();
         while let Some(due) = queue.deadline() {
             let now = due.max(at(from));
@@ -124,19 +124,19 @@ mod tests {
     #[test]
     fn single_leased_group_never_waits() {
         let mut queue = Announcements::default();
-        queue.put(&on("eth0", 0..64));
-        assert_eq!(sends(&mut queue, 0), [(0, vips(0..64))]);
+        queue.push(&on("eth0", 0..64));
+        assert_eq!(drain(&mut queue, 0), [(0, vips(0..64))]);
         assert_eq!(queue.deadline(), None);
     }
 
     #[test]
     fn large_moves_are_announced_within_bounds() {
-        for (many, most) in [(267, 26_000), (1000, 120_000)] {
+        for (count, limit) in [(267, 26_000), (1000, 120_000)] {
             let mut queue = Announcements::default();
-            queue.put(&on("eth0", 0..many));
-            let log = sends(&mut queue, 0);
-            assert!(log.last().unwrap().0 <= most, "{many}: {log:?}");
-            assert_eq!(log.iter().flat_map(|(_, vips)| vips).copied().collect::<Vec<_>>(), vips(0..many));
+            queue.push(&on("eth0", 0..count));
+            let log = drain(&mut queue, 0);
+            assert!(log.last().unwrap().0 <= limit, "{count}: {log:?}");
+            assert_eq!(log.iter().flat_map(|(_, vips)| vips).copied().collect::<Vec<_>>(), vips(0..count));
             assert!(log[1..].iter().all(|(_, vips)| vips.len() <= 8));
             assert!(log.windows(2).all(|pair| pair[0].0 + 1000 <= pair[1].0 || pair[1].1.len() < 8), "{log:?}");
         }
@@ -145,24 +145,24 @@ mod tests {
     #[test]
     fn new_vips_precede_repeats_and_released_are_dropped() {
         let mut queue = Announcements::default();
-        queue.put(&on("eth0", 0..64));
+        queue.push(&on("eth0", 0..64));
         assert_eq!(queue.take_due(at(0)).len(), 1);
-        queue.put(&on("eth0", 0..10));
-        queue.put(&on("eth0", 100..110));
-        let let_go = vips(105..107).into_iter().chain(vips(3..4)).map(|vip| ("eth0".to_owned(), vip));
-        queue.forget(&let_go.collect::<Vec<_>>());
-        let sent: Vec<IpAddr> = sends(&mut queue, 0).into_iter().flat_map(|(_, vips)| vips).collect();
+        queue.push(&on("eth0", 0..10));
+        queue.push(&on("eth0", 100..110));
+        let released = vips(105..107).into_iter().chain(vips(3..4)).map(|vip| ("eth0".to_owned(), vip));
+        queue.cancel(&released.collect::<Vec<_>>());
+        let sent: Vec<IpAddr> = drain(&mut queue, 0).into_iter().flat_map(|(_, vips)| vips).collect();
         assert_eq!(sent, [vips(100..105), vips(107..110), vips(0..3), vips(4..10)].concat());
         // A reinstalled VIP counts as new.
-        queue.put(&on("eth0", 0..4));
+        queue.push(&on("eth0", 0..4));
         assert_eq!(queue.take_due(at(20_000)), [("eth0".to_owned(), [vips(3..4), vips(0..3)].concat())]);
     }
 
     #[test]
     fn interfaces_are_limited_independently() {
         let mut queue = Announcements::default();
-        queue.put(&on("eth0", 0..100));
-        queue.put(&on("eth1", 0..100));
+        queue.push(&on("eth0", 0..100));
+        queue.push(&on("eth1", 0..100));
         let sent: Vec<usize> = queue.take_due(at(0)).into_iter().map(|(_, vips)| vips.len()).collect();
         assert_eq!((sent, queue.take_due(at(0)).len()), (vec![64, 64], 0));
     }

@@ -2,31 +2,31 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_model::Mac;
-use crate::lease::ArpSeen;
+use crate::lease::ArpKind;
 use std::{net::Ipv4Addr, time::Duration};
 
 pub const FRAME_BYTES: usize = 42;
 
 const BROADCAST: Mac = Mac([0xff; 6]);
 /// Placeholder for an unknown MAC.
-const NOBODY: Mac = Mac([0; 6]);
+const UNKNOWN_MAC: Mac = Mac([0; 6]);
 const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
 
 /// Returns both forms of gratuitous ARP, because neighbours differ in which one they accept.
 pub fn announcements(mac: Mac, vip: Ipv4Addr) -> [[u8; FRAME_BYTES]; 2] {
     // RFC 5227's announcement is a request with an empty target; the older gratuitous reply repeats the sender (RFC 5944 §4.6).
-    [frame(REQUEST, mac, vip, NOBODY, vip), frame(REPLY, mac, vip, mac, vip)]
+    [frame(REQUEST, mac, vip, UNKNOWN_MAC, vip), frame(REPLY, mac, vip, mac, vip)]
 }
 
 /// An ARP probe, with no sender address (RFC 5227 §2.1.1).
 pub fn probe(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
-    frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, NOBODY, address)
+    frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, UNKNOWN_MAC, address)
 }
 
 /// An ARP request from a host that does not want the address. Its own MAC is in the target field,
 /// which only [`classify`] reads. A real probe would make directors in fallback mode back off.
-pub fn question(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
+pub fn query(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
     frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, mac, address)
 }
 
@@ -35,42 +35,42 @@ pub fn sender(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
     let frame: &[u8; FRAME_BYTES] = frame.first_chunk()?;
     let mac = Mac(*frame[22..].first_chunk()?);
     let address = Ipv4Addr::from(*frame[28..].first_chunk::<4>()?);
-    (frame[12..20] == HEAD && !address.is_unspecified()).then_some((address, mac))
+    (frame[12..20] == HEADER && !address.is_unspecified()).then_some((address, mac))
 }
 
 /// Classifies a frame as a claim of an address or a probe for it (RFC 5227 §2.1.1).
-pub fn seen(frame: &[u8]) -> Option<(Ipv4Addr, Mac, ArpSeen)> {
+pub fn classify(frame: &[u8]) -> Option<(Ipv4Addr, Mac, ArpKind)> {
     if let Some((address, mac)) = sender(frame) {
-        return Some((address, mac, ArpSeen::Claim));
+        return Some((address, mac, ArpKind::Claim));
     }
     let frame: &[u8; FRAME_BYTES] = frame.first_chunk()?;
     let mac = Mac(*frame[22..].first_chunk()?);
     let target = Ipv4Addr::from(*frame[38..].first_chunk::<4>()?);
-    let is_request = frame[12..20] == HEAD && frame[20..22] == REQUEST.to_be_bytes();
-    let is_question = frame[32..38] == mac.0;
-    (is_request && !is_question).then_some((target, mac, ArpSeen::Probe))
+    let is_request = frame[12..20] == HEADER && frame[20..22] == REQUEST.to_be_bytes();
+    let is_query = frame[32..38] == mac.0;
+    (is_request && !is_query).then_some((target, mac, ArpKind::Probe))
 }
 
 /// EtherType ARP, hardware type Ethernet, protocol IPv4, and their address lengths.
-const HEAD: [u8; 8] = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4];
+const HEADER: [u8; 8] = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4];
 
 fn frame(operation: u16, mac: Mac, own: Ipv4Addr, target: Mac, wanted: Ipv4Addr) -> [u8; FRAME_BYTES] {
     let fields: [&[u8]; 8] =
-        [&BROADCAST.0, &mac.0, &HEAD, &operation.to_be_bytes(), &mac.0, &own.octets(), &target.0, &wanted.octets()];
+        [&BROADCAST.0, &mac.0, &HEADER, &operation.to_be_bytes(), &mac.0, &own.octets(), &target.0, &wanted.octets()];
     fields.concat().try_into().expect("the fields of an ARP frame are 42 bytes")
 }
 
 /// Announcement schedule of a held VIP. A quick series follows the takeover, because frames can be
 /// lost and switches may still be learning. Rare repeats reach neighbours that missed them all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Burst {
-    taken: BootInstant,
+pub struct AnnounceSchedule {
+    started: BootInstant,
     sent: usize,
     next: BootInstant,
 }
 
 /// Offsets from the takeover.
-const AFTER: [Duration; 6] = [
+const OFFSETS: [Duration; 6] = [
     Duration::ZERO,
     Duration::from_millis(30),
     Duration::from_millis(100),
@@ -81,10 +81,10 @@ const AFTER: [Duration; 6] = [
 /// Interval of later repeats.
 const REPEAT: Duration = Duration::from_secs(45);
 
-impl Burst {
+impl AnnounceSchedule {
     /// The first announcement is due immediately.
-    pub fn start(taken: BootInstant) -> Self {
-        Self { taken, sent: 0, next: taken + AFTER[0] }
+    pub fn start(started: BootInstant) -> Self {
+        Self { started, sent: 0, next: started + OFFSETS[0] }
     }
 
     pub fn deadline(&self) -> BootInstant {
@@ -98,8 +98,8 @@ impl Burst {
         }
         while self.next <= now {
             self.sent += 1;
-            self.next = match AFTER.get(self.sent) {
-                Some(after) => self.taken + *after,
+            self.next = match OFFSETS.get(self.sent) {
+                Some(after) => self.started + *after,
                 None => self.next.max(now) + REPEAT,
             };
         }
@@ -134,11 +134,11 @@ mod tests {
         assert_eq!(sender(&answer), Some((vip, other)));
         assert_eq!(sender(&[&answer[..], &[0; 18]].concat()), Some((vip, other)), "padded to the minimum frame size");
         assert_eq!(sender(&answer[..41]), None);
-        assert_eq!(seen(&probe), Some((vip, me, ArpSeen::Probe)));
-        assert_eq!(seen(&answer), Some((vip, other, ArpSeen::Claim)));
-        assert_eq!(seen(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)), None, "only a request can be a probe");
-        assert_eq!(seen(&probe[..41]), None);
-        assert_eq!((sender(&question(me, vip)), seen(&question(me, vip))), (None, None), "a query is neither a claim nor a probe");
+        assert_eq!(classify(&probe), Some((vip, me, ArpKind::Probe)));
+        assert_eq!(classify(&answer), Some((vip, other, ArpKind::Claim)));
+        assert_eq!(classify(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)), None, "only a request can be a probe");
+        assert_eq!(classify(&probe[..41]), None);
+        assert_eq!((sender(&query(me, vip)), classify(&query(me, vip))), (None, None), "a query is neither a claim nor a probe");
         let mut other_type = answer;
         other_type[13] = 0;
         assert_eq!(sender(&other_type), None);
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn schedule_is_six_quick_then_every_45_s() {
-        let mut burst = Burst::start(at(0));
+        let mut burst = AnnounceSchedule::start(at(0));
         let mut sent = Vec::new();
         for _ in 0..8 {
             let due = burst.deadline();
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn missed_announcements_are_skipped() {
-        let mut burst = Burst::start(at(0));
+        let mut burst = AnnounceSchedule::start(at(0));
         assert!(burst.take_due(at(500)));
         assert_eq!(burst.deadline(), at(1000));
         assert!(burst.take_due(at(1_000_000)));

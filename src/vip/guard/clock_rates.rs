@@ -14,23 +14,23 @@ use std::{
     time::Duration,
 };
 
-mod judge;
+mod rate;
 
-use judge::Bounds;
-pub use judge::{OwnClock, Rate, percent};
+use rate::Bounds;
+pub use rate::{OwnClock, Rate, percent};
 
 /// A rate is evaluated only if its bounds are within 0.2%.
-const UNCERTAIN_PPM: i64 = 2_000;
+const MAX_UNCERTAINTY_PPM: i64 = 2_000;
 /// Minimum time between two compared samples.
-const SHORTEST: Duration = Duration::from_secs(5);
+const MIN_WINDOW: Duration = Duration::from_secs(5);
 /// Maximum time between two compared samples.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_WINDOW: Duration = Duration::from_secs(60);
 /// A peer's rate becomes unknown after this much silence. Lease requests are far more frequent.
-const SILENT: Duration = Duration::from_secs(15);
+const PEER_TIMEOUT: Duration = Duration::from_secs(15);
 /// One sample per second, the most precise, for two windows of [`MAX_WINDOW`].
-const MOST_SAMPLES: usize = 122;
+const MAX_SAMPLES: usize = 122;
 /// Fewer nodes than this exchange leases. Further peers are not compared.
-const MOST_PEERS: usize = 64;
+const MAX_PEERS: usize = 64;
 
 /// The timestamps in a lease datagram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -45,9 +45,9 @@ pub struct ClockStamp {
 
 impl ClockStamp {
     /// Stamps a datagram sent at `now`. `echo` is the receiver's last reading and its arrival time.
-    pub fn new(now: BootInstant, heard: Option<(u64, BootInstant)>) -> Self {
+    pub fn new(now: BootInstant, echo: Option<(u64, BootInstant)>) -> Self {
         let nanos = |at: BootInstant| u64::try_from(at.since_boot().as_nanos()).unwrap_or(u64::MAX);
-        let (heard_ns, heard_at_ns) = heard.map_or((0, 0), |(heard_ns, at)| (heard_ns, nanos(at)));
+        let (heard_ns, heard_at_ns) = echo.map_or((0, 0), |(heard_ns, at)| (heard_ns, nanos(at)));
         Self { read_ns: nanos(now), heard_ns, heard_at_ns }
     }
 }
@@ -67,7 +67,7 @@ struct Sample {
 
 impl Sample {
     /// Approximate round-trip time.
-    fn width(&self) -> Duration {
+    fn round_trip(&self) -> Duration {
         (self.not_after - self.not_before).saturating_sub(self.read.saturating_sub(self.earlier))
     }
 }
@@ -100,16 +100,16 @@ impl ClockRates {
     }
 
     /// Records a datagram's timestamps. Returns true if any assessment changed.
-    pub fn heard(&mut self, from: NodeId, session: u64, stamp: ClockStamp, now: BootInstant) -> bool {
+    pub fn record(&mut self, from: NodeId, session: u64, stamp: ClockStamp, now: BootInstant) -> bool {
         let not_before = BootInstant::from_boot(Duration::from_nanos(stamp.heard_ns));
-        let is_known = self.peers.contains_key(&from) || self.peers.len() < MOST_PEERS;
+        let is_known = self.peers.contains_key(&from) || self.peers.len() < MAX_PEERS;
         let (earlier, read) = (Duration::from_nanos(stamp.heard_at_ns), Duration::from_nanos(stamp.read_ns));
         if stamp.heard_ns == 0 || not_before > now || earlier > read || from == self.me || !is_known {
             return false;
         }
         let sample = Sample { earlier, not_before, read, not_after: now };
         let peer = self.peers.entry(from).or_insert_with(|| Peer::new(session));
-        peer.take(session, sample) && self.judge(now)
+        peer.add_sample(session, sample) && self.evaluate(now)
     }
 
     pub fn own(&self) -> OwnClock {
@@ -122,18 +122,18 @@ impl ClockRates {
     }
 
     /// Re-evaluates all clocks. Returns true if anything changed.
-    fn judge(&mut self, now: BootInstant) -> bool {
+    fn evaluate(&mut self, now: BootInstant) -> bool {
         let mut changed = false;
         for peer in self.peers.values_mut() {
-            let rate = peer.judge(now);
-            changed |= !rate.is_alike(peer.rate);
+            let rate = peer.estimate(now);
+            changed |= !rate.same_kind(peer.rate);
             peer.rate = rate;
         }
         let voters = self.voters.iter().filter(|voter| **voter != self.me);
         let rate = |voter: &NodeId| self.peers.get(voter).map_or(Rate::Unknown, |peer| peer.rate);
         let rates: Vec<Rate> = voters.map(rate).collect();
-        let own = OwnClock::among(&rates);
-        changed |= !own.is_alike(self.own);
+        let own = OwnClock::from_peers(&rates);
+        changed |= !own.same_kind(self.own);
         self.own = own;
         changed
     }
@@ -145,7 +145,7 @@ impl Peer {
     }
 
     /// Keeps the most precise sample of each second. Returns true when a second is complete.
-    fn take(&mut self, session: u64, sample: Sample) -> bool {
+    fn add_sample(&mut self, session: u64, sample: Sample) -> bool {
         if session != self.session {
             // The peer's guard restarted, and a reboot may have reset its clock.
             *self = Self::new(session);
@@ -158,18 +158,18 @@ impl Peer {
             // Reordered datagram.
             return false;
         }
-        if sample.not_after > last.not_after + SILENT {
+        if sample.not_after > last.not_after + PEER_TIMEOUT {
             *self = Self::new(session);
             self.samples.push_back(sample);
             return false;
         }
         if sample.not_after.since_boot().as_secs() == last.not_after.since_boot().as_secs() {
-            if sample.width() <= last.width() {
+            if sample.round_trip() <= last.round_trip() {
                 *last = sample;
             }
             return false;
         }
-        if self.samples.len() >= MOST_SAMPLES {
+        if self.samples.len() >= MAX_SAMPLES {
             self.samples.pop_front();
         }
         self.samples.push_back(sample);
@@ -178,20 +178,20 @@ impl Peer {
 
     /// Two consecutive windows must agree. A clock that only jumped, after a suspend or pause,
     /// deviates in just one.
-    fn judge(&self, now: BootInstant) -> Rate {
-        let is_silent = self.samples.back().is_none_or(|newest| now - newest.not_after >= SILENT);
+    fn estimate(&self, now: BootInstant) -> Rate {
+        let is_silent = self.samples.back().is_none_or(|newest| now - newest.not_after >= PEER_TIMEOUT);
         // Skip the newest sample: a more precise one may still arrive in its second.
         let Some(last) = self.samples.iter().rev().nth(1).filter(|_| !is_silent) else { return Rate::Unknown };
-        let Some((middle, later)) = self.before(last) else { return self.rate };
-        let Some((_, earlier)) = self.before(middle) else { return self.rate };
-        Rate::of([earlier, later]).unwrap_or(self.rate)
+        let Some((middle, later)) = self.window_ending_at(last) else { return self.rate };
+        let Some((_, earlier)) = self.window_ending_at(middle) else { return self.rate };
+        Rate::from_windows([earlier, later]).unwrap_or(self.rate)
     }
 
     /// The latest sample before `end` that bounds the rate tightly enough.
-    fn before(&self, end: &Sample) -> Option<(&Sample, Bounds)> {
-        let in_time = self.samples.iter().rev().skip_while(|begin| begin.not_after + SHORTEST > end.not_before);
+    fn window_ending_at(&self, end: &Sample) -> Option<(&Sample, Bounds)> {
+        let in_time = self.samples.iter().rev().skip_while(|begin| begin.not_after + MIN_WINDOW > end.not_before);
         in_time
-            .take_while(|begin| begin.not_after + LONGEST >= end.not_before)
+            .take_while(|begin| begin.not_after + MAX_WINDOW >= end.not_before)
             .find_map(|begin| Some((begin, bounds(begin, end)?)))
     }
 }
@@ -202,10 +202,10 @@ fn bounds(begin: &Sample, end: &Sample) -> Option<Bounds> {
         let rate = (to.checked_sub(from)?.as_nanos() * 1_000_000).checked_div(passed.as_nanos())?;
         Some(i64::try_from(rate).unwrap_or(i64::MAX).saturating_sub(1_000_000))
     };
-    let least_ppm = faster_ppm(begin.earlier, end.read, end.not_after - begin.not_before)?;
-    let most_ppm = faster_ppm(begin.read, end.earlier, end.not_before - begin.not_after)?;
+    let min_ppm = faster_ppm(begin.earlier, end.read, end.not_after - begin.not_before)?;
+    let max_ppm = faster_ppm(begin.read, end.earlier, end.not_before - begin.not_after)?;
     // Forged timestamps can put the upper bound below the lower one.
-    (0..=UNCERTAIN_PPM).contains(&most_ppm.saturating_sub(least_ppm)).then_some(Bounds { least_ppm, most_ppm })
+    (0..=MAX_UNCERTAINTY_PPM).contains(&max_ppm.saturating_sub(min_ppm)).then_some(Bounds { min_ppm, max_ppm })
 }
 
 #[cfg(test)]

@@ -8,46 +8,46 @@ use lvs_model::NodeId;
 use std::collections::BTreeMap;
 
 /// The clock rate estimates, and what has been reported about them.
-pub struct Clocks {
+pub struct ClockMonitor {
     pub rates: ClockRates,
-    said_of: BTreeMap<NodeId, Rate>,
-    said: OwnClock,
+    reported_peers: BTreeMap<NodeId, Rate>,
+    reported_own: OwnClock,
 }
 
-impl Clocks {
+impl ClockMonitor {
     pub fn new(me: NodeId) -> Self {
-        Self { rates: ClockRates::new(me), said_of: BTreeMap::new(), said: OwnClock::Good }
+        Self { rates: ClockRates::new(me), reported_peers: BTreeMap::new(), reported_own: OwnClock::Good }
     }
 
     /// Current clock problems. If the local clock is wrong, peers that differ from it are not
     /// listed.
     pub fn problems(&self) -> Vec<GuardProblem> {
-        match self.said.deviation() {
+        match self.reported_own.deviation() {
             Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
             None => {
                 let of_peer =
-                    |(node, rate): (&NodeId, &Rate)| Some(GuardProblem::PeerClock { node: *node, deviation: runs(*rate)? });
-                self.said_of.iter().filter_map(of_peer).collect()
+                    |(node, rate): (&NodeId, &Rate)| Some(GuardProblem::PeerClock { node: *node, deviation: describe(*rate)? });
+                self.reported_peers.iter().filter_map(of_peer).collect()
             }
         }
     }
 
     /// Logs changes. Returns the local clock's state if it changed.
-    pub fn say(&mut self) -> Option<OwnClock> {
+    pub fn log_changes(&mut self) -> Option<OwnClock> {
         let own = self.rates.own();
         for (node, rate) in self.rates.rates() {
-            let before = self.said_of.insert(node, rate).unwrap_or(Rate::Unknown);
-            match runs(rate) {
-                _ if rate.is_alike(before) => (),
+            let before = self.reported_peers.insert(node, rate).unwrap_or(Rate::Unknown);
+            match describe(rate) {
+                _ if rate.same_kind(before) => (),
                 Some(rate) => tracing::warn!(%node, rate, "peer clock rate differs from the local clock"),
-                None if rate == Rate::Within && runs(before).is_some() => {
+                None if rate == Rate::Within && describe(before).is_some() => {
                     tracing::info!(%node, "peer clock rate is back to normal");
                 }
                 None => (),
             }
         }
-        let changed = !own.is_alike(std::mem::replace(&mut self.said, own));
-        match own.trouble() {
+        let changed = !own.same_kind(std::mem::replace(&mut self.reported_own, own));
+        match own.problem() {
             Some(why) if changed => tracing::error!(why, "local clock rate is wrong; releasing VIPs to other directors"),
             None if changed => tracing::info!("local clock rate is back to normal"),
             _ => (),
@@ -56,7 +56,7 @@ impl Clocks {
     }
 }
 
-fn runs(rate: Rate) -> Option<String> {
+fn describe(rate: Rate) -> Option<String> {
     match rate {
         Rate::Fast { ppm } => Some(format!("runs {} fast", percent(ppm))),
         Rate::Slow { ppm } => Some(format!("runs {} slow", percent(ppm))),

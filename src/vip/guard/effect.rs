@@ -2,7 +2,7 @@
 
 use super::placement::{Placement, VirtualLink};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{VipWay, fence::Packets};
+use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
 use lvs_model::{VipName, vrrp_router::Advertisement};
 use crate::{lease::LeaseMessage, vrrp::{ChecksumForm, Trailer}};
 use std::{
@@ -49,7 +49,7 @@ pub enum Effect {
         /// Treatment of packets after the lease expires.
         packets: Packets,
         /// Routes and rules to install with the addresses.
-        ways: BTreeSet<VipWay>,
+        routing: BTreeSet<RoutingEntry>,
     },
     /// Renew the kernel fence for all installed addresses. New addresses get their expiry from
     /// [`Effect::Install`].

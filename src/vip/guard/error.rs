@@ -28,7 +28,7 @@ pub enum GuardError {
     #[error(
         "guard thread `{0}` timed out waiting for the kernel: check for another program that keeps changing interfaces"
     )]
-    Waits(&'static str),
+    ThreadBlocked(&'static str),
     #[error("cannot listen on {listen} (udp): is another lvs-agent running?")]
     Listen {
         listen: SocketAddr,
@@ -48,7 +48,7 @@ pub enum GuardError {
 
 /// An error that keeps the guard from signing datagrams as this node.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CannotSpeak {
+pub(super) enum SessionError {
     #[error("the worker sent an invalid signing key")]
     Key(#[from] BadKey),
     #[error("cannot allocate a session number")]

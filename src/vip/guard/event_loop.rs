@@ -11,27 +11,27 @@ mod vrrp;
 mod watching;
 
 use super::{
-    clock_report::Clocks,
+    clock_report::ClockMonitor,
     effect::Effect,
     error::GuardError,
     executor::Executor,
-    group_state::FallbackStanding,
+    group_state::FallbackRole,
     identity::Identity,
     io::{
-        environment::OtherBuild, kernel_thread::Done, notify::ServiceManager, socket::Incoming, timer::BootTimer,
-        vip_file::VipFile, watch::Watch, worker::WorkerDid, workers::Workers,
+        environment::OtherBuild, kernel_thread::Completion, notify::ServiceManager, socket::Incoming, timer::BootTimer,
+        vip_file::VipFile, watch::InterfaceWatcher, worker::WorkerActivity, workers::Workers,
     },
     leases::{LeaseEvent, Leases, Moment},
     options::GuardOptions,
     other_routers::OtherRouters,
     protocol::{PREPARE_STOP, ToWorker},
-    report::Report,
-    supervisor::{Supervisor, WorkerEvent, WorkerOrder},
-    switchover::{Switchover, arp_interest},
-    woken::{Stopping, Woken},
+    report::StatusReporter,
+    supervisor::{Supervisor, WorkerEvent, SupervisorEffect},
+    switchover::{SwitchoverTimer, arp_interest},
+    wakeup::{Stopping, Wakeup},
 };
 use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}};
-use lvs_model::{Holding, Obstacles, Ownership, PublicKey, VipName};
+use lvs_model::{Holding, HoldBlockers, Ownership, PublicKey, VipName};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -47,31 +47,31 @@ pub(super) struct EventLoop {
     options: GuardOptions,
     started: BootInstant,
     executor: Executor,
-    watch: Watch,
+    watch: InterfaceWatcher,
     /// The last turn handled netlink events, so datagrams have priority in the next.
-    has_looked: bool,
+    netlink_was_last: bool,
     vip_file: VipFile,
     timer: BootTimer,
     identity: Option<Identity>,
     /// The key that signs this guard's datagrams.
-    signs_as: Option<PublicKey>,
+    signing_key: Option<PublicKey>,
     leases: Option<Leases>,
     other_routers: OtherRouters,
     /// Pending effects of the leases.
-    acts: VecDeque<Effect>,
-    clocks: Option<Clocks>,
+    effects: VecDeque<Effect>,
+    clocks: Option<ClockMonitor>,
     /// The switchover being timed, until another machine announces the VIP.
-    switchover: Option<Switchover>,
+    switchover: Option<SwitchoverTimer>,
     /// Groups in fallback mode, as last logged.
-    fallbacks: BTreeMap<VipName, FallbackStanding>,
+    fallbacks: BTreeMap<VipName, FallbackRole>,
     supervisor: Supervisor,
     workers: Workers,
     /// True once the current worker has sent `Hello`.
     greeted: bool,
     /// The ownership last sent to the worker.
-    told: Option<(Ownership, Obstacles, Option<String>)>,
+    last_sent: Option<(Ownership, HoldBlockers, Option<String>)>,
     /// Something beyond routine renewals happened, so there may be changes to report.
-    stirred: bool,
+    dirty: bool,
     /// The worker is waiting for [`ToWorker::Released`].
     leaving: bool,
     /// An operator withdrew the node. Lasts until the guard exits or the node leaves its cluster.
@@ -82,7 +82,7 @@ pub(super) struct EventLoop {
     other_build: bool,
     stopping: Option<Stopping>,
     manager: ServiceManager,
-    report: Report,
+    report: StatusReporter,
 }
 
 impl EventLoop {
@@ -90,8 +90,8 @@ impl EventLoop {
         let started = BootClock.now();
         let manager = ServiceManager::from_environment();
         Ok(Self {
-            watch: Watch::open(options.listen.ip(), started)?,
-            has_looked: false,
+            watch: InterfaceWatcher::open(options.listen.ip(), started)?,
+            netlink_was_last: false,
             workers: Workers::new(options.worker.clone())?,
             options,
             started,
@@ -99,23 +99,23 @@ impl EventLoop {
             vip_file,
             timer: BootTimer::new()?,
             identity: None,
-            signs_as: None,
+            signing_key: None,
             leases: None,
             other_routers: OtherRouters::default(),
-            acts: VecDeque::new(),
+            effects: VecDeque::new(),
             clocks: None,
             switchover: None,
             fallbacks: BTreeMap::new(),
             supervisor: Supervisor::new(started),
             greeted: false,
-            told: None,
-            stirred: true,
+            last_sent: None,
+            dirty: true,
             leaving: false,
             withdrawn: false,
             not_started: None,
             other_build: false,
             stopping: None,
-            report: Report::new(manager.patience(), started),
+            report: StatusReporter::new(manager.watchdog_timeout(), started),
             manager,
         })
     }
@@ -124,75 +124,75 @@ impl EventLoop {
     pub(super) async fn run(mut self, signals: &mut [Signal; 3]) -> Result<(), GuardError> {
         loop {
             self.run_due().await?;
-            if std::mem::take(&mut self.stirred) {
-                self.tell_all();
+            if std::mem::take(&mut self.dirty) {
+                self.publish_state();
             }
             if self.stopping.is_some() && self.supervisor.is_gone() {
                 break;
             }
-            let woken = self.wait(signals).await?;
-            self.has_looked = matches!(woken, Woken::Network);
-            self.stirred |= match &woken {
-                Woken::Datagram(_) | Woken::Deadline | Woken::Network | Woken::Arp | Woken::Vrrp => false,
-                Woken::Kernel(Done::Effect { is_routine, .. }) => !is_routine,
-                Woken::Terminate | Woken::Reload | Woken::Worker(_) | Woken::Kernel(_) => true,
+            let wakeup = self.wait(signals).await?;
+            self.netlink_was_last = matches!(wakeup, Wakeup::Network);
+            self.dirty |= match &wakeup {
+                Wakeup::Datagram(_) | Wakeup::Deadline | Wakeup::Network | Wakeup::Arp | Wakeup::Vrrp => false,
+                Wakeup::Kernel(Completion::Effect { is_routine, .. }) => !is_routine,
+                Wakeup::Terminate | Wakeup::Reload | Wakeup::Worker(_) | Wakeup::Kernel(_) => true,
             };
-            match woken {
-                Woken::Deadline => (),
-                Woken::Terminate if self.stopping.is_some() => {
+            match wakeup {
+                Wakeup::Deadline => (),
+                Wakeup::Terminate if self.stopping.is_some() => {
                     tracing::warn!("second signal received; exiting immediately");
                     break;
                 }
-                Woken::Terminate => self.begin_stopping(),
-                Woken::Reload => self.tell(ToWorker::Reload),
-                Woken::Worker(did) => self.worker_did(did).await,
-                Woken::Kernel(done) => self.kernel_did(done)?,
-                Woken::Network => self.look(),
-                Woken::Arp => self.hear_arp(),
-                Woken::Vrrp => self.hear_routers(),
-                Woken::Datagram(None) => (),
-                Woken::Datagram(Some(incoming)) => {
+                Wakeup::Terminate => self.begin_stopping(),
+                Wakeup::Reload => self.send(ToWorker::Reload),
+                Wakeup::Worker(activity) => self.on_worker_activity(activity).await,
+                Wakeup::Kernel(done) => self.on_kernel_completion(done)?,
+                Wakeup::Network => self.check_interfaces(),
+                Wakeup::Arp => self.receive_arp(),
+                Wakeup::Vrrp => self.receive_vrrp(),
+                Wakeup::Datagram(None) => (),
+                Wakeup::Datagram(Some(incoming)) => {
                     self.compare_clocks(&incoming);
                     let Incoming { from, source, messages, .. } = incoming;
-                    self.lease_event(LeaseEvent::Heard { from, source, messages });
+                    self.lease_event(LeaseEvent::Received { from, source, messages });
                 }
             }
         }
-        self.end().await;
+        self.clean_up().await;
         Ok(())
     }
 
     /// Waits for the next event. All arms are cancel-safe and ordered by urgency: a removed VIP is
     /// released first, a datagram flood delays neither deadlines nor the worker, and a netlink
     /// flood delays a datagram by at most one turn.
-    async fn wait(&mut self, [terminate, interrupt, hang_up]: &mut [Signal; 3]) -> Result<Woken, GuardError> {
+    async fn wait(&mut self, [terminate, interrupt, hang_up]: &mut [Signal; 3]) -> Result<Wakeup, GuardError> {
         let deadline = self.deadline();
         Ok(tokio::select! {
             biased;
-            waited = self.timer.until(deadline) => waited.map(|()| Woken::Deadline).map_err(GuardError::Runtime)?,
-            Some(done) = self.executor.done.recv() => Woken::Kernel(done),
-            _ = terminate.recv() => Woken::Terminate,
-            _ = interrupt.recv() => Woken::Terminate,
-            _ = hang_up.recv() => Woken::Reload,
-            did = self.workers.next() => Woken::Worker(did),
-            said = self.watch.readable(), if !self.has_looked => said.map(|()| Woken::Network).map_err(GuardError::Runtime)?,
-            incoming = self.executor.socket.receive() => Woken::Datagram(incoming),
-            said = self.watch.readable(), if self.has_looked => said.map(|()| Woken::Network).map_err(GuardError::Runtime)?,
-            () = self.executor.vrrp.readable() => Woken::Vrrp,
-            () = self.executor.arp.readable() => Woken::Arp,
+            waited = self.timer.until(deadline) => waited.map(|()| Wakeup::Deadline).map_err(GuardError::Runtime)?,
+            Some(done) = self.executor.completions.recv() => Wakeup::Kernel(done),
+            _ = terminate.recv() => Wakeup::Terminate,
+            _ = interrupt.recv() => Wakeup::Terminate,
+            _ = hang_up.recv() => Wakeup::Reload,
+            activity = self.workers.next() => Wakeup::Worker(activity),
+            result = self.watch.readable(), if !self.netlink_was_last => result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?,
+            incoming = self.executor.socket.receive() => Wakeup::Datagram(incoming),
+            result = self.watch.readable(), if self.netlink_was_last => result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?,
+            () = self.executor.vrrp.readable() => Wakeup::Vrrp,
+            () = self.executor.arp.readable() => Wakeup::Arp,
         })
     }
 
     fn deadline(&self) -> Option<BootInstant> {
         let leases = self.leases.as_ref().and_then(Leases::deadline);
         let watch = self.watch.deadline(self.executor.is_busy());
-        [leases, self.executor.announcer.deadline(), watch, self.rare_deadline()].into_iter().flatten().min()
+        [leases, self.executor.announcer.deadline(), watch, self.slow_deadline()].into_iter().flatten().min()
     }
 
     /// Deadlines that may change the reported state. Leases and the interface watcher set `dirty`
     /// themselves.
-    fn rare_deadline(&self) -> Option<BootInstant> {
-        let retired_by = self.stopping.filter(|stopping| !stopping.worker_told).map(|stopping| stopping.retired_by);
+    fn slow_deadline(&self) -> Option<BootInstant> {
+        let retired_by = self.stopping.filter(|stopping| !stopping.worker_stopping).map(|stopping| stopping.retired_by);
         let rare = [self.executor.deadline(), self.supervisor.deadline(), retired_by, self.report.deadline()];
         rare.into_iter().flatten().min()
     }
@@ -201,16 +201,16 @@ impl EventLoop {
     /// first.
     async fn run_due(&mut self) -> Result<(), GuardError> {
         let now = BootClock.now();
-        self.stirred |= self.rare_deadline().is_some_and(|deadline| deadline <= now);
+        self.dirty |= self.slow_deadline().is_some_and(|deadline| deadline <= now);
         self.executor.listen_when_due(now).await?;
         if self.leases.as_ref().and_then(Leases::deadline).is_some_and(|deadline| deadline <= now) {
             // Read queued advertisements first, so that a Master that advertised in time is not
             // declared down.
-            self.hear_routers();
+            self.receive_vrrp();
             self.lease_event(LeaseEvent::Tick);
         }
         self.executor.announcer.send_due();
-        self.look_when_due(now);
+        self.check_interfaces_if_due(now);
         if self.supervisor.deadline().is_some_and(|deadline| deadline <= now) {
             self.worker_event(WorkerEvent::Tick);
         }
@@ -220,15 +220,15 @@ impl EventLoop {
         let all_retired = self.leases.as_ref().is_none_or(Leases::all_retired);
         if let Some(stopping) = &mut self.stopping
             && !stopping.is_preparing
-            && !stopping.worker_told
+            && !stopping.worker_stopping
             && (all_retired || now >= stopping.retired_by)
         {
-            stopping.worker_told = true;
+            stopping.worker_stopping = true;
             self.worker_event(WorkerEvent::Stop);
         }
         if self.leaving && all_retired {
             self.leaving = false;
-            self.tell(ToWorker::Released);
+            self.send(ToWorker::Released);
         }
         Ok(())
     }
@@ -236,9 +236,9 @@ impl EventLoop {
     fn begin_stopping(&mut self) {
         tracing::info!("guard shutting down");
         self.manager.stopping();
-        self.stopping = Some(Stopping { is_preparing: true, retired_by: BootClock.now() + PREPARE_STOP, worker_told: false });
+        self.stopping = Some(Stopping { is_preparing: true, retired_by: BootClock.now() + PREPARE_STOP, worker_stopping: false });
         let holds = self.leases.as_ref().is_some_and(|leases| leases.ownership().values().any(Holding::is_held));
-        if holds && self.greeted && self.not_started.is_none() { self.tell(ToWorker::AboutToStop) } else { self.retire_to_stop() }
+        if holds && self.greeted && self.not_started.is_none() { self.send(ToWorker::AboutToStop) } else { self.retire_to_stop() }
     }
 
     fn retire_to_stop(&mut self) {
@@ -249,9 +249,9 @@ impl EventLoop {
     }
 
     /// Removes all remaining addresses, however the loop ended.
-    async fn end(&mut self) {
-        let left = self.leases.take().map(|leases| leases.places()).unwrap_or_default();
-        self.executor.take_off_in_the_end(&left).await;
+    async fn clean_up(&mut self) {
+        let remaining = self.leases.take().map(|leases| leases.places()).unwrap_or_default();
+        self.executor.remove_remaining(&remaining).await;
         if let Some(worker) = self.workers.running() {
             worker.kill();
         }
@@ -262,37 +262,37 @@ impl EventLoop {
     /// Never blocks. Slow kernel work completes later as [`Wakeup::Kernel`].
     fn lease_event(&mut self, event: LeaseEvent) {
         let Some(leases) = &mut self.leases else { return };
-        leases.step(event, moment(), &mut self.acts);
-        while let Some(act) = self.acts.pop_front() {
-            self.stirred |= !act.is_routine();
-            self.switchover.iter_mut().for_each(|switchover| switchover.begins_with(&act, BootClock.now()));
-            let Some(result) = self.executor.perform(act) else { continue };
+        leases.step(event, current_moment(), &mut self.effects);
+        while let Some(effect) = self.effects.pop_front() {
+            self.dirty |= !effect.is_routine();
+            self.switchover.iter_mut().for_each(|switchover| switchover.observe_effect(&effect, BootClock.now()));
+            let Some(result) = self.executor.perform(effect) else { continue };
             // A failed effect may need reporting.
-            self.stirred = true;
-            leases.step(result, moment(), &mut self.acts);
+            self.dirty = true;
+            leases.step(result, current_moment(), &mut self.effects);
         }
-        self.executor.settle();
+        self.executor.flush();
         self.switchover.take_if(|switchover| switchover.is_over(BootClock.now()));
         self.executor.arp.listen(&arp_interest(leases, self.switchover.as_ref()));
         self.executor.vrrp.listen(&leases.vrrp_interest());
-        self.tell_vrrp_ears();
+        self.sync_vrrp_listeners();
     }
 
     /// Handles a completion from a helper thread.
-    fn kernel_did(&mut self, done: Done) -> Result<(), GuardError> {
-        let is_listed = matches!(done, Done::Listed(_));
+    fn on_kernel_completion(&mut self, done: Completion) -> Result<(), GuardError> {
+        let is_listed = matches!(done, Completion::Listed(_));
         match &done {
-            Done::Listed(listed) => self.watch.is_listed(listed.clone(), BootClock.now()),
-            Done::Stray(stray, result) => self.taken_off(stray, result.clone()),
-            Done::PutBack(drift) => self.tell_drift(drift.clone()),
-            Done::Effect { .. } | Done::Fence(_) | Done::FenceFallback(_) | Done::Closed(_) | Done::Died(_) => {}
+            Completion::Listed(listed) => self.watch.finish_dump(listed.clone(), BootClock.now()),
+            Completion::UnexpectedRemoved(stray, result) => self.on_unexpected_removed(stray, result.clone()),
+            Completion::Restored(drift) => self.send_drift(drift.clone()),
+            Completion::Effect { .. } | Completion::Fence(_) | Completion::FenceFallback(_) | Completion::Closed(_) | Completion::Died(_) => {}
         }
-        if let Some(event) = self.executor.take(done)? {
+        if let Some(event) = self.executor.complete(done)? {
             self.lease_event(event);
         }
         // Address checks were deferred while changes were in progress.
         if is_listed || !self.executor.is_busy() {
-            self.look();
+            self.check_interfaces();
         }
         Ok(())
     }
@@ -300,50 +300,50 @@ impl EventLoop {
     // Worker
 
     fn worker_event(&mut self, event: WorkerEvent) {
-        for order in self.supervisor.step(event, BootClock.now()) {
-            match order {
-                WorkerOrder::Start => {
+        for command in self.supervisor.step(event, BootClock.now()) {
+            match command {
+                SupervisorEffect::Start => {
                     (self.greeted, self.leaving, self.not_started) = (false, false, None);
                     self.workers.start(self.withdrawn);
                 }
-                WorkerOrder::AskToStop => self.tell(ToWorker::Stop),
-                WorkerOrder::Kill(why) => {
+                SupervisorEffect::RequestStop => self.send(ToWorker::Stop),
+                SupervisorEffect::Kill(why) => {
                     tracing::warn!(why, "killing the worker");
                     if let Some(worker) = self.workers.running() {
                         worker.kill();
                     }
                 }
                 // Outside a cluster the worker never gets a configuration.
-                WorkerOrder::BecomeLastResort | WorkerOrder::BecomeWell if self.leases.is_none() => {}
-                WorkerOrder::BecomeLastResort => {
+                SupervisorEffect::BecomeLastResort | SupervisorEffect::BecomeHealthy if self.leases.is_none() => {}
+                SupervisorEffect::BecomeLastResort => {
                     tracing::warn!("worker down for too long; handing VIPs to directors with a running worker");
-                    self.lease_event(LeaseEvent::Tended(false));
+                    self.lease_event(LeaseEvent::WorkerAlive(false));
                 }
-                WorkerOrder::BecomeWell => self.lease_event(LeaseEvent::Tended(true)),
+                SupervisorEffect::BecomeHealthy => self.lease_event(LeaseEvent::WorkerAlive(true)),
             }
         }
     }
 
-    async fn worker_did(&mut self, did: WorkerDid) {
-        match did {
-            WorkerDid::Start(Ok(pid)) => {
+    async fn on_worker_activity(&mut self, activity: WorkerActivity) {
+        match activity {
+            WorkerActivity::Spawned(Ok(pid)) => {
                 tracing::info!(pid, "worker started");
                 self.worker_event(WorkerEvent::Started);
             }
-            WorkerDid::Start(Err(error)) => {
+            WorkerActivity::Spawned(Err(error)) => {
                 tracing::error!(%error, program = %self.options.worker.program.display(), "cannot start the worker; retrying");
                 self.worker_event(WorkerEvent::StartFailed);
             }
-            WorkerDid::Said(frame) => {
+            WorkerActivity::Message(frame) => {
                 self.other_build = false;
-                self.worker_event(WorkerEvent::Heard);
-                self.worker_said(frame).await;
+                self.worker_event(WorkerEvent::Heartbeat);
+                self.on_worker_message(frame).await;
             }
-            WorkerDid::Broke(error) => {
+            WorkerActivity::InvalidFrame(error) => {
                 tracing::error!(error = %with_sources(&error), "invalid message from the worker");
-                self.worker_event(WorkerEvent::Broke);
+                self.worker_event(WorkerEvent::ProtocolError);
             }
-            WorkerDid::Exited(status) => {
+            WorkerActivity::Exited(status) => {
                 self.other_build = status.as_ref().is_ok_and(|status| status.code() == Some(OtherBuild::EXIT.into()));
                 let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
                 if self.stopping.is_some() {
@@ -357,6 +357,6 @@ impl EventLoop {
     }
 }
 
-fn moment() -> Moment {
+fn current_moment() -> Moment {
     Moment { now: BootClock.now(), unix: BootClock.unix_now() }
 }

@@ -10,18 +10,18 @@ use super::{
         announce::Announcer,
         arp_watch::ArpWatch,
         fence_thread::FenceThread,
-        kernel_thread::{Answers, Done},
+        kernel_thread::{Completions, Completion},
         mailbox::Mailbox,
         outbox::Outbox,
         socket::LeaseSocket,
         vip_file::Placed,
-        vrrp_links::VrrpLinks,
+        vrrp_sockets::VrrpSockets,
     },
     kernel_queue::KernelQueue,
     leases::LeaseEvent,
     placement::Placement,
     problem::GuardProblem,
-    strays::Stray,
+    unexpected_addresses::UnexpectedAddress,
 };
 use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}};
 use lvs_dataplane::kernel::{fence::Packets, io::{address::{AddressError, Addresses}, fence}};
@@ -37,23 +37,23 @@ use tokio::{
 };
 
 /// Poll interval while this node's address is missing.
-const LOOK: Duration = Duration::from_millis(500);
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The kernel rounds an address lifetime up to a second and removes the address up to 250 ms later.
 /// The fence must cover that time.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
 /// Extra address lifetime beyond the lease when the fence is available. The guard cannot refresh an
 /// address while another program holds `rtnl_lock`, and this lets it survive such a stall (see
 /// `STALL_MARGIN`).
-const SPARE: Duration = Duration::from_millis(2500);
+const EXTRA_LIFETIME: Duration = Duration::from_millis(2500);
 /// Timeout for the few kernel requests that the guard waits for.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+const KERNEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum address refreshes per second. Each one wakes every netlink listener on the machine.
-const MOST_REFRESHES: u32 = 16;
+const MAX_REFRESHES_PER_SECOND: u32 = 16;
 
 /// Work to finish before anything is sent.
-struct Beginning {
+struct Startup {
     /// Addresses that a previous run may have left.
-    noted: Placed,
+    recorded: Placed,
     /// Time of the next poll for the node's address. `None` until it is first found missing.
     next: Option<BootInstant>,
 }
@@ -63,17 +63,17 @@ pub(super) struct Executor {
     addresses: Mailbox<KernelQueue<Request>>,
     fence: FenceThread,
     /// Completions from the helper threads.
-    pub(super) done: mpsc::Receiver<Done>,
+    pub(super) completions: mpsc::Receiver<Completion>,
     /// Address requests not yet completed.
-    under_way: usize,
+    pending: usize,
     /// Sequence number of the last request.
-    asked: u64,
+    last_request: u64,
     /// Requests up to this number belong to discarded leases.
-    void: u64,
+    stale_up_to: u64,
     /// The request that last opened the fence for each VIP.
     opened: BTreeMap<IpAddr, u64>,
     /// See [`Executor::fence_error`].
-    no_fence: Option<String>,
+    fence_error: Option<String>,
     /// Set while the fence is renewed by transactions.
     pub(super) fence_fallback: Option<GuardProblem>,
     pub(super) socket: LeaseSocket,
@@ -82,38 +82,38 @@ pub(super) struct Executor {
     pub(super) announcer: Announcer,
     /// Watches for other owners of a VIP in fallback mode and during a switchover.
     pub(super) arp: ArpWatch,
-    pub(super) vrrp: VrrpLinks,
+    pub(super) vrrp: VrrpSockets,
     /// `None` once the socket is bound and the sweep is done.
-    beginning: Option<Beginning>,
+    startup: Option<Startup>,
 }
 
 impl Executor {
     /// Starts the threads, which inherit the calling thread's capabilities and priority.
-    pub(super) fn start(socket: LeaseSocket, noted: Placed) -> Result<Self, GuardError> {
+    pub(super) fn start(socket: LeaseSocket, recorded: Placed) -> Result<Self, GuardError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
         let addresses = {
             let _within = runtime.enter();
             Addresses::open().map_err(GuardError::Sweep)?
         };
-        let (answers, done) = Answers::channel();
-        let addresses = start_addresses(runtime, addresses, answers.clone()).map_err(GuardError::Runtime)?;
-        let fence = FenceThread::start(answers, addresses.clone()).map_err(GuardError::Runtime)?;
+        let (sender, completion) = Completions::channel();
+        let addresses = start_addresses(runtime, addresses, sender.clone()).map_err(GuardError::Runtime)?;
+        let fence = FenceThread::start(sender, addresses.clone()).map_err(GuardError::Runtime)?;
         Ok(Self {
             addresses,
             fence,
-            done,
-            under_way: 0,
-            asked: 0,
-            void: 0,
+            completions: completion,
+            pending: 0,
+            last_request: 0,
+            stale_up_to: 0,
             opened: BTreeMap::new(),
-            no_fence: None,
+            fence_error: None,
             fence_fallback: None,
             socket,
             outbox: Outbox::default(),
             announcer: Announcer::default(),
             arp: ArpWatch::default(),
-            vrrp: VrrpLinks::default(),
-            beginning: Some(Beginning { noted, next: None }),
+            vrrp: VrrpSockets::default(),
+            startup: Some(Startup { recorded, next: None }),
         })
     }
 
@@ -123,24 +123,24 @@ impl Executor {
     /// Binding comes first, so that a second agent on this machine fails before it removes the
     /// first one's VIPs. Nothing is sent before the sweep.
     pub(super) async fn listen(&mut self) -> Result<bool, GuardError> {
-        let (listen, Some(beginning)) = (self.socket.listen, &mut self.beginning) else { return Ok(true) };
+        let (listen, Some(startup)) = (self.socket.listen, &mut self.startup) else { return Ok(true) };
         match self.socket.bind() {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
-                if beginning.next.replace(BootClock.now() + LOOK).is_none() {
+                if startup.next.replace(BootClock.now() + ADDRESS_POLL_INTERVAL).is_none() {
                     tracing::warn!(address = %listen.ip(), "waiting for this node's address to appear on this machine");
                 }
                 return Ok(false);
             }
             bound => bound.map_err(|source| GuardError::Listen { listen, source })?,
         }
-        let noted = beginning.noted.clone();
-        let has_noted = !noted.is_empty();
-        self.wait_for(|answer| Request::Sweep(noted, answer)).await?.map_err(GuardError::Sweep)?;
-        if has_noted {
+        let recorded = startup.recorded.clone();
+        let has_recorded = !recorded.is_empty();
+        self.wait_for(|answer| Request::Sweep(recorded, answer)).await?.map_err(GuardError::Sweep)?;
+        if has_recorded {
             // Blocking is harmless here: there are no leases or votes yet.
-            fence::remove_left();
+            fence::remove_stale_fence();
         }
-        self.beginning = None;
+        self.startup = None;
         tracing::info!(%listen, "guard started");
         Ok(true)
     }
@@ -155,12 +155,12 @@ impl Executor {
 
     /// Time of the next poll for the node's address.
     pub(super) fn deadline(&self) -> Option<BootInstant> {
-        self.beginning.as_ref().and_then(|beginning| beginning.next)
+        self.startup.as_ref().and_then(|startup| startup.next)
     }
 
     /// Describes what startup is waiting for, if anything.
     pub(super) fn waits_for(&self) -> Option<String> {
-        self.beginning.as_ref().map(|_| format!("waiting for address {} to appear on this machine", self.socket.listen.ip()))
+        self.startup.as_ref().map(|_| format!("waiting for address {} to appear on this machine", self.socket.listen.ip()))
     }
 
     /// Applies or queues one effect, and returns any immediate result for the leases. Address
@@ -168,19 +168,19 @@ impl Executor {
     ///
     /// Messages and fence changes are buffered until [`Executor::flush`]. An announcement flushes
     /// the messages first, because peers must not see it before them.
-    pub(super) fn perform(&mut self, act: Effect) -> Option<LeaseEvent> {
-        match act {
+    pub(super) fn perform(&mut self, effect: Effect) -> Option<LeaseEvent> {
+        match effect {
             Effect::Send { to, message } => {
-                self.outbox.put(to, &message);
+                self.outbox.push(to, &message);
                 None
             }
             Effect::Install { ref group, ref places, ref link, ref kept, ref stale, until, packets, .. } => {
-                self.asked += 1;
-                self.announcer.places_are(places, link.as_ref());
-                self.announcer.waiting.forget(stale);
-                let spare = self.spare();
-                let (group, after) = (group.clone(), self.open(places, kept, (until, spare), packets));
-                self.ask(|queue, request| queue.install(group, after, request), act, spare);
+                self.last_request += 1;
+                self.announcer.set_macs(places, link.as_ref());
+                self.announcer.queue.cancel(stale);
+                let extra_lifetime = self.extra_lifetime();
+                let (group, after) = (group.clone(), self.open_fence(places, kept, (until, extra_lifetime), packets));
+                self.submit(|queue, request| queue.install(group, after, request), effect, extra_lifetime);
                 None
             }
             Effect::Extend { until } => {
@@ -188,33 +188,33 @@ impl Executor {
                 None
             }
             Effect::Remove { ref group, ref places, .. } => {
-                self.asked += 1;
+                self.last_request += 1;
                 // Fence the addresses until they are removed, even if other leases are renewed.
                 places.iter().for_each(|(_, vip)| self.fence.close(*vip));
-                self.announcer.waiting.forget(places);
+                self.announcer.queue.cancel(places);
                 let group = group.clone();
-                self.under_way -= self.ask(|queue, request| queue.remove(Some(&group), request), act, Duration::ZERO);
+                self.pending -= self.submit(|queue, request| queue.remove(Some(&group), request), effect, Duration::ZERO);
                 None
             }
             Effect::Close { group, places } => {
-                self.announcer.waiting.forget(&places);
-                let is_fenced = self.no_fence.is_none() && places.iter().all(|(_, vip)| self.opened.contains_key(vip));
+                self.announcer.queue.cancel(&places);
+                let is_fenced = self.fence_error.is_none() && places.iter().all(|(_, vip)| self.opened.contains_key(vip));
                 if is_fenced {
                     self.fence.hand_over(group, places.into_iter().map(|(_, vip)| vip));
                 }
                 (!is_fenced).then_some(LeaseEvent::Unfenced)
             }
             Effect::Probe { group, vips } => {
-                let seeing = vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
-                (seeing == 0 || seeing < vips.len()).then_some(LeaseEvent::CannotLook(group))
+                let probed = vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
+                (probed == 0 || probed < vips.len()).then_some(LeaseEvent::ProbeFailed(group))
             }
             Effect::Advertise { group, interface, source, to, advertisement, trailer, checksum } => {
                 let unsent = self.vrrp.send(interface, source, &to, (&advertisement, trailer.as_ref(), checksum));
-                unsent.map(|(to, why)| LeaseEvent::Unsent { group, to, why })
+                unsent.map(|(to, why)| LeaseEvent::AdvertFailed { group, to, why })
             }
             Effect::Announce { places, .. } => {
                 self.outbox.send(&self.socket);
-                self.announcer.put(&places);
+                self.announcer.announce_soon(&places);
                 None
             }
         }
@@ -224,10 +224,10 @@ impl Executor {
     ///
     /// # Errors
     /// Fails if a thread has exited.
-    pub(super) fn take(&mut self, done: Done) -> Result<Option<LeaseEvent>, GuardError> {
-        match done {
-            Done::Effect { number, event, gone, .. } => {
-                self.under_way -= 1;
+    pub(super) fn complete(&mut self, completion: Completion) -> Result<Option<LeaseEvent>, GuardError> {
+        match completion {
+            Completion::Effect { number, event, gone, .. } => {
+                self.pending -= 1;
                 if let LeaseEvent::Installed { left, .. } = &event {
                     left.iter().for_each(|(_, vip)| self.fence.close(*vip));
                 }
@@ -238,48 +238,48 @@ impl Executor {
                         self.fence.forget(vip);
                     }
                 }
-                Ok(Some(event).filter(|_| number > self.void))
+                Ok(Some(event).filter(|_| number > self.stale_up_to))
             }
-            Done::Stray(..) => {
-                self.under_way -= 1;
+            Completion::UnexpectedRemoved(..) => {
+                self.pending -= 1;
                 Ok(None)
             }
-            Done::Fence(trouble) => {
-                self.no_fence = trouble;
-                Ok(self.no_fence.is_some().then_some(LeaseEvent::Unfenced))
+            Completion::Fence(trouble) => {
+                self.fence_error = trouble;
+                Ok(self.fence_error.is_some().then_some(LeaseEvent::Unfenced))
             }
-            Done::FenceFallback(cause) => {
+            Completion::FenceFallback(cause) => {
                 self.fence_fallback = cause.map(|error| GuardProblem::FenceFallback { error });
                 Ok(None)
             }
-            Done::Closed(group) => Ok(Some(LeaseEvent::Closed(group))),
-            Done::Listed(_) | Done::PutBack(_) => Ok(None),
-            Done::Died(thread) => Err(GuardError::Thread(thread)),
+            Completion::Closed(group) => Ok(Some(LeaseEvent::Closed(group))),
+            Completion::Listed(_) | Completion::Restored(_) => Ok(None),
+            Completion::Died(thread) => Err(GuardError::Thread(thread)),
         }
     }
 
     /// Returns true while address changes are queued or in progress.
     pub(super) fn is_busy(&self) -> bool {
-        self.under_way > 0
+        self.pending > 0
     }
 
     /// The reason why the kernel fence is unavailable, if it is.
-    pub(super) fn has_no_fence(&self) -> Option<String> {
-        self.no_fence.clone()
+    pub(super) fn fence_error(&self) -> Option<String> {
+        self.fence_error.clone()
     }
 
     /// Sends pending messages, and updates the fence with lease ends and removed VIPs.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn flush(&mut self) {
         self.outbox.send(&self.socket);
-        self.fence.settle();
+        self.fence.flush();
     }
 
     /// Removes the remaining addresses in a final attempt and waits for the result.
-    pub(super) async fn take_off_in_the_end(&mut self, places: &BTreeSet<Placement>) {
-        self.void = self.asked;
-        self.under_way -= self.addresses.change(KernelQueue::forget_installations);
+    pub(super) async fn remove_remaining(&mut self, places: &BTreeSet<Placement>) {
+        self.stale_up_to = self.last_request;
+        self.pending -= self.addresses.change(KernelQueue::cancel_installations);
         let places = places.clone();
-        match self.wait_for(|answer| Request::TakeOff(places, answer)).await {
+        match self.wait_for(|answer| Request::RemoveRemaining(places, answer)).await {
             Ok(Ok(())) => self.fence.end().await,
             // Leave the fence in place until its elements expire.
             Ok(Err(error)) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
@@ -288,20 +288,20 @@ impl Executor {
     }
 
     /// Queues the removal of an address that another program added.
-    pub(super) fn take_off_stray(&mut self, stray: Stray) {
-        self.under_way += 1;
-        self.addresses.change(|queue| queue.remove(None, Request::Stray(stray)));
+    pub(super) fn remove_unexpected(&mut self, unexpected: UnexpectedAddress) {
+        self.pending += 1;
+        self.addresses.change(|queue| queue.remove(None, Request::RemoveUnexpected(unexpected)));
     }
 
     /// Queues a dump of all interfaces and addresses.
     pub(super) fn list(&self) {
-        self.addresses.change(|queue| queue.ask(Request::List));
+        self.addresses.change(|queue| queue.push(Request::List));
     }
 
-    fn ask<R>(&mut self, how: impl FnOnce(&mut KernelQueue<Request>, Request) -> R, effect: Effect, spare: Duration) -> R {
-        self.under_way += 1;
-        let request = Request::Effect { number: self.asked, effect, spare };
-        self.addresses.change(|queue| how(queue, request))
+    fn submit<R>(&mut self, enqueue: impl FnOnce(&mut KernelQueue<Request>, Request) -> R, effect: Effect, extra_lifetime: Duration) -> R {
+        self.pending += 1;
+        let request = Request::Effect { number: self.last_request, effect, extra_lifetime };
+        self.addresses.change(|queue| enqueue(queue, request))
     }
 
     /// Runs a request ahead of the queue and waits for it. Use only when no leases are held,
@@ -312,32 +312,32 @@ impl Executor {
     ) -> Result<Result<(), AddressError>, GuardError> {
         let (answer, answered) = oneshot::channel();
         self.addresses.change(|queue| queue.remove(None, request(answer)));
-        match timeout(LONGEST_WAIT, answered).await {
+        match timeout(KERNEL_TIMEOUT, answered).await {
             Ok(answer) => answer.map_err(|_| GuardError::Thread("guard-addresses")),
-            Err(_) => Err(GuardError::Waits("guard-addresses")),
+            Err(_) => Err(GuardError::ThreadBlocked("guard-addresses")),
         }
     }
 
     /// Extra address lifetime beyond the lease. Grows with the number of addresses to limit the
     /// refresh rate.
-    fn spare(&self) -> Duration {
-        let refreshes = u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MOST_REFRESHES;
-        if self.no_fence.is_some() { Duration::ZERO } else { SPARE.max(Duration::from_secs(1) * refreshes) }
+    fn extra_lifetime(&self) -> Duration {
+        let refreshes = u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MAX_REFRESHES_PER_SECOND;
+        if self.fence_error.is_some() { Duration::ZERO } else { EXTRA_LIFETIME.max(Duration::from_secs(1) * refreshes) }
     }
 
     /// Opens the fence for addresses about to be added. Returns the fence change that the
     /// installation must wait for, or 0 if all are `kept` and so already open.
-    fn open(
+    fn open_fence(
         &mut self,
         places: &BTreeSet<Placement>,
         kept: &BTreeSet<Placement>,
-        (until, spare): (BootInstant, Duration),
+        (until, extra_lifetime): (BootInstant, Duration),
         packets: Packets,
     ) -> u64 {
         let mut change = 0;
-        let gone = until + spare + REMOVAL_DELAY;
+        let gone = until + extra_lifetime + REMOVAL_DELAY;
         for (_, vip) in places {
-            self.opened.insert(*vip, self.asked);
+            self.opened.insert(*vip, self.last_request);
             change = self.fence.open(*vip, until, gone, packets);
         }
         if places.is_subset(kept) { 0 } else { change }

@@ -2,29 +2,29 @@
 //! its announcements.
 
 use super::{
-    arp::Burst,
+    arp::AnnounceSchedule,
     effect::{Effect, HeldBy},
     placement::{Placement, VirtualLink},
-    protocol::GroupOrder,
+    protocol::GroupSpec,
 };
 use lvs_base::clock::{BootInstant, unix_ms};
-use lvs_dataplane::kernel::VipWay;
+use lvs_dataplane::kernel::RoutingEntry;
 use lvs_model::{Holding, NodeId, VipName};
 use crate::{lease::{Fallback, Holder, HolderEffect, HolderState, LeaseMessage}, vrrp::RouterState};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 mod fallback;
-mod heirs;
-mod letting_go;
+mod transfer;
+mod release;
 mod places;
-mod under_way;
+mod pending;
 mod virtual_router;
 mod vrrp;
 
-pub use fallback::FallbackStanding;
-pub use letting_go::LINGERS;
+pub use fallback::FallbackRole;
+pub use release::LINGER_TIME;
 use virtual_router::VirtualRouter;
-pub use virtual_router::{HeardAdvertisement, Part, VrrpEvent};
+pub use virtual_router::{ReceivedAdvertisement, Participation, VrrpEvent};
 
 /// Retry interval for a failed removal. Nothing is released until it succeeds; the address lifetime
 /// runs out meanwhile.
@@ -34,42 +34,42 @@ const REMOVAL_RETRY: Duration = Duration::from_millis(50);
 const LIFETIME_MARGIN: Duration = Duration::from_millis(100);
 /// The margin used when the driver grants longer lifetimes. It covers another program holding
 /// `rtnl_lock` when a refresh is due.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const STALL_MARGIN: Duration = Duration::from_millis(1500);
 
 /// Translates the decisions of a group's state machines into kernel effects, and tracks their
 /// progress.
 #[derive(Clone, Debug)]
 pub struct GroupState {
-    order: GroupOrder,
-    holder: Holder,
+    spec: GroupSpec,
+    holder_mut: Holder,
     fallback: Fallback,
     /// `None` for a leased group.
     virtual_router: Option<VirtualRouter>,
     /// Number of fallback probes so far. Selects the next address to probe.
-    probed: usize,
+    probe_count: usize,
     /// The kernel's error from the last failed installation.
-    refused: Option<String>,
+    install_error: Option<String>,
     /// The group is no longer configured and keeps only its installed addresses.
     is_leaving: bool,
     /// Addresses moving to another group on this node. They stay until that group holds them.
-    kept: BTreeSet<IpAddr>,
+    transferring: BTreeSet<IpAddr>,
     /// Addresses that this group may have on interfaces.
     placed: BTreeSet<Placement>,
     /// Time to remove addresses that have left the group.
     stale_due: Option<BootInstant>,
     /// The installed lifetimes cover leases that expire up to this time.
-    lasts: Option<BootInstant>,
+    valid_until: Option<BootInstant>,
     /// The pending [`Effect::Install`].
     installing: Option<Installing>,
     /// Another installation is needed once the pending request completes.
-    again: bool,
+    needs_install: bool,
     /// The kernel was too slow, so the group was given up. Cleared when the removal is confirmed.
     given_up: bool,
     held: Option<Held>,
     /// The pending or scheduled [`Effect::Remove`].
     removing: Option<Removing>,
     /// A reason why this node cannot hold the group, more specific than the holder's own.
-    barred: Option<&'static str>,
+    blocker: Option<&'static str>,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ struct Held {
     /// False for fallback and VRRP.
     by_lease: bool,
     since_unix_ms: u64,
-    burst: Burst,
+    schedule: AnnounceSchedule,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -98,85 +98,85 @@ struct Removing {
     why: &'static str,
     epoch: Option<u64>,
     retry_at: Option<BootInstant>,
-    closing: letting_go::Closing,
+    closing: release::FenceClose,
     /// Set if the group was won again and waits for this removal: the first expiry of the new
     /// lease.
-    over_by: Option<BootInstant>,
+    done_by: Option<BootInstant>,
 }
 
 /// An action requested by a group.
 #[derive(Debug)]
-pub enum Wish {
+pub enum GroupEffect {
     Send(NodeId, LeaseMessage),
     Effect(Effect),
 }
 
 impl GroupState {
-    pub fn new(order: GroupOrder, holder: Holder, mut fallback: Fallback) -> Self {
-        fallback.candidates_are(order.candidates.clone());
+    pub fn new(spec: GroupSpec, holder: Holder, mut fallback: Fallback) -> Self {
+        fallback.set_candidates(spec.candidates.clone());
         Self {
-            virtual_router: VirtualRouter::of(&order),
-            order,
-            holder,
+            virtual_router: VirtualRouter::from_spec(&spec),
+            spec,
+            holder_mut: holder,
             fallback,
-            probed: 0,
-            refused: None,
+            probe_count: 0,
+            install_error: None,
             is_leaving: false,
-            kept: BTreeSet::new(),
+            transferring: BTreeSet::new(),
             placed: BTreeSet::new(),
             stale_due: None,
-            lasts: None,
+            valid_until: None,
             installing: None,
-            again: false,
+            needs_install: false,
             given_up: false,
             held: None,
             removing: None,
-            barred: None,
+            blocker: None,
         }
     }
 
-    pub fn holder(&mut self) -> &mut Holder {
-        &mut self.holder
+    pub fn holder_mut(&mut self) -> &mut Holder {
+        &mut self.holder_mut
     }
 
-    pub fn lease(&self) -> &Holder {
-        &self.holder
+    pub fn holder(&self) -> &Holder {
+        &self.holder_mut
     }
 
     pub fn leased(&self) -> &BTreeSet<IpAddr> {
-        self.holder.leased()
+        self.holder_mut.leased()
     }
 
     pub fn holder_deadline(&self) -> Option<BootInstant> {
-        self.holder.deadline()
+        self.holder_mut.deadline()
     }
 
     pub fn state(&self) -> HolderState {
-        self.holder.state()
+        self.holder_mut.state()
     }
 
     /// Applies a changed configuration. Dropped addresses are removed at the next tick, which
     /// becomes due. New ones are added once a majority grants them.
-    pub fn set_order(&mut self, order: GroupOrder) {
-        if self.order.group != order.group {
-            self.refused = None;
-            self.again |= self.held.is_some() && self.order.group.routing != order.group.routing;
+    pub fn set_spec(&mut self, spec: GroupSpec) {
+        if self.spec.group != spec.group {
+            self.install_error = None;
+            self.needs_install |= self.held.is_some() && self.spec.group.routing != spec.group.routing;
         }
-        self.fallback.candidates_are(order.candidates.clone());
-        self.virtual_router.iter_mut().for_each(|router| router.set_order(&order));
-        (self.order, self.is_leaving) = (order, false);
-        self.look_for_stale();
+        self.fallback.set_candidates(spec.candidates.clone());
+        self.virtual_router.iter_mut().for_each(|router| router.set_spec(&spec));
+        (self.spec, self.is_leaving) = (spec, false);
+        self.schedule_stale_removal();
     }
 
     /// Returns true if this node holds the lease.
     pub fn holds(&self) -> bool {
-        matches!(self.holder.state(), HolderState::Holding { .. })
+        matches!(self.holder_mut.state(), HolderState::Holding { .. })
     }
 
     /// Time until which the installed addresses may stay. `None` if the group is not held or is
     /// being removed.
-    pub fn ends(&self) -> Option<BootInstant> {
-        self.tenure().map(|(until, _)| until).filter(|_| self.removing.is_none())
+    pub fn expiry(&self) -> Option<BootInstant> {
+        self.current_hold().map(|(until, _)| until).filter(|_| self.removing.is_none())
     }
 
     /// Addresses that this group may have on interfaces.
@@ -185,39 +185,39 @@ impl GroupState {
     }
 
     /// The kernel's error from the last failed installation.
-    pub fn refused(&self) -> Option<&str> {
-        self.refused.as_deref()
+    pub fn install_error(&self) -> Option<&str> {
+        self.install_error.as_deref()
     }
 
     /// Sets or clears the reason why this node cannot hold the group.
-    pub fn set_barred(&mut self, barred: Option<&'static str>) {
-        self.barred = barred;
+    pub fn set_blocker(&mut self, blocker: Option<&'static str>) {
+        self.blocker = blocker;
     }
 
     /// Placements that this group may legitimately occupy. Empty while it is idle.
     pub fn claims(&self) -> BTreeSet<Placement> {
-        let is_at_rest = self.held.is_none() && self.installing.is_none() && self.removing.is_none() && self.placed.is_empty();
-        if is_at_rest { BTreeSet::new() } else { self.places() }
+        let is_idle = self.held.is_none() && self.installing.is_none() && self.removing.is_none() && self.placed.is_empty();
+        if is_idle { BTreeSet::new() } else { self.places() }
     }
 
     /// The installed addresses, if the group is held and no change is pending.
-    pub fn held_at(&self) -> Option<&BTreeSet<Placement>> {
-        self.stays_at().filter(|_| self.installing.is_none() && self.removing.is_none())
+    pub fn settled_places(&self) -> Option<&BTreeSet<Placement>> {
+        self.held_places().filter(|_| self.installing.is_none() && self.removing.is_none())
     }
 
     /// Reinstalls and announces held addresses that another program removed.
-    pub fn put_back(&mut self) -> Option<Effect> {
-        let (until, epoch) = self.tenure()?;
-        self.held_at()?;
+    pub fn restore(&mut self) -> Option<Effect> {
+        let (until, epoch) = self.current_hold()?;
+        self.settled_places()?;
         Some(self.install_and_announce(until, epoch))
     }
 
     /// The state reported to the worker.
     pub fn holding(&self) -> Holding {
-        if let Some((priority, state, master, rivals)) = self.vrrp_standing() {
+        if let Some((priority, state, master, rivals)) = self.vrrp_status() {
             return match (self.held, state) {
                 (Some(Held { since_unix_ms, .. }), _) => Holding::Master { since_unix_ms, priority, rivals },
-                (None, RouterState::Backup) if self.refused.is_none() => Holding::Backup { priority, master },
+                (None, RouterState::Backup) if self.install_error.is_none() => Holding::Backup { priority, master },
                 (None, RouterState::Backup | RouterState::Down | RouterState::Master) => Holding::NotHeld,
             };
         }
@@ -230,78 +230,78 @@ impl GroupState {
 
     /// All configured and installed placements.
     pub fn places(&self) -> BTreeSet<Placement> {
-        self.of_the_rules().chain(self.placed.iter().cloned()).collect()
+        self.configured_places().chain(self.placed.iter().cloned()).collect()
     }
 
     /// The earliest deadline of this group.
     pub fn deadline(&self) -> Option<BootInstant> {
         let retry = self.removing.and_then(|removing| removing.retry_at);
-        let announcement = self.held.map(|held| held.burst.deadline());
-        let install = self.install_due().or(self.given_up_at());
-        [self.holder.deadline(), self.fallback.deadline(), self.vrrp_deadline(), retry, install, announcement]
+        let announcement = self.held.map(|held| held.schedule.deadline());
+        let install = self.install_due().or(self.install_deadline());
+        [self.holder_mut.deadline(), self.fallback.deadline(), self.vrrp_deadline(), retry, install, announcement]
             .into_iter()
             .flatten()
             .min()
     }
 
     /// Returns a due removal retry, installation or announcement.
-    pub fn due(&mut self, now: BootInstant) -> Option<Effect> {
+    pub fn take_due(&mut self, now: BootInstant) -> Option<Effect> {
         if self.removing.and_then(|removing| removing.retry_at).is_some_and(|at| now >= at) {
-            return self.take_off();
+            return self.start_removal();
         }
         if self.install_due().is_some_and(|at| now >= at) {
-            (self.again, self.stale_due) = (false, None);
-            if let Some((until, epoch)) = self.tenure() {
-                return Some(self.install_act(until, self.held.is_none(), epoch));
+            (self.needs_install, self.stale_due) = (false, None);
+            if let Some((until, epoch)) = self.current_hold() {
+                return Some(self.install_effect(until, self.held.is_none(), epoch));
             }
         }
         let held = self.held.as_mut()?;
         // A group without addresses has nothing to announce.
-        held.burst.take_due(now).then(|| self.announce_act()).filter(|_| !self.placed.is_empty())
+        held.schedule.take_due(now).then(|| self.announce_effect()).filter(|_| !self.placed.is_empty())
     }
 
     /// Translates a holder effect into a message or a kernel effect.
-    pub fn translate(&mut self, effect: HolderEffect) -> Option<Wish> {
+    pub fn translate(&mut self, effect: HolderEffect) -> Option<GroupEffect> {
         match effect {
-            HolderEffect::Send { to, message } => Some(Wish::Send(to, message)),
-            HolderEffect::Prolong { until, .. } if self.rests_until(until) => None,
-            HolderEffect::Prolong { until, epoch } => self.translate(HolderEffect::Install { until, fresh: false, epoch }),
-            HolderEffect::Install { until, fresh, epoch } if self.is_under_way() => {
-                let goes_on = fresh && self.goes_on_by_lease(epoch);
-                self.install_later(until, goes_on, epoch);
+            HolderEffect::Send { to, message } => Some(GroupEffect::Send(to, message)),
+            HolderEffect::Extend { until, .. } if self.is_settled_until(until) => None,
+            HolderEffect::Extend { until, epoch } => self.translate(HolderEffect::Install { until, fresh: false, epoch }),
+            HolderEffect::Install { until, fresh, epoch } if self.is_pending() => {
+                let upgraded = fresh && self.upgrade_to_lease(epoch);
+                self.install_later(until, upgraded, epoch);
                 None
             }
-            HolderEffect::Install { until, .. } if self.lingers() => self.begin_anew(until),
-            HolderEffect::Install { until, fresh: true, epoch } if self.goes_on_by_lease(epoch) => {
-                Some(Wish::Effect(self.install_and_announce(until, epoch)))
+            HolderEffect::Install { until, .. } if self.is_lingering() => self.restart_after_linger(until),
+            HolderEffect::Install { until, fresh: true, epoch } if self.upgrade_to_lease(epoch) => {
+                Some(GroupEffect::Effect(self.install_and_announce(until, epoch)))
             }
             // A renewal within the address lifetimes needs only `Effect::Extend`, which covers all
             // groups.
             HolderEffect::Install { until, fresh, epoch } => {
-                (fresh || !self.outlasts(until)).then(|| Wish::Effect(self.install_act(until, fresh, epoch)))
+                (fresh || !self.outlasts(until)).then(|| GroupEffect::Effect(self.install_effect(until, fresh, epoch)))
             }
-            HolderEffect::Remove { why } => self.let_go(why, None),
-            HolderEffect::HandOver { why, by } => self.let_go(why, Some(by)),
+            HolderEffect::Remove { why } => self.release(why, None),
+            HolderEffect::HandOver { why, by } => self.release(why, Some(by)),
         }
     }
 
     /// Completes [`Effect::Install`]. The kernel keeps the addresses until at least `valid_until`,
     /// and failed to remove those in `left`.
-    pub fn installed(&mut self, now: BootInstant, unix: Duration, lasts: BootInstant, left: BTreeSet<Placement>) {
+    pub fn installed(&mut self, now: BootInstant, unix: Duration, valid_until: BootInstant, left: BTreeSet<Placement>) {
         let Some(Installing { epoch, by_lease, announce, stale, until }) = self.installing.take() else { return };
-        self.refused = None;
-        let margin = if lasts > until + PATIENCE { PATIENCE } else { LIFETIME_MARGIN };
-        self.lasts = Some(lasts.saturating_sub(margin));
+        self.install_error = None;
+        let margin = if valid_until > until + STALL_MARGIN { STALL_MARGIN } else { LIFETIME_MARGIN };
+        self.valid_until = Some(valid_until.saturating_sub(margin));
         self.placed.retain(|place| !stale.contains(place) || left.contains(place));
         // The configuration may have changed in the meantime.
         self.stale_due = self.has_stale().then(|| if left.is_empty() { now } else { now + REMOVAL_RETRY });
-        let burst = Burst::start(now);
+        let schedule = AnnounceSchedule::start(now);
         match &mut self.held {
             None => {
                 let since_unix_ms = unix_ms(unix);
-                self.held = Some(Held { epoch, by_lease, since_unix_ms, burst });
+                self.held = Some(Held { epoch, by_lease, since_unix_ms, schedule });
             }
-            Some(held) if announce => held.burst = burst,
+            Some(held) if announce => held.schedule = schedule,
             Some(_) => (),
         }
     }
@@ -310,7 +310,7 @@ impl GroupState {
     pub fn install_failed(&mut self, why: String) -> bool {
         let is_wanted = self.installing.take().is_some();
         if is_wanted {
-            self.refused = Some(why);
+            self.install_error = Some(why);
         }
         is_wanted
     }
@@ -318,8 +318,8 @@ impl GroupState {
     /// Completes [`Effect::Remove`].
     pub fn removed(&mut self) {
         self.placed.clear();
-        self.kept.clear();
-        self.lasts = None;
+        self.transferring.clear();
+        self.valid_until = None;
         self.removing = None;
         self.given_up = false;
     }
@@ -332,16 +332,16 @@ impl GroupState {
     }
 
     fn name(&self) -> VipName {
-        self.order.group.name.clone()
+        self.spec.group.name.clone()
     }
 
     fn install_and_announce(&mut self, until: BootInstant, epoch: u64) -> Effect {
-        let act = self.install_act(until, false, epoch);
+        let effect = self.install_effect(until, false, epoch);
         self.installing.iter_mut().for_each(|installing| installing.announce = true);
-        act
+        effect
     }
 
-    fn install_act(&mut self, until: BootInstant, fresh: bool, epoch: u64) -> Effect {
+    fn install_effect(&mut self, until: BootInstant, fresh: bool, epoch: u64) -> Effect {
         let places: BTreeSet<Placement> = self.wanted().collect();
         let stale: BTreeSet<Placement> = self.placed.difference(&places).cloned().collect();
         let kept =
@@ -353,11 +353,11 @@ impl GroupState {
         self.installing = Some(Installing { epoch, by_lease, announce, stale: stale.clone(), until });
         // They may be present from now on, even if the installation fails.
         self.placed.extend(places.iter().cloned());
-        let ways = VipWay::of(&self.order.group, |address| places.iter().any(|(_, placed)| *placed == address));
+        let routing = RoutingEntry::for_group(&self.spec.group, |address| places.iter().any(|(_, placed)| *placed == address));
         Effect::Install {
             group: self.name(),
             places,
-            link: VirtualLink::of(&self.order.group),
+            link: VirtualLink::for_group(&self.spec.group),
             kept,
             stale,
             until,
@@ -365,24 +365,24 @@ impl GroupState {
             epoch,
             by: if by_lease {
                 HeldBy::Lease
-            } else if self.is_by_vrrp() {
+            } else if self.uses_vrrp() {
                 HeldBy::Vrrp
             } else {
                 HeldBy::Fallback
             },
-            packets: self.order.packets,
-            ways,
+            packets: self.spec.packets,
+            routing,
         }
     }
 
-    fn remove_act(&self) -> Option<Effect> {
+    fn remove_effect(&self) -> Option<Effect> {
         let Removing { why, epoch, .. } = self.removing?;
         // A held group can have only its placed addresses, and the removal must be fast.
         let places = if epoch.is_some() { self.placed.clone() } else { self.places() };
         Some(Effect::Remove { group: self.name(), places, why, epoch })
     }
 
-    fn announce_act(&self) -> Effect {
-        Effect::Announce { group: self.name(), places: self.of_the_rules().filter(|place| self.may_have(place.1)).collect() }
+    fn announce_effect(&self) -> Effect {
+        Effect::Announce { group: self.name(), places: self.configured_places().filter(|place| self.may_have(place.1)).collect() }
     }
 }

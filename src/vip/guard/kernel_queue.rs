@@ -24,7 +24,7 @@ struct Waiting<T> {
     group: Option<VipName>,
     /// The fence change that must be applied first.
     after: u64,
-    what: T,
+    request: T,
 }
 
 impl<T> Default for KernelQueue<T> {
@@ -35,33 +35,33 @@ impl<T> Default for KernelQueue<T> {
 
 impl<T> KernelQueue<T> {
     /// Queues an installation that waits for fence change `after`.
-    pub fn install(&mut self, group: VipName, after: u64, what: T) {
-        self.others.push_back(Waiting { group: Some(group), after, what });
+    pub fn install(&mut self, group: VipName, after: u64, request: T) {
+        self.others.push_back(Waiting { group: Some(group), after, request });
     }
 
     /// Queues a removal and cancels the queued installations of `group`. Returns how many were
     /// cancelled.
-    pub fn remove(&mut self, group: Option<&VipName>, what: T) -> usize {
+    pub fn remove(&mut self, group: Option<&VipName>, request: T) -> usize {
         let before = self.others.len();
         self.others.retain(|waiting| group.is_none() || waiting.group.as_ref() != group);
-        self.removals.push_back(what);
+        self.removals.push_back(request);
         before - self.others.len()
     }
 
     /// Cancels all queued installations and returns their number.
-    pub fn forget_installations(&mut self) -> usize {
+    pub fn cancel_installations(&mut self) -> usize {
         let before = self.others.len();
         self.others.retain(|waiting| waiting.group.is_none());
         before - self.others.len()
     }
 
     /// Queues a request that belongs to no group.
-    pub fn ask(&mut self, what: T) {
-        self.others.push_back(Waiting { group: None, after: 0, what });
+    pub fn push(&mut self, request: T) {
+        self.others.push_back(Waiting { group: None, after: 0, request });
     }
 
     /// Records that the fence is applied up to `change`. Returns true if that unblocks a request.
-    pub fn fence_is(&mut self, change: u64) -> bool {
+    pub fn fence_applied(&mut self, change: u64) -> bool {
         let before = std::mem::replace(&mut self.fence, change);
         self.others.iter().any(|waiting| waiting.after > before && waiting.after <= change)
     }
@@ -70,7 +70,7 @@ impl<T> KernelQueue<T> {
     pub fn take(&mut self) -> Option<T> {
         self.removals.pop_front().or_else(|| {
             let next = self.others.iter().position(|waiting| waiting.after <= self.fence)?;
-            self.others.remove(next).map(|waiting| waiting.what)
+            self.others.remove(next).map(|waiting| waiting.request)
         })
     }
 }
@@ -91,7 +91,7 @@ mod tests {
     fn removals_go_first_and_cancel_installations() {
         let mut queue = KernelQueue::default();
         queue.install(group("web"), 0, "web on");
-        queue.ask("list");
+        queue.push("list");
         queue.install(group("mail"), 0, "mail on");
         assert_eq!(queue.remove(Some(&group("web")), "web off"), 1);
         assert_eq!(queue.remove(Some(&group("dns")), "dns off"), 0);
@@ -106,10 +106,10 @@ mod tests {
         queue.install(group("mail"), 1, "mail on");
         queue.install(group("dns"), 0, "dns again");
         assert_eq!(all(&mut queue), ["dns again"]);
-        assert!(queue.fence_is(1));
+        assert!(queue.fence_applied(1));
         assert_eq!(all(&mut queue), ["mail on"]);
-        assert!(queue.fence_is(2));
-        assert!(!queue.fence_is(3));
+        assert!(queue.fence_applied(2));
+        assert!(!queue.fence_applied(3));
         assert_eq!(all(&mut queue), ["web on"]);
     }
 }

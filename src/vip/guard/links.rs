@@ -9,7 +9,7 @@ use std::{
 
 /// A recovered link is used only after it has been up this long, so that a flapping link does not
 /// keep moving VIPs.
-pub const STEADY: Duration = Duration::from_secs(1);
+pub const LINK_UP_DELAY: Duration = Duration::from_secs(1);
 
 /// The reason why an interface cannot carry a VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,11 +46,11 @@ impl Links {
     ) -> bool {
         let before = self.0.get(&index);
         let was_up = before.map_or(!watched, |link| link.state == LinkState::Up);
-        let rises = state == LinkState::Up && !was_up;
-        let up_since = if rises { Some(now) } else { before.and_then(|link| link.up_since) };
+        let came_up = state == LinkState::Up && !was_up;
+        let up_since = if came_up { Some(now) } else { before.and_then(|link| link.up_since) };
         let (name, other_names) = names;
         self.0.insert(index, Link { name, other_names, state, up_since });
-        rises
+        came_up
     }
 
     pub fn remove(&mut self, index: u32) {
@@ -74,19 +74,19 @@ impl Links {
 
     /// Checks whether an interface can carry a VIP. If it `was_usable`, the up delay is skipped,
     /// because the outage was too short to be noticed.
-    pub fn usable(&self, name: &str, was: bool, now: BootInstant) -> Result<(), Unusable> {
+    pub fn usable(&self, name: &str, was_usable: bool, now: BootInstant) -> Result<(), Unusable> {
         let link = self.index(name).and_then(|index| self.0.get(&index)).ok_or(Unusable::Absent)?;
         match (link.state, link.up_since) {
-            (LinkState::Up, Some(since)) if !was && now < since + STEADY => Err(Unusable::Settling),
+            (LinkState::Up, Some(since)) if !was_usable && now < since + LINK_UP_DELAY => Err(Unusable::Settling),
             (LinkState::Up, _) => Ok(()),
             (state @ (LinkState::SetDown | LinkState::NoCarrier | LinkState::NotOperational), _) => Err(Unusable::Down(state)),
         }
     }
 
     /// Time at which an interface that came up becomes usable.
-    pub fn steady_at(&self, name: &str) -> Option<BootInstant> {
+    pub fn usable_at(&self, name: &str) -> Option<BootInstant> {
         let link = self.index(name).and_then(|index| self.0.get(&index))?;
-        link.up_since.filter(|_| link.state == LinkState::Up).map(|since| since + STEADY)
+        link.up_since.filter(|_| link.state == LinkState::Up).map(|since| since + LINK_UP_DELAY)
     }
 }
 
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(links.usable("eth1", true, at(10)), Err(Unusable::Down(LinkState::NoCarrier)));
         assert!(links.set(2, named("eth1"), LinkState::Up, true, at(20)));
         assert_eq!(links.usable("eth1", false, at(1019)), Err(Unusable::Settling));
-        assert_eq!((links.usable("eth1", false, at(1020)), links.steady_at("eth1")), (Ok(()), Some(at(1020))));
+        assert_eq!((links.usable("eth1", false, at(1020)), links.usable_at("eth1")), (Ok(()), Some(at(1020))));
         assert_eq!(links.usable("eth1", true, at(20)), Ok(()), "an unnoticed outage needs no delay");
     }
 

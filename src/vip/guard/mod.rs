@@ -26,13 +26,13 @@ pub mod placement;
 mod problem;
 pub mod protocol;
 pub mod report;
-pub mod sightings;
-pub mod strays;
+pub mod interface_monitor;
+pub mod unexpected_addresses;
 pub mod supervisor;
 pub mod switchover;
-mod woken;
+mod wakeup;
 
-use lvs_base::io::privilege::{AGENT, give_up};
+use lvs_base::io::privilege::{AGENT, drop_privileges};
 use lvs_dataplane::kernel::io::load_modules;
 pub use error::GuardError;
 use event_loop::EventLoop;
@@ -42,7 +42,7 @@ pub use io::{
     environment::{OtherBuild, guard_version, is_withdrawn},
     lock::{DataDirLock, LockError, lock_holder},
     runner::RunnerCommand,
-    sweep::{SweepError, sweep_left},
+    sweep::{SweepError, sweep_leftovers},
     worker::WorkerCommand,
 };
 use io::{
@@ -69,9 +69,9 @@ pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
         // Load modules for all roles, since roles can change at runtime. Do it before becoming
         // real-time, which child processes must not inherit.
         load_modules().await;
-        let needed = privilege::keep_on_time();
+        let needed = privilege::become_real_time();
         // No other threads exist yet.
-        give_up(&AGENT, needed)?;
+        drop_privileges(&AGENT, needed)?;
         guard(options).await
     })
 }
@@ -81,12 +81,12 @@ pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
 async fn guard(options: GuardOptions) -> Result<(), GuardError> {
     let mut signals = signals().map_err(GuardError::Runtime)?;
     let socket = LeaseSocket::new(options.listen);
-    let noted = vip_file::read(&options.data_dir)
+    let recorded = vip_file::read(&options.data_dir)
         .map_err(|source| GuardError::VipFile { path: VipFile::path(&options.data_dir), source })?;
-    let mut executor = Executor::start(socket, noted.clone())?;
+    let mut executor = Executor::start(socket, recorded.clone())?;
     // The file writer thread and the worker must not be real-time.
-    privilege::keep_priority();
-    let vip_file = VipFile::open(&options.data_dir, noted).map_err(GuardError::Runtime)?;
+    privilege::stop_inheriting_priority();
+    let vip_file = VipFile::open(&options.data_dir, recorded).map_err(GuardError::Runtime)?;
     executor.listen().await?;
     let event_loop = EventLoop::new(options, executor, vip_file).map_err(GuardError::Runtime)?;
     event_loop.run(&mut signals).await

@@ -1,7 +1,7 @@
 //! Builds and parses IPv6 neighbour advertisements and solicitations (RFC 4861 §4.3, §4.4).
 
 use lvs_model::Mac;
-use crate::lease::ArpSeen;
+use crate::lease::ArpKind;
 use std::net::Ipv6Addr;
 
 /// Frame length of an advertisement or a query.
@@ -32,7 +32,7 @@ pub fn announcement(mac: Mac, vip: Ipv6Addr) -> [u8; FRAME_BYTES] {
 /// A solicitation from `own`, by a host that does not want the address. The owner replies by
 /// unicast (RFC 4861 §7.2.4); with two owners, multicast replies would make every neighbour cache
 /// the last one.
-pub fn question(mac: Mac, own: Ipv6Addr, address: Ipv6Addr) -> [u8; FRAME_BYTES] {
+pub fn query(mac: Mac, own: Ipv6Addr, address: Ipv6Addr) -> [u8; FRAME_BYTES] {
     let [.., a, b, c] = address.octets();
     let sent =
         solicitation((mac, own), [0x33, 0x33, 0xff, a, b, c], address, &[&[LINK_ADDRESS_OF_SENDER, 1][..], &mac.0].concat());
@@ -65,13 +65,13 @@ pub fn sender(frame: &[u8]) -> Option<(Ipv6Addr, Mac)> {
 }
 
 /// Classifies a frame as a claim of an address or a probe for it.
-pub fn seen(frame: &[u8]) -> Option<(Ipv6Addr, Mac, ArpSeen)> {
+pub fn classify(frame: &[u8]) -> Option<(Ipv6Addr, Mac, ArpKind)> {
     if let Some((address, mac)) = sender(frame) {
-        return Some((address, mac, ArpSeen::Claim));
+        return Some((address, mac, ArpKind::Claim));
     }
-    let asked: &[u8; PROBE_BYTES] = frame.first_chunk()?;
-    let (target, mac) = (Ipv6Addr::from(*asked[62..].first_chunk()?), Mac(*asked[6..].first_chunk()?));
-    (*asked == probe(mac, target)).then_some((target, mac, ArpSeen::Probe))
+    let solicitation_frame: &[u8; PROBE_BYTES] = frame.first_chunk()?;
+    let (target, mac) = (Ipv6Addr::from(*solicitation_frame[62..].first_chunk()?), Mac(*solicitation_frame[6..].first_chunk()?));
+    (*solicitation_frame == probe(mac, target)).then_some((target, mac, ArpKind::Probe))
 }
 
 /// Wraps an ICMPv6 message in IPv6 and Ethernet. `message` builds it for a given checksum.
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn query_goes_to_solicited_node_group() {
         let (mac, own, vip) = (Mac([2, 0, 0, 0, 0, 1]), "fe80::1".parse().unwrap(), "2001:db8::100".parse().unwrap());
-        let frame = question(mac, own, vip);
+        let frame = query(mac, own, vip);
         let hex = data_encoding::HEXLOWER.encode(&frame);
         assert_eq!(hex[..44], ("3333ff000100".to_owned() + "020000000001" + "86dd" + "60000000" + "0020" + "3a" + "ff")[..]);
         assert_eq!(hex[44..108], ("fe800000000000000000000000000001".to_owned() + "ff0200000000000000000001ff000100")[..]);
@@ -134,10 +134,10 @@ mod tests {
     #[test]
     fn probe_is_broadcast_and_differs_from_query() {
         let (mac, vip) = (Mac([2, 0, 0, 0, 0, 1]), "2001:db8::100".parse().unwrap());
-        let (probe, question) = (probe(mac, vip), question(mac, "fe80::1".parse().unwrap(), vip));
+        let (probe, query) = (probe(mac, vip), query(mac, "fe80::1".parse().unwrap(), vip));
         assert_eq!((&probe[..6], &probe[22..38]), (&[0xff; 6][..], &[0; 16][..]), "broadcast, without a source address");
-        assert_eq!(seen(&probe), Some((vip, mac, ArpSeen::Probe)));
-        assert_eq!(seen(&announcement(mac, vip)), Some((vip, mac, ArpSeen::Claim)));
-        assert_eq!((seen(&question), seen(&probe[..77])), (None, None));
+        assert_eq!(classify(&probe), Some((vip, mac, ArpKind::Probe)));
+        assert_eq!(classify(&announcement(mac, vip)), Some((vip, mac, ArpKind::Claim)));
+        assert_eq!((classify(&query), classify(&probe[..77])), (None, None));
     }
 }

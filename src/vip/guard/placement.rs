@@ -19,13 +19,13 @@ pub struct VirtualLink {
 
 impl VirtualLink {
     /// Returns `None` if the group has no virtual MAC.
-    pub fn of(group: &VipGroup) -> Option<Self> {
+    pub fn for_group(group: &VipGroup) -> Option<Self> {
         let (mac, of_ipv4) = (group.virtual_mac()?, group.vrrp.as_ref()?.mac(true));
         Some(Self { over: group.interface.clone(), mac, is_ipv4: mac == of_ipv4 })
     }
 
     /// Returns true if this placement belongs on the link.
-    pub fn has(&self, (interface, address): &Placement) -> bool {
+    pub fn carries(&self, (interface, address): &Placement) -> bool {
         *interface == self.over && address.is_ipv4() == self.is_ipv4
     }
 }
@@ -42,11 +42,11 @@ mod tests {
         let mut group = vip("web", 1);
         group.addresses = [v4, v6].into();
         group.vrrp = Some(VrrpInstance { virtual_mac: true, excluded: Some(BTreeSet::from([v6])), ..VrrpInstance::new(51) });
-        let link = VirtualLink::of(&group).unwrap();
-        let has = |interface: &str, address| link.has(&(interface.to_owned(), address));
-        assert_eq!((link.mac.to_string().as_str(), has("eth0", v4)), ("00:00:5e:00:01:33", true));
-        assert!(!has("eth0", v6) && !has("eth1", v4));
+        let link = VirtualLink::for_group(&group).unwrap();
+        let carries = |interface: &str, address| link.carries(&(interface.to_owned(), address));
+        assert_eq!((link.mac.to_string().as_str(), carries("eth0", v4)), ("00:00:5e:00:01:33", true));
+        assert!(!carries("eth0", v6) && !carries("eth1", v4));
         group.elsewhere = [(v4, "eth1".to_owned())].into();
-        assert_eq!(VirtualLink::of(&group), None, "the link would be empty");
+        assert_eq!(VirtualLink::for_group(&group), None, "the link would be empty");
     }
 }

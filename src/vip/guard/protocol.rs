@@ -2,7 +2,7 @@
 
 use super::problem::GuardProblem;
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{Fitness, NodeId, Obstacles, Ownership, PublicKey, TimingProfile, VipGroup, VipName, VrrpPriority, state::security::KeyRing, LeaseMembership};
+use lvs_model::{Fitness, NodeId, HoldBlockers, Ownership, PublicKey, TimingProfile, VipGroup, VipName, VrrpPriority, state::security::KeyRing, LeaseMembership};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ pub const OTHER_BUILD: u8 = 76;
 
 /// A VIP group's configuration for the guard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct GroupOrder {
+pub struct GroupSpec {
     pub group: VipGroup,
     /// Eligible directors, best first. The voter grants only to them, and this node requests only
     /// if listed.
@@ -77,7 +77,7 @@ pub enum ToGuard {
     /// reported as stored. Acknowledged with [`ToWorker::MembershipKnown`].
     Membership(LeaseMembership),
     /// All VIP groups. A group that is no longer listed is released.
-    Groups(Vec<GroupOrder>),
+    Groups(Vec<GroupSpec>),
     /// True if the kernel has the configuration, so that this director may hold VIPs. Sent on every
     /// change.
     Ready(bool),
@@ -115,17 +115,17 @@ pub enum ToWorker {
     /// The voter has the membership with this id.
     MembershipKnown(lvs_model::MembershipId),
     /// The guard's current problems. Sent on every change and after `Hello`.
-    Remarks(Vec<GuardProblem>),
+    #[serde(rename = "Remarks")] Problems(Vec<GuardProblem>),
     /// The held groups, the blockers of others, and the fence error if any. Sent on every change
     /// and after `Hello`.
-    Ownership(Ownership, Obstacles, Option<String>),
+    Ownership(Ownership, HoldBlockers, Option<String>),
     /// The guard reverted an address change. Sent once, and only after `Hello`.
-    PutBack(AddressDrift),
+    #[serde(rename = "PutBack")] Drift(AddressDrift),
     /// Another machine announced a group that was being switched over.
     SwitchedOver {
         group: VipName,
         /// The ARP gap: time since this guard stopped answering for the group.
-        nobody_had_it: std::time::Duration,
+        #[serde(rename = "nobody_had_it")] gap: std::time::Duration,
     },
     /// Response to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].
     Released,
@@ -137,13 +137,13 @@ pub enum ToWorker {
     AboutToStop,
 }
 
-pub const BEAT: std::time::Duration = std::time::Duration::from_secs(1);
+pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 /// A worker that is silent for this long is considered hung.
-pub const WORKER_HUNG: std::time::Duration = std::time::Duration::from_secs(8);
+pub const HEARTBEAT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(8);
 /// Time without a worker after which this director becomes the last resort for its VIPs.
 pub const WORKER_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
 /// Time that a stopping guard keeps its VIPs while other directors copy the connections.
 pub const PREPARE_STOP: std::time::Duration = std::time::Duration::from_secs(3);
-pub const WORKER_STOP: std::time::Duration = std::time::Duration::from_secs(3);
+pub const WORKER_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 /// Fits all VIP groups of a cluster, each with the maximum number of IPv6 addresses.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;

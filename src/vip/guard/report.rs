@@ -5,25 +5,25 @@ use lvs_model::{NodeId, Ownership};
 use std::time::Duration;
 
 /// VIP groups listed by name in the status line.
-const NAMED: usize = 8;
+const MAX_NAMES: usize = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Word {
+pub enum SdNotify {
     /// The worker serves the admin API.
     Ready,
     /// The status line for `systemctl status`.
     Status(String),
     /// A watchdog ping.
-    Alive,
+    Watchdog,
 }
 
 /// A snapshot of the guard's state.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing<'a> {
+pub struct GuardStatus<'a> {
     /// True once any worker has responded.
     pub served: bool,
     /// True if the worker is alive or may still recover; see `Supervisor::is_worker_alive`.
-    pub tended: bool,
+    pub worker_alive: bool,
     /// True if a worker is running now.
     pub worker: bool,
     /// The binary on disk is incompatible with this guard.
@@ -39,17 +39,17 @@ pub struct Standing<'a> {
 
 /// Tracks what has been sent so far.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct StatusReporter {
     every: Option<Duration>,
     next: BootInstant,
     ready: bool,
     status: String,
 }
 
-impl Report {
+impl StatusReporter {
     /// `watchdog_timeout` is the service manager's, if enabled.
-    pub fn new(patience: Option<Duration>, now: BootInstant) -> Self {
-        Self { every: patience.map(|patience| patience / 2), next: now, ready: false, status: String::new() }
+    pub fn new(watchdog_timeout: Option<Duration>, now: BootInstant) -> Self {
+        Self { every: watchdog_timeout.map(|watchdog_timeout| watchdog_timeout / 2), next: now, ready: false, status: String::new() }
     }
 
     /// Latest time for the next [`StatusReporter::step`].
@@ -59,39 +59,39 @@ impl Report {
 
     /// Returns the notifications that are due. Call it from the event loop on every non-routine
     /// turn, so that a stuck loop triggers the watchdog.
-    pub fn step(&mut self, standing: Standing<'_>, now: BootInstant) -> Vec<Word> {
-        let mut words = Vec::new();
-        if standing.served && !self.ready {
+    pub fn step(&mut self, guard: GuardStatus<'_>, now: BootInstant) -> Vec<SdNotify> {
+        let mut notifications = Vec::new();
+        if guard.served && !self.ready {
             self.ready = true;
-            words.push(Word::Ready);
+            notifications.push(SdNotify::Ready);
         }
-        let status = status(standing);
+        let status = status(guard);
         if status != self.status {
             self.status.clone_from(&status);
-            words.push(Word::Status(status));
+            notifications.push(SdNotify::Status(status));
         }
         if let Some(every) = self.every
             && now >= self.next
         {
             self.next = now + every;
-            words.extend(standing.tended.then_some(Word::Alive));
+            notifications.extend(guard.worker_alive.then_some(SdNotify::Watchdog));
         }
-        words
+        notifications
     }
 }
 
-fn status(standing: Standing<'_>) -> String {
-    let doing = match (standing.not_started, standing.node) {
+fn status(guard: GuardStatus<'_>) -> String {
+    let doing = match (guard.not_started, guard.node) {
         (Some(why), _) => format!("not started: {}", why.replace(char::is_control, " ")),
-        (None, Some((id, cluster))) if standing.withdrawn => {
+        (None, Some((id, cluster))) if guard.withdrawn => {
             format!(
                 "{id} of cluster {cluster}, withdrawn by an operator: run systemctl restart lvs-agent to return it to service"
             )
         }
         (None, None) => "not in a cluster: waiting for init or join".to_owned(),
-        (None, Some((id, cluster))) => format!("{id} of cluster {cluster}, {}", holding(standing.held)),
+        (None, Some((id, cluster))) => format!("{id} of cluster {cluster}, {}", holding(guard.held)),
     };
-    match (standing.other_build, standing.worker) {
+    match (guard.other_build, guard.worker) {
         (true, _) => format!(
             "{doing}; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent"
         ),
@@ -103,10 +103,10 @@ fn status(standing: Standing<'_>) -> String {
 fn holding(ownership: &Ownership) -> String {
     let held = ownership.iter().filter(|(_, holding)| holding.is_held());
     let names: Vec<&str> = held.map(|(vip, _)| vip.as_str()).collect();
-    let more = if names.len() > NAMED { ", …" } else { "" };
+    let more = if names.len() > MAX_NAMES { ", …" } else { "" };
     match names.len() {
         0 => "no active VIP groups".to_owned(),
-        count => format!("active for {count} of {} VIP groups: {}{more}", ownership.len(), names[..count.min(NAMED)].join(", ")),
+        count => format!("active for {count} of {} VIP groups: {}{more}", ownership.len(), names[..count.min(MAX_NAMES)].join(", ")),
     }
 }
 
@@ -119,10 +119,10 @@ mod tests {
         BootInstant::from_boot(Duration::from_secs(seconds))
     }
 
-    fn standing(ownership: &Ownership) -> Standing<'_> {
-        Standing {
+    fn guard(ownership: &Ownership) -> GuardStatus<'_> {
+        GuardStatus {
             served: true,
-            tended: true,
+            worker_alive: true,
             worker: true,
             other_build: false,
             withdrawn: false,
@@ -134,11 +134,11 @@ mod tests {
 
     #[test]
     fn ready_is_sent_once_after_worker_responds() {
-        let (none, mut report) = (Ownership::new(), Report::new(None, at(0)));
-        let waits = Standing { served: false, node: None, ..standing(&none) };
-        assert_eq!(report.step(waits, at(0)), [Word::Status("not in a cluster: waiting for init or join".to_owned())]);
-        assert_eq!(report.step(Standing { served: true, ..waits }, at(1)), [Word::Ready]);
-        assert_eq!(report.step(Standing { served: true, ..waits }, at(2)), []);
+        let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
+        let waits = GuardStatus { served: false, node: None, ..guard(&none) };
+        assert_eq!(report.step(waits, at(0)), [SdNotify::Status("not in a cluster: waiting for init or join".to_owned())]);
+        assert_eq!(report.step(GuardStatus { served: true, ..waits }, at(1)), [SdNotify::Ready]);
+        assert_eq!(report.step(GuardStatus { served: true, ..waits }, at(2)), []);
         assert_eq!(report.deadline(), None);
     }
 
@@ -146,40 +146,40 @@ mod tests {
     fn status_is_sent_only_on_change() {
         let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
         let ownership = Ownership::from([("web".parse().unwrap(), held), ("db".parse().unwrap(), Holding::NotHeld)]);
-        let mut report = Report::new(None, at(0));
-        let told = Word::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
-        assert_eq!(report.step(standing(&ownership), at(0)), [Word::Ready, told]);
-        assert_eq!(report.step(standing(&ownership), at(1)), []);
-        let told = Word::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it".to_owned());
-        assert_eq!(report.step(Standing { worker: false, ..standing(&ownership) }, at(2)), [told]);
+        let mut report = StatusReporter::new(None, at(0));
+        let expected = SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
+        assert_eq!(report.step(guard(&ownership), at(0)), [SdNotify::Ready, expected]);
+        assert_eq!(report.step(guard(&ownership), at(1)), []);
+        let expected = SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it".to_owned());
+        assert_eq!(report.step(GuardStatus { worker: false, ..guard(&ownership) }, at(2)), [expected]);
     }
 
     #[test]
     fn startup_blocker_is_one_line_and_still_ready() {
-        let (none, mut report) = (Ownership::new(), Report::new(None, at(0)));
-        let waits = Standing { node: None, not_started: Some("waiting for address 10.0.0.11\nREADY=0"), ..standing(&none) };
-        let told = Word::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
-        assert_eq!(report.step(waits, at(0)), [Word::Ready, told]);
-        let told = Word::Status("n3 of cluster blue, no active VIP groups".to_owned());
-        assert_eq!(report.step(standing(&none), at(1)), [told]);
+        let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
+        let waits = GuardStatus { node: None, not_started: Some("waiting for address 10.0.0.11\nREADY=0"), ..guard(&none) };
+        let expected = SdNotify::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
+        assert_eq!(report.step(waits, at(0)), [SdNotify::Ready, expected]);
+        let expected = SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned());
+        assert_eq!(report.step(guard(&none), at(1)), [expected]);
     }
 
     #[test]
     fn build_mismatch_is_reported_across_restarts() {
         let none = Ownership::new();
-        let other = Standing { other_build: true, ..standing(&none) };
-        let mut report = Report::new(None, at(0));
-        let told = "n3 of cluster blue, no active VIP groups; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent";
-        assert_eq!(report.step(other, at(0)), [Word::Ready, Word::Status(told.to_owned())]);
-        assert_eq!(report.step(Standing { worker: false, ..other }, at(1)), []);
-        assert_eq!(report.step(standing(&none), at(2)), [Word::Status("n3 of cluster blue, no active VIP groups".to_owned())]);
+        let other = GuardStatus { other_build: true, ..guard(&none) };
+        let mut report = StatusReporter::new(None, at(0));
+        let expected = "n3 of cluster blue, no active VIP groups; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent";
+        assert_eq!(report.step(other, at(0)), [SdNotify::Ready, SdNotify::Status(expected.to_owned())]);
+        assert_eq!(report.step(GuardStatus { worker: false, ..other }, at(1)), []);
+        assert_eq!(report.step(guard(&none), at(2)), [SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned())]);
     }
 
     #[test]
     fn withdrawn_status_names_the_way_back() {
         let none = Ownership::new();
-        let told = "n3 of cluster blue, withdrawn by an operator: run systemctl restart lvs-agent to return it to service";
-        assert_eq!(status(Standing { withdrawn: true, ..standing(&none) }), told);
+        let expected = "n3 of cluster blue, withdrawn by an operator: run systemctl restart lvs-agent to return it to service";
+        assert_eq!(status(GuardStatus { withdrawn: true, ..guard(&none) }), expected);
     }
 
     #[test]
@@ -192,9 +192,9 @@ mod tests {
     #[test]
     fn watchdog_is_pinged_while_worker_is_alive() {
         let none = Ownership::new();
-        let mut report = Report::new(Some(Duration::from_secs(10)), at(0));
-        let alive = |report: &mut Report, tended, now| {
-            report.step(Standing { tended, ..standing(&none) }, at(now)).contains(&Word::Alive)
+        let mut report = StatusReporter::new(Some(Duration::from_secs(10)), at(0));
+        let alive = |report: &mut StatusReporter, worker_alive, now| {
+            report.step(GuardStatus { worker_alive, ..guard(&none) }, at(now)).contains(&SdNotify::Watchdog)
         };
         assert!(alive(&mut report, true, 0));
         assert_eq!(report.deadline(), Some(at(5)));

@@ -1,21 +1,21 @@
 //! The worker's supervisor state machine: start, restart with backoff, heartbeat timeout and
 //! shutdown.
 
-use super::protocol::{WORKER_GRACE, WORKER_HUNG, WORKER_STOP};
+use super::protocol::{WORKER_GRACE, HEARTBEAT_TIMEOUT, WORKER_STOP_TIMEOUT};
 use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
 /// First restart delay, which then doubles.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// A worker that ran for this long resets the restart delay.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 
 /// Limit of the heartbeat timeout, which doubles after each hang. A slow machine with a quarter of
 /// a million servers may really need the time.
-const MOST_PATIENCE: Duration = Duration::from_secs(128);
+const MAX_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(128);
 /// A worker that ran for this long resets the heartbeat timeout.
-const CALM_AFTER: Duration = Duration::from_secs(600);
+const RESET_TIMEOUT_AFTER: Duration = Duration::from_secs(600);
 
 /// An input of the supervisor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,12 +23,12 @@ pub enum WorkerEvent {
     Started,
     StartFailed,
     /// Any message arrived from the worker.
-    Heard,
+    Heartbeat,
     /// The worker has the cluster configuration. Only this counts as recovery, because a
     /// crash-looping worker also sends heartbeats.
-    Useful,
+    Configured,
     /// The worker is running but unusable.
-    Broke,
+    ProtocolError,
     Exited,
     /// The guard is shutting down.
     Stop,
@@ -38,26 +38,26 @@ pub enum WorkerEvent {
 
 /// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WorkerOrder {
+pub enum SupervisorEffect {
     /// Spawn the process and confirm with [`WorkerEvent::Started`] or [`WorkerEvent::StartFailed`].
     Start,
-    AskToStop,
+    RequestStop,
     /// Kill the worker, for this reason.
     Kill(&'static str),
     /// The worker has been down for too long, so healthier directors should take the VIPs. Emitted
     /// once per outage.
     BecomeLastResort,
     /// The worker has recovered from such an outage.
-    BecomeWell,
+    BecomeHealthy,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// Waiting to restart.
-    Pausing { until: BootInstant },
+    Backoff { until: BootInstant },
     /// Waiting for the driver to spawn the process.
     Starting,
-    Running { since: BootInstant, heard: BootInstant },
+    Running { since: BootInstant, last_heartbeat: BootInstant },
     /// Killed, but not yet exited.
     Killed { since: BootInstant },
     /// Asked to stop.
@@ -70,7 +70,7 @@ enum Phase {
 
 /// The duration of the current worker outage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Absence {
+enum Outage {
     None,
     /// Within the grace period; VIPs are still held.
     Since(BootInstant),
@@ -82,37 +82,37 @@ enum Absence {
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     phase: Phase,
-    pause: Duration,
+    backoff: Duration,
     /// The current heartbeat timeout.
-    patience: Duration,
-    absence: Absence,
+    heartbeat_timeout: Duration,
+    outage: Outage,
     /// Time of the last message from any worker, or else of the guard's start.
     alive_at: BootInstant,
-    spoken: bool,
+    ever_responded: bool,
 }
 
 impl Supervisor {
     /// The first worker starts immediately.
     pub fn new(now: BootInstant) -> Self {
         Self {
-            phase: Phase::Pausing { until: now },
-            pause: FIRST_PAUSE,
-            patience: WORKER_HUNG,
-            absence: Absence::Since(now),
+            phase: Phase::Backoff { until: now },
+            backoff: MIN_BACKOFF,
+            heartbeat_timeout: HEARTBEAT_TIMEOUT,
+            outage: Outage::Since(now),
             alive_at: now,
-            spoken: false,
+            ever_responded: false,
         }
     }
 
     /// Handles one event and returns its effects in order.
-    pub fn step(&mut self, event: WorkerEvent, now: BootInstant) -> Vec<WorkerOrder> {
+    pub fn step(&mut self, event: WorkerEvent, now: BootInstant) -> Vec<SupervisorEffect> {
         match event {
-            WorkerEvent::Started => self.started(now),
-            WorkerEvent::StartFailed => self.ended(now, None),
-            WorkerEvent::Heard => self.heard(now),
-            WorkerEvent::Useful => return self.useful(),
-            WorkerEvent::Broke => return self.kill("protocol error", now),
-            WorkerEvent::Exited => self.exited(now),
+            WorkerEvent::Started => self.on_started(now),
+            WorkerEvent::StartFailed => self.schedule_restart(now, None),
+            WorkerEvent::Heartbeat => self.on_heartbeat(now),
+            WorkerEvent::Configured => return self.on_configured(),
+            WorkerEvent::ProtocolError => return self.kill("protocol error", now),
+            WorkerEvent::Exited => self.on_exited(now),
             WorkerEvent::Stop => return self.stop(now),
             WorkerEvent::Tick => return self.tick(now),
         }
@@ -121,13 +121,13 @@ impl Supervisor {
 
     /// Time of the next [`WorkerEvent::Tick`].
     pub fn deadline(&self) -> Option<BootInstant> {
-        let grace_over = match self.absence {
-            Absence::Since(since) => Some(since + WORKER_GRACE),
-            Absence::None | Absence::TooLong => None,
+        let grace_over = match self.outage {
+            Outage::Since(since) => Some(since + WORKER_GRACE),
+            Outage::None | Outage::TooLong => None,
         };
         let next = match self.phase {
-            Phase::Pausing { until } => Some(until),
-            Phase::Running { heard, .. } => Some(heard + self.patience),
+            Phase::Backoff { until } => Some(until),
+            Phase::Running { last_heartbeat, .. } => Some(last_heartbeat + self.heartbeat_timeout),
             Phase::Stopping { kill_at } => Some(kill_at),
             Phase::Ending | Phase::Gone => return None,
             Phase::Starting | Phase::Killed { .. } => None,
@@ -142,7 +142,7 @@ impl Supervisor {
 
     /// Returns true if any worker has ever sent a message.
     pub fn has_served(&self) -> bool {
-        self.spoken
+        self.ever_responded
     }
 
     pub fn is_running(&self) -> bool {
@@ -152,19 +152,19 @@ impl Supervisor {
     /// Returns true if a worker responded recently enough that it may still recover. A
     /// crash-looping worker that responds each time counts: the guard's vote is still useful, and
     /// restarting the guard would not help.
-    pub fn is_tended(&self, now: BootInstant) -> bool {
+    pub fn is_worker_alive(&self, now: BootInstant) -> bool {
         match self.phase {
             Phase::Stopping { .. } | Phase::Ending | Phase::Gone => true,
-            Phase::Pausing { .. } | Phase::Starting | Phase::Running { .. } | Phase::Killed { .. } => {
-                now - self.alive_at < WORKER_HUNG + WORKER_GRACE
+            Phase::Backoff { .. } | Phase::Starting | Phase::Running { .. } | Phase::Killed { .. } => {
+                now - self.alive_at < HEARTBEAT_TIMEOUT + WORKER_GRACE
             }
         }
     }
 
-    fn started(&mut self, now: BootInstant) {
+    fn on_started(&mut self, now: BootInstant) {
         match self.phase {
-            Phase::Starting => self.phase = Phase::Running { since: now, heard: now },
-            Phase::Pausing { .. }
+            Phase::Starting => self.phase = Phase::Running { since: now, last_heartbeat: now },
+            Phase::Backoff { .. }
             | Phase::Running { .. }
             | Phase::Killed { .. }
             | Phase::Stopping { .. }
@@ -173,67 +173,67 @@ impl Supervisor {
         }
     }
 
-    fn heard(&mut self, now: BootInstant) {
-        if let Phase::Running { since, heard } = &mut self.phase {
-            *heard = now;
-            if now - *since >= CALM_AFTER {
-                self.patience = WORKER_HUNG;
+    fn on_heartbeat(&mut self, now: BootInstant) {
+        if let Phase::Running { since, last_heartbeat } = &mut self.phase {
+            *last_heartbeat = now;
+            if now - *since >= RESET_TIMEOUT_AFTER {
+                self.heartbeat_timeout = HEARTBEAT_TIMEOUT;
             }
-            (self.alive_at, self.spoken) = (now, true);
+            (self.alive_at, self.ever_responded) = (now, true);
         }
     }
 
-    fn useful(&mut self) -> Vec<WorkerOrder> {
+    fn on_configured(&mut self) -> Vec<SupervisorEffect> {
         let Phase::Running { .. } = self.phase else { return Vec::new() };
-        let absence = std::mem::replace(&mut self.absence, Absence::None);
-        if absence == Absence::TooLong { vec![WorkerOrder::BecomeWell] } else { Vec::new() }
+        let outage = std::mem::replace(&mut self.outage, Outage::None);
+        if outage == Outage::TooLong { vec![SupervisorEffect::BecomeHealthy] } else { Vec::new() }
     }
 
-    fn exited(&mut self, now: BootInstant) {
+    fn on_exited(&mut self, now: BootInstant) {
         match self.phase {
-            Phase::Running { since, .. } | Phase::Killed { since } => self.ended(now, Some(since)),
+            Phase::Running { since, .. } | Phase::Killed { since } => self.schedule_restart(now, Some(since)),
             Phase::Stopping { .. } | Phase::Ending => self.phase = Phase::Gone,
-            Phase::Pausing { .. } | Phase::Starting | Phase::Gone => {}
+            Phase::Backoff { .. } | Phase::Starting | Phase::Gone => {}
         }
     }
 
     /// Schedules a restart. `since` is the last worker's start time, if it ran.
-    fn ended(&mut self, now: BootInstant, since: Option<BootInstant>) {
+    fn schedule_restart(&mut self, now: BootInstant, since: Option<BootInstant>) {
         if since.is_some_and(|since| now - since >= HEALTHY_AFTER) {
-            self.pause = FIRST_PAUSE;
+            self.backoff = MIN_BACKOFF;
         }
-        self.phase = Phase::Pausing { until: now + self.pause };
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
-        if self.absence == Absence::None {
-            self.absence = Absence::Since(now);
+        self.phase = Phase::Backoff { until: now + self.backoff };
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+        if self.outage == Outage::None {
+            self.outage = Outage::Since(now);
         }
     }
 
-    fn kill(&mut self, why: &'static str, now: BootInstant) -> Vec<WorkerOrder> {
+    fn kill(&mut self, why: &'static str, now: BootInstant) -> Vec<SupervisorEffect> {
         match self.phase {
             Phase::Running { since, .. } => {
                 self.phase = Phase::Killed { since };
-                if self.absence == Absence::None {
-                    self.absence = Absence::Since(now);
+                if self.outage == Outage::None {
+                    self.outage = Outage::Since(now);
                 }
             }
             Phase::Stopping { .. } => self.phase = Phase::Ending,
-            Phase::Pausing { .. } | Phase::Starting | Phase::Killed { .. } | Phase::Ending | Phase::Gone => return Vec::new(),
+            Phase::Backoff { .. } | Phase::Starting | Phase::Killed { .. } | Phase::Ending | Phase::Gone => return Vec::new(),
         }
-        vec![WorkerOrder::Kill(why)]
+        vec![SupervisorEffect::Kill(why)]
     }
 
-    fn stop(&mut self, now: BootInstant) -> Vec<WorkerOrder> {
+    fn stop(&mut self, now: BootInstant) -> Vec<SupervisorEffect> {
         match self.phase {
             Phase::Running { .. } => {
-                self.phase = Phase::Stopping { kill_at: now + WORKER_STOP };
-                vec![WorkerOrder::AskToStop]
+                self.phase = Phase::Stopping { kill_at: now + WORKER_STOP_TIMEOUT };
+                vec![SupervisorEffect::RequestStop]
             }
             Phase::Killed { .. } => {
                 self.phase = Phase::Ending;
                 Vec::new()
             }
-            Phase::Pausing { .. } | Phase::Starting => {
+            Phase::Backoff { .. } | Phase::Starting => {
                 self.phase = Phase::Gone;
                 Vec::new()
             }
@@ -241,25 +241,25 @@ impl Supervisor {
         }
     }
 
-    fn tick(&mut self, now: BootInstant) -> Vec<WorkerOrder> {
-        let mut orders = Vec::new();
-        if let Absence::Since(since) = self.absence
+    fn tick(&mut self, now: BootInstant) -> Vec<SupervisorEffect> {
+        let mut effects = Vec::new();
+        if let Outage::Since(since) = self.outage
             && now >= since + WORKER_GRACE
         {
-            self.absence = Absence::TooLong;
-            orders.push(WorkerOrder::BecomeLastResort);
+            self.outage = Outage::TooLong;
+            effects.push(SupervisorEffect::BecomeLastResort);
         }
         match self.phase {
-            Phase::Pausing { until } if now >= until => {
+            Phase::Backoff { until } if now >= until => {
                 self.phase = Phase::Starting;
-                orders.push(WorkerOrder::Start);
+                effects.push(SupervisorEffect::Start);
             }
-            Phase::Running { heard, .. } if now >= heard + self.patience => {
-                self.patience = (self.patience * 2).min(MOST_PATIENCE);
-                orders.extend(self.kill("heartbeat timeout", now));
+            Phase::Running { last_heartbeat, .. } if now >= last_heartbeat + self.heartbeat_timeout => {
+                self.heartbeat_timeout = (self.heartbeat_timeout * 2).min(MAX_HEARTBEAT_TIMEOUT);
+                effects.extend(self.kill("heartbeat timeout", now));
             }
-            Phase::Stopping { kill_at } if now >= kill_at => orders.extend(self.kill("shutdown timeout", now)),
-            Phase::Pausing { .. }
+            Phase::Stopping { kill_at } if now >= kill_at => effects.extend(self.kill("shutdown timeout", now)),
+            Phase::Backoff { .. }
             | Phase::Starting
             | Phase::Running { .. }
             | Phase::Killed { .. }
@@ -267,7 +267,7 @@ impl Supervisor {
             | Phase::Ending
             | Phase::Gone => {}
         }
-        orders
+        effects
     }
 }
 

@@ -7,16 +7,16 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::VipName;
-use crate::lease::ArpSeen;
+use crate::lease::ArpKind;
 use std::{collections::BTreeSet, time::Duration};
 
 /// Time to wait for the successor's announcement. Covers the offer timeout of the slowest timing
 /// profile.
-const LASTS: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The measurement of one switchover.
 #[derive(Clone, Debug)]
-pub struct Switchover {
+pub struct SwitchoverTimer {
     group: VipName,
     vips: ArpInterest,
     /// Time at which the guard stopped answering for the group.
@@ -25,19 +25,19 @@ pub struct Switchover {
     until: BootInstant,
 }
 
-impl Switchover {
+impl SwitchoverTimer {
     /// `held` are the group's installed addresses.
     pub fn new(group: &VipName, held: BTreeSet<Placement>, now: BootInstant) -> Self {
         let mut vips = ArpInterest::new();
         for (interface, address) in held {
             vips.entry(interface).or_default().insert(address, group.clone());
         }
-        Self { group: group.clone(), vips, since: None, until: now + LASTS }
+        Self { group: group.clone(), vips, since: None, until: now + TIMEOUT }
     }
 
     /// Starts the clock if the effect fences or removes this group.
-    pub fn begins_with(&mut self, act: &Effect, now: BootInstant) {
-        if let Effect::Close { group, .. } | Effect::Remove { group, .. } = act
+    pub fn observe_effect(&mut self, effect: &Effect, now: BootInstant) {
+        if let Effect::Close { group, .. } | Effect::Remove { group, .. } = effect
             && *group == self.group
         {
             self.since.get_or_insert(now);
@@ -45,8 +45,8 @@ impl Switchover {
     }
 
     /// Returns the gap if this frame is another host's claim of the VIP.
-    pub fn sees(&self, group: &VipName, what: ArpSeen, now: BootInstant) -> Option<Duration> {
-        self.since.filter(|_| *group == self.group && what == ArpSeen::Claim).map(|since| now - since)
+    pub fn gap(&self, group: &VipName, kind: ArpKind, now: BootInstant) -> Option<Duration> {
+        self.since.filter(|_| *group == self.group && kind == ArpKind::Claim).map(|since| now - since)
     }
 
     pub fn is_over(&self, now: BootInstant) -> bool {
@@ -55,7 +55,7 @@ impl Switchover {
 }
 
 /// The addresses to watch, for fallback mode and for a switchover.
-pub fn arp_interest(leases: &Leases, switchover: Option<&Switchover>) -> ArpInterest {
+pub fn arp_interest(leases: &Leases, switchover: Option<&SwitchoverTimer>) -> ArpInterest {
     let mut interest = leases.arp_interest();
     for (interface, vips) in switchover.iter().flat_map(|switchover| &switchover.vips) {
         interest.entry(interface.clone()).or_default().extend(vips.iter().map(|(vip, group)| (*vip, group.clone())));
@@ -72,17 +72,17 @@ mod tests {
         let at = |ms| BootInstant::from_boot(Duration::from_millis(ms));
         let (web, db): (VipName, VipName) = ("web".parse().unwrap(), "db".parse().unwrap());
         let places = ["192.0.2.10", "2001:db8::10"].map(|vip| ("eth0".to_owned(), vip.parse().unwrap()));
-        let mut switchover = Switchover::new(&web, places.into(), at(1000));
+        let mut switchover = SwitchoverTimer::new(&web, places.into(), at(1000));
         let listened: Vec<_> = switchover.vips["eth0"].keys().map(ToString::to_string).collect();
         assert_eq!(listened, ["192.0.2.10", "2001:db8::10"]);
-        assert_eq!(switchover.sees(&web, ArpSeen::Claim, at(1001)), None, "the VIP is still held here");
+        assert_eq!(switchover.gap(&web, ArpKind::Claim, at(1001)), None, "the VIP is still held here");
         let remove = |group: &VipName| Effect::Remove { group: group.clone(), places: BTreeSet::new(), why: "", epoch: None };
-        switchover.begins_with(&remove(&db), at(1005));
-        switchover.begins_with(&Effect::Close { group: web.clone(), places: BTreeSet::new() }, at(1010));
-        switchover.begins_with(&remove(&web), at(1012));
-        assert_eq!(switchover.sees(&db, ArpSeen::Claim, at(1013)), None);
-        assert_eq!(switchover.sees(&web, ArpSeen::Probe, at(1013)), None);
-        assert_eq!(switchover.sees(&web, ArpSeen::Claim, at(1013)), Some(Duration::from_millis(3)));
+        switchover.observe_effect(&remove(&db), at(1005));
+        switchover.observe_effect(&Effect::Close { group: web.clone(), places: BTreeSet::new() }, at(1010));
+        switchover.observe_effect(&remove(&web), at(1012));
+        assert_eq!(switchover.gap(&db, ArpKind::Claim, at(1013)), None);
+        assert_eq!(switchover.gap(&web, ArpKind::Probe, at(1013)), None);
+        assert_eq!(switchover.gap(&web, ArpKind::Claim, at(1013)), Some(Duration::from_millis(3)));
         assert!(!switchover.is_over(at(10_999)) && switchover.is_over(at(11_000)));
     }
 }

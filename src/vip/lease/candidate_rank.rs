@@ -12,11 +12,11 @@ pub(super) struct CandidateRank {
     not_before: BootInstant,
     /// The latest handover. A promise to its sender counts as released, because the `Release` may
     /// still be in flight.
-    handed_over: Option<HandedOver>,
+    handover: Option<Handover>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct HandedOver {
+struct Handover {
     from: NodeId,
     /// The named successor, which requests first.
     first: Option<NodeId>,
@@ -26,15 +26,15 @@ struct HandedOver {
 
 impl CandidateRank {
     pub fn new(me: NodeId) -> Self {
-        Self { me, candidates: Vec::new(), not_before: BootInstant::default(), handed_over: None }
+        Self { me, candidates: Vec::new(), not_before: BootInstant::default(), handover: None }
     }
 
     /// Sets the candidates, best first.
-    pub fn candidates_are(&mut self, candidates: Vec<NodeId>) {
+    pub fn set_candidates(&mut self, candidates: Vec<NodeId>) {
         self.candidates = candidates;
     }
 
-    pub fn has_me(&self) -> bool {
+    pub fn is_candidate(&self) -> bool {
         self.candidates.contains(&self.me)
     }
 
@@ -58,23 +58,23 @@ impl CandidateRank {
     }
 
     /// Returns true if the backoff has ended by `at`.
-    pub fn may_ask(&self, at: BootInstant) -> bool {
+    pub fn may_request(&self, at: BootInstant) -> bool {
         at >= self.not_before
     }
 
     /// Records a handover by `from` and its named successor.
-    pub fn hands_over(&mut self, from: NodeId, first: Option<NodeId>, until: BootInstant) {
-        self.handed_over = Some(HandedOver { from, first, until });
+    pub fn record_handover(&mut self, from: NodeId, first: Option<NodeId>, until: BootInstant) {
+        self.handover = Some(Handover { from, first, until });
     }
 
     /// Returns true if a recent handover named this node as successor.
-    pub fn is_named(&self, at: BootInstant) -> bool {
-        self.handed_over.is_some_and(|over| over.first == Some(self.me) && at < over.until)
+    pub fn is_named_successor(&self, at: BootInstant) -> bool {
+        self.handover.is_some_and(|over| over.first == Some(self.me) && at < over.until)
     }
 
     /// Returns true if `node` handed over shortly before `at`.
     pub fn has_handed_over(&self, node: NodeId, at: BootInstant) -> bool {
-        self.handed_over.is_some_and(|over| over.from == node && at < over.until)
+        self.handover.is_some_and(|over| over.from == node && at < over.until)
     }
 
     /// Returns this node's request time if a majority is free at `at`: one step later per better
@@ -85,8 +85,8 @@ impl CandidateRank {
 
     /// Returns this node's request time after a handover. A named successor goes first. Each better
     /// candidate gets two steps, because its first request can overtake the `Release`.
-    pub fn turn_after_hand_over(&self, now: BootInstant, timing: LeaseTiming) -> BootInstant {
-        let first = self.handed_over.and_then(|over| over.first);
+    pub fn turn_after_handover(&self, now: BootInstant, timing: LeaseTiming) -> BootInstant {
+        let first = self.handover.and_then(|over| over.first);
         let waited_for = match first {
             Some(first) if first == self.me => 0,
             Some(first) => 1 + self.better().filter(|node| *node != first && !self.has_handed_over(*node, now)).count(),
@@ -97,7 +97,7 @@ impl CandidateRank {
 
     /// Returns the request time for addresses that this node already holds under another group
     /// name.
-    pub fn turn_of_an_heir(&self, now: BootInstant) -> BootInstant {
+    pub fn turn_for_transfer(&self, now: BootInstant) -> BootInstant {
         now.max(self.not_before)
     }
 
@@ -112,7 +112,7 @@ impl CandidateRank {
     /// expected to respond like the others. One that was silent for the whole round is probably
     /// dead, and is no reason to retry early while another candidate has promises: two voting
     /// candidates and one dead voter could otherwise block each other forever.
-    pub fn again(&self, lost: &Tally, now: BootInstant, timing: LeaseTiming) -> BootInstant {
+    pub fn retry_time(&self, lost: &Tally, now: BootInstant, timing: LeaseTiming) -> BootInstant {
         let split_is_over = now + timing.renewal_interval();
         let sooner = |by| (lost.has_grants() && self.outranks(by)).then_some(split_is_over);
         let timed_out = now >= lost.t0 + timing.renewal_interval();
@@ -122,7 +122,7 @@ impl CandidateRank {
             (true, false) => now,
         };
         let free_at = lost.free_at(now, sooner).unwrap_or(if_silent_ones_matter);
-        self.turn(free_at.max(lost.t0 + timing.shortest_pause()), timing)
+        self.turn(free_at.max(lost.t0 + timing.min_request_interval()), timing)
     }
 
     fn outranks(&self, node: NodeId) -> bool {

@@ -2,7 +2,7 @@
 //! each other elect a holder as VRRP routers do (RFC 9568), and probe for the VIP before claiming
 //! it (RFC 5227).
 
-use super::{LeaseTiming, message::Standing};
+use super::{LeaseTiming, message::AdvertState};
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
 
@@ -11,8 +11,8 @@ mod events;
 mod times;
 
 use deference::Deference;
-pub use events::{ArpSeen, Circumstances, FallbackEffect, FallbackEvent, LeaseSide};
-use times::{PROBES, Times};
+pub use events::{ArpKind, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
+use times::{PROBES, FallbackTiming};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
@@ -24,21 +24,21 @@ enum Phase {
     Probing { sent: u32, next: BootInstant },
     Holding { until: BootInstant, renew_at: BootInstant },
     /// Waiting for the kernel to remove the VIP.
-    Removing { of_own_accord: bool },
+    Removing { voluntary: bool },
 }
 
 /// The fallback state machine of one group on one node.
 #[derive(Clone, Debug)]
 pub struct Fallback {
     me: NodeId,
-    times: Times,
+    times: FallbackTiming,
     candidates: Vec<NodeId>,
-    circumstances: Circumstances,
+    context: FallbackContext,
     phase: Phase,
     /// Earliest time of the next probe.
     not_before: BootInstant,
     /// Time of the last advert from another fallback holder.
-    heard: Option<BootInstant>,
+    last_advert: Option<BootInstant>,
     /// Time at which a majority began to respond again while this node holds by fallback.
     answered_since: Option<BootInstant>,
     deference: Deference,
@@ -46,35 +46,35 @@ pub struct Fallback {
 
 impl Fallback {
     pub fn new(me: NodeId, timing: LeaseTiming) -> Self {
-        let circumstances = Circumstances { may: None, lease: LeaseSide::Busy, unanswered_since: None, was_answered: false };
+        let context = FallbackContext { eligible: None, lease: LeaseSide::Busy, unanswered_since: None, was_answered: false };
         Self {
             me,
-            times: Times::of(timing),
+            times: FallbackTiming::new(timing),
             candidates: Vec::new(),
-            circumstances,
+            context,
             phase: Phase::Off,
             not_before: BootInstant::default(),
-            heard: None,
+            last_advert: None,
             answered_since: None,
             deference: Deference::default(),
         }
     }
 
     /// Sets the candidates, best first.
-    pub fn candidates_are(&mut self, candidates: Vec<NodeId>) {
+    pub fn set_candidates(&mut self, candidates: Vec<NodeId>) {
         self.candidates = candidates;
     }
 
     /// Handles one event and returns its effects in order. `now` must be monotonic.
-    pub fn step(&mut self, event: FallbackEvent, circumstances: Circumstances, now: BootInstant) -> Vec<FallbackEffect> {
+    pub fn step(&mut self, event: FallbackEvent, context: FallbackContext, now: BootInstant) -> Vec<FallbackEffect> {
         let mut effects = Vec::new();
-        let before = std::mem::replace(&mut self.circumstances, circumstances);
-        if circumstances.lease == LeaseSide::Holds {
-            self.holds_a_lease(before.lease, &mut effects);
+        let before = std::mem::replace(&mut self.context, context);
+        if context.lease == LeaseSide::Holds {
+            self.on_lease_held(before.lease, &mut effects);
         }
-        self.remove_in_time(now, &mut effects);
-        self.take(event, now, &mut effects);
-        self.pursue(now, &mut effects);
+        self.remove_if_expiring(now, &mut effects);
+        self.handle(event, now, &mut effects);
+        self.advance(now, &mut effects);
         effects
     }
 
@@ -102,56 +102,56 @@ impl Fallback {
     }
 
     /// Returns true if fallback has no address on an interface.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         !matches!(self.phase, Phase::Holding { .. } | Phase::Removing { .. })
     }
 
     /// The lease holder side sends only pre-votes until this time. The fallback holder then wins
     /// the lease and the VIP does not move.
-    pub fn asks_dry_until(&self) -> BootInstant {
+    pub fn pre_vote_until(&self) -> BootInstant {
         match self.phase {
             Phase::Standby { .. } | Phase::Probing { .. } => BootInstant::from_boot(std::time::Duration::MAX),
-            Phase::Off => self.deference.until(self.heard, &self.times),
+            Phase::Off => self.deference.until(self.last_advert, &self.times),
             Phase::Holding { .. } | Phase::Removing { .. } => BootInstant::default(),
         }
     }
 
     /// This node has the lease: the VIP stays, and any other fallback holder must release it.
-    fn holds_a_lease(&mut self, before: LeaseSide, effects: &mut Vec<FallbackEffect>) {
+    fn on_lease_held(&mut self, before: LeaseSide, effects: &mut Vec<FallbackEffect>) {
         match self.phase {
             Phase::Holding { .. } | Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Off,
             // The lease side adds the VIP again after the removal.
             Phase::Removing { .. } => self.phase = Phase::Off,
             Phase::Off => {}
         }
-        (self.heard, self.deference) = (None, Deference::default());
-        if before != LeaseSide::Holds && self.circumstances.may.is_some() {
-            self.tell_all(Standing::Leases, effects);
+        (self.last_advert, self.deference) = (None, Deference::default());
+        if before != LeaseSide::Holds && self.context.eligible.is_some() {
+            self.broadcast(AdvertState::Leased, effects);
         }
     }
 
     /// Runs before every event, as for a lease.
-    fn remove_in_time(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn remove_if_expiring(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         if self.until().is_some_and(|until| now >= until.saturating_sub(self.times.removal)) {
             self.remove("fallback hold expired", false, effects);
         }
     }
 
-    fn take(&mut self, event: FallbackEvent, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn handle(&mut self, event: FallbackEvent, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         match event {
-            FallbackEvent::Advert { from, standing, fitness } if from != self.me && self.candidates.contains(&from) => {
-                match standing {
-                    Standing::Leases => self.yield_to("another director holds the lease", self.times.ttl * 2, now, effects),
-                    Standing::FallsBack => self.heard_a_holder(from, fitness, now, effects),
-                    Standing::Looks => self.heard_who_looks(from, fitness, now, effects),
-                    Standing::LetsGo => self.hears_of_an_end(now),
+            FallbackEvent::Advert { from, state, fitness } if from != self.me && self.candidates.contains(&from) => {
+                match state {
+                    AdvertState::Leased => self.yield_to("another director holds the lease", self.times.ttl * 2, now, effects),
+                    AdvertState::Fallback => self.on_holder_advert(from, fitness, now, effects),
+                    AdvertState::Probing => self.on_probing_advert(from, fitness, now, effects),
+                    AdvertState::Released => self.on_release_advert(now),
                 }
             }
-            FallbackEvent::Advert { .. } | FallbackEvent::Look => {}
-            FallbackEvent::Seen(ArpSeen::Claim) => self.yield_to("another host answers for the VIP", self.times.ttl, now, effects),
-            FallbackEvent::Seen(ArpSeen::Probe) => self.make_way(now),
+            FallbackEvent::Advert { .. } | FallbackEvent::Tick => {}
+            FallbackEvent::Arp(ArpKind::Claim) => self.yield_to("another host answers for the VIP", self.times.ttl, now, effects),
+            FallbackEvent::Arp(ArpKind::Probe) => self.on_conflicting_probe(now),
             // Never claim the VIP without a successful probe.
-            FallbackEvent::CannotLook => {
+            FallbackEvent::ProbeFailed => {
                 if let Phase::Probing { .. } = self.phase {
                     self.phase = Phase::Standby { next: now + self.times.ttl };
                 }
@@ -163,21 +163,21 @@ impl Fallback {
                 }
             }
             FallbackEvent::Removed => {
-                if let Phase::Removing { of_own_accord } = self.phase {
+                if let Phase::Removing { voluntary } = self.phase {
                     self.phase = Phase::Off;
-                    if of_own_accord {
-                        self.tell_all(Standing::LetsGo, effects);
+                    if voluntary {
+                        self.broadcast(AdvertState::Released, effects);
                     }
                 }
             }
         }
     }
 
-    fn heard_a_holder(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
-        if self.circumstances.lease == LeaseSide::Holds {
-            return effects.extend([FallbackEffect::Send { to: from, standing: Standing::Leases }, FallbackEffect::Announce]);
+    fn on_holder_advert(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        if self.context.lease == LeaseSide::Holds {
+            return effects.extend([FallbackEffect::Send { to: from, state: AdvertState::Leased }, FallbackEffect::Announce]);
         }
-        self.heard = Some(now);
+        self.last_advert = Some(now);
         self.deference.begin(now);
         match self.phase {
             Phase::Holding { .. } if self.is_better(from, fitness) => {
@@ -185,23 +185,23 @@ impl Fallback {
             }
             // Tell the worse holder about this one (RFC 9568 §6.4.3).
             Phase::Holding { .. } => {
-                effects.extend([FallbackEffect::Send { to: from, standing: Standing::FallsBack }, FallbackEffect::Announce]);
+                effects.extend([FallbackEffect::Send { to: from, state: AdvertState::Fallback }, FallbackEffect::Announce]);
             }
             // No preemption: the current holder keeps the VIP.
-            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.after_the_holder(now) },
+            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.holder_down_at(now) },
             Phase::Off | Phase::Removing { .. } => {}
         }
     }
 
     /// Another candidate is probing; the better one goes first. The advert can arrive before its
     /// ARP probe, or from another partition of the VIP's network.
-    fn heard_who_looks(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
-        if self.circumstances.lease == LeaseSide::Holds {
-            return effects.push(FallbackEffect::Send { to: from, standing: Standing::Leases });
+    fn on_probing_advert(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        if self.context.lease == LeaseSide::Holds {
+            return effects.push(FallbackEffect::Send { to: from, state: AdvertState::Leased });
         }
-        let back = now + self.times.stand_back;
+        let back = now + self.times.probe_backoff;
         match self.phase {
-            Phase::Holding { .. } => effects.push(FallbackEffect::Send { to: from, standing: Standing::FallsBack }),
+            Phase::Holding { .. } => effects.push(FallbackEffect::Send { to: from, state: AdvertState::Fallback }),
             Phase::Standby { next } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: next.max(back) },
             Phase::Probing { .. } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: back },
             Phase::Standby { .. } | Phase::Probing { .. } | Phase::Off | Phase::Removing { .. } => {}
@@ -209,11 +209,11 @@ impl Fallback {
     }
 
     fn is_better(&self, other: NodeId, fitness: Fitness) -> bool {
-        (fitness, self.rank(self.me)) > (self.circumstances.may.unwrap_or(Fitness::NONE), self.rank(other))
+        (fitness, self.rank(self.me)) > (self.context.eligible.unwrap_or(Fitness::NONE), self.rank(other))
     }
 
-    fn hears_of_an_end(&mut self, now: BootInstant) {
-        self.heard = None;
+    fn on_release_advert(&mut self, now: BootInstant) {
+        self.last_advert = None;
         let soon = now + self.skew();
         if let Phase::Standby { next } = &mut self.phase {
             *next = (*next).min(soon).max(self.not_before);
@@ -234,8 +234,8 @@ impl Fallback {
     /// Handles a simultaneous probe, which is a conflict (RFC 5227 §2.1.1). A probe carries no
     /// rank, so each director backs off for as long as all better ones need to finish probing. The
     /// best does not back off.
-    fn make_way(&mut self, now: BootInstant) {
-        let back = now + self.times.stand_back * self.directors_before();
+    fn on_conflicting_probe(&mut self, now: BootInstant) {
+        let back = now + self.times.probe_backoff * self.directors_before();
         match &mut self.phase {
             Phase::Standby { next } => *next = (*next).max(back),
             phase @ Phase::Probing { .. } if back > now => *phase = Phase::Standby { next: back },
@@ -243,15 +243,15 @@ impl Fallback {
         }
     }
 
-    fn pursue(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn advance(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         let is_lost = self.begins_at().is_some_and(|at| now >= at);
         match self.phase {
-            Phase::Holding { .. } if self.circumstances.may.is_none() => {
+            Phase::Holding { .. } if self.context.eligible.is_none() => {
                 self.remove("this node is no longer eligible", true, effects);
             }
-            Phase::Holding { renew_at, .. } => self.hold_on(renew_at, now, effects),
+            Phase::Holding { renew_at, .. } => self.keep_holding(renew_at, now, effects),
             Phase::Off if is_lost => {
-                let next = self.heard.map_or(now, |heard| (heard + self.times.master_down).max(now)) + self.skew();
+                let next = self.last_advert.map_or(now, |last_advert| (last_advert + self.times.master_down).max(now)) + self.skew();
                 self.phase = Phase::Standby { next: next.max(self.not_before) };
             }
             Phase::Standby { .. } | Phase::Probing { .. } if !is_lost => {
@@ -265,7 +265,7 @@ impl Fallback {
                 self.answered_since = None;
                 self.extend(true, now, effects);
             }
-            Phase::Off => self.deference.look(self.heard, &self.times, now),
+            Phase::Off => self.deference.expire(self.last_advert, &self.times, now),
             Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => {}
         }
     }
@@ -275,17 +275,17 @@ impl Fallback {
         // Advertise only with the last probe. A director whose probes keep being answered would
         // otherwise hold back worse directors in another partition indefinitely.
         if sent + 1 == PROBES {
-            self.tell_all(Standing::Looks, effects);
+            self.broadcast(AdvertState::Probing, effects);
         }
         self.phase = Phase::Probing { sent: sent + 1, next: now + self.times.probe };
     }
 
     /// Every renewal probes again, because two partitions may have merged and announcements are
     /// rare.
-    fn hold_on(&mut self, renew_at: BootInstant, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn keep_holding(&mut self, renew_at: BootInstant, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         let is_answered = self.begins_at().is_none_or(|at| now < at);
         self.answered_since = self.answered_since.or(Some(now)).filter(|_| is_answered);
-        if self.answered_since.is_some_and(|since| now >= since + self.times.until_a_lease) {
+        if self.answered_since.is_some_and(|since| now >= since + self.times.lease_timeout) {
             return self.remove("quorum is back, but the lease was not granted", true, effects);
         }
         if now >= renew_at {
@@ -297,31 +297,31 @@ impl Fallback {
     fn extend(&mut self, fresh: bool, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         let until = now + self.times.ttl;
         self.phase = Phase::Holding { until, renew_at: now + self.times.advert };
-        effects.push(FallbackEffect::Take { until, fresh });
-        self.tell_all(Standing::FallsBack, effects);
+        effects.push(FallbackEffect::Hold { until, fresh });
+        self.broadcast(AdvertState::Fallback, effects);
     }
 
-    fn remove(&mut self, why: &'static str, of_own_accord: bool, effects: &mut Vec<FallbackEffect>) {
+    fn remove(&mut self, why: &'static str, voluntary: bool, effects: &mut Vec<FallbackEffect>) {
         effects.push(FallbackEffect::Remove { why });
-        self.phase = Phase::Removing { of_own_accord };
+        self.phase = Phase::Removing { voluntary };
     }
 
-    fn tell_all(&self, standing: Standing, effects: &mut Vec<FallbackEffect>) {
+    fn broadcast(&self, state: AdvertState, effects: &mut Vec<FallbackEffect>) {
         let others = self.candidates.iter().filter(|node| **node != self.me);
-        effects.extend(others.map(|to| FallbackEffect::Send { to: *to, standing }));
+        effects.extend(others.map(|to| FallbackEffect::Send { to: *to, state }));
     }
 
     /// Start of fallback mode if no majority responds first. `None` if one responds or this node is
     /// not eligible.
     fn begins_at(&self) -> Option<BootInstant> {
-        let Circumstances { may, lease, unanswered_since, was_answered } = self.circumstances;
-        let wait = if was_answered { self.times.silence } else { self.times.silence_at_first };
-        unanswered_since.filter(|_| may.is_some() && lease == LeaseSide::Free).map(|since| since + wait)
+        let FallbackContext { eligible, lease, unanswered_since, was_answered } = self.context;
+        let wait = if was_answered { self.times.quorum_timeout } else { self.times.startup_quorum_timeout };
+        unanswered_since.filter(|_| eligible.is_some() && lease == LeaseSide::Free).map(|since| since + wait)
     }
 
     /// Time to probe if the holder that just advertised goes silent (`Active_Down_Interval`, RFC
     /// 9568 §6.1).
-    fn after_the_holder(&self, now: BootInstant) -> BootInstant {
+    fn holder_down_at(&self, now: BootInstant) -> BootInstant {
         (now + self.times.master_down + self.skew()).max(self.not_before)
     }
 
@@ -332,8 +332,8 @@ impl Fallback {
     /// Number of directors that go first: the better-ranked ones, plus all candidates if this node
     /// is degraded.
     fn directors_before(&self) -> u32 {
-        let is_well = self.circumstances.may == Some(Fitness::WELL);
-        let before = self.rank(self.me) + if is_well { 0 } else { self.candidates.len() };
+        let is_healthy = self.context.eligible == Some(Fitness::FULL);
+        let before = self.rank(self.me) + if is_healthy { 0 } else { self.candidates.len() };
         u32::try_from(before.min(64)).expect("at most 64")
     }
 

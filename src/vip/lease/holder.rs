@@ -4,20 +4,20 @@
 pub use super::holder_state::{HolderEffect, HolderEvent, HolderState, LeaseTiming};
 use super::{
     candidate_rank::CandidateRank,
-    message::{LeaseMessage, Life, RefusalReason, Round},
+    message::{LeaseMessage, HolderIncarnation, RefusalReason, Round},
     rounds::{KnownMembership, Rounds},
     rule_toggles::RuleToggles,
-    tally::{Asked, RoundResult},
+    tally::{RoundParams, RoundResult},
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId, VipName};
 use std::{collections::BTreeSet, time::Duration};
 
 mod addresses;
-mod bundle;
+mod batch;
 mod fitness;
 mod messages;
-mod silence;
+mod quorum_watch;
 mod switchover;
 
 pub use switchover::OFFERS_WITHIN_TTLS;
@@ -33,7 +33,7 @@ const BACK_OFF_TTLS: u32 = 10;
 #[derive(Clone, Debug)]
 pub struct Holder {
     group: VipName,
-    life: Life,
+    incarnation: HolderIncarnation,
     timing: LeaseTiming,
     toggles: RuleToggles,
     membership: KnownMembership,
@@ -43,20 +43,20 @@ pub struct Holder {
     /// Send time of the last round if it was lost, possibly for lack of responses.
     silent_since: Option<BootInstant>,
     /// See [`Holder::is_held_elsewhere`].
-    elsewhere: bool,
+    held_elsewhere: bool,
     /// See [`HolderEvent::AwaitsTransfer`].
-    inherits: bool,
+    awaits_transfer: bool,
     addresses: addresses::Addresses,
     /// Renew as early as allowed, because a missing address may now be free.
-    asks_soon: bool,
-    answers: fitness::Answers,
-    silence: silence::Silence,
+    renew_soon: bool,
+    responses: fitness::Responses,
+    silence: quorum_watch::QuorumWatch,
     /// The pending [`HolderEvent::SwitchOver`].
-    chosen: Option<switchover::Chosen>,
+    switchover: Option<switchover::SwitchoverTarget>,
     /// Set after a switchover to a less fit director: its deadline and that director's fitness.
     /// Until then this node offers to take the group back only on another switchover, or if that
     /// fitness drops further.
-    yields: Option<(BootInstant, Fitness)>,
+    no_failback: Option<(BootInstant, Fitness)>,
     retiring: bool,
     rounds: Rounds,
     epoch: u64,
@@ -75,7 +75,7 @@ enum HolderPhase {
     /// Eligible; sends a request at `retry_at`.
     Waiting { retry_at: BootInstant },
     /// Waiting for responses to the newest open round.
-    Asking,
+    Requesting,
     Holding { until: BootInstant, epoch: u64 },
     /// Waiting for the driver to complete [`HolderEffect::Remove`] or [`HolderEffect::HandOver`].
     Removing { successor: Successor },
@@ -97,11 +97,11 @@ enum Successor {
 impl Holder {
     /// Creates a holder.
     ///
-    /// `first_round` must exceed every round of this node's previous guards: use the Unix time in
+    /// `first_sync_round` must exceed every round of this node's previous guards: use the Unix time in
     /// microseconds. If that clock went back, voters refuse the round and the holder skips past
     /// theirs. `incarnation` must be unique among this node's holders.
-    pub fn new(me: NodeId, group: VipName, timing: LeaseTiming, first_round: Round, life: Life) -> Self {
-        Self::with_toggles(me, group, timing, first_round, life, RuleToggles::ON)
+    pub fn new(me: NodeId, group: VipName, timing: LeaseTiming, first_round: Round, incarnation: HolderIncarnation) -> Self {
+        Self::with_toggles(me, group, timing, first_round, incarnation, RuleToggles::ON)
     }
 
     /// Creates a holder with some safety rules disabled, for the simulation.
@@ -111,27 +111,27 @@ impl Holder {
         group: VipName,
         timing: LeaseTiming,
         first_round: Round,
-        life: Life,
+        incarnation: HolderIncarnation,
         toggles: RuleToggles,
     ) -> Self {
         Self {
             group,
-            life,
+            incarnation,
             timing,
             toggles,
             membership: KnownMembership::default(),
             rank: CandidateRank::new(me),
             ready: false,
-            fitness: Fitness::WELL,
+            fitness: Fitness::FULL,
             silent_since: None,
-            elsewhere: false,
-            inherits: false,
+            held_elsewhere: false,
+            awaits_transfer: false,
             addresses: addresses::Addresses::default(),
-            asks_soon: false,
-            answers: fitness::Answers::default(),
-            silence: silence::Silence::default(),
-            chosen: None,
-            yields: None,
+            renew_soon: false,
+            responses: fitness::Responses::default(),
+            silence: quorum_watch::QuorumWatch::default(),
+            switchover: None,
+            no_failback: None,
             retiring: false,
             rounds: Rounds::new(first_round),
             epoch: 0,
@@ -147,16 +147,16 @@ impl Holder {
     }
 
     /// Sets how long before lease expiry the removal starts.
-    pub fn keep_free(&mut self, reserve: Duration) {
+    pub fn set_removal_reserve(&mut self, reserve: Duration) {
         self.timing.removal = reserve;
     }
 
     /// Handles one event and returns its effects in order. `now` must be monotonic.
     pub fn step(&mut self, event: HolderEvent, now: BootInstant) -> Vec<HolderEffect> {
         let mut effects = Vec::new();
-        self.remove_in_time(now, &mut effects);
-        self.take(event, now, &mut effects);
-        self.pursue(now, &mut effects);
+        self.remove_if_expiring(now, &mut effects);
+        self.handle(event, now, &mut effects);
+        self.advance(now, &mut effects);
         effects
     }
 
@@ -165,8 +165,8 @@ impl Holder {
         match self.phase {
             HolderPhase::New => Some(BootInstant::default()),
             HolderPhase::Waiting { retry_at } => Some(retry_at),
-            HolderPhase::Asking => Some(self.round_ends()),
-            HolderPhase::Holding { until, .. } => Some(self.next_ask().min(until.saturating_sub(self.timing.removal))),
+            HolderPhase::Requesting => Some(self.round_ends()),
+            HolderPhase::Holding { until, .. } => Some(self.next_request_at().min(until.saturating_sub(self.timing.removal))),
             HolderPhase::Idle | HolderPhase::Removing { .. } | HolderPhase::Retired => None,
         }
     }
@@ -174,7 +174,7 @@ impl Holder {
     pub fn state(&self) -> HolderState {
         match self.phase {
             HolderPhase::Idle => HolderState::Idle,
-            HolderPhase::Waiting { .. } | HolderPhase::Asking => HolderState::Asking,
+            HolderPhase::Waiting { .. } | HolderPhase::Requesting => HolderState::Requesting,
             HolderPhase::Holding { until, epoch } => HolderState::Holding { until, epoch },
             HolderPhase::New | HolderPhase::Removing { .. } => HolderState::Removing,
             HolderPhase::Retired => HolderState::Retired,
@@ -182,78 +182,78 @@ impl Holder {
     }
 
     /// Removes the VIP if the lease has expired or is about to. Runs before every event.
-    fn remove_in_time(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    fn remove_if_expiring(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         match self.phase {
             HolderPhase::New => self.remove("guard started", Successor::Nobody, effects),
             HolderPhase::Holding { until, .. } if now >= until.saturating_sub(self.timing.removal) => {
-                self.silent_since = Some(self.rounds.asked_at());
+                self.silent_since = Some(self.rounds.sent_at());
                 self.remove("lease expired without renewal", Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. }
             | HolderPhase::Idle
             | HolderPhase::Waiting { .. }
-            | HolderPhase::Asking
+            | HolderPhase::Requesting
             | HolderPhase::Removing { .. }
             | HolderPhase::Retired => {}
         }
     }
 
-    fn take(&mut self, event: HolderEvent, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    fn handle(&mut self, event: HolderEvent, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         match event {
             HolderEvent::Membership(membership) => {
-                self.answers.membership_is(&membership);
-                self.membership.tell(membership);
+                self.responses.set_membership(&membership);
+                self.membership.set_reported(membership);
             }
-            HolderEvent::Candidates(candidates) => self.rank.candidates_are(candidates),
-            HolderEvent::Addresses(wanted) => self.addresses_are(&wanted, now, effects),
-            HolderEvent::Inherits(inherits) => self.inherits(inherits, now),
+            HolderEvent::Candidates(candidates) => self.rank.set_candidates(candidates),
+            HolderEvent::Addresses(wanted) => self.set_addresses(&wanted, now, effects),
+            HolderEvent::AwaitsTransfer(awaits_transfer) => self.set_awaits_transfer(awaits_transfer, now),
             HolderEvent::Ready(ready) => self.ready = ready,
-            HolderEvent::Fitness(fitness) => self.fitness_is(fitness, effects),
-            HolderEvent::Heard { from, message } => self.heard(from, message, now, effects),
-            HolderEvent::InstallFailed => self.install_failed(now, effects),
-            HolderEvent::Removed => self.removed(now, effects),
+            HolderEvent::Fitness(fitness) => self.set_fitness(fitness, effects),
+            HolderEvent::Received { from, message } => self.receive(from, message, now, effects),
+            HolderEvent::InstallFailed => self.on_install_failed(now, effects),
+            HolderEvent::Removed => self.on_removed(now, effects),
             HolderEvent::SwitchOver(to) => {
                 // Voters must have this epoch before the successor increments it.
-                self.asks_soon |= self.epoch_unknown_until.is_some() && matches!(self.phase, HolderPhase::Holding { .. });
-                self.choose(to, now, effects);
+                self.renew_soon |= self.epoch_unknown_until.is_some() && matches!(self.phase, HolderPhase::Holding { .. });
+                self.start_switchover(to, now, effects);
             }
             HolderEvent::Retire => self.retiring = true,
             HolderEvent::Renew => self.renew_early(now, effects),
-            HolderEvent::PromisedUntil(until) => self.promised_until(until, now),
+            HolderEvent::PromisedUntil(until) => self.on_promised_until(until, now),
             HolderEvent::Installed | HolderEvent::Tick => {}
         }
     }
 
     /// Makes the transition that follows from the current inputs and `now`.
-    fn pursue(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        if let Some(reason) = self.unwanted(now) {
-            self.silence.rests();
+    fn advance(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        if let Some(reason) = self.ineligible_reason(now) {
+            self.silence.reset();
             return self.give_up(reason, effects);
         }
         if self.phase == HolderPhase::Idle {
-            let turn = if self.inherits { self.rank.turn_of_an_heir(now) } else { self.rank.turn(now, self.timing) };
+            let turn = if self.awaits_transfer { self.rank.turn_for_transfer(now) } else { self.rank.turn(now, self.timing) };
             self.phase = HolderPhase::Waiting { retry_at: self.turn(turn) };
         }
         match self.phase {
-            HolderPhase::Waiting { retry_at } if now >= retry_at => self.ask(now, effects),
-            HolderPhase::Asking if now >= self.round_ends() => self.round_lost(now, effects),
-            HolderPhase::Holding { .. } if now >= self.next_ask() => self.renew(now, effects),
+            HolderPhase::Waiting { retry_at } if now >= retry_at => self.request(now, effects),
+            HolderPhase::Requesting if now >= self.round_ends() => self.on_round_lost(now, effects),
+            HolderPhase::Holding { .. } if now >= self.next_request_at() => self.renew(now, effects),
             HolderPhase::New
             | HolderPhase::Idle
             | HolderPhase::Waiting { .. }
-            | HolderPhase::Asking
+            | HolderPhase::Requesting
             | HolderPhase::Holding { .. }
             | HolderPhase::Removing { .. }
             | HolderPhase::Retired => {}
         }
     }
 
-    fn unwanted(&self, now: BootInstant) -> Option<&'static str> {
+    fn ineligible_reason(&self, now: BootInstant) -> Option<&'static str> {
         if self.retiring {
             Some("shutting down or group removed")
-        } else if self.addresses.are_elsewhere() {
+        } else if self.addresses.all_moved_away() {
             Some("its addresses moved to another VIP group")
-        } else if !self.rank.has_me() {
+        } else if !self.rank.is_candidate() {
             Some("this node is no longer a candidate")
         } else if !self.ready {
             Some("this node is not ready to forward")
@@ -267,16 +267,16 @@ impl Holder {
     fn give_up(&mut self, reason: &'static str, effects: &mut Vec<HolderEffect>) {
         match self.phase {
             HolderPhase::Holding { .. } => self.remove(reason, Successor::Any, effects),
-            HolderPhase::Asking => {
+            HolderPhase::Requesting => {
                 self.release(false, effects);
-                self.phase = self.at_rest();
+                self.phase = self.idle_phase();
             }
-            HolderPhase::Idle | HolderPhase::Waiting { .. } => self.phase = self.at_rest(),
+            HolderPhase::Idle | HolderPhase::Waiting { .. } => self.phase = self.idle_phase(),
             HolderPhase::New | HolderPhase::Removing { .. } | HolderPhase::Retired => {}
         }
     }
 
-    fn at_rest(&self) -> HolderPhase {
+    fn idle_phase(&self) -> HolderPhase {
         if self.retiring { HolderPhase::Retired } else { HolderPhase::Idle }
     }
 
@@ -284,53 +284,53 @@ impl Holder {
     ///
     /// After a round that no majority answered, this is a pre-vote. A real request would collect
     /// promises from the reachable minority and block a candidate that can reach a majority.
-    fn ask(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    fn request(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let Some(membership) = self.membership.at(now) else { return };
-        self.asks_soon = false;
-        let silent = self.silent_since.take().is_some_and(|since| !self.answers.are_of_a_majority(membership, since));
-        let dry = (silent || self.silence.is_dry(now)) && !matches!(self.phase, HolderPhase::Holding { .. });
-        self.silence.asked(now);
-        let asked = Asked { ttl: self.timing.ttl, dry, addresses: self.addresses.wanted() };
-        let tally = self.rounds.ask(asked, membership, now);
+        self.renew_soon = false;
+        let silent = self.silent_since.take().is_some_and(|since| !self.responses.has_majority_since(membership, since));
+        let pre_vote = (silent || self.silence.is_pre_vote(now)) && !matches!(self.phase, HolderPhase::Holding { .. });
+        self.silence.on_request(now);
+        let params = RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
+        let tally = self.rounds.start(params, membership, now);
         let (round, ttl, epoch, membership) = (tally.round, tally.ttl, self.epoch, membership.id);
         for to in tally.voters().collect::<BTreeSet<_>>() {
-            let (group, life, addresses) = (self.group.clone(), self.life, tally.addresses.clone());
-            let message = LeaseMessage::Ask { group, round, life, membership, ttl, addresses, dry, epoch };
+            let (group, incarnation, addresses) = (self.group.clone(), self.incarnation, tally.addresses.clone());
+            let message = LeaseMessage::Request { group, round, incarnation, membership, ttl, addresses, pre_vote, epoch };
             effects.push(HolderEffect::Send { to, message });
         }
         if !matches!(self.phase, HolderPhase::Holding { .. }) {
-            self.phase = HolderPhase::Asking;
+            self.phase = HolderPhase::Requesting;
         }
     }
 
     fn renew(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         self.release_failed_renewal(effects);
-        self.ask(now, effects);
+        self.request(now, effects);
         self.seek(effects);
-        self.ask_chosen(now, effects);
+        self.seek_target(now, effects);
     }
 
     fn renew_early(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        let has_just_asked = now < self.rounds.asked_at() + self.timing.renewal_interval() / 4;
+        let has_just_asked = now < self.rounds.sent_at() + self.timing.renewal_interval() / 4;
         if matches!(self.phase, HolderPhase::Holding { .. }) && !has_just_asked {
             self.renew(now, effects);
         }
     }
 
-    fn next_ask(&self) -> BootInstant {
-        let pause = if self.asks_soon { self.timing.shortest_pause() } else { self.timing.renewal_interval() };
-        self.rounds.asked_at() + pause
+    fn next_request_at(&self) -> BootInstant {
+        let pause = if self.renew_soon { self.timing.min_request_interval() } else { self.timing.renewal_interval() };
+        self.rounds.sent_at() + pause
     }
 
     /// Timeout of the newest round: when a majority can be free without the silent voters, and at
     /// most one renewal interval.
     fn round_ends(&self) -> BootInstant {
-        let asked_at = self.rounds.asked_at();
-        let without_the_silent = self.rounds.newest().and_then(|tally| tally.free_at(asked_at, |_| None));
-        without_the_silent.map_or(self.next_ask(), |at| at.max(asked_at + self.timing.step / 2).min(self.next_ask()))
+        let sent_at = self.rounds.sent_at();
+        let without_silent_voters = self.rounds.newest().and_then(|tally| tally.free_at(sent_at, |_| None));
+        without_silent_voters.map_or(self.next_request_at(), |at| at.max(sent_at + self.timing.step / 2).min(self.next_request_at()))
     }
 
-    fn install_failed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    fn on_install_failed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         if matches!(self.phase, HolderPhase::Holding { .. }) {
             self.rank.back_off(now + self.timing.ttl * BACK_OFF_TTLS);
             self.remove("the kernel rejected the VIP", Successor::Any, effects);
@@ -338,29 +338,29 @@ impl Holder {
     }
 
     fn remove(&mut self, why: &'static str, successor: Successor, effects: &mut Vec<HolderEffect>) {
-        self.asks_soon = false;
-        let lets_go = self.letting_go(why, successor);
-        let is_hasty = !self.toggles.fence_before_release && matches!(lets_go, HolderEffect::HandOver { .. });
-        effects.push(lets_go);
+        self.renew_soon = false;
+        let effect = self.release_effect(why, successor);
+        let skips_fence = !self.toggles.fence_before_release && matches!(effect, HolderEffect::HandOver { .. });
+        effects.push(effect);
         self.phase = HolderPhase::Removing { successor };
-        if !self.toggles.removal_before_release || is_hasty {
-            self.let_go(successor, effects);
+        if !self.toggles.removal_before_release || skips_fence {
+            self.release_and_notify(successor, effects);
         }
     }
 
-    fn removed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    fn on_removed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         if let HolderPhase::Removing { successor } = self.phase {
             self.phase = HolderPhase::Idle;
-            self.make_way(successor, now);
+            self.yield_to_successor(successor, now);
             if self.toggles.removal_before_release {
-                self.let_go(successor, effects);
+                self.release_and_notify(successor, effects);
             }
         }
     }
 
     /// Releases the lease and notifies the other candidates. The VIP must already be removed or
     /// fenced.
-    fn let_go(&mut self, successor: Successor, effects: &mut Vec<HolderEffect>) {
+    fn release_and_notify(&mut self, successor: Successor, effects: &mut Vec<HolderEffect>) {
         self.release(true, effects);
         let first = match successor {
             Successor::Nobody => return,
@@ -377,11 +377,11 @@ impl Holder {
     fn release(&mut self, to_all: bool, effects: &mut Vec<HolderEffect>) {
         let voters = if to_all { self.rounds.voters() } else { self.rounds.possible_promisers() };
         for to in voters {
-            let message = LeaseMessage::Release { group: self.group.clone(), round: self.rounds.last(), life: self.life };
+            let message = LeaseMessage::Release { group: self.group.clone(), round: self.rounds.last(), incarnation: self.incarnation };
             effects.push(HolderEffect::Send { to, message });
         }
         if self.toggles.dead_rounds {
-            self.rounds.declare_dead();
+            self.rounds.close_all();
         }
     }
 

@@ -18,13 +18,13 @@ pub enum HolderEvent {
     Addresses(BTreeSet<IpAddr>),
     /// True if this node holds some of the group's addresses under another group's lease. It then
     /// does not wait for better candidates.
-    Inherits(bool),
+    AwaitsTransfer(bool),
     /// True if this node is ready to forward. If not, the holder releases the group and hands over.
     Ready(bool),
     /// This node's fitness for the group. A degraded holder hands over to a fitter candidate.
     Fitness(Fitness),
     /// A message from a guard.
-    Heard {
+    Received {
         from: NodeId,
         message: LeaseMessage,
     },
@@ -69,7 +69,7 @@ pub enum HolderEffect {
     },
     /// The lease of the same addresses was extended. If their kernel lifetime ends earlier, refresh
     /// them and confirm as for [`HolderEffect::Install`].
-    Prolong {
+    Extend {
         /// Lease expiry on this node's clock.
         until: BootInstant,
         epoch: u64,
@@ -95,7 +95,7 @@ pub enum HolderState {
     /// Not eligible or not ready.
     Idle,
     /// Trying to win the lease.
-    Asking,
+    Requesting,
     Holding {
         /// Lease expiry on this node's clock.
         until: BootInstant,
@@ -120,7 +120,7 @@ pub struct LeaseTiming {
 
 impl LeaseTiming {
     /// Derives the timing from a ttl.
-    pub fn of(ttl: Duration) -> Self {
+    pub fn from_ttl(ttl: Duration) -> Self {
         Self { ttl, removal: (ttl / 20).max(Duration::from_millis(10)), step: (ttl / 60).max(Duration::from_millis(5)) }
     }
 
@@ -131,7 +131,7 @@ impl LeaseTiming {
 
     /// Minimum interval between requests. Well under a step, so that a quick retry comes before the
     /// next candidate's turn.
-    pub(super) fn shortest_pause(&self) -> Duration {
+    pub(super) fn min_request_interval(&self) -> Duration {
         self.step / 4
     }
 }

@@ -11,11 +11,11 @@ pub type Round = u64;
 
 /// Random id of one run of a holder. The wall clock may go back between runs, so a late message
 /// from an earlier incarnation can carry a higher round than the current one.
-pub type Life = u64;
+pub type HolderIncarnation = u64;
 
 /// Hash of a node's leases. Holder and voter agree on the leases if their ids match. Sending
 /// another node's id gains nothing: a voter renews only its promises to the sender.
-pub type BundleId = u64;
+pub type BatchId = u64;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RefusalReason {
@@ -47,10 +47,10 @@ pub enum RefusalReason {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaseMessage {
     /// Requests the lease of `group` for `ttl`.
-    Ask {
+    #[serde(rename = "Ask")] Request {
         group: VipName,
         round: Round,
-        life: Life,
+        #[serde(rename = "life")] incarnation: HolderIncarnation,
         /// The membership with which the sender counts its majority.
         membership: MembershipId,
         ttl: Duration,
@@ -58,7 +58,7 @@ pub enum LeaseMessage {
         #[serde(with = "address_set")]
         addresses: Arc<BTreeSet<IpAddr>>,
         /// The voter responds as usual but promises nothing.
-        dry: bool,
+        #[serde(rename = "dry")] pre_vote: bool,
         /// Number of ownership changes known to the sender. Informational only.
         epoch: u64,
     },
@@ -66,7 +66,7 @@ pub enum LeaseMessage {
     Grant {
         group: VipName,
         round: Round,
-        life: Life,
+        #[serde(rename = "life")] incarnation: HolderIncarnation,
         /// Addresses not granted because they are promised to another node for another group.
         #[serde(with = "address_set")]
         lacking: BTreeSet<IpAddr>,
@@ -82,7 +82,7 @@ pub enum LeaseMessage {
         membership: MembershipId,
         ttl: Duration,
         /// Hash of the sender's leases.
-        bundle: BundleId,
+        #[serde(rename = "bundle")] batch: BatchId,
     },
     /// The batch is renewed, counted from now.
     Renewed {
@@ -97,7 +97,7 @@ pub enum LeaseMessage {
     Refuse {
         group: VipName,
         round: Round,
-        life: Life,
+        #[serde(rename = "life")] incarnation: HolderIncarnation,
         why: RefusalReason,
         /// The highest epoch that the voter has seen for the group.
         epoch: u64,
@@ -106,7 +106,7 @@ pub enum LeaseMessage {
     Release {
         group: VipName,
         round: Round,
-        life: Life,
+        #[serde(rename = "life")] incarnation: HolderIncarnation,
     },
     /// Tells the other candidates that the holder has released the group.
     HandOver {
@@ -127,30 +127,30 @@ pub enum LeaseMessage {
     /// Tells the other candidates the sender's state, for the fallback election.
     Advert {
         group: VipName,
-        standing: Standing,
+        #[serde(rename = "standing")] state: AdvertState,
         fitness: Fitness,
     },
 }
 
 /// The sender's state in a [`LeaseMessage::Advert`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Standing {
+pub enum AdvertState {
     /// Holds the lease, so any fallback holder must release. Broadcast when the lease is won, and
     /// sent in response to `Fallback` and `Probing`.
-    Leases,
+    #[serde(rename = "Leases")] Leased,
     /// Holds the group in fallback mode. Sent every ttl/4.
-    FallsBack,
+    #[serde(rename = "FallsBack")] Fallback,
     /// Probing before it claims the group in fallback mode.
-    Looks,
+    #[serde(rename = "Looks")] Probing,
     /// Released its fallback hold (priority 0 in RFC 9568 §5.2.4).
-    LetsGo,
+    #[serde(rename = "LetsGo")] Released,
 }
 
 impl LeaseMessage {
     /// The group concerned, or `None` for batch messages.
     pub fn group(&self) -> Option<&VipName> {
         match self {
-            LeaseMessage::Ask { group, .. }
+            LeaseMessage::Request { group, .. }
             | LeaseMessage::Grant { group, .. }
             | LeaseMessage::Refuse { group, .. }
             | LeaseMessage::Release { group, .. }

@@ -1,12 +1,12 @@
 //! The VIP lease: pure voter and holder state machines, and the messages between guards. See
 //! docs/internals/lease.md.
 
-pub mod bundle;
+pub mod renewal_batch;
 mod candidate_rank;
 pub mod fallback;
 pub mod holder;
 pub mod holder_state;
-mod lessons;
+mod refusal_hints;
 pub mod message;
 mod rounds;
 #[doc(hidden)]
@@ -14,9 +14,9 @@ pub mod rule_toggles;
 mod tally;
 pub mod voter;
 
-pub use fallback::{ArpSeen, Circumstances, Fallback, FallbackEffect, FallbackEvent, LeaseSide};
+pub use fallback::{ArpKind, FallbackContext, Fallback, FallbackEffect, FallbackEvent, LeaseSide};
 pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, LeaseTiming};
-pub use message::{LeaseMessage, Life, RefusalReason, Round, Standing};
+pub use message::{LeaseMessage, HolderIncarnation, RefusalReason, Round, AdvertState};
 pub use voter::{Voter, VoterEffect, VoterEvent};
 
 use std::time::Duration;
@@ -25,12 +25,12 @@ use std::time::Duration;
 pub const EPSILON_PERCENT: u32 = 2;
 
 /// Returns `ttl·(1+ε)`, the time a voter keeps a promise, counted from after the grant.
-pub fn promised(ttl: Duration) -> Duration {
+pub fn promise_duration(ttl: Duration) -> Duration {
     ttl + ttl * EPSILON_PERCENT / 100
 }
 
 /// Returns `ttl·(1−ε)`, the time a holder relies on a lease, counted from before the request.
-pub fn held(ttl: Duration) -> Duration {
+pub fn hold_duration(ttl: Duration) -> Duration {
     ttl - ttl * EPSILON_PERCENT / 100
 }
 

@@ -1,6 +1,6 @@
 //! A holder's open rounds, and the membership that it uses for requests.
 
-use super::{lessons::LAST_ROUND, message::Round, tally::{Asked, Tally}};
+use super::{refusal_hints::MAX_ROUND, message::Round, tally::{RoundParams, Tally}};
 use lvs_model::LeaseMembership;
 use lvs_base::clock::BootInstant;
 use lvs_model::NodeId;
@@ -17,40 +17,40 @@ const CATCH_UP_LEAP: Round = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct Rounds {
     last: Round,
-    asked_at: BootInstant,
+    sent_at: BootInstant,
     open: VecDeque<Tally>,
 }
 
 impl Rounds {
     /// The first round will be `first + 1`.
     pub fn new(first: Round) -> Self {
-        Self { last: first.min(LAST_ROUND), asked_at: BootInstant::default(), open: VecDeque::new() }
+        Self { last: first.min(MAX_ROUND), sent_at: BootInstant::default(), open: VecDeque::new() }
     }
 
     /// Opens the next round. `now` becomes its `t0`, so it must be read before anything is sent.
-    pub fn ask(&mut self, asked: Asked, membership: &LeaseMembership, now: BootInstant) -> &Tally {
+    pub fn start(&mut self, params: RoundParams, membership: &LeaseMembership, now: BootInstant) -> &Tally {
         self.last = self.next();
-        self.asked_at = now;
+        self.sent_at = now;
         if self.open.len() >= MAX_OPEN_ROUNDS {
             self.open.pop_front();
         }
-        self.open.push_back(Tally::new(self.last, now, asked, membership));
+        self.open.push_back(Tally::new(self.last, now, params, membership));
         self.open.back().expect("just pushed")
     }
 
     /// Records a batch request. Its responses are counted elsewhere.
-    pub fn asked_with_others(&mut self, round: Round, now: BootInstant) {
-        (self.last, self.asked_at) = (self.last.max(round), now);
+    pub fn record_batch(&mut self, round: Round, now: BootInstant) {
+        (self.last, self.sent_at) = (self.last.max(round), now);
     }
 
     /// Send time of the last round.
-    pub fn asked_at(&self) -> BootInstant {
-        self.asked_at
+    pub fn sent_at(&self) -> BootInstant {
+        self.sent_at
     }
 
     /// The next round number, barring a catch-up.
     pub fn next(&self) -> Round {
-        (self.last + 1).min(LAST_ROUND)
+        (self.last + 1).min(MAX_ROUND)
     }
 
     /// The last round number, open or not.
@@ -58,7 +58,7 @@ impl Rounds {
         self.last
     }
 
-    pub fn find(&mut self, round: Round) -> Option<&mut Tally> {
+    pub fn get_mut(&mut self, round: Round) -> Option<&mut Tally> {
         self.open.iter_mut().find(|tally| tally.round == round)
     }
 
@@ -79,9 +79,9 @@ impl Rounds {
     /// Skips past `last` if this guard has not reached that round, which means that the wall clock
     /// went back. Returns true if it skipped.
     pub fn catch_up(&mut self, last: Round) -> bool {
-        let behind = last > self.last && last < LAST_ROUND;
+        let behind = last > self.last && last < MAX_ROUND;
         if behind {
-            self.last = (last + CATCH_UP_LEAP).min(LAST_ROUND);
+            self.last = (last + CATCH_UP_LEAP).min(MAX_ROUND);
         }
         behind
     }
@@ -97,7 +97,7 @@ impl Rounds {
     }
 
     /// Closes all rounds.
-    pub fn declare_dead(&mut self) {
+    pub fn close_all(&mut self) {
         self.open.clear();
     }
 }
@@ -106,7 +106,7 @@ impl Rounds {
 /// whichever is newer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownMembership {
-    told: Option<LeaseMembership>,
+    reported: Option<LeaseMembership>,
     adopted: Option<Adopted>,
 }
 
@@ -116,28 +116,28 @@ pub(super) struct KnownMembership {
 struct Adopted {
     membership: LeaseMembership,
     /// The adopted id with the voter sets of both memberships, the worker's first.
-    with_told: LeaseMembership,
-    lapses: BootInstant,
+    with_reported: LeaseMembership,
+    expires: BootInstant,
 }
 
 impl KnownMembership {
     /// Returns `None` until the worker has reported a membership.
     pub fn at(&self, now: BootInstant) -> Option<&LeaseMembership> {
-        let told = self.told.as_ref()?;
-        let adopted = self.adopted.as_ref().filter(|adopted| adopted.lapses > now && adopted.membership.id > told.id);
-        Some(adopted.map_or(told, |adopted| &adopted.with_told))
+        let reported = self.reported.as_ref()?;
+        let adopted = self.adopted.as_ref().filter(|adopted| adopted.expires > now && adopted.membership.id > reported.id);
+        Some(adopted.map_or(reported, |adopted| &adopted.with_reported))
     }
 
     /// Sets the worker's membership. An older one means that the log was truncated, which may also
     /// have removed the adopted one.
-    pub fn tell(&mut self, membership: LeaseMembership) {
-        if self.told.as_ref().is_some_and(|told| membership.id < told.id) {
+    pub fn set_reported(&mut self, membership: LeaseMembership) {
+        if self.reported.as_ref().is_some_and(|reported| membership.id < reported.id) {
             self.adopted = None;
         }
         if let Some(adopted) = &mut self.adopted {
-            adopted.with_told = with_told(&membership, &adopted.membership);
+            adopted.with_reported = with_reported(&membership, &adopted.membership);
         }
-        self.told = Some(membership);
+        self.reported = Some(membership);
     }
 
     /// Adopts a membership from refusals. Returns true if it is newer than the current one.
@@ -145,20 +145,20 @@ impl KnownMembership {
     /// Until the worker confirms it, a majority of the worker's voter sets is also required, so
     /// that lying voters cannot replace those that have promised. Only the simulation turns
     /// `reported_counts` off.
-    pub fn adopt(&mut self, membership: LeaseMembership, now: BootInstant, lapses: BootInstant, told_counts: bool) -> bool {
-        let news = self.at(now).is_none_or(|known| membership.id > known.id);
-        if news {
-            let told = self.told.as_ref().filter(|_| told_counts);
-            let with_told = told.map_or_else(|| membership.clone(), |told| with_told(told, &membership));
-            self.adopted = Some(Adopted { membership, with_told, lapses });
+    pub fn adopt(&mut self, membership: LeaseMembership, now: BootInstant, expires: BootInstant, reported_counts: bool) -> bool {
+        let is_newer = self.at(now).is_none_or(|known| membership.id > known.id);
+        if is_newer {
+            let reported = self.reported.as_ref().filter(|_| reported_counts);
+            let with_reported = reported.map_or_else(|| membership.clone(), |reported| with_reported(reported, &membership));
+            self.adopted = Some(Adopted { membership, with_reported, expires });
         }
-        news
+        is_newer
     }
 }
 
-fn with_told(told: &LeaseMembership, adopted: &LeaseMembership) -> LeaseMembership {
+fn with_reported(reported: &LeaseMembership, adopted: &LeaseMembership) -> LeaseMembership {
     let mut both = adopted.clone();
-    both.voters = told.voters.iter().filter(|set| !adopted.voters.contains(set)).chain(&adopted.voters).cloned().collect();
-    both.addresses.extend(&told.addresses);
+    both.voters = reported.voters.iter().filter(|set| !adopted.voters.contains(set)).chain(&adopted.voters).cloned().collect();
+    both.addresses.extend(&reported.addresses);
     both
 }

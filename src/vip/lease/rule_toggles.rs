@@ -18,15 +18,15 @@ pub struct RuleToggles {
     /// Holder 1: a lease counts from before the request was sent.
     pub count_from_t0: bool,
     /// Holder 1: only responses from the round's voters count.
-    pub only_the_asked: bool,
+    pub only_round_voters: bool,
     /// Holder 7: a hint in a refusal needs two voters that agree.
-    pub two_voices: bool,
+    pub two_voter_hints: bool,
     /// Holder 8: the worker's membership also counts until the worker confirms an adopted one.
-    pub told_and_adopted: bool,
+    pub reported_and_adopted: bool,
     /// Holder 1: joint consensus needs both majorities.
     pub both_majorities: bool,
     /// Voter 7, holder 1: requests and releases apply only to their own incarnation.
-    pub own_life: bool,
+    pub same_incarnation: bool,
     /// Voter 6: an address is promised to one node, regardless of group names.
     pub by_address: bool,
     /// Holder 2: the removal reserve follows the measured removal time.
@@ -42,7 +42,7 @@ pub struct RuleToggles {
     /// Holder 5: a failed renewal releases nothing.
     pub no_release_while_holding: bool,
     /// Voter 8: a batch is renewed only if it matches all promises to the sender.
-    pub whole_bundle: bool,
+    pub whole_batch: bool,
     /// Voter and holder: the clock drift margin ε.
     pub drift_margin: bool,
 }
@@ -55,11 +55,11 @@ impl RuleToggles {
         refuse_older_membership: true,
         quiet_after_restart: true,
         count_from_t0: true,
-        only_the_asked: true,
-        two_voices: true,
-        told_and_adopted: true,
+        only_round_voters: true,
+        two_voter_hints: true,
+        reported_and_adopted: true,
         both_majorities: true,
-        own_life: true,
+        same_incarnation: true,
         by_address: true,
         learned_reserve: true,
         dead_rounds: true,
@@ -67,15 +67,15 @@ impl RuleToggles {
         fence_before_release: true,
         removal_at_start: true,
         no_release_while_holding: true,
-        whole_bundle: true,
+        whole_batch: true,
         drift_margin: true,
     };
 
-    pub(super) fn promised(&self, ttl: Duration) -> Duration {
-        if self.drift_margin { super::promised(ttl) } else { ttl }
+    pub(super) fn promise_duration(&self, ttl: Duration) -> Duration {
+        if self.drift_margin { super::promise_duration(ttl) } else { ttl }
     }
 
-    pub(super) fn held(&self, ttl: Duration) -> Duration {
-        if self.drift_margin { super::held(ttl) } else { ttl }
+    pub(super) fn hold_duration(&self, ttl: Duration) -> Duration {
+        if self.drift_margin { super::hold_duration(ttl) } else { ttl }
     }
 }

@@ -1,7 +1,7 @@
 //! Counts the responses to one lease request: won, lost or pending, and when a majority can be
 //! free.
 
-use super::{lessons::Lessons, majority_of_each, message::Round};
+use super::{refusal_hints::RefusalHints, majority_of_each, message::Round};
 use lvs_model::LeaseMembership;
 use lvs_base::clock::BootInstant;
 use lvs_model::NodeId;
@@ -34,9 +34,9 @@ pub(super) struct VoterRefusal {
 
 /// The content of a round's request.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct RoundParams {
     pub ttl: Duration,
-    pub dry: bool,
+    pub pre_vote: bool,
     pub addresses: Arc<BTreeSet<IpAddr>>,
 }
 
@@ -48,8 +48,8 @@ pub(super) struct Tally {
     pub t0: BootInstant,
     pub ttl: Duration,
     /// Grants of a pre-vote promise nothing.
-    pub dry: bool,
-    pub lessons: Lessons,
+    pub pre_vote: bool,
+    pub hints: RefusalHints,
     /// The requested addresses.
     pub addresses: Arc<BTreeSet<IpAddr>>,
     voters: Vec<BTreeSet<NodeId>>,
@@ -59,11 +59,11 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub fn new(round: Round, t0: BootInstant, asked: Asked, membership: &LeaseMembership) -> Self {
-        let Asked { ttl, dry, addresses } = asked;
+    pub fn new(round: Round, t0: BootInstant, params: RoundParams, membership: &LeaseMembership) -> Self {
+        let RoundParams { ttl, pre_vote, addresses } = params;
         let voters = membership.voters.clone();
-        let (lessons, granted, refused) = (Lessons::default(), BTreeMap::new(), BTreeMap::new());
-        Self { round, t0, ttl, dry, lessons, addresses, voters, granted, refused }
+        let (hints, granted, refused) = (RefusalHints::default(), BTreeMap::new(), BTreeMap::new());
+        Self { round, t0, ttl, pre_vote, hints, addresses, voters, granted, refused }
     }
 
     /// Counts a grant of all but the `lacking` addresses. It overrides refusals in the same round,
@@ -83,7 +83,7 @@ impl Tally {
     /// The result so far. Only grants that include all `needed` addresses count. With
     /// `both_majorities` off (simulation only), the newest voter set decides alone.
     pub fn outcome(&self, needed: &BTreeSet<IpAddr>, both_majorities: bool) -> RoundResult {
-        let sets = self.deciding(both_majorities);
+        let sets = self.deciding_sets(both_majorities);
         let grants = |lacking: &BTreeSet<IpAddr>| lacking.is_disjoint(needed);
         let may_still_grant = |node: &NodeId| self.granted.get(node).map_or_else(|| !self.refused.contains_key(node), grants);
         if majority_of_each(sets, |node| self.granted.get(node).is_some_and(grants)) {
@@ -97,13 +97,13 @@ impl Tally {
 
     /// The addresses that a majority of every voter set has granted so far.
     pub fn won_addresses(&self, both_majorities: bool) -> impl Iterator<Item = IpAddr> + '_ {
-        let sets = self.deciding(both_majorities);
+        let sets = self.deciding_sets(both_majorities);
         let has_granted =
             |node: &NodeId, address: &IpAddr| self.granted.get(node).is_some_and(|lacking| !lacking.contains(address));
         self.addresses.iter().copied().filter(move |address| majority_of_each(sets, |node| has_granted(node, address)))
     }
 
-    fn deciding(&self, both_majorities: bool) -> &[BTreeSet<NodeId>] {
+    fn deciding_sets(&self, both_majorities: bool) -> &[BTreeSet<NodeId>] {
         if both_majorities { &self.voters[..] } else { &self.voters[self.voters.len().saturating_sub(1)..] }
     }
 
@@ -114,14 +114,14 @@ impl Tally {
 
     /// Number of voters that must agree on a hint: two, so that one liar has no effect. With one or
     /// two voters, one of them can block the candidate anyway.
-    pub fn voices_that_teach(&self) -> usize {
+    pub fn hint_threshold(&self) -> usize {
         if self.voters().collect::<BTreeSet<_>>().len() > 2 { 2 } else { 1 }
     }
 
     /// Returns true if the voter granted this round, or may have.
     pub fn may_hold_a_promise(&self, node: NodeId) -> bool {
         let may_have_granted = |refusal: &VoterRefusal| refusal.may_have_granted;
-        !self.dry && (self.granted.contains_key(&node) || self.refused.get(&node).is_none_or(may_have_granted))
+        !self.pre_vote && (self.granted.contains_key(&node) || self.refused.get(&node).is_none_or(may_have_granted))
     }
 
     /// Time at which a majority of every voter set can be free, or `None` if that depends on silent
@@ -152,8 +152,8 @@ impl Tally {
             return Some(now);
         }
         let refusal = self.refused.get(node)?;
-        let told = refusal.free_at.max(now);
-        Some(refusal.held_by.and_then(sooner).map_or(told, |sooner| sooner.min(told)))
+        let reported = refusal.free_at.max(now);
+        Some(refusal.held_by.and_then(sooner).map_or(reported, |sooner| sooner.min(reported)))
     }
 
     /// Returns true if a majority of every voter set has promised to a node other than `me`.
@@ -186,8 +186,8 @@ mod tests {
 
     fn tally(sets: &[&[u64]]) -> Tally {
         let voters = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
-        let asked = Asked { ttl: Duration::from_millis(300), dry: false, addresses: Arc::new([vip(1), vip(2)].into()) };
-        Tally::new(1, at(0), asked, &LeaseMembership { voters, ..LeaseMembership::default() })
+        let params = RoundParams { ttl: Duration::from_millis(300), pre_vote: false, addresses: Arc::new([vip(1), vip(2)].into()) };
+        Tally::new(1, at(0), params, &LeaseMembership { voters, ..LeaseMembership::default() })
     }
 
     fn vip(host: u8) -> IpAddr {
@@ -224,8 +224,8 @@ mod tests {
     #[test]
     fn non_voters_do_not_count() {
         let mut tally = tally(&[&[1, 2, 3]]);
-        for stranger in 4..9 {
-            tally.grant(NodeId(stranger), BTreeSet::new());
+        for non_voter in 4..9 {
+            tally.grant(NodeId(non_voter), BTreeSet::new());
         }
         assert_eq!(tally.outcome(&BTreeSet::new(), true), RoundResult::Pending);
         assert!(tally.granted.is_empty());

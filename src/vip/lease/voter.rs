@@ -1,20 +1,20 @@
 //! The voter state machine, which grants leases. It promises each group and each address to at most
 //! one node, until the promise expires or is released.
 
-use super::{lessons::LAST_ROUND, message::{LeaseMessage, RefusalReason}, promised, rule_toggles::RuleToggles};
+use super::{refusal_hints::MAX_ROUND, message::{LeaseMessage, RefusalReason}, promise_duration, rule_toggles::RuleToggles};
 use lvs_model::LeaseMembership;
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, VipName};
-use ask::ReceivedAsk;
-use promises::{BundleAsk, Promises};
+use request::LeaseRequest;
+use promises::{BatchRequest, Promises};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     time::Duration,
 };
 
-mod ask;
-mod bundle;
+mod request;
+mod batch;
 mod promises;
 
 /// Length of the transition after a configuration change, in promise durations. Leases from the old
@@ -22,8 +22,8 @@ mod promises;
 const TRANSITION_TTLS: u32 = 8;
 
 /// The transition time for a maximum lease of `ttl`.
-pub fn transition(ttl: Duration) -> Duration {
-    promised(ttl) * TRANSITION_TTLS
+pub fn transition_time(ttl: Duration) -> Duration {
+    promise_duration(ttl) * TRANSITION_TTLS
 }
 
 /// An input of the voter.
@@ -34,7 +34,7 @@ pub enum VoterEvent {
     /// The candidates of each group, from the worker.
     Candidates(BTreeMap<VipName, Vec<NodeId>>),
     /// A message from a guard.
-    Heard {
+    Received {
         from: NodeId,
         message: LeaseMessage,
     },
@@ -62,7 +62,7 @@ pub struct Voter {
     membership: Option<LeaseMembership>,
     candidates: Option<BTreeMap<VipName, Vec<NodeId>>>,
     /// Time of the last change of candidates.
-    rules_since: BootInstant,
+    candidates_changed_at: BootInstant,
     promises: Promises,
     clock_is_fast: bool,
     toggles: RuleToggles,
@@ -83,7 +83,7 @@ impl Voter {
             started,
             membership: None,
             candidates: None,
-            rules_since: started,
+            candidates_changed_at: started,
             promises: Promises::default(),
             clock_is_fast: false,
             toggles,
@@ -94,8 +94,8 @@ impl Voter {
     pub fn step(&mut self, event: VoterEvent, now: BootInstant) -> Option<VoterEffect> {
         match event {
             VoterEvent::Membership(membership) => self.membership = Some(membership),
-            VoterEvent::Candidates(candidates) => self.candidates_are(candidates, now),
-            VoterEvent::Heard { from, message } => return self.heard(from, message, now),
+            VoterEvent::Candidates(candidates) => self.set_candidates(candidates, now),
+            VoterEvent::Received { from, message } => return self.receive(from, message, now),
         }
         None
     }
@@ -108,7 +108,7 @@ impl Voter {
 
     /// The holder and expiry of a group's last promise, which may have expired.
     pub fn promise(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
-        self.promises.of(group)
+        self.promises.last_promise(group)
     }
 
     /// The membership last reported by the worker.
@@ -120,26 +120,26 @@ impl Voter {
         self.me
     }
 
-    fn candidates_are(&mut self, candidates: BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
-        self.promises.forget_all_but(&candidates, now);
+    fn set_candidates(&mut self, candidates: BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
+        self.promises.retain_configured(&candidates, now);
         if self.candidates.as_ref() != Some(&candidates) {
-            (self.candidates, self.rules_since) = (Some(candidates), now);
+            (self.candidates, self.candidates_changed_at) = (Some(candidates), now);
         }
     }
 
-    fn heard(&mut self, from: NodeId, message: LeaseMessage, now: BootInstant) -> Option<VoterEffect> {
+    fn receive(&mut self, from: NodeId, message: LeaseMessage, now: BootInstant) -> Option<VoterEffect> {
         match message {
-            LeaseMessage::Ask { group, round, life, membership, ttl, addresses, dry, epoch } => {
-                let asked = ReceivedAsk { from, round, life, membership, ttl, addresses, dry, epoch };
-                let answer = self.answer(group, asked, now);
+            LeaseMessage::Request { group, round, incarnation, membership, ttl, addresses, pre_vote, epoch } => {
+                let request = LeaseRequest { from, round, incarnation, membership, ttl, addresses, pre_vote, epoch };
+                let answer = self.respond(group, request, now);
                 Some(VoterEffect::Send { to: from, message: answer })
             }
-            LeaseMessage::Renew { round, membership, ttl, bundle } => {
-                let answer = self.renew(BundleAsk { from, round, ttl, bundle }, membership, now);
+            LeaseMessage::Renew { round, membership, ttl, batch } => {
+                let answer = self.renew(BatchRequest { from, round, ttl, batch }, membership, now);
                 Some(VoterEffect::Send { to: from, message: answer })
             }
-            LeaseMessage::Release { group, round, life } => {
-                self.promises.release(&group, from, (round, life), self.toggles, now);
+            LeaseMessage::Release { group, round, incarnation } => {
+                self.promises.release(&group, from, (round, incarnation), self.toggles, now);
                 None
             }
             // Handled by the holder.
@@ -154,20 +154,20 @@ impl Voter {
         }
     }
 
-    fn answer(&mut self, group: VipName, asked: ReceivedAsk, now: BootInstant) -> LeaseMessage {
-        let (round, life) = (asked.round, asked.life);
-        let verdict = self.decide(&group, &asked, now);
-        let epoch = self.promises.epoch(&group).unwrap_or(asked.epoch);
-        match verdict {
-            Ok(lacking) => LeaseMessage::Grant { group, round, life, lacking, epoch },
-            Err(why) => LeaseMessage::Refuse { group, round, life, why, epoch },
+    fn respond(&mut self, group: VipName, request: LeaseRequest, now: BootInstant) -> LeaseMessage {
+        let (round, incarnation) = (request.round, request.incarnation);
+        let decision = self.decide(&group, &request, now);
+        let epoch = self.promises.epoch(&group).unwrap_or(request.epoch);
+        match decision {
+            Ok(lacking) => LeaseMessage::Grant { group, round, incarnation, lacking, epoch },
+            Err(why) => LeaseMessage::Refuse { group, round, incarnation, why, epoch },
         }
     }
 
     /// Makes a promise and returns the withheld addresses, or returns the refusal. Keeps no record
     /// of non-candidates, so their requests cannot grow the state.
-    fn decide(&mut self, group: &VipName, asked: &ReceivedAsk, now: BootInstant) -> Result<BTreeSet<IpAddr>, RefusalReason> {
-        if let Some(remaining) = self.quiet(now) {
+    fn decide(&mut self, group: &VipName, request: &LeaseRequest, now: BootInstant) -> Result<BTreeSet<IpAddr>, RefusalReason> {
+        if let Some(remaining) = self.quiet_remaining(now) {
             return Err(RefusalReason::Quiet { remaining });
         }
         if self.clock_is_fast {
@@ -177,29 +177,29 @@ impl Voter {
             // It is unknown when the worker will report them. Candidates keep retrying.
             return Err(RefusalReason::Quiet { remaining: self.ttl_max });
         };
-        let in_transition = now < self.rules_since + transition(self.ttl_max);
-        let is_candidate = candidates.get(group).is_some_and(|allowed| allowed.contains(&asked.from));
-        let goes_on = || in_transition && self.promises.are_with(asked.from, group, now);
-        if !is_candidate && !goes_on() {
+        let in_transition = now < self.candidates_changed_at + transition_time(self.ttl_max);
+        let is_candidate = candidates.get(group).is_some_and(|allowed| allowed.contains(&request.from));
+        let still_holds = || in_transition && self.promises.is_promised_to(request.from, group, now);
+        if !is_candidate && !still_holds() {
             return Err(RefusalReason::NotCandidate);
         }
-        if asked.round >= LAST_ROUND {
-            return Err(RefusalReason::OldRound { last: LAST_ROUND });
+        if request.round >= MAX_ROUND {
+            return Err(RefusalReason::OldRound { last: MAX_ROUND });
         }
-        self.promises.see(group, asked, self.toggles.old_rounds)?;
-        if asked.ttl > self.ttl_max {
+        self.promises.record_round(group, request, self.toggles.old_rounds)?;
+        if request.ttl > self.ttl_max {
             return Err(RefusalReason::TtlTooLong { max: self.ttl_max });
         }
-        if asked.membership < own.id && self.toggles.refuse_older_membership {
+        if request.membership < own.id && self.toggles.refuse_older_membership {
             return Err(RefusalReason::NewerMembership(own.clone()));
         }
-        self.promises.make(group, asked, in_transition, self.toggles, now)
+        self.promises.grant(group, request, in_transition, self.toggles, now)
     }
 
     /// Remaining quiet period after startup, during which a forgotten promise may still be in
     /// force.
-    fn quiet(&self, now: BootInstant) -> Option<Duration> {
-        let over = self.started + self.toggles.promised(self.ttl_max);
+    fn quiet_remaining(&self, now: BootInstant) -> Option<Duration> {
+        let over = self.started + self.toggles.promise_duration(self.ttl_max);
         (now < over && self.toggles.quiet_after_restart).then(|| over - now)
     }
 }

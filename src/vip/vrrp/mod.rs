@@ -13,14 +13,14 @@ mod instance;
 mod replay;
 mod router;
 mod signature;
-mod together;
+mod sync_group;
 mod wire;
 
 pub use instance::{checksum_form, destinations};
 pub use replay::{ReplayMarks, Sequence};
 pub use router::{DiscardReason, Router, RouterEffect, RouterEvent, RouterState};
-pub use signature::{SignatureFlaw, SignedMessage, flaw, sign};
-pub use together::all_ready_at;
+pub use signature::{SignatureProblem, SignedMessage, verify, sign};
+pub use sync_group::all_ready_at;
 pub use wire::{
     ChecksumForm, MULTICAST_V4, MULTICAST_V6, PROTOCOL, Trailer, WireError, check_hop_limit, decode, encode, encode_signed, vrid,
 };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Number of senders tracked. Only senders with a valid key are added.
-const MOST_SENDERS: usize = 32;
+const MAX_SENDERS: usize = 32;
 
 /// Unix time in seconds (32 bits), 1/65536 seconds (16 bits) and a counter (16 bits). Wraps in
 /// 2106.
@@ -20,7 +20,7 @@ impl Sequence {
     /// receivers that check the time would reject numbers from the wrong clock.
     pub(super) fn next(last: Option<Self>, unix: Duration, time_window: Option<Duration>) -> Self {
         let clock = Self::at(unix);
-        let is_stranded = |last: &Self| time_window.is_some_and(|window| last.is_beyond(window, unix));
+        let is_stranded = |last: &Self| time_window.is_some_and(|window| last.is_outside(window, unix));
         match last.filter(|last| !clock.is_after(*last) && !is_stranded(last)) {
             None => clock,
             Some(Self(last)) => Self(last.wrapping_add(1)),
@@ -36,7 +36,7 @@ impl Sequence {
     }
 
     /// Returns true if the timestamp differs from `unix` by more than `window`.
-    pub(super) fn is_beyond(self, window: Duration, unix: Duration) -> bool {
+    pub(super) fn is_outside(self, window: Duration, unix: Duration) -> bool {
         let ahead = (self.0 >> 32).wrapping_sub(Self::at(unix).0 >> 32) & 0xffff_ffff;
         ahead.min((1_u64 << 32) - ahead) > window.as_secs()
     }
@@ -53,15 +53,15 @@ pub struct ReplayMarks(BTreeMap<IpAddr, Sequence>);
 
 impl ReplayMarks {
     /// Records the number of a correctly signed message. Returns false for a replay.
-    pub(super) fn take(&mut self, sender: IpAddr, sequence: Sequence, window: Option<Duration>, unix: Duration) -> bool {
+    pub(super) fn accept(&mut self, sender: IpAddr, sequence: Sequence, window: Option<Duration>, unix: Duration) -> bool {
         // Ignore a mark outside the window. The time check already rejects such messages, and the
         // mark would only block a sender whose clock was corrected.
-        let counts = |mark: &&Sequence| window.is_none_or(|window| !mark.is_beyond(window, unix));
+        let counts = |mark: &&Sequence| window.is_none_or(|window| !mark.is_outside(window, unix));
         if self.0.get(&sender).filter(counts).is_some_and(|mark| !sequence.is_after(*mark)) {
             return false;
         }
         self.0.insert(sender, sequence);
-        if self.0.len() > MOST_SENDERS {
+        if self.0.len() > MAX_SENDERS {
             let others = self.0.iter().filter(|(other, _)| **other != sender);
             let oldest = others.min_by_key(|(_, mark)| mark.0).map(|(other, _)| *other);
             if let Some(oldest) = oldest {
@@ -107,18 +107,18 @@ mod tests {
     fn replayed_and_older_numbers_are_rejected() {
         for window in [WINDOW, None] {
             let mut marks = ReplayMarks::default();
-            let taken = [10, 10, 9, 11].map(|at| marks.take(sender(1), Sequence::at(s(at)), window, s(11)));
-            assert_eq!(taken, [true, false, false, true]);
-            assert!(marks.take(sender(2), Sequence::at(s(9)), window, s(11)), "another sender");
+            let accepted = [10, 10, 9, 11].map(|at| marks.accept(sender(1), Sequence::at(s(at)), window, s(11)));
+            assert_eq!(accepted, [true, false, false, true]);
+            assert!(marks.accept(sender(2), Sequence::at(s(9)), window, s(11)), "another sender");
         }
     }
 
     #[test]
     fn mark_outside_time_window_is_ignored() {
-        for (window, is_taken) in [(WINDOW, true), (None, false)] {
+        for (window, is_accepted) in [(WINDOW, true), (None, false)] {
             let mut marks = ReplayMarks::default();
-            assert!(marks.take(sender(1), Sequence::at(s(4600)), window, s(4600)));
-            assert_eq!(marks.take(sender(1), Sequence::at(s(1000)), window, s(1000)), is_taken);
+            assert!(marks.accept(sender(1), Sequence::at(s(4600)), window, s(4600)));
+            assert_eq!(marks.accept(sender(1), Sequence::at(s(1000)), window, s(1000)), is_accepted);
         }
     }
 
@@ -126,17 +126,17 @@ mod tests {
     fn sequence_wraps_in_2106() {
         let (last, first) = (s(u64::from(u32::MAX)), s(1 << 32));
         let mut marks = ReplayMarks::default();
-        assert!(marks.take(sender(1), Sequence::at(last), WINDOW, last));
-        assert!(!Sequence::at(last).is_beyond(s(1), first));
-        assert!(marks.take(sender(1), Sequence::next(Some(Sequence::at(last)), first, WINDOW), WINDOW, first));
+        assert!(marks.accept(sender(1), Sequence::at(last), WINDOW, last));
+        assert!(!Sequence::at(last).is_outside(s(1), first));
+        assert!(marks.accept(sender(1), Sequence::next(Some(Sequence::at(last)), first, WINDOW), WINDOW, first));
     }
 
     #[test]
     fn oldest_sender_is_evicted() {
         let mut marks = ReplayMarks::default();
         for (last, at) in (0..=u8::MAX).zip(100..) {
-            assert!(marks.take(sender(last), Sequence::at(s(at)), None, s(0)));
-            assert!(marks.0.len() <= MOST_SENDERS && marks.0.contains_key(&sender(last)));
+            assert!(marks.accept(sender(last), Sequence::at(s(at)), None, s(0)));
+            assert!(marks.0.len() <= MAX_SENDERS && marks.0.contains_key(&sender(last)));
         }
         assert!(!marks.0.contains_key(&sender(0)));
     }

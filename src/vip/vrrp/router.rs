@@ -4,7 +4,7 @@
 //! paused long enough for a takeover, or that cannot send while another Master exists, removes its
 //! addresses and becomes Backup.
 
-use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGNS, VrrpVersion, RouterSettings};
+use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, VrrpVersion, RouterSettings};
 use lvs_base::clock::BootInstant;
 use std::{net::IpAddr, time::Duration};
 
@@ -14,18 +14,18 @@ mod times;
 mod watch;
 
 pub use events::{DiscardReason, RouterEffect, RouterEvent, RouterState};
-use watch::Watch;
+use watch::MasterDownTimer;
 
 /// Number of master-down intervals without preemption after the kernel rejects the addresses,
 /// sending fails, or a switchover. Otherwise a router with a high priority would keep taking the
 /// addresses back.
-const YIELDS: u32 = 10;
+const NO_PREEMPT_INTERVALS: u32 = 10;
 
 /// The state, with its timers.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     Down,
-    Backup(Watch),
+    Backup(MasterDownTimer),
     Master {
         /// Time of the next advertisement (`Adver_Timer`).
         next: BootInstant,
@@ -46,9 +46,9 @@ pub struct Router {
     /// Earliest time to become Master again after the kernel rejected the addresses.
     not_before: BootInstant,
     /// No preemption before this time.
-    yields_until: BootInstant,
+    no_preempt_until: BootInstant,
     /// The last other Master seen, and when it times out.
-    other: Option<(IpAddr, BootInstant)>,
+    other_master: Option<(IpAddr, BootInstant)>,
 }
 
 impl Router {
@@ -59,26 +59,26 @@ impl Router {
             priority: settings.priority,
             phase: Phase::Down,
             not_before: BootInstant::default(),
-            yields_until: BootInstant::default(),
-            other: None,
+            no_preempt_until: BootInstant::default(),
+            other_master: None,
             settings,
         }
     }
 
     /// Handles one event and returns its effects in order. `now` must be monotonic.
     pub fn step(&mut self, event: RouterEvent, now: BootInstant) -> Vec<RouterEffect> {
-        let mut effects = self.notice_a_pause(now);
+        let mut effects = self.detect_pause(now);
         effects.extend(match event {
             RouterEvent::Startup { preempt_now } => self.start(preempt_now, now),
             RouterEvent::Shutdown => self.resign("virtual router was shut down", Phase::Down),
-            RouterEvent::Heard { advertisement, source } => self.hear(&advertisement, source, now),
-            RouterEvent::Look => self.look(now),
-            RouterEvent::PriorityIs(priority) => self.set_priority(priority),
-            RouterEvent::SourceIs(source) => self.set_source(source),
-            RouterEvent::Refused => self.wait_after_refusal(now),
+            RouterEvent::Received { advertisement, source } => self.receive(&advertisement, source, now),
+            RouterEvent::Tick => self.tick(now),
+            RouterEvent::SetPriority(priority) => self.set_priority(priority),
+            RouterEvent::SetSource(source) => self.set_source(source),
+            RouterEvent::InstallFailed => self.on_install_failed(now),
             RouterEvent::StepBack => self.step_back(now),
             RouterEvent::GiveWay => self.give_way(now),
-            RouterEvent::Unsent(to) => self.notice_silence(&to, now),
+            RouterEvent::SendFailed(to) => self.on_send_failed(&to, now),
         });
         effects
     }
@@ -87,7 +87,7 @@ impl Router {
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Down => None,
-            Phase::Backup(watch) => Some(watch.end(self.settings.version, self.priority).max(self.not_before)),
+            Phase::Backup(timer) => Some(timer.end(self.settings.version, self.priority).max(self.not_before)),
             Phase::Master { next, .. } => Some(next),
         }
     }
@@ -117,10 +117,10 @@ impl Router {
     }
 
     /// Runs before every event, because others may have taken over from a paused Master.
-    fn notice_a_pause(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+    fn detect_pause(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
             Phase::Master { until, .. } if now >= until => {
-                self.phase = Phase::Backup(Watch::new(self.settings.interval, now));
+                self.phase = Phase::Backup(MasterDownTimer::new(self.settings.interval, now));
                 vec![RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
@@ -132,52 +132,52 @@ impl Router {
         match self.phase {
             Phase::Down if self.settings.is_owner() => self.advertise(now + self.settings.interval, now),
             Phase::Down => {
-                let watch = Watch::new(self.settings.interval, now);
-                self.phase = Phase::Backup(if preempt_now { watch.that_preempts_now() } else { watch });
+                let timer = MasterDownTimer::new(self.settings.interval, now);
+                self.phase = Phase::Backup(if preempt_now { timer.without_preempt_delay() } else { timer });
                 vec![]
             }
             Phase::Backup(_) | Phase::Master { .. } => vec![],
         }
     }
 
-    fn hear(&mut self, heard: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
-        let discard = discard::reason(&self.settings, self.source, heard, source);
+    fn receive(&mut self, received: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+        let discard = discard::discard_reason(&self.settings, self.source, received, source);
         if discard.is_none() {
-            self.other = (heard.priority != RESIGNS).then(|| (source, now + heard.interval * 3));
+            self.other_master = (received.priority != RESIGN_PRIORITY).then(|| (source, now + received.interval * 3));
         }
         match (self.phase, discard) {
             (Phase::Down, _) => vec![],
             (Phase::Backup(_) | Phase::Master { .. }, Some(why)) => vec![RouterEffect::Discard { why }],
-            (Phase::Backup(watch), None) => {
-                self.phase = Phase::Backup(self.watch_on(watch, heard, now));
+            (Phase::Backup(timer), None) => {
+                self.phase = Phase::Backup(self.receive_as_backup(timer, received, now));
                 vec![]
             }
-            (Phase::Master { next, .. }, None) => self.defend(next, heard, source, now),
+            (Phase::Master { next, .. }, None) => self.receive_as_master(next, received, source, now),
         }
     }
 
     /// Handles an advertisement as Backup (RFC 3768 §6.4.2, RFC 9568 §6.4.2).
-    fn watch_on(&self, mut watch: Watch, heard: &Advertisement, now: BootInstant) -> Watch {
+    fn receive_as_backup(&self, mut timer: MasterDownTimer, received: &Advertisement, now: BootInstant) -> MasterDownTimer {
         let is_owner = self.settings.is_owner();
-        if heard.priority == RESIGNS {
-            watch.resigns(now);
-        } else if heard.priority >= self.priority || now < self.yields_until || !(self.settings.preempts || is_owner) {
-            watch.follow(heard.interval, now);
+        if received.priority == RESIGN_PRIORITY {
+            timer.on_resignation(now);
+        } else if received.priority >= self.priority || now < self.no_preempt_until || !(self.settings.preempts || is_owner) {
+            timer.reset(received.interval, now);
         } else {
             let delay = if is_owner { Duration::ZERO } else { self.settings.preempt_delay };
-            watch.tolerate(heard.interval, delay, now);
+            timer.on_lower_priority(received.interval, delay, now);
         }
-        watch
+        timer
     }
 
     /// Handles an advertisement as Master (RFC 3768 §6.4.3, RFC 9568 §6.4.3). `next` is the
     /// advertisement timer.
-    fn defend(&mut self, next: BootInstant, heard: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
-        if heard.priority == RESIGNS {
+    fn receive_as_master(&mut self, next: BootInstant, received: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+        if received.priority == RESIGN_PRIORITY {
             return self.advertise(now + self.settings.interval, now);
         }
-        if (heard.priority, source) > (self.priority, self.source) {
-            self.phase = Phase::Backup(Watch::new(heard.interval, now));
+        if (received.priority, source) > (self.priority, self.source) {
+            self.phase = Phase::Backup(MasterDownTimer::new(received.interval, now));
             return vec![RouterEffect::Remove { why: "a router with a higher priority or address is master" }];
         }
         let mut effects = match self.settings.version {
@@ -189,7 +189,7 @@ impl Router {
         effects
     }
 
-    fn look(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+    fn tick(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         let is_due = self.deadline().is_some_and(|deadline| now >= deadline);
         if is_due { self.advertise(now + self.settings.interval, now) } else { vec![] }
     }
@@ -198,7 +198,7 @@ impl Router {
     /// lower-priority Master removes the addresses before they are announced here.
     fn advertise(&mut self, next: BootInstant, now: BootInstant) -> Vec<RouterEffect> {
         let fresh = self.state() != RouterState::Master;
-        let until = now + times::all_have_taken_over(self.settings.version, self.settings.interval);
+        let until = now + times::max_master_down(self.settings.version, self.settings.interval);
         self.phase = Phase::Master { next, until };
         vec![RouterEffect::Send { priority: self.priority }, RouterEffect::Hold { until, fresh }]
     }
@@ -206,18 +206,18 @@ impl Router {
     /// Enters `phase`. A Master removes the addresses before it advertises priority 0.
     fn resign(&mut self, why: &'static str, phase: Phase) -> Vec<RouterEffect> {
         match std::mem::replace(&mut self.phase, phase) {
-            Phase::Master { .. } => vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGNS }],
+            Phase::Master { .. } => vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGN_PRIORITY }],
             Phase::Down | Phase::Backup(_) => vec![],
         }
     }
 
-    fn wait_after_refusal(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+    fn on_install_failed(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
                 let master_down = times::master_down(self.settings.version, self.priority, interval);
-                (self.not_before, self.yields_until) = (now + master_down, now + master_down * YIELDS);
-                self.resign("the kernel rejected the addresses", Phase::Backup(Watch::new(interval, now)))
+                (self.not_before, self.no_preempt_until) = (now + master_down, now + master_down * NO_PREEMPT_INTERVALS);
+                self.resign("the kernel rejected the addresses", Phase::Backup(MasterDownTimer::new(interval, now)))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -226,8 +226,8 @@ impl Router {
     fn step_back(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
             Phase::Master { .. } => {
-                let watch = Watch::new(self.settings.interval, now);
-                self.resign("another VIP group in the sync group cannot be master here", Phase::Backup(watch))
+                let timer = MasterDownTimer::new(self.settings.interval, now);
+                self.resign("another VIP group in the sync group cannot be master here", Phase::Backup(timer))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -239,8 +239,8 @@ impl Router {
         match self.phase {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
-                self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
-                self.resign("switchover to another router", Phase::Backup(Watch::new(interval, now)))
+                self.no_preempt_until = now + times::master_down(self.settings.version, self.priority, interval) * NO_PREEMPT_INTERVALS;
+                self.resign("switchover to another router", Phase::Backup(MasterDownTimer::new(interval, now)))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -248,14 +248,14 @@ impl Router {
 
     /// Handles a send failure. A Master that cannot receive this one's advertisements will not
     /// yield, so this one does. Without another Master it stays.
-    fn notice_silence(&mut self, to: &[IpAddr], now: BootInstant) -> Vec<RouterEffect> {
-        let other = self.other.filter(|(_, until)| now < *until).map(|(other, _)| other);
-        let is_deaf = other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
+    fn on_send_failed(&mut self, to: &[IpAddr], now: BootInstant) -> Vec<RouterEffect> {
+        let other = self.other_master.filter(|(_, until)| now < *until).map(|(other, _)| other);
+        let is_cut_off = other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
         match self.phase {
-            Phase::Master { .. } if is_deaf => {
+            Phase::Master { .. } if is_cut_off => {
                 let interval = self.settings.interval;
-                self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
-                self.phase = Phase::Backup(Watch::new(interval, now));
+                self.no_preempt_until = now + times::master_down(self.settings.version, self.priority, interval) * NO_PREEMPT_INTERVALS;
+                self.phase = Phase::Backup(MasterDownTimer::new(interval, now));
                 vec![RouterEffect::Remove { why: "cannot send advertisements, and another router is master" }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],

@@ -2,7 +2,7 @@
 //! (draft-cassen-vrrp-auth-hmac).
 
 use lvs_model::vrrp_router::Advertisement;
-use super::{replay::{ReplayMarks, Sequence}, wire::{CHECKSUM, TRAILER_BYTES, Trailer, is_signed, unsummed}};
+use super::{replay::{ReplayMarks, Sequence}, wire::{CHECKSUM, TRAILER_BYTES, Trailer, is_signed, encode_without_checksum}};
 use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpKey};
 use ring::hmac::{Context, HMAC_SHA256, Key};
 use std::{net::IpAddr, time::Duration};
@@ -20,14 +20,14 @@ pub struct SignedMessage(Vec<u8>);
 
 impl SignedMessage {
     /// Wraps a payload that was already decoded. Returns `None` if it is unsigned.
-    pub fn of(payload: &[u8], source: IpAddr) -> Option<Self> {
+    pub fn from_payload(payload: &[u8], source: IpAddr) -> Option<Self> {
         is_signed(payload, source).then(|| Self(payload.to_vec()))
     }
 }
 
 /// A problem with an advertisement's signature.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum SignatureFlaw {
+pub enum SignatureProblem {
     /// Unsigned, but accepted in permissive mode.
     Tolerated,
     /// Unsigned.
@@ -55,50 +55,50 @@ pub fn sign(
 ) -> Option<Trailer> {
     let key = hmac.keys.get(&hmac.active_key).and_then(VrrpKey::expose).filter(|_| hmac.mode != VrrpHmacMode::ReceiveOnly)?;
     let sequence = *last.insert(Sequence::next(*last, unix, hmac.time_window));
-    let mut message = unsummed(advertisement);
+    let mut message = encode_without_checksum(advertisement);
     let begin = message.len();
     message.extend([SCHEME, hmac.active_key, 0, 0]);
     message.extend(sequence.to_bytes());
-    message.extend(code(key, &message, source));
+    message.extend(compute_hmac(key, &message, source));
     message[begin..].first_chunk().copied().map(Trailer)
 }
 
 /// Verifies a message from `source` and returns the problem, if any. Cheap checks come before the
 /// HMAC.
-pub fn flaw(
+pub fn verify(
     message: Option<&SignedMessage>,
     source: IpAddr,
     hmac: &VrrpHmac,
     marks: &mut ReplayMarks,
     unix: Duration,
-) -> Option<SignatureFlaw> {
+) -> Option<SignatureProblem> {
     let Some(SignedMessage(message)) = message else {
         return match hmac.mode {
             VrrpHmacMode::ReceiveOnly => None,
-            VrrpHmacMode::Permissive => Some(SignatureFlaw::Tolerated),
-            VrrpHmacMode::Enforce => Some(SignatureFlaw::Missing),
+            VrrpHmacMode::Permissive => Some(SignatureProblem::Tolerated),
+            VrrpHmacMode::Enforce => Some(SignatureProblem::Missing),
         };
     };
     let (signed, received) = message.split_at(message.len() - HMAC_BYTES);
     let Some([SCHEME, id, 0, 0, sequence @ ..]) = signed.last_chunk::<SIGNED_BYTES>() else {
-        return Some(SignatureFlaw::Scheme);
+        return Some(SignatureProblem::Scheme);
     };
     let sequence = Sequence::from_bytes(*sequence);
-    if hmac.time_window.is_some_and(|window| sequence.is_beyond(window, unix)) {
-        return Some(SignatureFlaw::Time);
+    if hmac.time_window.is_some_and(|window| sequence.is_outside(window, unix)) {
+        return Some(SignatureProblem::Time);
     }
     // A redacted key has no bytes, so anyone could sign with it.
-    let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else { return Some(SignatureFlaw::KeyId) };
-    if !bool::from(code(key, signed, source).as_slice().ct_eq(received)) {
-        return Some(SignatureFlaw::Wrong);
+    let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else { return Some(SignatureProblem::KeyId) };
+    if !bool::from(compute_hmac(key, signed, source).as_slice().ct_eq(received)) {
+        return Some(SignatureProblem::Wrong);
     }
-    let is_new = marks.take(source, sequence, hmac.time_window, unix);
-    (!is_new).then_some(SignatureFlaw::Replayed)
+    let is_new = marks.accept(source, sequence, hmac.time_window, unix);
+    (!is_new).then_some(SignatureProblem::Replayed)
 }
 
 /// Computes the HMAC over the sender's address, the message and the start of its trailer. The
 /// checksum counts as zero, because the kernel may fill it in after signing.
-fn code(key: &[u8], signed: &[u8], source: IpAddr) -> [u8; HMAC_BYTES] {
+fn compute_hmac(key: &[u8], signed: &[u8], source: IpAddr) -> [u8; HMAC_BYTES] {
     let mut address = [0; 16];
     let family = match source {
         IpAddr::V4(source) => {

@@ -98,13 +98,13 @@ pub fn decode(payload: &[u8], source: IpAddr, destination: IpAddr) -> Result<Adv
         ADVERTISEMENT => {}
         other => return Err(WireError::Type(other)),
     }
-    let (end, length) = ends(header, source);
+    let (end, length) = end_offsets(header, source);
     let message = payload.get(..length).ok_or(short(length))?;
 
     // For IPv6 the sender's kernel computes the checksum, over the whole payload.
     let summed = if source.is_ipv6() && is_signed(payload, source) { payload } else { message };
-    let is_sound = |form| checksum(summed, form, source, destination) == 0;
-    if !forms(is_v2, source).iter().any(|form| is_sound(*form)) {
+    let is_valid = |form| checksum(summed, form, source, destination) == 0;
+    if !checksum_forms(is_v2, source).iter().any(|form| is_valid(*form)) {
         return Err(WireError::Checksum);
     }
     let (version, interval) = if is_v2 {
@@ -124,11 +124,11 @@ pub fn decode(payload: &[u8], source: IpAddr, destination: IpAddr) -> Result<Adv
 
 /// Detects a trailer by the payload's length. The kernel has already stripped Ethernet padding.
 pub(super) fn is_signed(payload: &[u8], source: IpAddr) -> bool {
-    payload.first_chunk::<HEADER_BYTES>().is_some_and(|header| payload.len() == ends(header, source).1 + TRAILER_BYTES)
+    payload.first_chunk::<HEADER_BYTES>().is_some_and(|header| payload.len() == end_offsets(header, source).1 + TRAILER_BYTES)
 }
 
 /// Returns the end offsets of the addresses and of the message.
-fn ends(header: &[u8; HEADER_BYTES], source: IpAddr) -> (usize, usize) {
+fn end_offsets(header: &[u8; HEADER_BYTES], source: IpAddr) -> (usize, usize) {
     let end = HEADER_BYTES + usize::from(header[3]) * address_bytes(source);
     (end, if header[0] >> 4 == 2 { end + PASSWORD_BYTES } else { end })
 }
@@ -153,10 +153,10 @@ pub fn encode_signed(
     destination: IpAddr,
     form: ChecksumForm,
 ) -> Vec<u8> {
-    let mut payload = unsummed(advertisement);
+    let mut payload = encode_without_checksum(advertisement);
     let length = payload.len();
     payload.extend(trailer.into_iter().flat_map(|trailer| trailer.0));
-    let possible = forms(matches!(advertisement.version, VrrpVersion::V2(_)), source);
+    let possible = checksum_forms(matches!(advertisement.version, VrrpVersion::V2(_)), source);
     let form = if possible.contains(&form) { form } else { possible[0] };
     let summed = if source.is_ipv6() { payload.len() } else { length };
     let sum = checksum(&payload[..summed], form, source, destination);
@@ -165,7 +165,7 @@ pub fn encode_signed(
 }
 
 /// Encodes the message with a zero checksum.
-pub(super) fn unsummed(advertisement: &Advertisement) -> Vec<u8> {
+pub(super) fn encode_without_checksum(advertisement: &Advertisement) -> Vec<u8> {
     let Advertisement { version, vrid, priority, interval, addresses } = advertisement;
     let addresses = &addresses[..addresses.len().min(u8::MAX.into())];
     let count = u8::try_from(addresses.len()).expect("truncated to 255");
@@ -195,7 +195,7 @@ pub(super) fn unsummed(advertisement: &Advertisement) -> Vec<u8> {
 }
 
 /// The checksum forms valid for this version and family.
-fn forms(is_v2: bool, source: IpAddr) -> &'static [ChecksumForm] {
+fn checksum_forms(is_v2: bool, source: IpAddr) -> &'static [ChecksumForm] {
     match source {
         IpAddr::V4(_) if is_v2 => &[ChecksumForm::MessageOnly],
         IpAddr::V4(_) => &[ChecksumForm::PseudoHeader, ChecksumForm::MessageOnly],

@@ -3,9 +3,9 @@
 use super::*;
 use lvs_model::Access;
 
-fn seen() -> Seen {
+fn seen() -> WorkerState {
     let (stage, withdrawn) = (watch::channel(Stage::Outside).1, watch::channel(false).1);
-    Seen { guard_version: build_info::version().to_owned(), stage, withdrawn, no_fence: watch::channel(None).1 }
+    WorkerState { guard_version: build_info::version().to_owned(), stage, withdrawn, no_fence: watch::channel(None).1 }
 }
 
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn old_guard_and_withdrawal_show_in_status() {
     let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
     let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
     let no_fence = watch::channel(Some("no nftables".to_owned())).1;
-    let seen = Seen { guard_version: "0.0.9".to_owned(), withdrawn: watch::channel(true).1, no_fence, ..seen() };
+    let seen = WorkerState { guard_version: "0.0.9".to_owned(), withdrawn: watch::channel(true).1, no_fence, ..seen() };
     let status = Agent::new(config, seen, mpsc::channel(1).0).status(None).await;
     assert_eq!(status.guard_version.as_deref(), Some("0.0.9"));
     assert_eq!(status.no_fence.as_deref(), Some("no nftables"));
@@ -35,7 +35,7 @@ async fn requests_fail_outside_a_cluster() {
         agent.apply(RuleSet::default(), None).await.err(),
         agent.leave(LeaveRequest::default()).await.err(),
         agent.leave(LeaveRequest { force: true, confirmed: true }).await.err(),
-        agent.make_token(token).await.err(),
+        agent.create_token(token).await.err(),
         agent.tokens().await.err(),
         agent.revoke_token(TokenId([1; 8])).await.err(),
         agent.remove_node(r2.clone()).await.err(),
@@ -43,7 +43,7 @@ async fn requests_fail_outside_a_cluster() {
         agent.set_roles(r2, roles).await.err(),
         agent.rotate_keys().await.err(),
         agent.rotate_authority().await.err(),
-        agent.make_identity(identity).await.err(),
+        agent.create_identity(identity).await.err(),
         agent.identities().await.err(),
         agent.revoke_identity(ann).await.err(),
     ];

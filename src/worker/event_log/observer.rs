@@ -2,7 +2,7 @@
 //! its local rotation decisions, unreachable nodes, reverted drift and its election as leader.
 //! Pure.
 
-use lvs_base::{clock::BootInstant, repeats::Repeats};
+use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipName, state::{ClusterState, Target}};
 use lvs_dataplane::reconcile::{Drift, ReconcileReport};
@@ -10,12 +10,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// A director's local decision becomes an event only after this long. Directors see every server
 /// failure shortly before the cluster commits it, which would duplicate each `server-down`.
-const STANDS_FOR: Duration = Duration::from_secs(3);
+const DECISION_DELAY: Duration = Duration::from_secs(3);
 /// Maximum servers reported individually. One cable can affect thousands.
-const SERVERS_TOLD: usize = 50;
+const MAX_SERVER_EVENTS: usize = 50;
 
 /// The state that events are derived from.
-pub struct Observer {
+pub struct EventDetector {
     me: NodeName,
     /// Number of events since the worker started, for event IDs.
     count: u64,
@@ -23,10 +23,10 @@ pub struct Observer {
     /// The other director that last claimed each group.
     holders: BTreeMap<VipName, NodeName>,
     /// The nodes that have been reachable since the worker started, and whether they are now.
-    heard: BTreeMap<NodeName, bool>,
+    reachable: BTreeMap<NodeName, bool>,
     /// Time of the latest drift already handled.
     drifted: BootInstant,
-    drifts: Repeats<()>,
+    drift_repeats: LogThrottles<()>,
     /// Servers that this director has put in or out of rotation on its own.
     decided: BTreeMap<Target, OwnDecision>,
     term: u64,
@@ -37,19 +37,19 @@ pub struct Observer {
 struct OwnDecision {
     is_in: bool,
     since: BootInstant,
-    is_told: bool,
+    is_reported: bool,
 }
 
-impl Observer {
+impl EventDetector {
     pub fn new(me: NodeName) -> Self {
         Self {
             me,
             count: 0,
             holding: Ownership::new(),
             holders: BTreeMap::new(),
-            heard: BTreeMap::new(),
+            reachable: BTreeMap::new(),
             drifted: BootInstant::default(),
-            drifts: Repeats::default(),
+            drift_repeats: LogThrottles::default(),
             decided: BTreeMap::new(),
             term: 0,
         }
@@ -63,13 +63,13 @@ impl Observer {
 
     /// Reports takeovers and releases. A group held since before a worker restart gets the same
     /// event ID again.
-    pub fn holds(&mut self, now: &Ownership, view: &ClusterView, unix_ms: u64) -> Vec<Event> {
+    pub fn on_ownership(&mut self, now: &Ownership, view: &ClusterView, unix_ms: u64) -> Vec<Event> {
         let before = std::mem::replace(&mut self.holding, now.clone());
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         for (vip, holding) in now {
-            let former = before.get(vip).filter(|former| former.is_held());
+            let previous = before.get(vip).filter(|previous| previous.is_held());
             let (id, since_unix_ms, how) = match holding {
-                _ if former == Some(holding) => continue,
+                _ if previous == Some(holding) => continue,
                 Holding::Held { epoch, since_unix_ms } => {
                     (format!("vip/{vip}/{epoch}/{since_unix_ms}"), *since_unix_ms, self.taken_from(vip, view))
                 }
@@ -78,7 +78,7 @@ impl Observer {
                     (format!("vip/{vip}/fallback/{since_unix_ms}"), *since_unix_ms, how)
                 }
                 // Only its priority changed.
-                Holding::Master { since_unix_ms, .. } if matches!(former, Some(Holding::Master { since_unix_ms: before, .. }) if before == since_unix_ms) =>
+                Holding::Master { since_unix_ms, .. } if matches!(previous, Some(Holding::Master { since_unix_ms: before, .. }) if before == since_unix_ms) =>
                 {
                     continue;
                 }
@@ -86,49 +86,49 @@ impl Observer {
                     let how = format!("as VRRP MASTER with priority {priority}");
                     (format!("vip/{vip}/vrrp/{since_unix_ms}"), *since_unix_ms, how)
                 }
-                Holding::Backup { .. } | Holding::NotHeld if former.is_some() => {
+                Holding::Backup { .. } | Holding::NotHeld if previous.is_some() => {
                     let released = self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &self.released(vip, view));
-                    told.push(Event { epoch: former.and_then(Holding::epoch), ..released });
+                    events.push(Event { epoch: previous.and_then(Holding::epoch), ..released });
                     continue;
                 }
                 Holding::Backup { .. } | Holding::NotHeld => continue,
             };
             let text = format!("{} took over{}{how}", self.me, if how.is_empty() { "" } else { " " });
             let taken = Event::new(id, since_unix_ms, &self.me, EventKind::VipTaken, vip.as_str(), &text);
-            told.push(Event { epoch: holding.epoch(), ..taken });
+            events.push(Event { epoch: holding.epoch(), ..taken });
         }
         let gone = before.into_iter().filter(|(vip, holding)| holding.is_held() && !now.contains_key(vip));
-        for (vip, former) in gone {
+        for (vip, previous) in gone {
             let text = format!("{} released it (removed from the configuration)", self.me);
-            told.push(Event { epoch: former.epoch(), ..self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text) });
+            events.push(Event { epoch: previous.epoch(), ..self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text) });
         }
-        told
+        events
     }
 
     fn taken_from(&self, vip: &VipName, view: &ClusterView) -> String {
-        let Some(former) = self.holders.get(vip) else { return String::new() };
-        let why = view.nodes.get(former).and_then(|node| why_not(node, vip));
-        format!("from {former}{}", why.map_or_else(String::new, |why| format!(" ({why})")))
+        let Some(previous) = self.holders.get(vip) else { return String::new() };
+        let why = view.nodes.get(previous).and_then(|node| not_holding_reason(node, vip));
+        format!("from {previous}{}", why.map_or_else(String::new, |why| format!(" ({why})")))
     }
 
     fn released(&self, vip: &VipName, view: &ClusterView) -> String {
-        let own = view.nodes.get(&self.me).and_then(|node| why_not(node, vip));
+        let own = view.nodes.get(&self.me).and_then(|node| not_holding_reason(node, vip));
         format!("{} released it{}", self.me, own.map_or_else(String::new, |why| format!(" ({why})")))
     }
 
     /// Reports nodes that became unreachable or reachable.
-    pub fn hears(&mut self, view: &ClusterView, state: &ClusterState, unix_ms: u64) -> Vec<Event> {
-        let mut told = Vec::new();
+    pub fn on_gossip(&mut self, view: &ClusterView, state: &ClusterState, unix_ms: u64) -> Vec<Event> {
+        let mut events = Vec::new();
         let me = self.me.clone();
         for (name, node) in view.nodes.iter().filter(|(name, _)| **name != me) {
             let held = node.holding.iter().filter(|(_, holding)| node.live && holding.is_held());
             held.for_each(|(vip, _)| drop(self.holders.insert(vip.clone(), name.clone())));
-            let before = match self.heard.get(name) {
+            let before = match self.reachable.get(name) {
                 // Ignore nodes that were already unreachable when this worker started.
                 None if !node.live => continue,
                 before => before.copied(),
             };
-            self.heard.insert(name.clone(), node.live);
+            self.reachable.insert(name.clone(), node.live);
             // A node that left or was removed is unreachable too, but has its own event.
             if before.is_none_or(|before| before == node.live) || !state.nodes.contains_key(name) {
                 continue;
@@ -137,72 +137,72 @@ impl Observer {
                 true => (EventKind::NodeHeard, "is reachable again"),
                 false => (EventKind::NodeSilent, "is unreachable"),
             };
-            told.push(self.event(unix_ms, kind, name.as_str(), text));
+            events.push(self.event(unix_ms, kind, name.as_str(), text));
         }
-        self.heard.retain(|name, _| view.nodes.contains_key(name));
-        told
+        self.reachable.retain(|name, _| view.nodes.contains_key(name));
+        events
     }
 
     /// Reports servers that this director takes out of rotation or returns to it on its own.
-    pub fn decides(&mut self, report: &ReconcileReport, now: BootInstant, unix_ms: u64) -> Vec<Event> {
-        let former = std::mem::take(&mut self.decided);
+    pub fn on_report(&mut self, report: &ReconcileReport, now: BootInstant, unix_ms: u64) -> Vec<Event> {
+        let previous = std::mem::take(&mut self.decided);
         let mut changed: Vec<(&Target, bool)> = Vec::new();
         for (target, known) in
-            former.iter().filter(|(target, known)| known.is_told && !report.own_decisions.contains_key(*target))
+            previous.iter().filter(|(target, known)| known.is_reported && !report.own_decisions.contains_key(*target))
         {
             // If the cluster has reached the same decision, its verdict is the event.
             let is_in = report.decisions.find(target).map(|decision| decision.presence.weight().is_some());
             changed.extend(is_in.filter(|is_in| *is_in != known.is_in).map(|is_in| (target, is_in)));
         }
         for (target, is_in) in &report.own_decisions {
-            let same = former.get(target).copied().filter(|known| known.is_in == *is_in);
-            let known = same.unwrap_or(OwnDecision { is_in: *is_in, since: now, is_told: false });
-            let is_due = !known.is_told && now.saturating_since(known.since) >= STANDS_FOR;
+            let same = previous.get(target).copied().filter(|known| known.is_in == *is_in);
+            let known = same.unwrap_or(OwnDecision { is_in: *is_in, since: now, is_reported: false });
+            let is_due = !known.is_reported && now.saturating_since(known.since) >= DECISION_DELAY;
             changed.extend(is_due.then_some((target, *is_in)));
-            self.decided.insert(target.clone(), OwnDecision { is_told: known.is_told || is_due, ..known });
+            self.decided.insert(target.clone(), OwnDecision { is_reported: known.is_reported || is_due, ..known });
         }
         let kind = |is_in| if is_in { EventKind::ServerTakenIn } else { EventKind::ServerLeftOut };
-        let done = |is_in, whom: &str| if is_in { format!("put {whom} back in rotation locally") } else { format!("took {whom} out of rotation locally") };
-        let more = changed.split_off(changed.len().min(SERVERS_TOLD));
-        let mut told = Vec::new();
+        let done = |is_in, object: &str| if is_in { format!("put {object} back in rotation locally") } else { format!("took {object} out of rotation locally") };
+        let more = changed.split_off(changed.len().min(MAX_SERVER_EVENTS));
+        let mut events = Vec::new();
         for (target, is_in) in changed {
             let why = report.decisions.find(target).map(|decision| decision.why()).unwrap_or_default();
             let text = format!("{} {}: {why}", self.me, done(is_in, "it"));
-            told.push(self.event(unix_ms, kind(is_in), &target.to_string(), &text));
+            events.push(self.event(unix_ms, kind(is_in), &target.to_string(), &text));
         }
         for of in [false, true] {
             let count = more.iter().filter(|(_, is_in)| *is_in == of).count();
             let text = format!("{} {} at the same time", self.me, done(of, "them"));
-            told.extend((count > 0).then(|| self.event(unix_ms, kind(of), &format!("{count} more servers"), &text)));
+            events.extend((count > 0).then(|| self.event(unix_ms, kind(of), &format!("{count} more servers"), &text)));
         }
-        told
+        events
     }
 
-    /// Returns the time until [`Self::decides`] has an event, if nothing else changes.
-    pub fn decides_in(&self, now: BootInstant) -> Option<Duration> {
-        let untold = self.decided.values().filter(|known| !known.is_told);
-        untold.map(|known| STANDS_FOR.saturating_sub(now.saturating_since(known.since))).min()
+    /// Returns the time until [`Self::on_report`] has an event, if nothing else changes.
+    pub fn next_due(&self, now: BootInstant) -> Option<Duration> {
+        let pending = self.decided.values().filter(|known| !known.is_reported);
+        pending.map(|known| DECISION_DELAY.saturating_sub(now.saturating_since(known.since))).min()
     }
 
     /// Reports drift that the reconciler reverted.
-    pub fn drifts(&mut self, drifted: &[Drift], now: BootInstant, unix_ms: u64) -> Vec<Event> {
-        let news: Vec<&Drift> = drifted.iter().filter(|drift| drift.last > self.drifted).collect();
-        self.drifted = news.iter().map(|drift| drift.last).max().unwrap_or(self.drifted);
-        news.into_iter().filter_map(|drift| self.put_back(&drift.step, &drift.found, now, unix_ms)).collect()
+    pub fn drift_repeats(&mut self, drifted: &[Drift], now: BootInstant, unix_ms: u64) -> Vec<Event> {
+        let fresh: Vec<&Drift> = drifted.iter().filter(|drift| drift.last > self.drifted).collect();
+        self.drifted = fresh.iter().map(|drift| drift.last).max().unwrap_or(self.drifted);
+        fresh.into_iter().filter_map(|drift| self.on_revert(&drift.step, &drift.found, now, unix_ms)).collect()
     }
 
     /// Reports that `step` reverted an outside change, which had left `found`. Repeats are reported
     /// once a minute, with a count.
-    pub fn put_back(&mut self, step: &str, found: &str, now: BootInstant, unix_ms: u64) -> Option<Event> {
-        let times = self.drifts.due(&(), &format!("{step} {found}"), now)?;
-        let often = if times > 1 { format!(" {times} times") } else { String::new() };
-        let text = format!("reverted another program's change to the kernel{often} (found {found}): {step}");
+    pub fn on_revert(&mut self, step: &str, found: &str, now: BootInstant, unix_ms: u64) -> Option<Event> {
+        let times = self.drift_repeats.due(&(), &format!("{step} {found}"), now)?;
+        let repeats = if times > 1 { format!(" {times} times") } else { String::new() };
+        let text = format!("reverted another program's change to the kernel{repeats} (found {found}): {step}");
         let me = self.me.clone();
         Some(self.event(unix_ms, EventKind::DriftPutBack, me.as_str(), &text))
     }
 
     /// Reports this node's election. `term` is set while it is the leader and has quorum.
-    pub fn leads(&mut self, term: Option<u64>, unix_ms: u64) -> Option<Event> {
+    pub fn on_leadership(&mut self, term: Option<u64>, unix_ms: u64) -> Option<Event> {
         let term = term.filter(|term| *term > self.term)?;
         self.term = term;
         let text = format!("became Raft leader in term {term}");
@@ -212,12 +212,12 @@ impl Observer {
 }
 
 /// Returns the reason why a director does not hold a group, if known.
-fn why_not(node: &NodeView, vip: &VipName) -> Option<String> {
+fn not_holding_reason(node: &NodeView, vip: &VipName) -> Option<String> {
     if !node.live {
         return Some("unreachable".to_owned());
     }
-    let says = node.obstacles.get(vip).map(|why| why.to_string());
-    says.or_else(|| node.less_fit.get(vip).map(|less| format!("degraded: {}", less.why)))
+    let blocker = node.hold_blockers.get(vip).map(|why| why.to_string());
+    blocker.or_else(|| node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Records the events that this node observes.
 
 use lvs_events::EventLog;
-use super::observer::Observer;
+use super::observer::EventDetector;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_vip::guard::protocol::AddressDrift;
@@ -38,25 +38,25 @@ pub struct EventSources {
 /// Records events until `shutdown`.
 pub async fn run(sources: EventSources, record: EventLog, shutdown: CancellationToken) {
     let EventSources { me, id, mut log, state, mut raft, mut view, mut ownership, mut drifts, mut report } = sources;
-    let (mut observer, mut put_back) = (Observer::new(me), None::<AddressDrift>);
+    let (mut detector, mut reverted) = (EventDetector::new(me), None::<AddressDrift>);
     loop {
         let (now, unix_ms) = (BootClock.now(), unix_ms(BootClock.unix_now()));
         // Gossip first, so that a takeover can name the previous director.
-        let heard = view.borrow_and_update().clone();
-        let mut events = observer.hears(&heard, &state.borrow(), unix_ms);
-        events.extend(observer.holds(&ownership.borrow_and_update(), &heard, unix_ms));
+        let gossip = view.borrow_and_update().clone();
+        let mut events = detector.on_gossip(&gossip, &state.borrow(), unix_ms);
+        events.extend(detector.on_ownership(&ownership.borrow_and_update(), &gossip, unix_ms));
         {
             let report = report.borrow_and_update();
-            events.extend(observer.drifts(&report.drifted, now, unix_ms));
-            events.extend(observer.decides(&report, now, unix_ms));
+            events.extend(detector.drift_repeats(&report.recent_drift, now, unix_ms));
+            events.extend(detector.on_report(&report, now, unix_ms));
         }
-        events.extend(put_back.take().and_then(|drift| observer.put_back(&drift.step, &drift.found, now, unix_ms)));
-        let leads = Some(raft.borrow_and_update()).filter(|raft| raft.quorum && raft.leader == Some(id)).map(|raft| raft.term);
-        events.extend(observer.leads(leads, unix_ms));
+        events.extend(reverted.take().and_then(|drift| detector.on_revert(&drift.step, &drift.found, now, unix_ms)));
+        let leader_term = Some(raft.borrow_and_update()).filter(|raft| raft.quorum && raft.leader == Some(id)).map(|raft| raft.term);
+        events.extend(detector.on_leadership(leader_term, unix_ms));
         events.into_iter().for_each(|event| record.add(event));
-        let due = observer.decides_in(now);
+        let due = detector.next_due(now);
         // Watches and channels keep unseen values, so all arms are cancel-safe.
-        let goes_on = tokio::select! {
+        let is_open = tokio::select! {
             () = shutdown.cancelled() => return,
             events = log.recv() => match events {
                 Ok(events) => {
@@ -71,7 +71,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
             },
             drift = drifts.recv() => match drift {
                 Ok(drift) => {
-                    put_back = Some(drift);
+                    reverted = Some(drift);
                     true
                 }
                 Err(RecvError::Lagged(_)) => true,
@@ -83,7 +83,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
             changed = report.changed() => changed.is_ok(),
             () = sleep(due.unwrap_or_default()), if due.is_some() => true,
         };
-        if !goes_on {
+        if !is_open {
             // A sender is gone: either shutdown has begun, or that task reports its own failure.
             return shutdown.cancelled().await;
         }

@@ -11,12 +11,12 @@ pub(super) fn director_links(roles: &Roles, state: &ClusterState, view: &Cluster
         return BTreeMap::new();
     }
     let link = |name: &NodeName| {
-        let heard = view.nodes.get(name).filter(|heard| !heard.neighbours.lans.is_empty())?;
+        let peer = view.nodes.get(name).filter(|peer| !peer.neighbours.lans.is_empty())?;
         let link = DirectorLink {
-            lans: heard.neighbours.lans.values().cloned().collect(),
-            addresses: heard.network.as_ref()?.addresses.clone(),
-            holds: heard.holding.iter().filter(|(_, holding)| holding.is_held()).map(|(group, _)| group.clone()).collect(),
-            is_in_service: heard.live && !heard.facts.as_ref().is_some_and(|facts| facts.withdrawn),
+            lans: peer.neighbours.lans.values().cloned().collect(),
+            addresses: peer.network.as_ref()?.addresses.clone(),
+            holds: peer.holding.iter().filter(|(_, holding)| holding.is_held()).map(|(group, _)| group.clone()).collect(),
+            is_in_service: peer.live && !peer.info.as_ref().is_some_and(|facts| facts.withdrawn),
         };
         Some((name.clone(), link))
     };

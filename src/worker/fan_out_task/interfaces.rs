@@ -18,7 +18,7 @@ pub(super) fn interfaces(state: &ClusterState, config: &AgentConfig) -> (BTreeMa
 }
 
 /// The local names of the existing interfaces that carry a virtual MAC.
-pub(super) fn below_virtual_macs(state: &ClusterState, config: &AgentConfig) -> BTreeSet<String> {
+pub(super) fn virtual_mac_parents(state: &ClusterState, config: &AgentConfig) -> BTreeSet<String> {
     let mut groups = state.rules.vips.values().filter(|group| group.virtual_mac().is_some()).peekable();
     if groups.peek().is_none() {
         return BTreeSet::new();

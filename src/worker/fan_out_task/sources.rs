@@ -1,9 +1,9 @@
 //! The inputs of the fan-out, and their change detection.
 
-use crate::{hearings::Hearings, replica_task::Replica, condition_board::LocalConditions};
+use crate::{sync_restarts::SyncRestarts, replica_task::Replica, condition_board::LocalConditions};
 use lvs_cluster::{gossip::{ClusterView, KeyInventory}, raft::RaftView};
-use lvs_health::{own_services::OwnWords, track::TrackFindings};
-use lvs_model::{NeighbourReport, NodeNetwork, Obstacles, Ownership, VipName, VipProbeReport, state::{ClusterState, Target}, verdict::Observation};
+use lvs_health::{listener_watch::SelfReports, track::TrackStates};
+use lvs_model::{NeighbourReport, NodeNetwork, HoldBlockers, Ownership, VipName, VipProbeReport, state::{ClusterState, Target}, verdict::Observation};
 use lvs_dataplane::reconcile::ReconcileReport;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,27 +17,27 @@ pub struct Sources {
     pub raft: watch::Receiver<RaftView>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// This node's health check results.
-    pub own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    pub observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     /// The state of the servers on this machine.
-    pub own_services: watch::Receiver<OwnWords>,
+    pub self_reports: watch::Receiver<SelfReports>,
     /// True while this node's probes start late.
     pub runs_late: watch::Receiver<bool>,
     pub ownership: watch::Receiver<Ownership>,
     /// The groups that local problems keep this node from taking.
-    pub refused: watch::Receiver<Obstacles>,
+    pub blockers: watch::Receiver<HoldBlockers>,
     /// This node's interfaces and addresses; `None` before the first poll.
     pub network: watch::Receiver<Option<NodeNetwork>>,
     /// This node's MAC addresses, and the MACs that answer for VIPs.
     pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
     pub report: watch::Receiver<ReconcileReport>,
     /// The failing tracks.
-    pub tracks: watch::Receiver<Arc<TrackFindings>>,
+    pub tracks: watch::Receiver<Arc<TrackStates>>,
     /// The sync restarts up to which other directors' connections have been copied.
-    pub refilled: watch::Receiver<Hearings>,
+    pub resynced: watch::Receiver<SyncRestarts>,
     /// The groups that an administrator has moved away from this director.
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
     /// This node's keys and certificates.
-    pub holds: watch::Receiver<KeyInventory>,
+    pub key_inventory: watch::Receiver<KeyInventory>,
     /// Whether this node's replica of the state is current.
     pub replica: watch::Receiver<Replica>,
     /// This node's results of probing services through their VIPs.
@@ -49,15 +49,15 @@ pub struct Sources {
 }
 
 /// The inputs that have changed.
-pub(super) struct News {
+pub(super) struct Changes {
     pub(super) state: bool,
     pub(super) view: bool,
     /// Any other input of this node's gossiped state.
-    pub(super) word: bool,
+    pub(super) node_state: bool,
 }
 
 impl Sources {
-    pub(super) fn news(&self, is_first: bool) -> News {
+    pub(super) fn changes(&self, is_first: bool) -> Changes {
         fn is_new<T>(source: &watch::Receiver<T>) -> bool {
             source.has_changed().unwrap_or(true)
         }
@@ -65,18 +65,18 @@ impl Sources {
             state,
             raft: _,
             view,
-            own,
-            own_services,
+            observations: own,
+            self_reports: own_services,
             runs_late: _,
             ownership,
-            refused,
+            blockers: refused,
             network,
             neighbours,
             report,
             tracks: _,
-            refilled: _,
+            resynced: _,
             moved_off,
-            holds,
+            key_inventory: holds,
             replica,
             vip_probes,
             conditions,
@@ -85,7 +85,7 @@ impl Sources {
         let of_guard = is_new(ownership) || is_new(refused);
         let of_others =
             is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn) || is_new(conditions);
-        let word = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
-        News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word || is_new(vip_probes) }
+        let node_state = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
+        Changes { state: is_first || is_new(state), view: is_first || is_new(view), node_state: is_first || node_state || is_new(vip_probes) }
     }
 }

@@ -18,10 +18,10 @@ pub struct Forwarded {
 }
 
 impl Forwarded {
-    pub fn of(state: &ClusterState, me: &NodeName) -> Self {
+    pub fn new(state: &ClusterState, me: &NodeName) -> Self {
         let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::Director)) else { return Self::default() };
         let services = || state.rules.services.values();
-        let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_at(server, node.addr.ip());
+        let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_server_at(server, node.addr.ip());
         let served = services().filter(|service| node.roles.has(Role::RealServer) && servers(service).any(is_here));
         Self {
             all: services().map(|service| service.vip.clone()).collect(),
@@ -33,7 +33,7 @@ impl Forwarded {
     /// only while a group arrives.
     pub fn rules(&self, state: &ClusterState, standby: &Groups, arriving: &Groups) -> HandoverRules {
         let quiet = standby.difference(&self.served).chain(arriving).filter(|group| self.all.contains(*group));
-        let nat_servers = of_groups(state, arriving).flat_map(|service| reached_by(service, ForwardMethod::Nat));
+        let nat_servers = services_of(state, arriving).flat_map(|service| reached_by(service, ForwardMethod::Nat));
         HandoverRules {
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
@@ -44,7 +44,7 @@ impl Forwarded {
 
 /// The virtual addresses under which IPVS lists the entries of these groups.
 pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr> {
-    let marks = of_groups(state, groups).filter_map(|service| match service.listener {
+    let marks = services_of(state, groups).filter_map(|service| match service.listener {
         Listener::Mark(mark) => Some([Family::V4, Family::V6].map(|family| mark_address(mark, family))),
         Listener::Ports(..) => None,
     });
@@ -55,7 +55,7 @@ pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr
 /// so they cannot survive, and a prompt reset serves the client best. Templates stay.
 pub fn retain_movable(state: &ClusterState, groups: &Groups, connections: &mut Vec<SyncedConnection>) {
     let mut bound = BTreeSet::new();
-    for service in of_groups(state, groups) {
+    for service in services_of(state, groups) {
         let Listener::Ports(protocol, ports) = &service.listener else { continue };
         for server in servers(service).filter(|server| server.forward == ForwardMethod::SourceNat) {
             for vip in state.rules.addresses_of(service) {
@@ -72,7 +72,7 @@ fn vips<'a>(state: &ClusterState, groups: impl Iterator<Item = &'a VipName>) -> 
     groups.filter_map(|group| state.rules.vips.get(group)).flat_map(|group| &group.addresses).copied().collect()
 }
 
-pub fn of_groups<'a>(state: &'a ClusterState, groups: &'a Groups) -> impl Iterator<Item = &'a Service> {
+pub fn services_of<'a>(state: &'a ClusterState, groups: &'a Groups) -> impl Iterator<Item = &'a Service> {
     state.rules.services.values().map(|service| -> &Service { service }).filter(|service| groups.contains(&service.vip))
 }
 
@@ -102,7 +102,7 @@ mod tests {
 
     /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
-        let rules = Forwarded::of(state, &name("d1")).rules(state, standby, arriving);
+        let rules = Forwarded::new(state, &name("d1")).rules(state, standby, arriving);
         [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
     }
 
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(sizes(&state, &web(), &none), [1, 0, 0]);
         assert_eq!(sizes(&state, &none, &web()), [1, 1, 0]);
         assert_eq!(sizes(&state, &none, &none), [0, 0, 0]);
-        assert_eq!(Forwarded::of(&state, &name("r1")), Forwarded::default());
+        assert_eq!(Forwarded::new(&state, &name("r1")), Forwarded::default());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The RPCs that directors exchange about connections.
 
 use lvs_model::{NodeName, VipName};
-use lvs_cluster::rpc::{Ask, Topic};
+use lvs_cluster::rpc::{Rpc, Method};
 use crate::verify::PackedConnections;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ pub enum HandoverAnswer {
     Table(PackedConnections),
 }
 
-impl Ask for Handover {
-    const TOPIC: Topic = Topic::Handover;
-    type Answer = Result<HandoverAnswer, String>;
+impl Rpc for Handover {
+    const TOPIC: Method = Method::Handover;
+    type Response = Result<HandoverAnswer, String>;
 }

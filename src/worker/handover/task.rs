@@ -7,10 +7,10 @@ use super::{
     groups::Forwarded,
     transits::{Groups, Transits},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, tasks::send_news};
+use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, tasks::send_if_changed};
 use lvs_cluster::gossip::ClusterView;
 use lvs_vip::guard::GuardHandle;
-use lvs_dataplane::kernel::{DataPlane, SettingStep, Step, io::{Filled, Ipvs, Linux}, settings::IPVS_SYSCTLS};
+use lvs_dataplane::kernel::{DataPlane, SettingStep, Step, io::{ImportResult, Ipvs, Linux}, settings::IPVS_SYSCTLS};
 use lvs_model::{NodeName, Ownership, state::ClusterState};
 use crate::condition_board::ConditionBoard;
 use std::{mem::take, path::Path, sync::Arc};
@@ -31,7 +31,7 @@ pub async fn run(
     let mut may_have_daemon = true;
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
-        let forwarded = groups.of(&state, &handovers.me);
+        let forwarded = groups.get(&state, &handovers.me);
         let (held, mut standby) = split(&ownership.borrow_and_update(), forwarded);
         for (from, taken) in step(&handovers, held, (&state, &seen)) {
             copies.spawn(copy(handovers.clone(), from, taken));
@@ -44,7 +44,7 @@ pub async fn run(
         if !filter.set(forwarded.rules(&state, &standby, &arriving)).await {
             in_transit.clear();
         }
-        send_news(&handovers.in_transit, in_transit);
+        send_if_changed(&handovers.in_transit, in_transit);
         if !arriving.is_empty() || !copies.is_empty() {
             may_have_daemon = true;
         } else if take(&mut may_have_daemon) {
@@ -96,7 +96,7 @@ pub async fn before_stop(
 /// server too, `backup_only` takes their place until the next agent resets it.
 pub async fn after_stop(handovers: &Handovers, data_dir: &Path) {
     let state = handovers.raft.state().borrow().clone();
-    if state.rules.ipvs.sync.is_none() || Forwarded::of(&state, &handovers.me).served.is_empty() {
+    if state.rules.ipvs.sync.is_none() || Forwarded::new(&state, &handovers.me).served.is_empty() {
         return;
     }
     let step = Step::Setting(SettingStep::Set(format!("{IPVS_SYSCTLS}/backup_only"), "1".to_owned()));
@@ -117,8 +117,8 @@ fn split(ownership: &Ownership, forwarded: &Forwarded) -> (Groups, Groups) {
 
 fn step(handovers: &Handovers, held: Groups, (state, view): (&ClusterState, &ClusterView)) -> Vec<(NodeName, Groups)> {
     let directors = state.directors().filter(|record| record.name != handovers.me);
-    let heard = directors.filter_map(|record| view.nodes.get_key_value(&record.name)).filter(|(_, node)| node.live);
-    let elsewhere = heard.flat_map(|(name, node)| {
+    let reachable = directors.filter_map(|record| view.nodes.get_key_value(&record.name)).filter(|(_, node)| node.live);
+    let elsewhere = reachable.flat_map(|(name, node)| {
         node.holding.iter().filter(|(_, holding)| holding.is_held()).map(move |(group, _)| (group, name))
     });
     let mut taken = Vec::new();
@@ -128,7 +128,7 @@ fn step(handovers: &Handovers, held: Groups, (state, view): (&ClusterState, &Clu
 
 async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
     match handovers.copy_after(&from, &groups).await {
-        Ok(Filled { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a move"),
+        Ok(ImportResult { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a move"),
         Err(why) => tracing::info!(%from, why, "could not copy connections from the previous active director"),
     }
     handovers.transits.send_modify(|transits| transits.arrived(&groups));
@@ -145,12 +145,12 @@ async fn stop_private_daemon() {
 struct CachedGroups(Option<Arc<ClusterState>>, Forwarded);
 
 impl CachedGroups {
-    fn of(&mut self, state: &Arc<ClusterState>, me: &NodeName) -> &Forwarded {
-        let stands = |former: &Arc<ClusterState>| {
+    fn get(&mut self, state: &Arc<ClusterState>, me: &NodeName) -> &Forwarded {
+        let is_current = |former: &Arc<ClusterState>| {
             Arc::ptr_eq(former, state) || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
         };
-        if !self.0.as_ref().is_some_and(stands) {
-            self.1 = Forwarded::of(state, me);
+        if !self.0.as_ref().is_some_and(is_current) {
+            self.1 = Forwarded::new(state, me);
         }
         self.0 = Some(state.clone());
         &self.1

@@ -1,7 +1,7 @@
 //! Keeps this node's conditions current, and logs and records the critical ones.
 
 use super::Member;
-use lvs_base::{clock::{BootClock, Clock, unix_ms}, tasks::{blocking, cost_of, send_news}};
+use lvs_base::{clock::{BootClock, Clock, unix_ms}, tasks::{blocking, cpu_time_of, send_if_changed}};
 use lvs_events::Alarms;
 use lvs_model::{Condition, EventKind, Severity};
 use crate::status::conditions::LONGEST_GRACE;
@@ -24,13 +24,13 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// Runs until `shutdown`, and publishes the conditions on `out` once the rules are loaded.
 pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>, shutdown: CancellationToken) {
-    let (mut alarms, mut changes) = (Alarms::default(), Changes::of(&member));
+    let (mut alarms, mut changes) = (Alarms::default(), Changes::new(&member));
     let watch = async {
         loop {
             // The rules are incomplete while the log is being replayed.
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
-            let (conditions, cost) = blocking(|| cost_of(|| loaded.map(|member| member.conditions()))).await;
-            send_news(&out, conditions.clone());
+            let (conditions, cost) = blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
+            send_if_changed(&out, conditions.clone());
             let conditions = conditions.unwrap_or_default();
             let now = unix_ms(BootClock.unix_now());
             let may_escalate = conditions.iter().any(|condition| is_in_grace(condition, now));
@@ -57,13 +57,13 @@ pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>
 struct Changes(Vec<BoxStream<'static, ()>>);
 
 impl Changes {
-    fn of(member: &Member) -> Self {
+    fn new(member: &Member) -> Self {
         fn each<T: Send + Sync + 'static>(source: &watch::Receiver<T>) -> BoxStream<'static, ()> {
             stream::unfold(source.clone(), |mut source| async { source.changed().await.ok().map(|()| ((), source)) })
                 .fuse()
                 .boxed()
         }
-        let Member { state, raft_view, view, report, troubles, seen_by_guard, unmoved, machine, .. } = member;
+        let Member { state, raft_view, view, report, renewal_errors: troubles, guard_problems: seen_by_guard, hook_errors: unmoved, machine, .. } = member;
         let posted = &machine.conditions.subscribe();
         let cluster = [each(state), each(raft_view), each(view)];
         let local = [each(report), each(troubles), each(seen_by_guard), each(unmoved), each(posted)];

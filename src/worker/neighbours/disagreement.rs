@@ -1,7 +1,7 @@
 //! Derives conditions from neighbours' reports: address conflicts, unanswered VIPs and stale
 //! gateway entries.
 
-use super::seen::{holders, owner};
+use super::lookup::{holders, owner};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState};
 use std::{
@@ -13,23 +13,23 @@ use std::{
 /// Maximum names or addresses in one line.
 const NAMED: usize = 4;
 /// The thing to check when a machine answers ARP for an address on another of its interfaces.
-const ARP_SILENCE: &str = "whether `net.ipv4.conf.*.arp_ignore` was changed";
+const ARP_HINT: &str = "whether `net.ipv4.conf.*.arp_ignore` was changed";
 
 /// The way in which neighbours disagree with the holder.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Mistaken {
+pub enum DisagreementKind {
     /// Another machine replies for the VIP.
-    Answers {
+    OtherHost {
         mac: Mac,
         /// The member and interface with this MAC, if any.
         owner: Option<(NodeName, String)>,
         /// True if the holder replies too.
-        besides: bool,
+        holder_too: bool,
     },
     /// No machine replies.
-    Nobody,
+    Unanswered,
     /// This gateway replies to the holder's own address but not to the VIP.
-    Gateway(IpAddr),
+    StaleGateway(IpAddr),
 }
 
 /// The addresses of a group that share one kind of disagreement.
@@ -37,7 +37,7 @@ pub enum Mistaken {
 pub struct Disagreement {
     pub group: VipName,
     pub holder: NodeName,
-    pub mistaken: Mistaken,
+    pub kind: DisagreementKind,
     pub addresses: BTreeSet<IpAddr>,
     /// The members that reported it.
     pub seen_by: BTreeSet<NodeName>,
@@ -45,39 +45,39 @@ pub struct Disagreement {
 
 /// The disagreements that reachable members currently report.
 pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreement> {
-    let is_amiss = |heard: &NodeView| heard.live && !(heard.neighbours.answers.is_empty() && heard.neighbours.stale.is_empty());
-    let saying: Vec<(&NodeName, &NodeView)> =
-        view.nodes.iter().filter(|(node, heard)| is_amiss(heard) && state.nodes.contains_key(*node)).collect();
-    if saying.is_empty() {
+    let has_reports = |peer: &NodeView| peer.live && !(peer.neighbours.answers.is_empty() && peer.neighbours.stale.is_empty());
+    let reporters: Vec<(&NodeName, &NodeView)> =
+        view.nodes.iter().filter(|(node, peer)| has_reports(peer) && state.nodes.contains_key(*node)).collect();
+    if reporters.is_empty() {
         return Vec::new();
     }
     let holders = holders(state, view);
     let held = state.rules.vips.values().filter_map(|group| Some((group, holders.get(&group.name)?.node)));
     let held: BTreeMap<IpAddr, (&VipName, &NodeName)> =
         held.flat_map(|(group, holder)| group.addresses.iter().map(move |vip| (*vip, (&group.name, holder)))).collect();
-    let mut found = BTreeMap::<(&VipName, &NodeName, Mistaken), (BTreeSet<IpAddr>, BTreeSet<NodeName>)>::new();
-    for (node, heard) in saying {
+    let mut found = BTreeMap::<(&VipName, &NodeName, DisagreementKind), (BTreeSet<IpAddr>, BTreeSet<NodeName>)>::new();
+    for (node, peer) in reporters {
         let mut note = |vip: &IpAddr, group, holder, mistaken| {
             let (addresses, seen_by) = found.entry((group, holder, mistaken)).or_default();
             addresses.insert(*vip);
             seen_by.insert(node.clone());
         };
-        for (vip, macs) in &heard.neighbours.answers {
+        for (vip, macs) in &peer.neighbours.answers {
             if let Some((group, holder)) = held.get(vip).filter(|(_, holder)| *holder != node) {
                 let virtual_mac = state.rules.vips.get(*group).and_then(VipGroup::virtual_mac);
                 mistaken(view, (*holder, virtual_mac), macs).into_iter().for_each(|who| note(vip, *group, *holder, who));
             }
         }
-        for (vip, gateway) in &heard.neighbours.stale {
+        for (vip, gateway) in &peer.neighbours.stale {
             if let Some((group, holder)) = held.get(vip).filter(|(_, holder)| *holder == node) {
-                note(vip, *group, *holder, Mistaken::Gateway(*gateway));
+                note(vip, *group, *holder, DisagreementKind::StaleGateway(*gateway));
             }
         }
     }
     let named = found.into_iter().map(|((group, holder, mistaken), (addresses, seen_by))| Disagreement {
         group: group.clone(),
         holder: holder.clone(),
-        mistaken,
+        kind: mistaken,
         addresses,
         seen_by,
     });
@@ -85,35 +85,35 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
 }
 
 /// Classifies the replying MACs other than the holder's own and the group's virtual MAC.
-fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>), macs: &BTreeSet<Mac>) -> Vec<Mistaken> {
+fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>), macs: &BTreeSet<Mac>) -> Vec<DisagreementKind> {
     if macs.is_empty() {
-        return vec![Mistaken::Nobody];
+        return vec![DisagreementKind::Unanswered];
     }
-    let lans = view.nodes.get(holder).map(|heard| &heard.neighbours.lans);
+    let lans = view.nodes.get(holder).map(|peer| &peer.neighbours.lans);
     let is_holders = |mac: &Mac| virtual_mac == Some(*mac) || lans.is_some_and(|lans| lans.values().any(|lan| lan.mac == *mac));
-    let besides = macs.iter().any(is_holders);
+    let holder_too = macs.iter().any(is_holders);
     let others = macs.iter().filter(|mac| !is_holders(mac));
     let named = others.map(|mac| {
         let owner = owner(view, *mac).map(|(node, interface)| (node.clone(), interface.to_owned()));
-        Mistaken::Answers { mac: *mac, owner, besides }
+        DisagreementKind::OtherHost { mac: *mac, owner, holder_too }
     });
     named.collect()
 }
 
 impl Problem for Disagreement {
     fn code(&self) -> &'static str {
-        match self.mistaken {
-            Mistaken::Answers { .. } => "vip_address_conflict",
-            Mistaken::Nobody => "vip_unanswered",
-            Mistaken::Gateway(_) => "gateway_entry_stale",
+        match self.kind {
+            DisagreementKind::OtherHost { .. } => "vip_address_conflict",
+            DisagreementKind::Unanswered => "vip_unanswered",
+            DisagreementKind::StaleGateway(_) => "gateway_entry_stale",
         }
     }
 
     fn severity(&self) -> Severity {
-        match self.mistaken {
-            Mistaken::Answers { .. } | Mistaken::Gateway(_) => Severity::Critical,
+        match self.kind {
+            DisagreementKind::OtherHost { .. } | DisagreementKind::StaleGateway(_) => Severity::Critical,
             // The fault may be on the prober's side.
-            Mistaken::Nobody => Severity::Warning,
+            DisagreementKind::Unanswered => Severity::Warning,
         }
     }
 
@@ -123,19 +123,19 @@ impl Problem for Disagreement {
 
     fn fix(&self) -> String {
         let (by, silence) = match (self.addresses.iter().any(IpAddr::is_ipv4), self.addresses.iter().any(IpAddr::is_ipv6)) {
-            (true, true) => ("ARP or neighbour discovery", ARP_SILENCE),
-            (_, false) => ("ARP", ARP_SILENCE),
+            (true, true) => ("ARP or neighbour discovery", ARP_HINT),
+            (_, false) => ("ARP", ARP_HINT),
             (false, true) => ("neighbour discovery", "`ip -6 neighbour show proxy`"),
         };
-        match self.mistaken {
-            Mistaken::Answers { owner: Some(_), .. } => format!("on that node, check that the agent runs, `ip address`, and {silence}"),
-            Mistaken::Answers { owner: None, .. } => {
+        match self.kind {
+            DisagreementKind::OtherHost { owner: Some(_), .. } => format!("on that node, check that the agent runs, `ip address`, and {silence}"),
+            DisagreementKind::OtherHost { owner: None, .. } => {
                 "find that machine in the switch's MAC table, and remove the address from it".to_owned()
             }
-            Mistaken::Nobody => {
+            DisagreementKind::Unanswered => {
                 format!("check that frames pass between them, and that nothing on {} filters {by}", self.holder)
             }
-            Mistaken::Gateway(_) => {
+            DisagreementKind::StaleGateway(_) => {
                 "clear the gateway's neighbour entry for the VIP (`ip neighbour`), and check whether it filters packets from the VIP"
                     .to_owned()
             }
@@ -143,9 +143,9 @@ impl Problem for Disagreement {
     }
 
     fn node(&self) -> Option<NodeName> {
-        match &self.mistaken {
-            Mistaken::Answers { owner, .. } => owner.as_ref().map(|(node, _)| node.clone()),
-            Mistaken::Nobody | Mistaken::Gateway(_) => Some(self.holder.clone()),
+        match &self.kind {
+            DisagreementKind::OtherHost { owner, .. } => owner.as_ref().map(|(node, _)| node.clone()),
+            DisagreementKind::Unanswered | DisagreementKind::StaleGateway(_) => Some(self.holder.clone()),
         }
     }
 
@@ -157,22 +157,22 @@ impl Problem for Disagreement {
 
 impl Display for Disagreement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, holder, mistaken, addresses, seen_by } = self;
+        let Self { group, holder, kind: mistaken, addresses, seen_by } = self;
         let (vips, seen_by) = (listed(addresses), listed(seen_by));
         match mistaken {
-            Mistaken::Answers { mac, owner, besides } => {
-                let answered = if *besides { "also answered" } else { "answered" };
-                let instead = if *besides { "" } else { " instead" };
+            DisagreementKind::OtherHost { mac, owner, holder_too } => {
+                let answered = if *holder_too { "also answered" } else { "answered" };
+                let instead = if *holder_too { "" } else { " instead" };
                 write!(f, "{vips} of VIP group {group}, active on {holder}, is {answered} by ")?;
                 match owner {
                     Some((node, interface)) => write!(f, "{node}{instead} ({mac} on {interface}; seen by {seen_by})"),
                     None => write!(f, "{mac}{instead}, which is not a cluster member (seen by {seen_by})"),
                 }
             }
-            Mistaken::Nobody => {
+            DisagreementKind::Unanswered => {
                 write!(f, "no host answers for {vips} of VIP group {group}, active on {holder} (seen by {seen_by})")
             }
-            Mistaken::Gateway(gateway) => {
+            DisagreementKind::StaleGateway(gateway) => {
                 write!(f, "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group {group})")
             }
         }
@@ -190,14 +190,14 @@ fn listed<T: Display>(all: &BTreeSet<T>) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::askers::tests::{holds, mac, world},
+        super::probers::tests::{holds, mac, world},
         *,
     };
     use lvs_model::{Holding, VrrpInstance, state::fixture::{host, name}};
 
-    fn says(view: &mut ClusterView, node: &str, macs: &[u8]) {
-        let heard = view.nodes.get_mut(&name::<NodeName>(node)).unwrap();
-        heard.neighbours.answers.insert(host(100), macs.iter().map(|n| mac(*n)).collect());
+    fn reports(view: &mut ClusterView, node: &str, macs: &[u8]) {
+        let peer = view.nodes.get_mut(&name::<NodeName>(node)).unwrap();
+        peer.neighbours.answers.insert(host(100), macs.iter().map(|n| mac(*n)).collect());
     }
 
     fn lines(state: &ClusterState, view: &ClusterView) -> Vec<String> {
@@ -208,16 +208,16 @@ mod tests {
     fn conflict_names_the_mac_or_the_member() {
         let (state, mut view) = world();
         assert_eq!(lines(&state, &view), [""; 0]);
-        says(&mut view, "r1", &[11, 66]);
-        says(&mut view, "r2", &[11, 66]);
+        reports(&mut view, "r1", &[11, 66]);
+        reports(&mut view, "r2", &[11, 66]);
         assert_eq!(
             lines(&state, &view),
             [
                 "192.0.2.100 of VIP group front, active on d1, is also answered by 02:00:c0:00:02:42, which is not a cluster member (seen by r1, r2): find that machine in the switch's MAC table, and remove the address from it"
             ]
         );
-        says(&mut view, "r1", &[12]);
-        says(&mut view, "r2", &[11]);
+        reports(&mut view, "r1", &[12]);
+        reports(&mut view, "r2", &[11]);
         let [line] = <[String; 1]>::try_from(lines(&state, &view)).unwrap();
         assert!(line.contains("is answered by d2 instead (02:00:c0:00:02:0c on eth0; seen by r1)"), "{line}");
     }
@@ -240,12 +240,12 @@ mod tests {
     #[test]
     fn unanswered_vip_and_stale_gateway_are_reported() {
         let (state, mut view) = world();
-        says(&mut view, "r1", &[]);
+        reports(&mut view, "r1", &[]);
         view.nodes.get_mut(&name::<NodeName>("d1")).unwrap().neighbours.stale.insert(host(100), host(1));
         let found = disagreements(&state, &view);
         assert_eq!(
-            found.iter().map(|found| &found.mistaken).collect::<Vec<_>>(),
-            [&Mistaken::Nobody, &Mistaken::Gateway(host(1))]
+            found.iter().map(|found| &found.kind).collect::<Vec<_>>(),
+            [&DisagreementKind::Unanswered, &DisagreementKind::StaleGateway(host(1))]
         );
         assert_eq!(
             found[0].to_string().split(" (").next(),
@@ -257,13 +257,13 @@ mod tests {
     #[test]
     fn reports_are_judged_against_the_new_holder() {
         let (state, mut view) = world();
-        says(&mut view, "r1", &[12]);
+        reports(&mut view, "r1", &[12]);
         holds(&mut view, "d2", Holding::Held { epoch: 2, since_unix_ms: 0 });
         assert_eq!(lines(&state, &view), [""; 0], "two nodes claim it");
         holds(&mut view, "d1", Holding::NotHeld);
         assert_eq!(lines(&state, &view), [""; 0]);
         view.nodes.get_mut(&name::<NodeName>("r1")).unwrap().live = false;
-        says(&mut view, "r1", &[11]);
+        reports(&mut view, "r1", &[11]);
         assert_eq!(lines(&state, &view), [""; 0], "the reporter is unreachable");
     }
 }

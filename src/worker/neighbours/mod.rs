@@ -4,15 +4,15 @@
 //! caches. While they disagree, the holder re-announces the VIP. Only disagreements are gossiped.
 //! The guard holds and announces VIPs independently of all this.
 
-mod again;
-mod askers;
-mod asking;
-mod caches;
+mod reannounce;
+mod probers;
+mod arp_probes;
+mod gateway_caches;
 pub mod disagreement;
 mod io;
-mod seen;
+mod lookup;
 mod task;
-mod turn;
+mod schedule;
 
-pub use seen::{Holder, holders, owner};
+pub use lookup::{Holder, holders, owner};
 pub use task::{NeighbourInputs, start};

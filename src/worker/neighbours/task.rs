@@ -1,12 +1,12 @@
 //! Starts two tasks: one probes other nodes' VIPs, the other checks the VIPs that this node holds.
 
-mod ask;
-mod hold;
-mod known;
+mod probe;
+mod holder;
+mod inputs;
 
 use lvs_model::NeighbourReport;
 use lvs_base::tasks::Tasks;
-pub use known::NeighbourInputs;
+pub use inputs::NeighbourInputs;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 /// Starts both tasks, and returns the report that this node gossips.
 pub fn start(tasks: &Tasks, inputs: NeighbourInputs, shutdown: &CancellationToken) -> watch::Receiver<Arc<NeighbourReport>> {
     let (out, report) = watch::channel(Arc::default());
-    tasks.spawn("neighbours", shutdown, ask::run(inputs.clone(), out.clone(), shutdown.child_token()));
-    tasks.spawn("re-announce", shutdown, hold::run(inputs, out, shutdown.child_token()));
+    tasks.spawn("neighbours", shutdown, probe::run(inputs.clone(), out.clone(), shutdown.child_token()));
+    tasks.spawn("re-announce", shutdown, holder::run(inputs, out, shutdown.child_token()));
     report
 }

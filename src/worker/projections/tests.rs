@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_cluster::gossip::NodeView;
-use lvs_health::track::TrackFinding;
+use lvs_health::track::TrackState;
 use lvs_model::{ForwardMethod, Role, Roles, VrrpInstance, state::{Command, fixture::{cluster, joined, name, server_of, vip}}};
 
 /// A cluster with these directors, in join order, and these VIP groups.
@@ -19,8 +19,8 @@ fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
 
 /// One `group: candidates` line per group.
 fn orders(state: &ClusterState) -> Vec<String> {
-    let line = |order: GroupOrder| format!("{}: {:?}", order.group.name, order.candidates);
-    guard_orders(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(line).collect()
+    let line = |order: GroupSpec| format!("{}: {:?}", order.group.name, order.candidates);
+    group_specs(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(line).collect()
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn sync_group_starts_at_one_director() {
     }
     assert_eq!(orders(&state), ["a: [n1, n2]", "b: [n2, n1]", "c: [n2, n1]"]);
     let priorities =
-        |me| guard_orders(&state, &name(me), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(|order| order.priority.well);
+        |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(|order| order.priority.well);
     assert_eq!(
         (priorities("d1").collect::<Vec<_>>(), priorities("d2").collect::<Vec<_>>()),
         (vec![0, 140, 140], vec![0, 150, 150])
@@ -53,21 +53,21 @@ fn track_affects_whole_vrrp_sync_group() {
         state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
     }
     let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = -30\nvips = [\"a\", \"d\"]\n";
-    let mut orders = guard_orders(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
-    let priorities = |orders: &[GroupOrder]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
+    let mut orders = group_specs(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
+    let priorities = |orders: &[GroupSpec]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
     assert_eq!(priorities(&orders), [150, 150, 150, 0]);
     let (tracks, rules) = (config(lines).tracks, orders.clone());
-    weigh(&mut orders, &tracks, &TrackFindings::new(), &Ownership::new());
+    apply_tracks(&mut orders, &tracks, &TrackStates::new(), &Ownership::new());
     assert_eq!(priorities(&orders), [120, 120, 150, 0]);
     // The previous worker knew that the track passes.
     let master = |group: &str| (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 });
     let ownership: Ownership = ["a", "b"].map(master).into();
     orders = rules.clone();
-    weigh(&mut orders, &tracks, &TrackFindings::new(), &ownership);
+    apply_tracks(&mut orders, &tracks, &TrackStates::new(), &ownership);
     assert_eq!(priorities(&orders), [150, 150, 150, 0]);
-    let fails = TrackFinding::Fails { cost: Some(30), adds: -30, why: String::new() };
+    let fails = TrackState::Fails { cost: Some(30), priority_delta: -30, why: String::new() };
     orders = rules;
-    weigh(&mut orders, &tracks, &[(name("uplink"), fails)].into(), &ownership);
+    apply_tracks(&mut orders, &tracks, &[(name("uplink"), fails)].into(), &ownership);
     assert_eq!(priorities(&orders), [120, 120, 150, 0]);
 }
 
@@ -89,9 +89,9 @@ fn prefer_orders_and_only_restricts_candidates() {
     assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n2, n1]"]);
     state.rules.vips.get_mut(&name("b")).unwrap().preference.only = [name("d1"), name("d3")].into();
     assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n1]"]);
-    let orders = guard_orders(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
-    let said = obstacles(&orders, &name("d2"), &BTreeSet::new(), Obstacles::new(), None);
-    assert_eq!(said, [(name("b"), NOT_NAMED.to_owned())].into());
+    let orders = group_specs(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
+    let reported = hold_blockers(&orders, &name("d2"), &BTreeSet::new(), HoldBlockers::new(), None);
+    assert_eq!(reported, [(name("b"), NOT_ALLOWED.to_owned())].into());
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn only_restricts_vrrp_priorities() {
     group.vrrp = Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
     group.preference.only = [name("d2"), name("d3")].into();
     assert_eq!(orders(&state), ["a: [n2, n3]"]);
-    let well = |me| guard_orders(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
+    let well = |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
     assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 does not count in the ranking");
 }
 
@@ -118,7 +118,7 @@ fn rejoin_with_new_id_keeps_candidate_order() {
 fn packet_policy_follows_node_roles() {
     let mut state = cluster();
     let packets = |state: &ClusterState| {
-        ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets)
+        ["d1", "r1"].map(|node| group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets)
     };
     assert_eq!(packets(&state), [Packets::Forward, Packets::Take]);
     server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
@@ -136,7 +136,7 @@ fn packet_policy_follows_node_roles() {
 fn arp_is_suppressed_except_under_nat() {
     let mut state = cluster();
     let silent = |state: &ClusterState| {
-        ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent)
+        ["d1", "r1"].map(|node| group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent)
     };
     assert_eq!(silent(&state), [false, true]);
     server_of(&mut state.rules, "r1").forward = ForwardMethod::Nat;
@@ -180,14 +180,14 @@ fn interface_and_interfaces_map_to_local_names() {
 
 #[test]
 fn ambiguous_interface_is_reported() {
-    let said = |named: &[&str], lines: &str| {
+    let reported = |named: &[&str], lines: &str| {
         unused_interface(&groups_on(named), &config(lines)).map(|problem| lvs_model::Problem::line(&problem))
     };
-    let ambiguous = said(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
+    let ambiguous = reported(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
     assert!(ambiguous.contains("[interfaces] what eth0 and what eth1 is called"), "{ambiguous}");
-    assert_eq!(said(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);
-    assert_eq!(said(&["eth0", "eth1"], ""), None);
-    assert_eq!(said(&["eth0", "eth1"], "interface = \"bond0\"\n[interfaces]\neth0 = \"ens3\"\neth1 = \"ens4\"\n"), None);
+    assert_eq!(reported(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);
+    assert_eq!(reported(&["eth0", "eth1"], ""), None);
+    assert_eq!(reported(&["eth0", "eth1"], "interface = \"bond0\"\n[interfaces]\neth0 = \"ens3\"\neth1 = \"ens4\"\n"), None);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn missing_interface_removes_own_candidacy() {
     let (state, here) = (groups_on(&["eth0", "eth1"]), config("[interfaces]\neth1 = \"ens4\"\n"));
     let orders = |absent: &[&str]| {
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
-        let orders = guard_orders(&state, &here.node, &interfaces(&state, &here), &absent);
+        let orders = group_specs(&state, &here.node, &interfaces(&state, &here), &absent);
         orders.iter().map(|order| format!("{}: {:?}", order.group.interface, order.candidates)).collect::<Vec<_>>()
     };
     assert_eq!(orders(&[]), ["eth0: [n1, n2]", "ens4: [n2, n1]"]);
@@ -212,33 +212,33 @@ fn group_needs_the_interfaces_of_all_addresses() {
     group.elsewhere.insert(inner, "eth1".to_owned());
     let interfaces = interfaces(&state, &here);
     let order = |absent: &[&str]| {
-        guard_orders(&state, &here.node, &interfaces, &absent.iter().map(|name| (*name).to_owned()).collect()).remove(0)
+        group_specs(&state, &here.node, &interfaces, &absent.iter().map(|name| (*name).to_owned()).collect()).remove(0)
     };
     assert_eq!(order(&[]).group.interface_of(inner), "ens4");
     assert_eq!((order(&[]).candidates.len(), order(&["ens4"]).candidates.len()), (2, 1));
-    let said = obstacles(&[order(&[])], &name("d1"), &["ens4".to_owned()].into(), Obstacles::new(), None);
-    assert_eq!(said.into_values().collect::<Vec<_>>(), ["interface ens4 is missing"]);
+    let reported = hold_blockers(&[order(&[])], &name("d1"), &["ens4".to_owned()].into(), HoldBlockers::new(), None);
+    assert_eq!(reported.into_values().collect::<Vec<_>>(), ["interface ens4 is missing"]);
 }
 
 #[test]
 fn most_specific_blocker_wins() {
     let state = directors_and_groups(&["d1"], &["a"]);
-    let refused = || Obstacles::from([(name("a"), "no permission".to_owned())]);
-    let said = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
+    let refused = || HoldBlockers::from([(name("a"), "no permission".to_owned())]);
+    let reported = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
         let report = ReconcileReport { ready: false, error: trouble.map(str::to_owned), ..ReconcileReport::default() };
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
-        let groups = guard_orders(&state, &name("d1"), &BTreeMap::new(), &absent);
-        obstacles(&groups, &name("d1"), &absent, refused, unready(ready, &report)).remove(&name("a"))
+        let groups = group_specs(&state, &name("d1"), &BTreeMap::new(), &absent);
+        hold_blockers(&groups, &name("d1"), &absent, refused, not_ready_reason(ready, &report)).remove(&name("a"))
     };
-    assert_eq!(said(&[], Obstacles::new(), Some(true), None), None);
-    assert_eq!(said(&[], Obstacles::new(), None, None).as_deref(), Some("the kernel is not programmed yet"));
-    let trouble = said(&[], Obstacles::new(), Some(false), Some("no ip_vs"));
+    assert_eq!(reported(&[], HoldBlockers::new(), Some(true), None), None);
+    assert_eq!(reported(&[], HoldBlockers::new(), None, None).as_deref(), Some("the kernel is not programmed yet"));
+    let trouble = reported(&[], HoldBlockers::new(), Some(false), Some("no ip_vs"));
     assert_eq!(trouble.as_deref(), Some("cannot program the kernel: no ip_vs"));
-    assert_eq!(said(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
-    assert_eq!(said(&["eth0"], refused(), Some(false), None).as_deref(), Some("interface eth0 is missing"));
-    assert_eq!(said(&["eth9"], Obstacles::new(), Some(true), None), None, "another group uses that interface");
+    assert_eq!(reported(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
+    assert_eq!(reported(&["eth0"], refused(), Some(false), None).as_deref(), Some("interface eth0 is missing"));
+    assert_eq!(reported(&["eth9"], HoldBlockers::new(), Some(true), None), None, "another group uses that interface");
     let uninformed = ReconcileReport { ready: true, ..ReconcileReport::default() };
-    assert_eq!(unready(Some(false), &uninformed).as_deref(), Some("waiting for the first health check results"));
+    assert_eq!(not_ready_reason(Some(false), &uninformed).as_deref(), Some("waiting for the first health check results"));
 }
 
 #[test]
@@ -249,9 +249,9 @@ fn unreachable_nodes_keep_their_last_state() {
     };
     let view = ClusterView { nodes: [(name("d1"), node(true)), (name("r1"), node(false))].into() };
     assert_eq!(view.live(), [name("d1")].into());
-    let heard: Vec<(String, bool)> =
-        view.observer_reports().into_iter().map(|(name, word)| (name.to_string(), word.live)).collect();
-    assert_eq!(heard, [("d1".to_owned(), true), ("r1".to_owned(), false)]);
+    let reports: Vec<(String, bool)> =
+        view.observer_reports().into_iter().map(|(name, node_state)| (name.to_string(), node_state.live)).collect();
+    assert_eq!(reports, [("d1".to_owned(), true), ("r1".to_owned(), false)]);
     assert_eq!(in_place(&view)[&name::<NodeName>("r1")], VipsReady::from([(name("front"), Ok(()))]));
     assert_eq!(ClusterView::default().live(), BTreeSet::new());
 }
@@ -262,7 +262,7 @@ fn uninformed_director_yields_to_informed_one() {
     let informed = |live, informed| NodeView { live, informed, ..NodeView::default() };
     let known = |node: &str, view: NodeView| {
         let view = ClusterView { nodes: [(name("d1"), informed(true, true)), (name(node), view)].into() };
-        informed_directors(&state, &view, &name("d1"))
+        has_informed_director(&state, &view, &name("d1"))
     };
     assert!(known("d2", informed(true, true)));
     assert!(!known("d2", informed(true, false)) && !known("d2", informed(false, true)));
@@ -278,25 +278,25 @@ fn uninformed_director_yields_to_informed_one() {
 fn withdrawn_node_reports_all_vips_unavailable() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b"]);
     let here = config("");
-    let facts = |roles: &[Role]| Facts {
+    let facts = |roles: &[Role]| NodeInfo {
         roles: Roles::new(roles.iter().copied()).unwrap(),
         addr: here.address,
         version: String::new(),
         kernel: Vec::new(),
-        holds: lvs_cluster::gossip::KeyInventory::default(),
+        key_inventory: lvs_cluster::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
         build: Default::default(),
         replica: Default::default(),
     };
-    let word = |roles: &[Role]| NodeState {
-        facts: facts(roles),
+    let node_state = |roles: &[Role]| NodeState {
+        info: facts(roles),
         observations: BTreeMap::new(),
-        found_up: Default::default(),
+        up_bitmap: Default::default(),
         in_place: [(name("gone"), Ok(()))].into(),
         holding: BTreeMap::new(),
-        obstacles: Obstacles::new(),
-        less_fit: BTreeMap::new(),
+        hold_blockers: HoldBlockers::new(),
+        degraded: BTreeMap::new(),
         moved_off: Default::default(),
         network: None,
         neighbours: Default::default(),
@@ -305,39 +305,39 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         revision: 3,
         informed: true,
     };
-    let said = withdrawn(word(&[Role::Director]), &state, &here);
-    assert!(said.facts.withdrawn && !said.informed);
+    let reported = withdrawn(node_state(&[Role::Director]), &state, &here);
+    assert!(reported.info.withdrawn && !reported.informed);
     let why = || WITHDRAWN.to_owned();
-    assert_eq!(said.obstacles, [(name("a"), why()), (name("b"), why())].into());
-    assert_eq!(said.in_place, [(name("gone"), Err(why()))].into(), "it is no longer ready for the VIP");
+    assert_eq!(reported.hold_blockers, [(name("a"), why()), (name("b"), why())].into());
+    assert_eq!(reported.in_place, [(name("gone"), Err(why()))].into(), "it is no longer ready for the VIP");
     // A restarted real server has not reported any VIP as ready yet.
     state.rules = lvs_model::state::fixture::web().into();
     server_of(&mut state.rules, "r1").address = here.address.ip();
-    let said = withdrawn(NodeState { in_place: BTreeMap::new(), ..word(&[Role::RealServer]) }, &state, &here);
-    assert_eq!((said.obstacles, said.in_place), (Obstacles::new(), [(name("front"), Err(why()))].into()));
+    let reported = withdrawn(NodeState { in_place: BTreeMap::new(), ..node_state(&[Role::RealServer]) }, &state, &here);
+    assert_eq!((reported.hold_blockers, reported.in_place), (HoldBlockers::new(), [(name("front"), Err(why()))].into()));
 }
 
 #[test]
 fn withdrawing_last_director_warns() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
-    let said = |live, withdrawn| {
-        let facts = Facts {
+    let reported = |live, withdrawn| {
+        let facts = NodeInfo {
             roles: Roles::new([Role::Director]).unwrap(),
             addr: "10.0.0.12:7400".parse().unwrap(),
             version: String::new(),
             kernel: Vec::new(),
-            holds: lvs_cluster::gossip::KeyInventory::default(),
+            key_inventory: lvs_cluster::gossip::KeyInventory::default(),
             withdrawn,
             lacks_scripts: false,
             build: Default::default(),
             replica: Default::default(),
         };
-        let view = ClusterView { nodes: [(name("d2"), NodeView { live, facts: Some(facts), ..NodeView::default() })].into() };
-        undirected(&state, &view, &name("d1"))
+        let view = ClusterView { nodes: [(name("d2"), NodeView { live, info: Some(facts), ..NodeView::default() })].into() };
+        last_director_warning(&state, &view, &name("d1"))
     };
-    assert_eq!(said(true, false), None);
-    assert!(said(false, false).is_some() && said(true, true).is_some());
-    assert_eq!(undirected(&state, &ClusterView::default(), &name("r1")), None, "r1 is not a director");
+    assert_eq!(reported(true, false), None);
+    assert!(reported(false, false).is_some() && reported(true, true).is_some());
+    assert_eq!(last_director_warning(&state, &ClusterView::default(), &name("r1")), None, "r1 is not a director");
     let none = directors_and_groups(&["d1", "d2"], &[]);
-    assert_eq!(undirected(&none, &ClusterView::default(), &name("d1")), None, "there are no VIPs");
+    assert_eq!(last_director_warning(&none, &ClusterView::default(), &name("d1")), None, "there are no VIPs");
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct NoGuard;
 
@@ -55,8 +55,8 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     let guard = GuardChannel::serve(worker, &Tasks::default()).unwrap().handle;
     let (gossip, view) = watch::channel(Arc::new(ClusterView::default()));
     let (tasks, shutdown) = (Tasks::default(), CancellationToken::new());
-    let judge = verdict_task::run(cluster.raft().clone(), view.clone(), SharedObservers::default(), shutdown.child_token());
-    tasks.spawn("verdicts", &shutdown, judge);
+    let verdicts = verdict_task::run(cluster.raft().clone(), view.clone(), SharedObservers::default(), shutdown.child_token());
+    tasks.spawn("verdicts", &shutdown, verdicts);
     let report = watch::channel(ReconcileReport::default()).0;
     let running = Running {
         handovers: Handovers::new(config.node.clone(), cluster.raft().clone(), view.clone(), report.subscribe()),
@@ -65,7 +65,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
         identity,
         cluster,
         view,
-        kernel: ReconcileTask { running: None, stop: CancellationToken::new(), report },
+        reconciler: ReconcileTask { running: None, stop: CancellationToken::new(), report },
         withdrawn: watch::channel(false).0,
         tasks,
         guard,
@@ -77,7 +77,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     // Closing the gossip view makes the verdict task return.
     drop(gossip);
     let (_orders, mut given) = mpsc::channel(1);
-    let ended = tokio::time::timeout(PATIENCE, running.until_ended(&mut given, &CancellationToken::new())).await;
+    let ended = tokio::time::timeout(TIMEOUT, running.until_ended(&mut given, &CancellationToken::new())).await;
     let why = ended.expect("the member stops").err().map(|error| error.to_string());
     assert_eq!(why.as_deref(), Some("the task `verdicts` ended by itself: it returned"));
 }

@@ -8,7 +8,7 @@ mod vip;
 
 pub(super) use service::PoolProblems;
 
-use super::{StatusInput, maintenance, majority, noted, relocation, upgrade, vip_probe};
+use super::{StatusInput, maintenance, majority, server_warnings, relocation, upgrade, vip_probe};
 use lvs_api::status::{Health, Status};
 use lvs_base::clock::unix_ms;
 use lvs_model::{Condition, ConditionKey, Problem, Severity, state::ClusterState};
@@ -24,33 +24,33 @@ pub type StartTimes = BTreeMap<ConditionKey, u64>;
 pub const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
 /// Fills in `conditions`, `health`, `problems` and `notes`.
-pub(super) fn add_to(status: &mut Status, sources: &StatusInput<'_>, pools: PoolProblems) {
+pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolProblems) {
     (status.conditions, status.problems) = (Vec::new(), Vec::new());
-    let (nodes, vips) = (node::problems(sources, status), vip::problems(sources, &status.vips));
-    let rules = vip::rule_problems(sources, &status.vips);
-    let misplaced: Vec<Note> = status.vips.iter().filter_map(|vip| relocation::note(sources, vip)).collect();
-    let mut list = List { sources, status: &mut *status };
-    list.derived(cluster::problems(sources));
+    let (nodes, vips) = (node::problems(input, status), vip::problems(input, &status.vips));
+    let rules = vip::rule_problems(input, &status.vips);
+    let misplaced: Vec<Note> = status.vips.iter().filter_map(|vip| relocation::note(input, vip)).collect();
+    let mut list = List { input, status: &mut *status };
+    list.derived(cluster::problems(input));
     list.derived(nodes);
-    list.derived(node::own_problems(sources));
-    list.derived(sources.interfaces.iter().cloned());
+    list.derived(node::own_problems(input));
+    list.derived(input.interfaces.iter().cloned());
     list.derived(vips);
     list.derived(rules);
-    list.derived(disagreements(sources.state, sources.view));
-    let (services, servers) = pools.finish(sources.state);
+    list.derived(disagreements(input.state, input.view));
+    let (services, servers) = pools.finish(input.state);
     list.derived(services);
-    list.derived(vip_probe::problems(sources.state, sources.view));
-    list.derived(noted::problems(sources));
-    list.derived(notes(sources.state, sources.raft));
+    list.derived(vip_probe::problems(input.state, input.view));
+    list.derived(server_warnings::problems(input));
+    list.derived(notes(input.state, input.raft));
     list.derived(misplaced);
-    list.derived(upgrade::note(sources.state, sources.view));
+    list.derived(upgrade::note(input.state, input.view));
     list.posted();
     // `problems` has never listed single servers, and monitoring that pages on it must not start to.
     let listed = list.status.problems.len();
     list.derived(servers);
     status.problems.truncate(listed);
     status.conditions.sort_by_key(|condition| Reverse(condition.severity));
-    status.health = Health::of(&status.conditions);
+    status.health = Health::from_conditions(&status.conditions);
 }
 
 /// The notes that `plan` and `apply` repeat.
@@ -65,18 +65,18 @@ pub fn start_times(conditions: &[Condition]) -> StartTimes {
 }
 
 struct List<'a, 'b> {
-    sources: &'a StatusInput<'b>,
+    input: &'a StatusInput<'b>,
     status: &'a mut Status,
 }
 
 impl List<'_, '_> {
     /// Adds problems that this node derives from the replicated state and from gossip.
     fn derived<P: Problem>(&mut self, problems: impl IntoIterator<Item = P>) {
-        let now = unix_ms(self.sources.unix_now);
+        let now = unix_ms(self.input.unix_now);
         for problem in problems {
-            let mut condition = Condition::new(&problem, self.sources.me, now);
+            let mut condition = Condition::new(&problem, self.input.me, now);
             if problem.since_unix_ms().is_none() {
-                condition.since_unix_ms = self.sources.start_times.get(&condition.key()).map_or(now, |since| now.min(*since));
+                condition.since_unix_ms = self.input.start_times.get(&condition.key()).map_or(now, |since| now.min(*since));
             }
             self.status.add_line(&condition);
             if Duration::from_millis(now.saturating_sub(condition.since_unix_ms)) < problem.grace() {
@@ -88,11 +88,11 @@ impl List<'_, '_> {
 
     /// Adds the conditions that each reachable member has found on its own machine.
     fn posted(&mut self) {
-        let StatusInput { me, state, view, posted, .. } = self.sources;
+        let StatusInput { me, state, view, posted, .. } = self.input;
         let members = view.others(me).filter(|(name, _)| state.nodes.contains_key(*name));
         let remote = members.flat_map(|(name, node)| {
             let located =
-                move |heard: &Condition| Condition { message: format!("on {name}: {}", heard.message), ..heard.clone() };
+                move |remote_condition: &Condition| Condition { message: format!("on {name}: {}", remote_condition.message), ..remote_condition.clone() };
             node.conditions.iter().map(located)
         });
         for condition in posted.iter().cloned().chain(remote) {

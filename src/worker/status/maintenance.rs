@@ -12,14 +12,14 @@ const NAMED: usize = 8;
 /// `decisions` are this director's current ones.
 pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Target]) -> Vec<String> {
     let services: BTreeSet<&ServiceName> =
-        changed.iter().filter(|target| !takes(state, target, None)).map(|target| &target.service).collect();
+        changed.iter().filter(|target| !gets_new_connections(state, target, None)).map(|target| &target.service).collect();
     let mut lines = Vec::new();
     for service in services.into_iter().filter_map(|name| state.rules.services.get(name)) {
         let name = &service.name;
         let known: BTreeMap<&Target, &Presence> =
-            decisions.of(name).iter().map(|decision| (&decision.target, &decision.presence)).collect();
+            decisions.for_service(name).iter().map(|decision| (&decision.target, &decision.presence)).collect();
         let target = |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
-        if !service.servers.keys().map(target).any(|target| takes(state, &target, known.get(&target).copied())) {
+        if !service.servers.keys().map(target).any(|target| gets_new_connections(state, &target, known.get(&target).copied())) {
             lines.push(match &service.when_down.sorry_server {
                 Some(sorry) => {
                     format!("service {name}: no server accepts new connections now; the sorry server {} is active", sorry.address)
@@ -28,11 +28,11 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
                     "service {name}: no server accepts new connections now, and there is no sorry server: new clients will fail"
                 ),
             });
-        } else if let Some(instead) =
-            refuses_some(service).filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
+        } else if let Some(advice) =
+            weight_zero_advice(service).filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
         {
             lines.push(format!(
-                "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {instead}",
+                "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {advice}",
                 service.scheduler
             ));
         }
@@ -41,12 +41,12 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
 }
 
 /// Returns true if the server gets new connections, as far as this director knows.
-fn takes(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> bool {
+fn gets_new_connections(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> bool {
     let server = state.rules.server(target).map(|(_, server)| server);
     let is_up = || !matches!(state.verdicts.get(target), Some((Verdict::Down, _)));
     server.is_some_and(|server| takes_new(state, target, server))
         && match presence {
-            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. }) => true,
+            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. }) => true,
             // The server was disabled until now, or another director forwards to it.
             None | Some(Presence::Out(OutReason::NotHolder | OutReason::Disabled)) => is_up(),
             Some(Presence::Out(_)) => false,
@@ -54,17 +54,17 @@ fn takes(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> 
 }
 
 fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool {
-    let is_disabled = state.maintenance.get(target).and_then(|said| said.halt).is_some_and(|halt| halt.value == Halt::Disabled);
-    target.service == service.name && !is_disabled && !takes(state, target, None)
+    let is_disabled = state.maintenance.get(target).and_then(|entry| entry.halt).is_some_and(|halt| halt.value == Halt::Disabled);
+    target.service == service.name && !is_disabled && !gets_new_connections(state, target, None)
 }
 
 /// Returns advice if the scheduler sends clients to servers of weight 0.
-fn refuses_some(service: &Service) -> Option<String> {
-    let instead = match &service.scheduler {
+fn weight_zero_advice(service: &Service) -> Option<String> {
+    let advice = match &service.scheduler {
         hashing @ (Scheduler::Sh | Scheduler::Mh) => format!("set the {hashing}-fallback flag, or disable the server"),
         _ => "disable the server".to_owned(),
     };
-    service.scheduler.refuses_for_weight_0(service.scheduler_flags).then_some(instead)
+    service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags).then_some(advice)
 }
 
 /// The note on nodes in maintenance.
@@ -78,7 +78,7 @@ pub(super) fn note(state: &ClusterState) -> Option<Note> {
     let halted: Vec<String> = state
         .maintenance
         .iter()
-        .filter_map(|(target, said)| said.halt.map(|halt| format!("{target} is {}", halt.value)))
+        .filter_map(|(target, entry)| entry.halt.map(|halt| format!("{target} is {}", halt.value)))
         .collect();
     let more = halted.len().saturating_sub(NAMED);
     (!halted.is_empty()).then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })

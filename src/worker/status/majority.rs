@@ -41,7 +41,7 @@ mod tests {
     use lvs_model::{Problem, Role::{self, Director, RealServer, Witness}, state::fixture::joined};
 
     /// The note for members that join in this order, of which the first `voters` vote.
-    fn said(voters: usize, roles: &[Role]) -> Option<String> {
+    fn note_for(voters: usize, roles: &[Role]) -> Option<String> {
         let mut state = ClusterState::default();
         for (number, role) in (1_u8..).zip(roles) {
             state.apply(&joined(&format!("{}{number}", &role.to_string()[..1]), number, *role)).unwrap();
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn real_server_majority_suggests_another_director() {
-        let found = said(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
+        let found = note_for(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
         assert!(
             found.starts_with("Raft quorum depends on real servers: 4 of 5 voters are real servers only (r2, r3, r4, r5). If they fail,"),
             "{found}"
@@ -62,22 +62,22 @@ mod tests {
 
     #[test]
     fn no_note_without_real_server_majority() {
-        assert_eq!(said(5, &[Director, Director, Witness, RealServer, RealServer, RealServer]), None);
-        assert_eq!(said(3, &[Director, Witness, RealServer, RealServer]), None);
-        assert_eq!(said(1, &[Director, RealServer]), None);
-        assert_eq!(said(2, &[Director, RealServer, RealServer]), None, "exactly half, during a voter change");
+        assert_eq!(note_for(5, &[Director, Director, Witness, RealServer, RealServer, RealServer]), None);
+        assert_eq!(note_for(3, &[Director, Witness, RealServer, RealServer]), None);
+        assert_eq!(note_for(1, &[Director, RealServer]), None);
+        assert_eq!(note_for(2, &[Director, RealServer, RealServer]), None, "exactly half, during a voter change");
     }
 
     #[test]
     fn second_director_suffices_with_four_members() {
-        let found = said(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
+        let found = note_for(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
         assert!(found.starts_with("Raft quorum depends on real servers: 2 of 3 voters are real servers only (r2, r3)."), "{found}");
         assert!(found.ends_with(": add one more director or witness"), "{found}");
     }
 
     #[test]
     fn non_voting_directors_are_named() {
-        let found = said(5, &[Director, Director, RealServer, RealServer, RealServer, Director, Witness]).unwrap();
+        let found = note_for(5, &[Director, Director, RealServer, RealServer, RealServer, Director, Witness]).unwrap();
         assert!(found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` shows why not"), "{found}");
     }
 }

@@ -1,10 +1,10 @@
 //! Builds the response to `GET /v1/status` from the worker's state, without I/O.
 
 pub mod conditions;
-mod less_fit;
+mod degraded;
 pub mod maintenance;
 mod majority;
-mod noted;
+mod server_warnings;
 pub mod relocation;
 mod security;
 mod services;
@@ -47,28 +47,28 @@ pub struct StatusInput<'a> {
 }
 
 /// The status of a member.
-pub fn status(sources: &StatusInput<'_>) -> Status {
-    with_services(sources, services::list(sources, services::LISTED_SERVERS))
+pub fn status(input: &StatusInput<'_>) -> Status {
+    with_services(input, services::list(input, services::LISTED_SERVERS))
 }
 
 /// The status without its list of services.
-pub fn summary(sources: &StatusInput<'_>) -> Status {
-    with_services(sources, services::list(sources, 0))
+pub fn summary(input: &StatusInput<'_>) -> Status {
+    with_services(input, services::list(input, 0))
 }
 
-fn with_services(sources: &StatusInput<'_>, services::Listed { services, counts, pools }: services::Listed) -> Status {
-    let state = sources.state;
+fn with_services(input: &StatusInput<'_>, services::Listed { services, counts, pools }: services::Listed) -> Status {
+    let state = input.state;
     let mut status = Status {
-        cluster: Some(cluster(sources)),
-        nodes: state.nodes.values().map(|node| node_status(sources, &node.name, node.id)).collect(),
-        vips: state.rules.vips.values().map(|group| vip_status(sources, group)).collect(),
+        cluster: Some(cluster(input)),
+        nodes: state.nodes.values().map(|node| node_status(input, &node.name, node.id)).collect(),
+        vips: state.rules.vips.values().map(|group| vip_status(input, group)).collect(),
         services,
         counts,
-        foreign: sources.report.foreign.iter().map(ToString::to_string).collect(),
-        ..Status::outside(sources.me.clone())
+        foreign: input.report.foreign.iter().map(ToString::to_string).collect(),
+        ..Status::not_in_cluster(input.me.clone())
     };
-    vip_probe::add_results(sources, &mut status.services);
-    conditions::add_to(&mut status, sources, pools);
+    vip_probe::add_results(input, &mut status.services);
+    conditions::add_to(&mut status, input, pools);
     status
 }
 
@@ -76,8 +76,8 @@ fn name_of(state: &ClusterState, id: NodeId) -> Option<NodeName> {
     state.node_by_id(id).map(|node| node.name.clone())
 }
 
-fn cluster(sources: &StatusInput<'_>) -> ClusterStatus {
-    let StatusInput { state, raft, .. } = sources;
+fn cluster(input: &StatusInput<'_>) -> ClusterStatus {
+    let StatusInput { state, raft, .. } = input;
     let mut voters: Vec<NodeName> = raft.voters.iter().filter_map(|id| name_of(state, *id)).collect();
     voters.sort();
     ClusterStatus {
@@ -88,36 +88,36 @@ fn cluster(sources: &StatusInput<'_>) -> ClusterStatus {
         voters,
         quorum: raft.quorum,
         level: state.level,
-        security: security::status(sources),
+        security: security::status(input),
     }
 }
 
-fn node_status(sources: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStatus {
-    let record = &sources.state.nodes[name];
-    let heard = sources.view.nodes.get(name);
-    let facts = heard.and_then(|node| node.facts.as_ref());
+fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStatus {
+    let record = &input.state.nodes[name];
+    let peer = input.view.nodes.get(name);
+    let facts = peer.and_then(|node| node.info.as_ref());
     let replica = facts.map(|facts| facts.replica).filter(|replica| replica.applied > 0);
     NodeStatus {
         name: name.clone(),
         address: record.addr,
         roles: record.roles.clone(),
         version: facts.map(|facts| facts.version.clone()),
-        reachable: heard.is_some_and(|node| node.live),
-        voter: sources.raft.voters.contains(&id),
-        voter_why: sources.voters_why.get(name).cloned().unwrap_or_default(),
+        reachable: peer.is_some_and(|node| node.live),
+        voter: input.raft.voters.contains(&id),
+        voter_why: input.voters_why.get(name).cloned().unwrap_or_default(),
         zone: record.zone.clone(),
-        certificate_expires_unix_s: facts.and_then(|facts| facts.holds.certificate_expires_unix_s),
+        certificate_expires_unix_s: facts.and_then(|facts| facts.key_inventory.certificate_expires_unix_s),
         kernel: facts.map(|facts| facts.kernel.clone()).unwrap_or_default(),
-        revision: heard.map_or(0, |node| node.revision),
+        revision: peer.map_or(0, |node| node.revision),
         withdrawn: facts.is_some_and(|facts| facts.withdrawn),
-        maintenance_since_unix_s: sources.state.nodes_in_maintenance.get(name).map(|of| of.since_unix_s),
+        maintenance_since_unix_s: input.state.nodes_in_maintenance.get(name).map(|of| of.since_unix_s),
         applied_index: replica.map(|replica| replica.applied),
         state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
     }
 }
 
-fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
-    let live = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));
+fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
+    let live = input.view.nodes.iter().filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
     // A lease outranks a fallback claim, which has no epoch.
     let mut claims: Vec<(Option<u64>, u64, &NodeName)> = live
         .filter_map(|(name, node)| match node.holding.get(&group.name) {
@@ -131,16 +131,16 @@ fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
     // The latest claim wins: the new holder's gossip may arrive before the former holder's.
     claims.sort_by(|a, b| b.cmp(a));
     let newest = claims.first();
-    let (in_place, missing) = placement(sources, group);
-    let vrrp = vrrp::status(sources, group);
+    let (in_place, missing) = placement(input, group);
+    let vrrp = vrrp::status(input, group);
     let mode = match newest {
         _ if vrrp.is_some() => VipMode::Vrrp,
         Some((None, ..)) => VipMode::Fallback,
         Some((Some(_), ..)) | None => VipMode::Lease,
     };
     let is_elsewhere = vrrp.as_ref().is_some_and(|vrrp| vrrp.other_master.is_some());
-    let could_hold = unheld::could_hold(sources.state, sources.view, group);
-    let moved_off = sources.view.nodes.iter().filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
+    let could_hold = unheld::could_hold(input.state, input.view, group);
+    let moved_off = input.view.nodes.iter().filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
     VipStatus {
         name: group.name.clone(),
         addresses: group.addresses.iter().copied().collect(),
@@ -150,12 +150,12 @@ fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
         holder: newest.map(|(_, _, name)| (*name).clone()),
         holders: claims.iter().map(|(_, _, name)| (*name).clone()).collect(),
         epoch: newest.and_then(|(epoch, ..)| *epoch),
-        held_ms: newest.map(|(_, since, _)| unix_ms(sources.unix_now).saturating_sub(*since)),
-        why_unheld: (newest.is_none() && !is_elsewhere).then(|| unheld::why(sources, group)),
-        cannot_hold: unheld::cannot_hold(sources, group, &could_hold),
+        held_ms: newest.map(|(_, since, _)| unix_ms(input.unix_now).saturating_sub(*since)),
+        why_unheld: (newest.is_none() && !is_elsewhere).then(|| unheld::why(input, group)),
+        cannot_hold: unheld::cannot_hold(input, group, &could_hold),
         could_hold: Some(could_hold),
         moved_off: moved_off.map(|(name, _)| name.clone()).collect(),
-        less_fit: less_fit::directors(sources, group),
+        less_fit: degraded::directors(input, group),
         in_place,
         missing,
         vrrp,
@@ -163,15 +163,15 @@ fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
 }
 
 /// The group's real servers that have the VIP configured, and those that lack it.
-fn placement(sources: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<MissingVip>) {
-    let StatusInput { state, view, .. } = sources;
+fn placement(input: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<MissingVip>) {
+    let StatusInput { state, view, .. } = input;
     let services = state.rules.services.values().filter(|service| service.vip == group.name);
     let servers = services.flat_map(|service| service.servers.values()).filter(|server| !server.agentless);
     let expected: std::collections::BTreeSet<&NodeName> =
         servers.filter_map(|server| state.node_of(server)).map(|node| &node.name).collect();
     let (mut in_place, mut missing) = (Vec::new(), Vec::new());
     for node in expected {
-        match view.nodes.get(node).and_then(|heard| heard.in_place.get(&group.name)) {
+        match view.nodes.get(node).and_then(|peer| peer.in_place.get(&group.name)) {
             Some(Ok(())) => in_place.push(node.clone()),
             Some(Err(why)) => missing.push(MissingVip { node: node.clone(), why: why.clone() }),
             None => {

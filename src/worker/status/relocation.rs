@@ -15,11 +15,11 @@ use std::{
 
 /// A MASTER that stays degraded this long yields to a healthy director. Its fitness has already
 /// passed its own hysteresis.
-const RELIEVED_AFTER: Duration = Duration::from_secs(10);
+const DEGRADED_MASTER_DELAY: Duration = Duration::from_secs(10);
 
 /// A VIP group held by lease, and the directors that could take it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Seat {
+pub struct Placement {
     pub group: VipName,
     pub preference: Preference,
     pub holder: NodeName,
@@ -46,44 +46,44 @@ pub struct WantedMove {
 }
 
 /// The groups that may move automatically.
-pub fn seats(state: &ClusterState, view: &ClusterView) -> Vec<Seat> {
+pub fn placements(state: &ClusterState, view: &ClusterView) -> Vec<Placement> {
     let all = state.rules.rebalance.after.is_some();
     let groups = state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
-    let seat = groups.filter_map(|group| {
+    let placement = groups.filter_map(|group| {
         let holder = holder(state, view, group)?;
         let holding = view.nodes.get(holder)?.holding.get(&group.name)?;
-        let is_well = |name: &NodeName| view.nodes.get(name).is_some_and(|node| !node.less_fit.contains_key(&group.name));
+        let is_healthy = |name: &NodeName| view.nodes.get(name).is_some_and(|node| !node.degraded.contains_key(&group.name));
         let others = could_hold(state, view, group).into_iter();
-        let others = others.filter(|name| name != holder && is_well(name) && !state.is_in_maintenance(name));
+        let others = others.filter(|name| name != holder && is_healthy(name) && !state.is_in_maintenance(name));
         let is_moved_off = |name: &NodeName| view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&group.name));
-        matches!(holding, Holding::Held { .. }).then(|| Seat {
+        matches!(holding, Holding::Held { .. }).then(|| Placement {
             group: group.name.clone(),
             preference: group.preference.clone(),
             holder: holder.clone(),
             others: others.map(|name| (name.clone(), is_moved_off(&name))).collect(),
         })
     });
-    seat.collect()
+    placement.collect()
 }
 
 /// The moves to make. Each brings a group to a more preferred director, or evens out the groups
 /// without choosing a less preferred one. So they terminate, as long as the set of directors is
 /// stable.
-pub fn wanted_moves(seats: &[Seat], rebalance: Rebalance) -> Vec<WantedMove> {
-    seats.iter().filter_map(way_back).chain(evens_out(seats, rebalance)).collect()
+pub fn wanted_moves(placements: &[Placement], rebalance: Rebalance) -> Vec<WantedMove> {
+    placements.iter().filter_map(preemption).chain(rebalancing_move(placements, rebalance)).collect()
 }
 
 /// Moves from a degraded VRRP MASTER to a healthy director. VRRP does this itself through
 /// priorities, unless `preempt` is off or delayed.
-pub fn reliefs(state: &ClusterState, view: &ClusterView) -> Vec<WantedMove> {
+pub fn degraded_master_moves(state: &ClusterState, view: &ClusterView) -> Vec<WantedMove> {
     // Usually no director is degraded, and no group needs checking.
-    if view.nodes.values().all(|node| node.less_fit.is_empty()) {
+    if view.nodes.values().all(|node| node.degraded.is_empty()) {
         return Vec::new();
     }
-    state.rules.vips.values().filter_map(|group| relief(state, view, group)).collect()
+    state.rules.vips.values().filter_map(|group| degraded_master_move(state, view, group)).collect()
 }
 
-fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<WantedMove> {
+fn degraded_master_move(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<WantedMove> {
     let instance = group.vrrp.as_ref()?;
     let together: Vec<(&VipName, &VrrpInstance)> = match &instance.sync {
         None => vec![(&group.name, instance)],
@@ -97,15 +97,15 @@ fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<
     let is_left_alone = together.iter().any(|(_, instance)| !instance.preempt || !instance.preempt_delay.is_zero());
     let holder = holder(state, view, group).filter(|_| is_first && is_left_alone)?;
     let holding = |name: &NodeName| view.nodes.get(name)?.holding.get(&group.name);
-    let is_well = |name: &NodeName| {
-        let less_fit = view.nodes.get(name).map(|node| &node.less_fit);
-        less_fit.is_some_and(|less_fit| !together.iter().any(|(group, _)| less_fit.contains_key(*group)))
+    let is_healthy = |name: &NodeName| {
+        let degraded = view.nodes.get(name).map(|node| &node.degraded);
+        degraded.is_some_and(|degraded| !together.iter().any(|(group, _)| degraded.contains_key(*group)))
     };
-    let makes_way = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER) && !is_well(holder);
-    if !makes_way {
+    let should_yield = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER) && !is_healthy(holder);
+    if !should_yield {
         return None;
     }
-    let others = could_hold(state, view, group).into_iter().filter(|name| is_well(name) && !state.is_in_maintenance(name));
+    let others = could_hold(state, view, group).into_iter().filter(|name| is_healthy(name) && !state.is_in_maintenance(name));
     let backups = others.filter_map(|name| match holding(&name)? {
         Holding::Backup { priority, .. } => Some((*priority, name)),
         Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. } | Holding::NotHeld => None,
@@ -113,7 +113,7 @@ fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<
     // The BACKUP with the highest priority takes over first.
     let (_, to) = backups.max()?;
     let what = Move { group: group.name.clone(), from: holder.clone(), to };
-    Some(WantedMove { what, after: RELIEVED_AFTER, unless_moved: BTreeMap::new() })
+    Some(WantedMove { what, after: DEGRADED_MASTER_DELAY, unless_moved: BTreeMap::new() })
 }
 
 /// Returns true if a director should keep remembering that an administrator moved a group away from
@@ -127,11 +127,11 @@ pub fn remembers_move(state: &ClusterState, director: &NodeName, group: &VipName
 
 /// The preemption for a group, if any. Only the best available director preempts. If an
 /// administrator moved the group away from that one, no other does.
-fn way_back(seat: &Seat) -> Option<WantedMove> {
-    let (after, rank) = (seat.preference.preempt_after?, |name: &NodeName| seat.preference.rank(name));
-    let (best, is_moved_off) = seat.others.iter().min_by_key(|(name, _)| rank(name))?;
-    (!is_moved_off && rank(best) < rank(&seat.holder)).then(|| WantedMove {
-        what: Move { group: seat.group.clone(), from: seat.holder.clone(), to: best.clone() },
+fn preemption(placement: &Placement) -> Option<WantedMove> {
+    let (after, rank) = (placement.preference.preempt_after?, |name: &NodeName| placement.preference.rank(name));
+    let (best, is_moved_off) = placement.others.iter().min_by_key(|(name, _)| rank(name))?;
+    (!is_moved_off && rank(best) < rank(&placement.holder)).then(|| WantedMove {
+        what: Move { group: placement.group.clone(), from: placement.holder.clone(), to: best.clone() },
         after,
         unless_moved: BTreeMap::new(),
     })
@@ -140,17 +140,17 @@ fn way_back(seat: &Seat) -> Option<WantedMove> {
 /// Moves one group from the director with the most to the eligible one with the fewest, if they
 /// differ by at least two. Groups with `preempt` count but stay. So does a group that an
 /// administrator moved, and the director it was moved from takes none.
-fn evens_out(seats: &[Seat], rebalance: Rebalance) -> Option<WantedMove> {
+fn rebalancing_move(placements: &[Placement], rebalance: Rebalance) -> Option<WantedMove> {
     let after = rebalance.after?;
     let mut holds = BTreeMap::<&NodeName, usize>::new();
-    seats.iter().for_each(|seat| *holds.entry(&seat.holder).or_default() += 1);
+    placements.iter().for_each(|placement| *holds.entry(&placement.holder).or_default() += 1);
     let count = |name: &NodeName| holds.get(name).copied().unwrap_or_default();
-    let moved_off = seats.iter().flat_map(|seat| &seat.others).filter(|(_, is_moved_off)| **is_moved_off);
+    let moved_off = placements.iter().flat_map(|placement| &placement.others).filter(|(_, is_moved_off)| **is_moved_off);
     let left_alone: BTreeSet<&NodeName> = moved_off.map(|(name, _)| name).collect();
     let may_go =
-        |seat: &&Seat| seat.preference.preempt_after.is_none() && !seat.others.values().any(|is_moved_off| *is_moved_off);
+        |placement: &&Placement| placement.preference.preempt_after.is_none() && !placement.others.values().any(|is_moved_off| *is_moved_off);
     let mut moves = Vec::new();
-    for Seat { group, preference, holder, others } in seats.iter().filter(may_go) {
+    for Placement { group, preference, holder, others } in placements.iter().filter(may_go) {
         let takes = |to: &&NodeName| {
             let is_as_good = preference.rank(to) <= preference.rank(holder);
             is_as_good && count(holder) >= count(to) + 2 && !left_alone.contains(*to)
@@ -161,50 +161,50 @@ fn evens_out(seats: &[Seat], rebalance: Rebalance) -> Option<WantedMove> {
     Some(WantedMove {
         what: Move { group: group.clone(), from: from.clone(), to: to.clone() },
         after,
-        unless_moved: seats.iter().map(|seat| (seat.group.clone(), seat.holder.clone())).collect(),
+        unless_moved: placements.iter().map(|placement| (placement.group.clone(), placement.holder.clone())).collect(),
     })
 }
 
 /// The pending moves, each with the time since which it has been wanted.
 #[derive(Clone, Debug, Default)]
-pub struct AwaitedMoves(BTreeMap<VipName, (WantedMove, BootInstant)>);
+pub struct PendingMoves(BTreeMap<VipName, (WantedMove, BootInstant)>);
 
-impl AwaitedMoves {
+impl PendingMoves {
     /// Updates the wanted moves, and returns one that is due. Its delay then starts again.
     pub fn step(&mut self, wanted: Vec<WantedMove>, now: BootInstant) -> Option<Move> {
-        let since = |wish: &WantedMove| {
-            let before = self.0.get(&wish.what.group);
-            let is_same = |before: &WantedMove| before.what.to == wish.what.to && before.unless_moved == wish.unless_moved;
+        let since = |candidate: &WantedMove| {
+            let before = self.0.get(&candidate.what.group);
+            let is_same = |before: &WantedMove| before.what.to == candidate.what.to && before.unless_moved == candidate.unless_moved;
             before.filter(|(before, _)| is_same(before)).map_or(now, |(_, since)| *since)
         };
-        let all = wanted.into_iter().map(|wish| {
-            let since = since(&wish);
-            (wish.what.group.clone(), (wish, since))
+        let all = wanted.into_iter().map(|candidate| {
+            let since = since(&candidate);
+            (candidate.what.group.clone(), (candidate, since))
         });
         let mut all: BTreeMap<VipName, (WantedMove, BootInstant)> = all.collect();
-        let due = all.values_mut().find(|(wish, since)| now >= *since + wish.after).map(|(wish, since)| {
+        let due = all.values_mut().find(|(candidate, since)| now >= *since + candidate.after).map(|(candidate, since)| {
             *since = now;
-            wish.what.clone()
+            candidate.what.clone()
         });
         self.0 = all;
         due
     }
 
-    /// The time at which [`AwaitedMoves::step`] must run even if nothing changes.
+    /// The time at which [`PendingMoves::step`] must run even if nothing changes.
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.0.values().map(|(wish, since)| *since + wish.after).min()
+        self.0.values().map(|(candidate, since)| *since + candidate.after).min()
     }
 }
 
 /// The note for a group that is not on its most preferred director.
-pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
-    let preference = &sources.state.rules.vips.get(&vip.name)?.preference;
+pub(super) fn note(input: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
+    let preference = &input.state.rules.vips.get(&vip.name)?.preference;
     let holder = vip.holder.as_ref().filter(|_| vip.mode == VipMode::Lease)?;
     let mut better = Vec::new();
     for name in preference.prefer.iter().take(preference.rank(holder)) {
-        let in_the_way = in_the_way(sources, vip, name);
-        let is_next = in_the_way.is_none();
-        better.push(format!("{name} ({})", in_the_way.unwrap_or_else(|| what_it_waits_for(sources, vip, preference, name))));
+        let blocker = blocker(input, vip, name);
+        let is_next = blocker.is_none();
+        better.push(format!("{name} ({})", blocker.unwrap_or_else(|| pending_reason(input, vip, preference, name))));
         if is_next {
             // Less preferred directors do not get the group while this one could.
             break;
@@ -214,22 +214,22 @@ pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
 }
 
 /// The reason why a preferred director cannot take the group now, if any.
-fn in_the_way(sources: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<String> {
-    if !sources.state.is_director(name) {
+fn blocker(input: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<String> {
+    if !input.state.is_director(name) {
         return Some("not a director of this cluster".to_owned());
     }
     let could = vip.could_hold.iter().flatten().any(|could| could == name);
-    (!could || vip.less_fit.iter().any(|less| less.node == *name)).then(|| hindrance(sources, vip, name))
+    (!could || vip.less_fit.iter().any(|less| less.node == *name)).then(|| hindrance(input, vip, name))
 }
 
 /// The reason why a preferred director that could take the group does not have it.
-fn what_it_waits_for(sources: &StatusInput<'_>, vip: &VipStatus, preference: &Preference, name: &NodeName) -> String {
-    let is_moved_off = sources.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
-    let by_hand = format!("`lvs-agent switchover {} --to {name}`", vip.name);
+fn pending_reason(input: &StatusInput<'_>, vip: &VipStatus, preference: &Preference, name: &NodeName) -> String {
+    let is_moved_off = input.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
+    let command = format!("`lvs-agent switchover {} --to {name}`", vip.name);
     match preference.preempt_after {
-        Some(_) if is_moved_off => format!("an administrator moved it away: {by_hand} moves it back"),
+        Some(_) if is_moved_off => format!("an administrator moved it away: {command} moves it back"),
         Some(delay) => format!("takes it back after being ready for {}", DurationText(delay)),
-        None => format!("ready: {by_hand}"),
+        None => format!("ready: {command}"),
     }
 }
 

@@ -9,10 +9,10 @@ use lvs_model::{NodeName, state::{Security, rotation::RotationStage}};
 const AWAITED_SHOWN: usize = 8;
 
 /// The stage of a rotation, and the nodes that it waits for.
-fn rotating(sources: &StatusInput<'_>) -> Option<String> {
-    let stage = RotationStage::of(&sources.state.security)?;
-    let live = key_inventory(sources.state, sources.view);
-    let awaited: Vec<&NodeName> = stage.held_up_by(&live).collect();
+fn rotating(input: &StatusInput<'_>) -> Option<String> {
+    let stage = RotationStage::current(&input.state.security)?;
+    let live = key_inventory(input.state, input.view);
+    let awaited: Vec<&NodeName> = stage.pending_members(&live).collect();
     let shown: Vec<String> = awaited.iter().take(AWAITED_SHOWN).map(ToString::to_string).collect();
     Some(match awaited.len() - shown.len() {
         _ if awaited.is_empty() => stage.to_string(),
@@ -22,14 +22,14 @@ fn rotating(sources: &StatusInput<'_>) -> Option<String> {
 }
 
 /// Keys and CAs, as `status` shows them.
-pub(super) fn status(sources: &StatusInput<'_>) -> SecurityStatus {
-    let Security { authorities, keyring, barred, .. } = &sources.state.security;
+pub(super) fn status(input: &StatusInput<'_>) -> SecurityStatus {
+    let Security { authorities, keyring, barred, .. } = &input.state.security;
     SecurityStatus {
         authority: authorities.issuing,
         other_authorities: authorities.trusted.keys().copied().filter(|ca| authorities.issuing != Some(*ca)).collect(),
         key: keyring.primary,
         other_keys: keyring.keys.keys().copied().filter(|key| keyring.primary != Some(*key)).collect(),
-        rotating: rotating(sources),
+        rotating: rotating(input),
         barred: barred.names().cloned().collect(),
     }
 }

@@ -1,10 +1,10 @@
 //! Builds the status of services and their servers. Large clusters list only services of interest.
 
 use super::{StatusInput, conditions::PoolProblems};
-use lvs_api::{MaintenanceStatus, status::{LocalView, ObservationStatus, Pool, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus}};
-use lvs_model::{shared::Shared, ForwardMethod, Listener, NodeName, RealServer, Service, Weight, check::in_one_line, state::{Target, Verdict, VerdictReason}, verdict::{self, Ballot, Observation, ObserverReports, TargetObservers, ToldWeights, Witnesses}};
+use lvs_api::{MaintenanceStatus, status::{LocalView, ObservationStatus, Rotation, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus}};
+use lvs_model::{shared::Shared, ForwardMethod, Listener, NodeName, RealServer, Service, Weight, check::describe_checks, state::{Target, Verdict, VerdictReason}, verdict::{self, Ballot, Observation, ObserverReports, TargetObservers, DynamicWeights, ObserverPool}};
 use lvs_base::clock::unix_ms;
-use lvs_dataplane::reconcile::{Decision, DirectorsDecisions, OutReason, Presence};
+use lvs_dataplane::reconcile::{Decision, PredictedDecisions, OutReason, Presence};
 use std::{borrow::Cow, cell::LazyCell, collections::BTreeSet, time::Duration};
 
 /// Maximum servers per response, unless a single service has more: about 10 MB of JSON.
@@ -20,59 +20,59 @@ pub(super) struct Listed {
 
 /// The voting data, computed once for all servers.
 struct Votes<'a> {
-    heard: ObserverReports<'a>,
-    witnesses: Witnesses,
+    reports: ObserverReports<'a>,
+    witnesses: ObserverPool,
     observers: TargetObservers,
-    weights: ToldWeights,
+    weights: DynamicWeights,
 }
 
 /// Lists the requested service; otherwise all services if they fit; otherwise as many as fit of
 /// those with a server out of rotation.
-pub(super) fn list(sources: &StatusInput<'_>, most_servers: usize) -> Listed {
-    let state = sources.state;
-    let heard = sources.view.observer_reports();
-    let witnesses = Witnesses::heard(state, &heard);
+pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
+    let state = input.state;
+    let reports = input.view.observer_reports();
+    let witnesses = ObserverPool::from_reports(state, &reports);
     let observers = verdict::observers_of_targets(state, &witnesses);
-    let weights = verdict::told_weights(state, &heard, &observers);
-    let votes = Votes { heard, witnesses, observers, weights };
+    let weights = verdict::dynamic_weights(state, &reports, &observers);
+    let votes = Votes { reports, witnesses, observers, weights };
     let directors = LazyCell::new(|| {
-        let in_place = sources.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
-        DirectorsDecisions::new(state, in_place.collect(), &votes.weights)
+        let in_place = input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
+        PredictedDecisions::new(state, in_place.collect(), &votes.weights)
     });
-    let ballots = |target: &Target| verdict::ballots(state, &votes.heard, &votes.observers, target);
+    let ballots = |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();
     let mut counts = PoolCounts { services: state.rules.services.len(), servers, servers_in: 0 };
-    let (mut services, mut pools, mut room) = (Vec::new(), PoolProblems::default(), most_servers);
+    let (mut services, mut pools, mut room) = (Vec::new(), PoolProblems::default(), max_servers);
     for (name, service) in &state.rules.services {
         // A node that does not forward, or has not reconciled yet, has no decisions of its own.
-        let own = sources.report.decisions.of(name);
+        let own = input.report.decisions.for_service(name);
         let has_decided = own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
-        let decisions = if has_decided { Cow::Borrowed(own) } else { Cow::Owned(directors.of(service)) };
+        let decisions = if has_decided { Cow::Borrowed(own) } else { Cow::Owned(directors.for_service(service)) };
         let each = service.servers.values().zip(decisions.iter());
-        let standing: Vec<Standing<'_>> =
-            each.map(|(server, decision)| Standing::of(sources, service, server, decision)).collect();
-        let count_in = standing.iter().filter(|server| server.is_in).count();
+        let summaries: Vec<ServerSummary<'_>> =
+            each.map(|(server, decision)| ServerSummary::new(input, service, server, decision)).collect();
+        let count_in = summaries.iter().filter(|server| server.is_in).count();
         counts.servers_in += count_in;
         // A standby's own path to the servers does not affect clients.
-        if has_decided && !sources.view.holds(sources.me, &service.vip) {
-            pools.add(sources, service, &directors.of(service), ballots);
+        if has_decided && !input.view.holds(input.me, &service.vip) {
+            pools.add(input, service, &directors.for_service(service), ballots);
         } else {
-            pools.add(sources, service, &decisions, ballots);
+            pools.add(input, service, &decisions, ballots);
         }
-        let is_listed = match sources.service {
-            Some(asked) => asked == name,
-            None => servers <= most_servers || (count_in < standing.len() && standing.len() <= room),
+        let is_listed = match input.service {
+            Some(requested) => requested == name,
+            None => servers <= max_servers || (count_in < summaries.len() && summaries.len() <= room),
         };
         if is_listed {
-            room = room.saturating_sub(standing.len());
-            services.push(service_status(sources, &votes, service, standing));
+            room = room.saturating_sub(summaries.len());
+            services.push(service_status(input, &votes, service, summaries));
         }
     }
     Listed { services, counts, pools }
 }
 
 /// The state of one server, without its votes.
-struct Standing<'a> {
+struct ServerSummary<'a> {
     server: &'a RealServer,
     committed: Option<&'a (Verdict, Shared<VerdictReason>)>,
     verdict: VerdictStatus,
@@ -81,24 +81,24 @@ struct Standing<'a> {
     is_in: bool,
 }
 
-impl<'a> Standing<'a> {
-    fn of(sources: &StatusInput<'a>, service: &Service, server: &'a RealServer, decision: &'a Decision) -> Self {
-        let committed = sources.state.verdicts.get(&decision.target);
+impl<'a> ServerSummary<'a> {
+    fn new(input: &StatusInput<'a>, service: &Service, server: &'a RealServer, decision: &'a Decision) -> Self {
+        let committed = input.state.verdicts.get(&decision.target);
         let verdict = match (service.is_checked(server), committed) {
             (false, _) => VerdictStatus::Unchecked,
             (true, None) => VerdictStatus::Undecided,
             (true, Some((Verdict::Up, _))) => VerdictStatus::Up,
             (true, Some((Verdict::Down, _))) => VerdictStatus::Down,
         };
-        let place = || sources.view.nodes.get(&sources.state.node_of(server)?.name)?.in_place.get(&service.vip);
+        let place = || input.view.nodes.get(&input.state.node_of(server)?.name)?.in_place.get(&service.vip);
         let in_place = matches!(place(), Some(Ok(())));
-        let is_halted = sources.state.maintenance.get(&decision.target).is_some_and(|said| said.halt.is_some());
+        let is_halted = input.state.maintenance.get(&decision.target).is_some_and(|observed| observed.halt.is_some());
         let is_in = decision.presence.weight().is_some() && !is_halted;
         Self { server, committed, verdict, decision, in_place, is_in }
     }
 }
 
-fn service_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, servers: Vec<Standing<'_>>) -> ServiceStatus {
+fn service_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, servers: Vec<ServerSummary<'_>>) -> ServiceStatus {
     let methods: BTreeSet<ForwardMethod> = service.servers.values().map(|server| server.forward).collect();
     let (protocol, port) = match &service.listener {
         Listener::Ports(protocol, ports) => (Some(*protocol), ports.iter().next()),
@@ -113,74 +113,74 @@ fn service_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Servic
         scheduler: service.scheduler.clone(),
         persistence: service.persistence.as_ref().map(ToString::to_string),
         forward: methods.iter().map(ToString::to_string).collect(),
-        check: in_one_line(service.common_checks()),
+        check: describe_checks(service.common_checks()),
         vip_probe: None,
-        servers: servers.into_iter().map(|standing| server_status(sources, votes, service, standing)).collect(),
+        servers: servers.into_iter().map(|summaries| server_status(input, votes, service, summaries)).collect(),
     }
 }
 
-fn server_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, standing: Standing<'_>) -> ServerStatus {
-    let Standing { server, committed, verdict, decision, in_place, is_in } = standing;
+fn server_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, summaries: ServerSummary<'_>) -> ServerStatus {
+    let ServerSummary { server, committed, verdict, decision, in_place, is_in } = summaries;
     let target = &decision.target;
-    let mut ballots = verdict::ballots(sources.state, &votes.heard, &votes.observers, target);
-    spell_out(&mut ballots, sources.me, sources.own.get(target));
-    let replaced = verdict::replaced(sources.state, &votes.witnesses, &votes.observers, target);
+    let mut ballots = verdict::ballots(input.state, &votes.reports, &votes.observers, target);
+    add_local_details(&mut ballots, input.me, input.own.get(target));
+    let replaced = verdict::replaced_observers(input.state, &votes.witnesses, &votes.observers, target);
     let replaced = replaced.into_iter().map(|observer| {
-        let observation = votes.heard.get(&observer).and_then(|report| report.observations.get(target)).map(Cow::Borrowed);
-        Ballot { is_own: false, observer, fresh: true, observation }
+        let observation = votes.reports.get(&observer).and_then(|report| report.observations.get(target)).map(Cow::Borrowed);
+        Ballot { is_self_report: false, observer, reachable: true, observation }
     });
     let why = match (committed, &decision.presence) {
-        (Some((Verdict::Down, reason)), Presence::Out(OutReason::Down(_)) | Presence::Spared { .. }) => {
+        (Some((Verdict::Down, reason)), Presence::Out(OutReason::Down(_)) | Presence::FailOpen { .. }) => {
             verdict::current_down_reason(reason, &ballots) + &decision.remarks
         }
         _ => decision.why(),
     };
-    let node = sources.state.drained_by_node(target).cloned();
-    let told = votes.weights.get(target).copied().unwrap_or_default();
+    let node = input.state.drained_by_node(target).cloned();
+    let reported = votes.weights.get(target).copied().unwrap_or_default();
     let other =
         |weight: Option<Weight>| weight.filter(|weight| server.weight.0 > 0 && *weight != server.weight).map(|weight| weight.0);
     ServerStatus {
         name: server.name.clone(),
         address: service.endpoint(server),
         weight: server.weight.0,
-        check_weight: other(told.by_checks),
-        own_weight: other(told.by_own_agent).filter(|weight| *weight < server.weight.0),
-        own_check: in_one_line(&server.checks),
-        state: if is_in { Pool::In } else { Pool::Out },
+        check_weight: other(reported.by_checks),
+        own_weight: other(reported.by_own_agent).filter(|weight| *weight < server.weight.0),
+        own_check: describe_checks(&server.checks),
+        state: if is_in { Rotation::In } else { Rotation::Out },
         verdict,
-        verdict_age_ms: committed.and_then(|(_, why)| age_ms(why.since_unix_ms, sources.unix_now)),
+        verdict_age_ms: committed.and_then(|(_, why)| age_ms(why.since_unix_ms, input.unix_now)),
         why,
         steady_ms: committed.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
         in_place,
         agentless: server.agentless,
-        maintenance: sources.state.maintenance.get(target).map(|set| MaintenanceStatus { node, ..(*set).into() }),
+        maintenance: input.state.maintenance.get(target).map(|set| MaintenanceStatus { node, ..(*set).into() }),
         slow_start: decision.slow_start,
-        local: sources.own.get(target).map(|word| LocalView { state: seen(word.seen), reason: word.reason.to_string() }),
+        local: input.own.get(target).map(|result| LocalView { state: seen(result.state), reason: result.reason.to_string() }),
         votes: ballots
             .iter()
-            .map(|ballot| vote(ballot, sources.unix_now))
-            .chain(replaced.map(|ballot| VoteStatus { replaced: true, ..vote(&ballot, sources.unix_now) }))
+            .map(|ballot| vote(ballot, input.unix_now))
+            .chain(replaced.map(|ballot| VoteStatus { replaced: true, ..vote(&ballot, input.unix_now) }))
             .collect(),
     }
 }
 
 /// In a large cluster, gossip says only that a server is up. Fills in uptime and response details
 /// for this node's own vote.
-fn spell_out<'a>(ballots: &mut [Ballot<'a>], me: &NodeName, own: Option<&'a Observation>) {
-    let mine = ballots.iter_mut().filter(|ballot| ballot.observer == *me && !ballot.is_own);
-    for said in mine.filter_map(|ballot| ballot.observation.as_mut()).filter(|said| said.since_unix_ms == 0) {
-        if let Some(own) = own.filter(|own| (own.seen, own.fingerprint) == (said.seen, said.fingerprint)) {
-            *said = Cow::Borrowed(own);
+fn add_local_details<'a>(ballots: &mut [Ballot<'a>], me: &NodeName, own: Option<&'a Observation>) {
+    let mine = ballots.iter_mut().filter(|ballot| ballot.observer == *me && !ballot.is_self_report);
+    for observed in mine.filter_map(|ballot| ballot.observation.as_mut()).filter(|observed| observed.since_unix_ms == 0) {
+        if let Some(own) = own.filter(|own| (own.state, own.fingerprint) == (observed.state, observed.fingerprint)) {
+            *observed = Cow::Borrowed(own);
         }
     }
 }
 
-fn seen(seen: verdict::Finding) -> ObservationStatus {
+fn seen(seen: verdict::HealthState) -> ObservationStatus {
     match seen {
-        verdict::Finding::Up => ObservationStatus::Up,
-        verdict::Finding::Suspect => ObservationStatus::Suspect,
-        verdict::Finding::Down => ObservationStatus::Down,
-        verdict::Finding::Unable | verdict::Finding::Late => ObservationStatus::Unable,
+        verdict::HealthState::Up => ObservationStatus::Up,
+        verdict::HealthState::Suspect => ObservationStatus::Suspect,
+        verdict::HealthState::Down => ObservationStatus::Down,
+        verdict::HealthState::Unable | verdict::HealthState::Late => ObservationStatus::Unable,
     }
 }
 
@@ -190,14 +190,14 @@ fn age_ms(since_unix_ms: u64, unix_now: Duration) -> Option<u64> {
 }
 
 fn vote(ballot: &Ballot<'_>, unix_now: Duration) -> VoteStatus {
-    let word = ballot.observation.as_ref();
+    let result = ballot.observation.as_ref();
     VoteStatus {
         observer: ballot.observer.clone(),
-        state: word.map_or(ObservationStatus::Unknown, |word| seen(word.seen)),
-        reason: word.map_or_else(|| "no probe finished yet".to_owned(), |word| word.reason.to_string()),
-        age_ms: word.and_then(|word| age_ms(word.since_unix_ms, unix_now)),
-        fresh: ballot.fresh,
-        replaced: !ballot.is_own && !ballot.counts(),
-        own: ballot.is_own,
+        state: result.map_or(ObservationStatus::Unknown, |result| seen(result.state)),
+        reason: result.map_or_else(|| "no probe finished yet".to_owned(), |result| result.reason.to_string()),
+        age_ms: result.and_then(|result| age_ms(result.since_unix_ms, unix_now)),
+        fresh: ballot.reachable,
+        replaced: !ballot.is_self_report && !ballot.counts(),
+        own: ballot.is_self_report,
     }
 }

@@ -1,13 +1,13 @@
 //! Decides whether VIP groups can move from their holder, and to which director.
 
-use super::{StatusInput, unheld::of_director, vip_status};
+use super::{StatusInput, unheld::director_state, vip_status};
 use lvs_api::{AdminError, status::{VipMode, VipStatus, VrrpRouterStatus}};
 use lvs_model::{Fitness, NodeName, Role, VipName};
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// A move that an administrator has requested.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MoveByHand {
+pub struct ManualMove {
     pub group: VipName,
     pub from: NodeName,
     /// The target; equal to `from` if the group is already there. `None` means a non-member VRRP
@@ -19,12 +19,12 @@ pub struct MoveByHand {
 /// With `force`, a VRRP MASTER yields even if no other director would take over. Fails if any group
 /// cannot move.
 pub fn moves(
-    sources: &StatusInput<'_>,
+    input: &StatusInput<'_>,
     group: Option<&VipName>,
     to: Option<&NodeName>,
     force: bool,
-) -> Result<Vec<MoveByHand>, AdminError> {
-    let StatusInput { me, state, .. } = sources;
+) -> Result<Vec<ManualMove>, AdminError> {
+    let StatusInput { me, state, .. } = input;
     if let Some(to) = to {
         let record = state.nodes.get(to);
         let record = record.ok_or_else(|| invalid(format!("no node is named {to}: see `lvs-agent node list`")))?;
@@ -32,42 +32,42 @@ pub fn moves(
             return Err(invalid(format!("{to} is not a director, so it cannot hold VIPs: it is a {}", record.roles)));
         }
     }
-    let vips = vips(sources);
-    let meant: Vec<&VipStatus> = match group {
+    let vips = vips(input);
+    let selected: Vec<&VipStatus> = match group {
         Some(group) => vec![vips.iter().find(|vip| vip.name.matches(group)).ok_or_else(|| unknown(group, &vips))?],
         None => vips.iter().filter(|vip| vip.holder.as_ref() == Some(*me)).collect(),
     };
-    if meant.is_empty() {
+    if selected.is_empty() {
         let held = vips.iter().filter_map(|vip| Some(format!("{} is on {}", vip.name, vip.holder.as_ref()?)));
         let held = held.collect::<Vec<_>>().join(", ");
         return Err(invalid(format!("no VIP group is active on {me}: name the group to move ({held})")));
     }
-    destinations(sources, &vips, &meant, to, if force { Choice::WithStrangers } else { Choice::Members })
+    destinations(input, &vips, &selected, to, if force { Choice::WithNonMembers } else { Choice::Members })
 }
 
 /// Plans the evacuation of a director: its groups by lease and, with `force`, VRRP groups that only
 /// a non-member could take. Fails if any group cannot move.
-pub fn moves_off(sources: &StatusInput<'_>, director: &NodeName, force: bool) -> Result<Vec<MoveByHand>, AdminError> {
-    let vips = vips(sources);
+pub fn moves_off(input: &StatusInput<'_>, director: &NodeName, force: bool) -> Result<Vec<ManualMove>, AdminError> {
+    let vips = vips(input);
     let (by_vrrp, by_lease): (Vec<&VipStatus>, Vec<&VipStatus>) =
         vips.iter().filter(|vip| vip.holder.as_ref() == Some(director)).partition(|vip| vip.mode == VipMode::Vrrp);
     // A MASTER in maintenance resigns by itself, and the other directors take over.
     let unfollowed: Vec<&VipStatus> =
         by_vrrp.into_iter().filter(|vip| vip.could_hold.as_ref().is_none_or(Vec::is_empty)).collect();
     if let Some(vip) = unfollowed.first().filter(|_| !force) {
-        return Err(AdminError::Refused(nobody_else(sources, vip, director)));
+        return Err(AdminError::Refused(no_successor(input, vip, director)));
     }
-    let mut moves = destinations(sources, &vips, &by_lease, None, Choice::Others)?;
-    let to_strangers = unfollowed.into_iter().map(|vip| MoveByHand { group: vip.name.clone(), from: director.clone(), to: None });
-    moves.extend(to_strangers);
+    let mut moves = destinations(input, &vips, &by_lease, None, Choice::Others)?;
+    let to_non_members = unfollowed.into_iter().map(|vip| ManualMove { group: vip.name.clone(), from: director.clone(), to: None });
+    moves.extend(to_non_members);
     Ok(moves)
 }
 
 /// The move that a group would make if it had to leave its holder now, if any is possible.
-pub fn successor(sources: &StatusInput<'_>, group: &VipName) -> Option<MoveByHand> {
-    let vips = vips(sources);
+pub fn successor(input: &StatusInput<'_>, group: &VipName) -> Option<ManualMove> {
+    let vips = vips(input);
     let vip = vips.iter().find(|vip| vip.name == *group)?;
-    destinations(sources, &vips, &[vip], None, Choice::Others).ok()?.pop()
+    destinations(input, &vips, &[vip], None, Choice::Others).ok()?.pop()
 }
 
 /// The acceptable holders after a move.
@@ -76,36 +76,36 @@ enum Choice {
     /// Any director that is at least as fit as the holder.
     Members,
     /// The same, or a non-member VRRP router.
-    WithStrangers,
+    WithNonMembers,
     /// Any other director, even a degraded one.
     Others,
 }
 
-fn vips(sources: &StatusInput<'_>) -> Vec<VipStatus> {
-    sources.state.rules.vips.values().map(|group| vip_status(sources, group)).collect()
+fn vips(input: &StatusInput<'_>) -> Vec<VipStatus> {
+    input.state.rules.vips.values().map(|group| vip_status(input, group)).collect()
 }
 
 /// Chooses a target for each group, spreading the groups over the directors.
 fn destinations(
-    sources: &StatusInput<'_>,
+    input: &StatusInput<'_>,
     vips: &[VipStatus],
-    meant: &[&VipStatus],
+    selected: &[&VipStatus],
     to: Option<&NodeName>,
     choice: Choice,
-) -> Result<Vec<MoveByHand>, AdminError> {
+) -> Result<Vec<ManualMove>, AdminError> {
     let mut holds = BTreeMap::<NodeName, usize>::new();
     vips.iter().filter_map(|vip| vip.holder.clone()).for_each(|holder| *holds.entry(holder).or_default() += 1);
     let mut moves = Vec::new();
-    for vip in meant {
+    for vip in selected {
         let from = movable(vip)?;
         let to = match to {
             Some(to) if to == from => Some(to.clone()),
-            to if vip.mode == VipMode::Vrrp => next_master(sources, vip, from, to, choice)?,
-            Some(to) => Some(wanted(sources, vip, from, to)?),
-            None => Some(best(sources, vip, from, choice, &holds)?),
+            to if vip.mode == VipMode::Vrrp => next_master(input, vip, from, to, choice)?,
+            Some(to) => Some(wanted(input, vip, from, to)?),
+            None => Some(best(input, vip, from, choice, &holds)?),
         };
         to.iter().for_each(|to| *holds.entry(to.clone()).or_default() += 1);
-        moves.push(MoveByHand { group: vip.name.clone(), from: from.clone(), to });
+        moves.push(ManualMove { group: vip.name.clone(), from: from.clone(), to });
     }
     Ok(moves)
 }
@@ -128,7 +128,7 @@ fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
 /// The director that takes over under VRRP, where a switchover can only make the MASTER yield.
 /// `None` means a non-member router; BACKUPs are silent, so there may be none.
 fn next_master(
-    sources: &StatusInput<'_>,
+    input: &StatusInput<'_>,
     vip: &VipStatus,
     from: &NodeName,
     wanted: Option<&NodeName>,
@@ -138,10 +138,10 @@ fn next_master(
     // Addresses break ties, so the requested director may win one.
     let next = routers.max_by_key(|router| (router.priority, Some(&router.node) == wanted));
     let Some(VrrpRouterStatus { node, priority, .. }) = next else {
-        return if choice == Choice::WithStrangers && wanted.is_none() {
+        return if choice == Choice::WithNonMembers && wanted.is_none() {
             Ok(None)
         } else {
-            let why = nobody_else(sources, vip, from);
+            let why = no_successor(input, vip, from);
             Err(AdminError::Refused(format!("{why}; if there is one, `lvs-agent switchover {} --force`", vip.name)))
         };
     };
@@ -156,20 +156,20 @@ fn next_master(
 
 /// Checks the requested target. One that is less fit than another director would hand the group
 /// over again.
-fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &NodeName) -> Result<NodeName, AdminError> {
+fn wanted(input: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &NodeName) -> Result<NodeName, AdminError> {
     let name = &vip.name;
     let could = vip.could_hold.as_deref().unwrap_or_default();
     if !could.contains(to) {
-        let why = hindrance(sources, vip, to);
+        let why = hindrance(input, vip, to);
         return Err(AdminError::Refused(format!("{to} cannot take VIP group {name} now: {why}")));
     }
-    let fitter = could.iter().chain([from]).find(|other| fitness(sources, vip, other) > fitness(sources, vip, to));
+    let fitter = could.iter().chain([from]).find(|other| fitness(input, vip, other) > fitness(input, vip, to));
     // Only holding the VIP can clear a director that lost it to a failed probe.
-    let suspicion = sources.view.nodes.get(to).and_then(|node| node.vip_probes.suspicions.get(name));
-    match fitter.filter(|_| suspicion.is_none_or(|suspicion| fitness(sources, vip, to) < suspicion.fitness())) {
+    let suspicion = input.view.nodes.get(to).and_then(|node| node.vip_probes.suspicions.get(name));
+    match fitter.filter(|_| suspicion.is_none_or(|suspicion| fitness(input, vip, to) < suspicion.fitness())) {
         Some(fitter) => Err(AdminError::Refused(format!(
             "{to} has a lower fitness for VIP group {name} than {fitter}, and would hand it over again: {}",
-            hindrance(sources, vip, to)
+            hindrance(input, vip, to)
         ))),
         None => Ok(to.clone()),
     }
@@ -178,44 +178,44 @@ fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &Node
 /// The fittest other director. Ties go to the preferred one, then to the one with the fewest
 /// groups.
 fn best(
-    sources: &StatusInput<'_>,
+    input: &StatusInput<'_>,
     vip: &VipStatus,
     from: &NodeName,
     choice: Choice,
     holds: &BTreeMap<NodeName, usize>,
 ) -> Result<NodeName, AdminError> {
     let others = vip.could_hold.iter().flatten().filter(|other| *other != from);
-    let fit = others.filter(|other| choice == Choice::Others || fitness(sources, vip, other) >= fitness(sources, vip, from));
-    let rank = |other: &NodeName| sources.state.rules.vips.get(&vip.name).map(|group| group.preference.rank(other));
-    fit.min_by_key(|other| (Reverse(fitness(sources, vip, other)), rank(other), holds.get(*other).copied().unwrap_or_default()))
+    let fit = others.filter(|other| choice == Choice::Others || fitness(input, vip, other) >= fitness(input, vip, from));
+    let rank = |other: &NodeName| input.state.rules.vips.get(&vip.name).map(|group| group.preference.rank(other));
+    fit.min_by_key(|other| (Reverse(fitness(input, vip, other)), rank(other), holds.get(*other).copied().unwrap_or_default()))
         .cloned()
-        .ok_or_else(|| AdminError::Refused(nobody_else(sources, vip, from)))
+        .ok_or_else(|| AdminError::Refused(no_successor(input, vip, from)))
 }
 
-fn fitness(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
-    let node = sources.view.nodes.get(director);
-    node.and_then(|node| node.less_fit.get(&vip.name)).map_or(Fitness::WELL, |less| less.fitness)
+fn fitness(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
+    let node = input.view.nodes.get(director);
+    node.and_then(|node| node.degraded.get(&vip.name)).map_or(Fitness::FULL, |less| less.fitness)
 }
 
 /// The reason why a director is degraded or cannot take the group.
-pub(super) fn hindrance(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> String {
-    let less_fit = vip.less_fit.iter().find(|less| less.node == *director);
+pub(super) fn hindrance(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> String {
+    let degraded = vip.less_fit.iter().find(|less| less.node == *director);
     let is_free = vip.could_hold.iter().flatten().any(|could| could == director);
-    match less_fit.filter(|_| is_free) {
+    match degraded.filter(|_| is_free) {
         Some(less) => format!("fitness {} of 1000, {}", less.fitness, less.why),
-        None => sources.state.rules.vips.get(&vip.name).map_or_else(String::new, |group| of_director(sources, director, group)),
+        None => input.state.rules.vips.get(&vip.name).map_or_else(String::new, |group| director_state(input, director, group)),
     }
 }
 
-fn nobody_else(sources: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> String {
-    let directors = sources.state.directors().filter(|node| node.name != *holder);
-    let each: Vec<String> = directors.map(|node| format!("{}: {}", node.name, hindrance(sources, vip, &node.name))).collect();
+fn no_successor(input: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> String {
+    let directors = input.state.directors().filter(|node| node.name != *holder);
+    let each: Vec<String> = directors.map(|node| format!("{}: {}", node.name, hindrance(input, vip, &node.name))).collect();
     let each = if each.is_empty() { format!("{holder} is the only director") } else { each.join("; ") };
-    let strangers = match vip.mode {
+    let non_members = match vip.mode {
         VipMode::Vrrp => "; it is unknown whether a VRRP router outside the cluster would take over",
         VipMode::Lease | VipMode::Fallback => "",
     };
-    format!("no other director can take VIP group {} from {holder} now: {each}{strangers}", vip.name)
+    format!("no other director can take VIP group {} from {holder} now: {each}{non_members}", vip.name)
 }
 
 fn unknown(group: &VipName, vips: &[VipStatus]) -> AdminError {

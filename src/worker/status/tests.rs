@@ -5,14 +5,14 @@ use super::{
     *,
 };
 use lvs_api::status::ServerStatus;
-use lvs_cluster::gossip::{Facts, NodeView};
-use lvs_model::{Fingerprint, KeyId, Problem, Role, Secret, Severity, state::{Command, SecurityChange, Verdict, fixture::{self, host, joined, name, server_of, service, target, verdict_change}}, verdict::{self, Finding as Sight}};
+use lvs_cluster::gossip::{NodeInfo, NodeView};
+use lvs_model::{Fingerprint, KeyId, Problem, Role, Secret, Severity, state::{Command, SecurityChange, Verdict, fixture::{self, host, joined, name, server_of, service, target, verdict_change}}, verdict::{self, HealthState as Sight}};
 use lvs_dataplane::reconcile::{Decision, Presence};
 
 mod conditions;
-mod less_fit;
+mod degraded;
 mod maintenance;
-mod noted;
+mod server_warnings;
 mod relocation;
 mod services;
 mod switchover;
@@ -33,23 +33,23 @@ struct World {
 }
 
 impl World {
-    fn well() -> Self {
+    fn healthy() -> Self {
         let mut state = fixture::cluster();
         let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
         state.apply(&Command::Verdicts(up.into())).unwrap();
         let nodes = state.nodes.values().map(|node| {
-            let facts = Facts {
+            let facts = NodeInfo {
                 roles: node.roles.clone(),
                 addr: node.addr,
                 version: "1.2.3".to_owned(),
                 kernel: Vec::new(),
-                holds: lvs_cluster::gossip::KeyInventory::default(),
+                key_inventory: lvs_cluster::gossip::KeyInventory::default(),
                 withdrawn: false,
                 lacks_scripts: false,
                 build: Default::default(),
                 replica: Default::default(),
             };
-            (node.name.clone(), NodeView { live: true, facts: Some(facts), revision: 1, ..NodeView::default() })
+            (node.name.clone(), NodeView { live: true, info: Some(facts), revision: 1, ..NodeView::default() })
         });
         let view = ClusterView { nodes: nodes.collect() };
         let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
@@ -57,8 +57,8 @@ impl World {
         let (report, own) = (ReconcileReport::default(), BTreeMap::new());
         let mut world = Self { state, view, raft, report, own, posted: Vec::new(), start_times: StartTimes::new() };
         world.holds("d1", 1, 4_000);
-        world.places("r1", Ok(()));
-        world.places("r2", Ok(()));
+        world.set_vip_ready("r1", Ok(()));
+        world.set_vip_ready("r2", Ok(()));
         world
     }
 
@@ -70,25 +70,25 @@ impl World {
         self.node(node).holding.insert(name("front"), Holding::Held { epoch, since_unix_ms });
     }
 
-    fn places(&mut self, node: &str, word: Result<(), String>) {
-        self.node(node).in_place.insert(name("front"), word);
+    fn set_vip_ready(&mut self, node: &str, result: Result<(), String>) {
+        self.node(node).in_place.insert(name("front"), result);
     }
 
     /// Sets the check result of `node` for `http/r1`.
-    fn says(&mut self, node: &str, seen: Sight, since_unix_ms: u64) {
+    fn reports(&mut self, node: &str, seen: Sight, since_unix_ms: u64) {
         let service = &self.state.rules.services[&name("http")];
         let check = service.check.as_ref().unwrap();
-        let asked = verdict::check_address(service, &service.servers[&name("r1")], check);
-        let fingerprint = verdict::check_fingerprint(asked, &check.kind, &check.source);
-        let word = Observation { seen, reason: format!("{node} says so").into(), weight: None, since_unix_ms, fingerprint };
-        self.node(node).observations.insert(target("http", "r1"), word);
+        let address = verdict::check_address(service, &service.servers[&name("r1")], check);
+        let fingerprint = verdict::check_fingerprint(address, &check.kind, &check.source);
+        let result = Observation { state: seen, reason: format!("{node} says so").into(), weight: None, since_unix_ms, fingerprint };
+        self.node(node).observations.insert(target("http", "r1"), result);
     }
 
-    fn judges(&mut self, server: &str, to: Verdict) {
+    fn set_verdict(&mut self, server: &str, to: Verdict) {
         self.state.apply(&Command::Verdicts(vec![verdict_change("http", server, to, "2 of 3")])).unwrap();
     }
 
-    fn decides(&mut self, server: &str, presence: Presence) {
+    fn set_decision(&mut self, server: &str, presence: Presence) {
         let decision = Decision {
             target: target("http", server),
             presence,
@@ -104,20 +104,20 @@ impl World {
     }
 
     fn status_of(&self, service: Option<&ServiceName>) -> Status {
-        self.look_at(service, status)
+        self.with_service_input(service, status)
     }
 
-    fn look<T>(&self, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
-        self.look_at(None, look)
+    fn with_input<T>(&self, with_input: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+        self.with_service_input(None, with_input)
     }
 
-    fn look_at<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+    fn with_service_input<T>(&self, service: Option<&ServiceName>, with_input: impl FnOnce(&StatusInput<'_>) -> T) -> T {
         let Self { state, view, raft, report, own, posted, start_times } = self;
         let me = &name("d1");
         let director = Roles::new([Role::Director]).expect("one role");
         let configured = state.nodes.get(me).map_or(&director, |node| &node.roles);
         let unix_now = Duration::from_millis(NOW_MS);
-        look(&StatusInput {
+        with_input(&StatusInput {
             me,
             state,
             view,
@@ -155,7 +155,7 @@ fn names(names: &[&str]) -> Vec<NodeName> {
 
 #[test]
 fn healthy_cluster_has_no_problems() {
-    let status = World::well().status();
+    let status = World::healthy().status();
     assert_eq!(status.problems, [""; 0]);
     let cluster = status.cluster.unwrap();
     assert_eq!((cluster.id.as_str(), cluster.revision, cluster.term, cluster.quorum), ("test", 1, 7, true));
@@ -167,7 +167,7 @@ fn healthy_cluster_has_no_problems() {
 
 #[test]
 fn holder_is_shown_with_epoch_and_duration() {
-    let vip = World::well().vip();
+    let vip = World::healthy().vip();
     assert_eq!((vip.holder, vip.holders), (Some(name("d1")), names(&["d1"])));
     assert_eq!((vip.epoch, vip.held_ms), (Some(1), Some(6_000)));
 }
@@ -176,7 +176,7 @@ fn holder_is_shown_with_epoch_and_duration() {
 fn newest_claim_wins_and_two_are_a_problem() {
     // The epoch outranks the timestamp, since clocks may differ.
     for (epoch, since) in [(2, 5_000), (2, 3_000), (1, 4_001)] {
-        let mut world = World::well();
+        let mut world = World::healthy();
         world.holds("d2", epoch, since);
         let vip = world.vip();
         assert_eq!((vip.holder, vip.holders), (Some(name("d2")), names(&["d2", "d1"])));
@@ -190,14 +190,14 @@ fn newest_claim_wins_and_two_are_a_problem() {
 
 #[test]
 fn holder_clock_ahead_gives_zero_duration() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.holds("d1", 1, NOW_MS + 1);
     assert_eq!(world.vip().held_ms, Some(0));
 }
 
 #[test]
 fn unreachable_nodes_claim_is_ignored() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.holds("d2", 9, 9_000);
     world.node("d2").live = false;
     assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
@@ -218,7 +218,7 @@ fn unreachable_nodes_claim_is_ignored() {
 
 #[test]
 fn non_members_claim_is_ignored() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.holds("stranger", 9, 9_000);
     world.node("stranger").live = true;
     assert_eq!(world.vip().holders, names(&["d1"]));
@@ -227,7 +227,7 @@ fn non_members_claim_is_ignored() {
 
 #[test]
 fn released_vip_has_no_holder() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("d1").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(world.vip().holder, None);
     let why = "d1: requesting the lease; d2: no report yet";
@@ -237,15 +237,15 @@ fn released_vip_has_no_holder() {
 
 #[test]
 fn oversized_gossip_is_a_problem() {
-    let mut world = World::well();
-    world.node("d2").is_overgrown = true;
+    let mut world = World::healthy();
+    world.node("d2").is_oversized = true;
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
     assert!(problem.starts_with("node d2 gossips more health results than other nodes can accept"), "{problem}");
 }
 
 #[test]
 fn member_never_seen_is_unreachable() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.state.apply(&joined("w1", 31, Role::Witness)).unwrap();
     let status = world.status();
     let node = status.nodes.iter().find(|node| node.name.as_str() == "w1").unwrap();
@@ -255,8 +255,8 @@ fn member_never_seen_is_unreachable() {
 
 #[test]
 fn missing_vip_on_real_server_shows_the_cause() {
-    let mut world = World::well();
-    world.places("r2", Err("arp_ignore is read-only".to_owned()));
+    let mut world = World::healthy();
+    world.set_vip_ready("r2", Err("arp_ignore is read-only".to_owned()));
     let missing = |why: &str| vec![MissingVip { node: name("r2"), why: why.to_owned() }];
     assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), missing("arp_ignore is read-only")));
     assert_eq!(
@@ -269,7 +269,7 @@ fn missing_vip_on_real_server_shows_the_cause() {
 
 #[test]
 fn only_the_groups_agents_need_the_vip() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("r2").in_place.clear();
     server_of(&mut world.state.rules, "r2").agentless = true;
     assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), Vec::new()));
@@ -283,7 +283,7 @@ fn only_the_groups_agents_need_the_vip() {
 
 #[test]
 fn quorum_loss_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     (world.raft.quorum, world.raft.leader) = (false, None);
     let status = world.status();
     let cluster = status.cluster.unwrap();
@@ -298,10 +298,10 @@ fn quorum_loss_is_a_problem() {
 
 #[test]
 fn reconcile_error_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.report.error = Some("ip_vs is not loaded".to_owned());
     let found = |world: &World| {
-        world.look(super::conditions::node::kernel_problem).map(|problem| (problem.to_string(), problem.severity()))
+        world.with_input(super::conditions::node::kernel_problem).map(|problem| (problem.to_string(), problem.severity()))
     };
     assert_eq!(found(&world), Some(("ip_vs is not loaded".to_owned(), Severity::Warning)));
     world.report.error = None;
@@ -310,7 +310,7 @@ fn reconcile_error_is_a_problem() {
 
 #[test]
 fn informational_guard_condition_is_a_note() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let before = world.status().notes;
     let note = lvs_vip::guard::GuardProblem::VrrpOtherId { interface: "eth0".to_owned(), vrid: 53, router: [10, 0, 0, 10].into() };
     world.posted = vec![Condition::local(&note, &name("d1"), 0)];
@@ -320,7 +320,7 @@ fn informational_guard_condition_is_a_note() {
 
 #[test]
 fn missing_director_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     // No current log entry can produce this state.
     world.state.nodes.retain(|_, node| !node.roles.has(Role::Director));
     assert_eq!(
@@ -334,7 +334,7 @@ fn missing_director_is_a_problem() {
 
 #[test]
 fn untrusted_node_is_told_how_to_rejoin() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.raft.untrusted = Some("192.0.2.1:7400: no tls connection".to_owned());
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
     assert!(problem.contains("`lvs-agent join SEED --token T` here, which keeps its data"), "{problem}");
@@ -349,12 +349,12 @@ fn untrusted_node_is_told_how_to_rejoin() {
 
 #[test]
 fn rotation_names_the_nodes_it_waits_for() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let rotating = |world: &World| world.status().cluster.unwrap().security.rotating;
     assert_eq!(rotating(&world), None);
     world.state.apply(&Command::Security(SecurityChange::KeyAdded { key: Secret::new([2; 32]), departures: None })).unwrap();
     let has_new_key = |world: &mut World, node: &str| {
-        world.node(node).facts.as_mut().unwrap().holds.keys = [KeyId(1), KeyId(2)].into();
+        world.node(node).info.as_mut().unwrap().key_inventory.keys = [KeyId(1), KeyId(2)].into();
     };
     has_new_key(&mut world, "d1");
     has_new_key(&mut world, "r1");
@@ -366,7 +366,7 @@ fn rotation_names_the_nodes_it_waits_for() {
 
 #[test]
 fn renewal_errors_and_lost_ca_keys_are_problems() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
     let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
     world.state.security.authorities.issuing = Some(issuing);
@@ -375,17 +375,17 @@ fn renewal_errors_and_lost_ca_keys_are_problems() {
         ["no new certificate: the agent retries; see `journalctl -u lvs-agent`"],
         "no node has reported its keys yet"
     );
-    let says = |world: &mut World, signs: &[Fingerprint]| {
-        let holds = &mut world.node("d1").facts.as_mut().unwrap().holds;
+    let reports = |world: &mut World, signs: &[Fingerprint]| {
+        let holds = &mut world.node("d1").info.as_mut().unwrap().key_inventory;
         holds.keys = [KeyId(1)].into();
         holds.signs = signs.iter().copied().collect();
     };
-    says(&mut world, &[issuing]);
+    reports(&mut world, &[issuing]);
     assert_eq!(world.problems().len(), 1);
-    says(&mut world, &[]);
+    reports(&mut world, &[]);
     assert!(world.problems()[0].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
     world.state.security.authorities.upcoming = Some(next);
     assert!(world.problems()[1].contains("the key of the upcoming CA"));
-    says(&mut world, &[next]);
+    reports(&mut world, &[next]);
     assert_eq!(world.problems().len(), 1, "the rotation fixes it");
 }

@@ -9,50 +9,50 @@ use std::collections::BTreeMap;
 const NAMED: usize = 8;
 
 /// One line that explains, per director, why no node holds the group.
-pub(super) fn why(sources: &StatusInput<'_>, group: &VipGroup) -> String {
-    let StatusInput { state, raft, .. } = sources;
+pub(super) fn why(input: &StatusInput<'_>, group: &VipGroup) -> String {
+    let StatusInput { state, raft, .. } = input;
     let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).collect();
     if directors.is_empty() {
         return "no node has the director role".to_owned();
     }
-    let silent = raft.voters.iter().filter_map(|id| state.node_by_id(*id)).filter(|node| !is_heard(sources, &node.name));
-    let silent: Vec<String> = silent.map(|node| node.name.to_string()).collect();
-    let no_majority = group.vrrp.is_none() && !raft.voters.is_empty() && silent.len() * 2 >= raft.voters.len();
-    let voters = no_majority.then(|| format!("no quorum ({} unreachable)", cut(&silent, ", ")));
+    let unreachable = raft.voters.iter().filter_map(|id| state.node_by_id(*id)).filter(|node| !is_reachable(input, &node.name));
+    let unreachable: Vec<String> = unreachable.map(|node| node.name.to_string()).collect();
+    let no_majority = group.vrrp.is_none() && !raft.voters.is_empty() && unreachable.len() * 2 >= raft.voters.len();
+    let voters = no_majority.then(|| format!("no quorum ({} unreachable)", join_limited(&unreachable, ", ")));
     let each: Vec<String> =
-        directors.iter().map(|director| format!("{director}: {}", of_director(sources, director, group))).collect();
-    voters.into_iter().chain([cut(&each, "; ")]).collect::<Vec<_>>().join("; ")
+        directors.iter().map(|director| format!("{director}: {}", director_state(input, director, group))).collect();
+    voters.into_iter().chain([join_limited(&each, "; ")]).collect::<Vec<_>>().join("; ")
 }
 
 /// The directors that could take the group now.
 pub(super) fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Vec<NodeName> {
     let could = |name: &NodeName| {
         view.nodes.get(name).is_some_and(|node| {
-            let in_service = node.live && node.facts.as_ref().is_some_and(|facts| !facts.withdrawn);
+            let in_service = node.live && node.info.as_ref().is_some_and(|facts| !facts.withdrawn);
             // A director that has just started has not reported on the group yet.
             let free = matches!(node.holding.get(&group.name), Some(Holding::NotHeld | Holding::Backup { .. }));
-            in_service && free && !node.obstacles.contains_key(&group.name)
+            in_service && free && !node.hold_blockers.contains_key(&group.name)
         })
     };
     state.directors().map(|node| &node.name).filter(|name| could(name)).cloned().collect()
 }
 
 /// The directors that neither hold the group nor could take it, each with the reason.
-pub(super) fn cannot_hold(sources: &StatusInput<'_>, group: &VipGroup, could_hold: &[NodeName]) -> BTreeMap<NodeName, String> {
-    let holds = |name: &NodeName| is_heard(sources, name) && sources.view.holds(name, &group.name);
-    let directors = sources.state.directors().map(|node| &node.name);
+pub(super) fn cannot_hold(input: &StatusInput<'_>, group: &VipGroup, could_hold: &[NodeName]) -> BTreeMap<NodeName, String> {
+    let holds = |name: &NodeName| is_reachable(input, name) && input.view.holds(name, &group.name);
+    let directors = input.state.directors().map(|node| &node.name);
     // `could_hold` is sorted by name.
     let others = directors.filter(|name| could_hold.binary_search(name).is_err() && !holds(name));
-    others.map(|name| (name.clone(), of_director(sources, name, group))).collect()
+    others.map(|name| (name.clone(), director_state(input, name, group))).collect()
 }
 
-fn is_heard(sources: &StatusInput<'_>, name: &NodeName) -> bool {
-    sources.view.nodes.get(name).is_some_and(|node| node.live)
+fn is_reachable(input: &StatusInput<'_>, name: &NodeName) -> bool {
+    input.view.nodes.get(name).is_some_and(|node| node.live)
 }
 
-pub(super) fn of_director(sources: &StatusInput<'_>, director: &NodeName, group: &VipGroup) -> String {
-    let Some(node) = sources.view.nodes.get(director).filter(|node| node.live) else { return "unreachable".to_owned() };
-    match (node.holding.get(&group.name), node.obstacles.get(&group.name)) {
+pub(super) fn director_state(input: &StatusInput<'_>, director: &NodeName, group: &VipGroup) -> String {
+    let Some(node) = input.view.nodes.get(director).filter(|node| node.live) else { return "unreachable".to_owned() };
+    match (node.holding.get(&group.name), node.hold_blockers.get(&group.name)) {
         (_, Some(why)) => why.clone(),
         (Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }), None) => "has just taken over".to_owned(),
         (Some(Holding::Backup { .. }), None) => "BACKUP, no MASTER seen yet".to_owned(),
@@ -62,8 +62,8 @@ pub(super) fn of_director(sources: &StatusInput<'_>, director: &NodeName, group:
     }
 }
 
-fn cut(words: &[String], between: &str) -> String {
-    let more = words.len().saturating_sub(NAMED);
-    let shown = words[..words.len() - more].join(between);
-    if more == 0 { shown } else { format!("{shown}{between}and {more} more") }
+fn join_limited(items: &[String], separator: &str) -> String {
+    let more = items.len().saturating_sub(NAMED);
+    let shown = items[..items.len() - more].join(separator);
+    if more == 0 { shown } else { format!("{shown}{separator}and {more} more") }
 }

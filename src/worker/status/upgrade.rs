@@ -9,22 +9,22 @@ use lvs_model::{Level, NodeName, state::ClusterState};
 pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
     let target = Level::MAX.max(state.level);
     let node = |name: &NodeName| {
-        let heard = view.nodes.get(name);
-        let facts = heard.and_then(|node| node.facts.as_ref());
+        let peer = view.nodes.get(name);
+        let facts = peer.and_then(|node| node.info.as_ref());
         NodeVersion {
             name: name.clone(),
-            reachable: heard.is_some_and(|node| node.live),
+            reachable: peer.is_some_and(|node| node.live),
             version: facts.map(|facts| facts.version.clone()),
             commit: facts.and_then(|facts| facts.build.commit.clone()),
             max_level: facts.map(|facts| facts.build.max_level),
-            blocks: obstacle(name, heard, target).filter(|_| state.level < target),
+            blocks: blocker(name, peer, target).filter(|_| state.level < target),
         }
     };
     UpgradeStatus { level: state.level, max_level: target, nodes: state.nodes.keys().map(node).collect() }
 }
 
-fn obstacle(name: &NodeName, heard: Option<&NodeView>, target: Level) -> Option<String> {
-    let Some(facts) = heard.filter(|node| node.live).and_then(|node| node.facts.as_ref()) else {
+fn blocker(name: &NodeName, peer: Option<&NodeView>, target: Level) -> Option<String> {
+    let Some(facts) = peer.filter(|node| node.live).and_then(|node| node.info.as_ref()) else {
         return Some(format!("{name} is unreachable: bring it back, or run `lvs-agent node remove {name}`"));
     };
     match &facts.build.old_guard {

@@ -4,7 +4,7 @@ use super::StatusInput;
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
 use lvs_model::{shared::Shared, NodeName, Problem, Service, ServiceName, Severity, Subject, VipName, vip_probe::{Layer, ProbeFailure}, state::ClusterState};
 use lvs_cluster::gossip::ClusterView;
-use crate::vip_probe::{Doubt, Occasion, Outcome, Outcomes, Rosters, Trouble, is_quiet};
+use crate::vip_probe::{Doubt, ProbeMode, Outcome, Outcomes, Rosters, ConfirmedFailure, is_quiet};
 use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -123,8 +123,8 @@ pub(super) fn problems(state: &ClusterState, view: &ClusterView) -> Vec<VipProbe
         let outcomes = Outcomes::new(state, view, &rosters);
         problems.extend(outcomes.suspect_services().into_iter().filter_map(|service| problem(service, outcomes.of(service))));
     }
-    for (director, heard) in view.nodes.iter().filter(|(node, heard)| heard.live && state.is_director(node)) {
-        let lost = heard.vip_probes.suspicions.iter().filter(|(vip, _)| !view.holds(director, vip));
+    for (director, peer) in view.nodes.iter().filter(|(node, peer)| peer.live && state.is_director(node)) {
+        let lost = peer.vip_probes.suspicions.iter().filter(|(vip, _)| !view.holds(director, vip));
         problems.extend(lost.map(|(vip, suspicion)| VipProbeProblem::Suspected {
             director: director.clone(),
             vip: vip.clone(),
@@ -135,7 +135,7 @@ pub(super) fn problems(state: &ClusterState, view: &ClusterView) -> Vec<VipProbe
 }
 
 fn problem(service: &Service, outcome: Outcome<'_>) -> Option<VipProbeProblem> {
-    let (Trouble { holder, prober, failure, passed_before, .. }, doubt) = match outcome {
+    let (ConfirmedFailure { holder, prober, failure, passed_before, .. }, doubt) = match outcome {
         Outcome::Failing(trouble) => (trouble, None),
         Outcome::Doubtful(trouble, doubt) => (trouble, Some(doubt)),
         Outcome::Passing(_) | Outcome::Unable(..) | Outcome::Unknown => return None,
@@ -145,11 +145,11 @@ fn problem(service: &Service, outcome: Outcome<'_>) -> Option<VipProbeProblem> {
 }
 
 /// Fills in the result of each listed service.
-pub(super) fn add_results(sources: &StatusInput<'_>, services: &mut [ServiceStatus]) {
-    let rosters = Rosters::of(&sources.state.rules);
-    let outcomes = Outcomes::new(sources.state, sources.view, &rosters);
+pub(super) fn add_results(input: &StatusInput<'_>, services: &mut [ServiceStatus]) {
+    let rosters = Rosters::of(&input.state.rules);
+    let outcomes = Outcomes::new(input.state, input.view, &rosters);
     for listed in services {
-        listed.vip_probe = sources.state.rules.services.get(&listed.name).map(|service| result(&outcomes, service));
+        listed.vip_probe = input.state.rules.services.get(&listed.name).map(|service| result(&outcomes, service));
     }
 }
 
@@ -159,7 +159,7 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
         probers: probers.iter().copied().cloned().collect(),
         reason,
     };
-    match (outcomes.unprobed(service, Occasion::Continuous), outcomes.of(service)) {
+    match (outcomes.unprobed(service, ProbeMode::Continuous), outcomes.of(service)) {
         (Some(why), _) => status(VipProbeState::Unprobed, &[], Some(why.to_string())),
         (None, Outcome::Unable(prober, obstacle)) => status(VipProbeState::Unprobed, &[], Some(format!("{prober} {obstacle}"))),
         (None, Outcome::Passing(probers)) => status(VipProbeState::Passing, &probers, None),
@@ -174,7 +174,7 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{vip_probe::{Clients, HolderEvidence, Suspicion, Working}, state::fixture::name};
+    use lvs_model::{vip_probe::{Clients, HolderEvidence, Suspicion, WorkingShare}, state::fixture::name};
     use crate::vip_probe::fixture::{failure, healthy, node, reports};
 
     fn listed(state: &ClusterState, view: &ClusterView) -> Vec<String> {
@@ -202,7 +202,7 @@ mod tests {
     fn only_a_standby_is_listed_as_suspected() {
         let (state, mut view) = healthy();
         for director in ["d1", "d2"] {
-            let suspicion = Suspicion { service: name("http"), working: Working::Nothing, yields: true, failed_retest: false };
+            let suspicion = Suspicion { service: name("http"), working: WorkingShare::Nothing, yields: true, failed_retest: false };
             node(&mut view, director).vip_probes.suspicions.insert(name("front"), suspicion);
         }
         assert_eq!(listed(&state, &view), ["warning director_suspected d2"]);

@@ -6,15 +6,15 @@ use lvs_model::{Holding, VipGroup, VrrpProtocol};
 use std::net::IpAddr;
 
 /// The VRRP states of the reachable members; `None` if the group uses a lease.
-pub(super) fn status(sources: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpStatus> {
+pub(super) fn status(input: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpStatus> {
     let instance = group.vrrp.as_ref()?;
-    let heard = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));
-    let (mut routers, mut heard_by_backups) = (Vec::new(), None::<IpAddr>);
-    for (name, node) in heard {
+    let reachable = input.view.nodes.iter().filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
+    let (mut routers, mut master_seen_by_backups) = (Vec::new(), None::<IpAddr>);
+    for (name, node) in reachable {
         let (state, priority) = match node.holding.get(&group.name) {
             Some(Holding::Master { priority, .. }) => (VrrpState::Master, *priority),
             Some(Holding::Backup { priority, master }) => {
-                heard_by_backups = heard_by_backups.or(*master);
+                master_seen_by_backups = master_seen_by_backups.or(*master);
                 (VrrpState::Backup, *priority)
             }
             Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::NotHeld) | None => continue,
@@ -31,6 +31,6 @@ pub(super) fn status(sources: &StatusInput<'_>, group: &VipGroup) -> Option<Vrrp
         version,
         sync: instance.sync.clone(),
         routers,
-        other_master: heard_by_backups.filter(|_| !is_ours),
+        other_master: master_seen_by_backups.filter(|_| !is_ours),
     })
 }

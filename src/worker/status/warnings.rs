@@ -4,8 +4,8 @@
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
 use lvs_model::config::mysql_port;
-use lvs_model::state::LOOKED_AT;
-use lvs_model::{config::closest, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, state::{ClusterState, MissingInterface, RuleSet, Warning}, verdict::{Observed, check_address, observers}};
+use lvs_model::state::MAX_EXAMINED;
+use lvs_model::{config::closest, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, state::{ClusterState, MissingInterface, RuleSet, Warning}, verdict::{ObserverCriteria, check_address, observers}};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,9 +22,9 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
         found.extend(known.named_directors(group));
         found.extend(group.interfaces().into_iter().filter_map(|interface| known.interface(group, interface)));
         found.extend(group.addresses.iter().filter_map(|address| known.host(group, *address)));
-        found.extend(group.places().filter_map(|(interface, address)| known.outside(group, interface, address)));
+        found.extend(group.placements().filter_map(|(interface, address)| known.outside(group, interface, address)));
     }
-    found.extend(known.unsynchronised(rules));
+    found.extend(known.sync_interface(rules));
     found.extend(known.modules(rules));
     found.extend(known.sysctls(rules));
     found.extend(known.scripts(rules));
@@ -67,19 +67,19 @@ struct WarningInput<'a> {
 }
 
 impl<'a> WarningInput<'a> {
-    fn heard(&self, name: &NodeName) -> Option<&'a NodeView> {
+    fn peer(&self, name: &NodeName) -> Option<&'a NodeView> {
         self.view.nodes.get(name).filter(|node| node.live)
     }
 
     fn network(&self, name: &NodeName) -> Option<&'a NodeNetwork> {
-        self.heard(name)?.network.as_ref()
+        self.peer(name)?.network.as_ref()
     }
 
     fn directors(&self) -> impl Iterator<Item = &'a NodeName> {
         self.state.directors().map(|node| &node.name)
     }
 
-    fn interface(&self, group: &VipGroup, called: &str) -> Option<Warning> {
+    fn interface(&self, group: &VipGroup, configured: &str) -> Option<Warning> {
         let directors = self.directors().filter(|name| group.preference.allows(name));
         let (mut lacking, mut unknown, mut having) = (Vec::new(), Vec::new(), false);
         for name in directors {
@@ -87,12 +87,12 @@ impl<'a> WarningInput<'a> {
                 unknown.push(name.clone());
                 continue;
             };
-            let interface = network.places(called, self.one_interface);
+            let interface = network.local_interface(configured, self.one_interface);
             if network.lacks(interface) {
                 lacking.push(MissingInterface {
                     node: name.clone(),
                     interface: interface.to_owned(),
-                    configured: interface != called,
+                    configured: interface != configured,
                     has: network.interfaces.iter().filter(|name| *name != "lo").cloned().collect(),
                 });
             } else {
@@ -115,18 +115,18 @@ impl<'a> WarningInput<'a> {
         let directs = |name: &NodeName| self.state.is_director(name);
         let Preference { prefer, only, .. } = &group.preference;
         let named: BTreeSet<&NodeName> = prefer.iter().chain(only).filter(|name| !directs(name)).collect();
-        let nobody = !only.is_empty() && !only.iter().any(directs);
+        let no_candidate = !only.is_empty() && !only.iter().any(directs);
         let nodes: Vec<NodeName> = named.into_iter().cloned().collect();
-        (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors { vip: group.name.clone(), nodes, nobody })
+        (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors { vip: group.name.clone(), nodes, nobody: no_candidate })
     }
 
     /// Warns of a VIP outside its interface's networks. One reachable director is enough, since all
     /// are on the same networks.
-    fn outside(&self, group: &VipGroup, called: &str, address: IpAddr) -> Option<Warning> {
+    fn outside(&self, group: &VipGroup, configured: &str, address: IpAddr) -> Option<Warning> {
         let (node, interface, lan) = self.directors().find_map(|name| {
-            let heard = self.heard(name)?;
-            let interface = heard.network.as_ref()?.places(called, self.one_interface);
-            Some((name, interface, heard.neighbours.lans.get(interface)?))
+            let peer = self.peer(name)?;
+            let interface = peer.network.as_ref()?.local_interface(configured, self.one_interface);
+            Some((name, interface, peer.neighbours.lans.get(interface)?))
         })?;
         let networks = lan.networks.iter().filter(|network| network.address.is_ipv4() == address.is_ipv4());
         (!lan.networks.iter().any(|network| network.contains(address))).then(|| Warning::VipIsOutside {
@@ -140,7 +140,7 @@ impl<'a> WarningInput<'a> {
 
     /// Warns of directors that would sync over the interface with their agent's address, but have
     /// no such interface.
-    fn unsynchronised(&self, rules: &RuleSet) -> Option<Warning> {
+    fn sync_interface(&self, rules: &RuleSet) -> Option<Warning> {
         rules.ipvs.sync.as_ref().filter(|sync| sync.interface.is_none())?;
         let has_none = |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
         let nodes: Vec<NodeName> = self.directors().filter(has_none).cloned().collect();
@@ -166,7 +166,7 @@ impl<'a> WarningInput<'a> {
             }
             for server in service.servers.values().filter(|server| !server.agentless) {
                 if let (ForwardMethod::Tun(tunnel), Some(node)) = (server.forward, self.state.node_of(server)) {
-                    let vips = rules.addresses_of(service).into_iter().filter(|vip| server.is_reached_for(vip));
+                    let vips = rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
                     let needed: BTreeSet<_> = vips.flat_map(|vip| tunnel.modules(vip, server.address)).collect();
                     needed.into_iter().for_each(|module| note(module.to_owned(), &service.name, &node.name));
                 }
@@ -186,18 +186,18 @@ impl<'a> WarningInput<'a> {
         for node in self.directors() {
             let present = self.network(node).map(|network| &network.ipvs_sysctls);
             let Some(present) = present.filter(|names| !names.is_empty()) else { continue };
-            let chosen = rules.ipvs.of(Some(node)).into_keys().filter(|name| !TIMEOUTS.contains(&name.as_str()));
+            let chosen = rules.ipvs.for_node(Some(node)).into_keys().filter(|name| !TIMEOUTS.contains(&name.as_str()));
             for name in chosen.filter(|name| !present.contains(name)) {
                 let near = closest(&name, present.iter().map(String::as_str)).map(str::to_owned);
                 lacking.entry(name).or_insert((near, Vec::new())).1.push(node.clone());
             }
         }
         let lacking = lacking.into_iter().map(|(sysctl, (near, nodes))| Warning::DirectorsLackSysctl { sysctl, near, nodes });
-        let strangers = rules.ipvs.nodes.keys().filter(|node| !self.state.is_director(node)).map(|node| {
+        let unknown_directors = rules.ipvs.nodes.keys().filter(|node| !self.state.is_director(node)).map(|node| {
             let near = closest(node.as_str(), self.directors().map(NodeName::as_str)).map(str::to_owned);
             Warning::IpvsNamesNoDirector { node: node.clone(), near }
         });
-        lacking.chain(strangers).collect()
+        lacking.chain(unknown_directors).collect()
     }
 
     /// Warns of tunnelled servers whose MTU is below a director's. One warning per node is enough.
@@ -206,10 +206,10 @@ impl<'a> WarningInput<'a> {
         let Some((directors_mtu, director)) = self.directors().filter_map(|name| Some((mtu(name)?, name))).max() else {
             return Vec::new();
         };
-        let mut told = BTreeSet::new();
+        let mut warned = BTreeSet::new();
         let narrow = rules.targets().filter_map(|(target, _, server)| {
             let node = &self.state.node_of(server).filter(|_| matches!(server.forward, ForwardMethod::Tun(_)))?.name;
-            let mtu = mtu(node).filter(|mtu| *mtu < directors_mtu && told.insert(node))?;
+            let mtu = mtu(node).filter(|mtu| *mtu < directors_mtu && warned.insert(node))?;
             let (node, director) = (node.clone(), director.clone());
             Some(Warning::TunnelIsNarrow { service: target.service, server: target.server, node, mtu, director, directors_mtu })
         });
@@ -220,7 +220,7 @@ impl<'a> WarningInput<'a> {
     /// and servers.
     fn scripts(&self, rules: &RuleSet) -> Vec<Warning> {
         let lacks =
-            |node: &&NodeName| self.heard(node).and_then(|node| node.facts.as_ref()).is_some_and(|facts| facts.lacks_scripts);
+            |node: &&NodeName| self.peer(node).and_then(|node| node.info.as_ref()).is_some_and(|facts| facts.lacks_scripts);
         let unable: BTreeSet<NodeName> = self.state.nodes.keys().filter(lacks).cloned().collect();
         let live = self.view.live();
         let is_script = |check: &Check| matches!(check.kind, CheckKind::Script { .. });
@@ -228,8 +228,8 @@ impl<'a> WarningInput<'a> {
         let services = rules.services.values().map(|service| &**service).filter(|_| !unable.is_empty()).filter(by_script);
         let warning = |service: &Service| {
             let (mut nodes, mut decided) = (BTreeSet::new(), true);
-            for server in service.servers.values().filter(|server| service.checks_of(server).any(is_script)).take(LOOKED_AT) {
-                let observed = Observed::of(self.state, rules, service, server);
+            for server in service.servers.values().filter(|server| service.checks_of(server).any(is_script)).take(MAX_EXAMINED) {
+                let observed = ObserverCriteria::for_server(self.state, rules, service, server);
                 let chosen = |unable: &BTreeSet<NodeName>| observers(&observed, &self.state.nodes, &live, unable);
                 let present = chosen(&unable);
                 decided &= !present.is_subset(&unable);
@@ -238,7 +238,7 @@ impl<'a> WarningInput<'a> {
             let (service, nodes) = (service.name.clone(), nodes.into_iter().collect::<Vec<_>>());
             (!nodes.is_empty()).then_some(Warning::ObserversLackScripts { service, nodes, decided })
         };
-        services.take(LOOKED_AT).filter_map(warning).collect()
+        services.take(MAX_EXAMINED).filter_map(warning).collect()
     }
 
     /// Warns of directors that lack a check's source interface. Missing files show up in the votes
@@ -258,24 +258,24 @@ impl<'a> WarningInput<'a> {
                 (!nodes.is_empty()).then_some(Warning::ObserversLackInterface { service, interface, nodes })
             })
         };
-        rules.services.values().filter_map(|service| warning(service)).take(LOOKED_AT).collect()
+        rules.services.values().filter_map(|service| warning(service)).take(MAX_EXAMINED).collect()
     }
 
     /// Warns of observers without a source address for a check: one of the server's family, or the
     /// one that the check names. A non-director counts only if no other node can replace it.
     fn addresses(&self, rules: &RuleSet) -> Vec<Warning> {
-        let wanted: BTreeSet<ProbeAddress> = asked_from(rules).map(|(.., from)| from).collect();
-        let without = wanted.into_iter().map(|from| (from, self.without(&from))).filter(|(_, nodes)| !nodes.is_empty());
-        let without: BTreeMap<ProbeAddress, BTreeSet<NodeName>> = without.collect();
+        let wanted: BTreeSet<ProbeAddress> = probe_sources(rules).map(|(.., from)| from).collect();
+        let nodes_without = wanted.into_iter().map(|from| (from, self.nodes_without(&from))).filter(|(_, nodes)| !nodes.is_empty());
+        let nodes_without: BTreeMap<ProbeAddress, BTreeSet<NodeName>> = nodes_without.collect();
         let live = self.view.live();
         let concerned =
-            asked_from(rules).filter_map(|(service, server, from)| Some((service, server, from, without.get(&from)?)));
+            probe_sources(rules).filter_map(|(service, server, from)| Some((service, server, from, nodes_without.get(&from)?)));
         let mut lacking = BTreeMap::<(&ServiceName, ProbeAddress), BTreeSet<NodeName>>::new();
-        for (service, server, from, unable) in concerned.take(LOOKED_AT * LOOKED_AT) {
-            let observed = Observed::of(self.state, rules, service, server);
+        for (service, server, from, unable) in concerned.take(MAX_EXAMINED * MAX_EXAMINED) {
+            let observed = ObserverCriteria::for_server(self.state, rules, service, server);
             let chosen = observers(&observed, &self.state.nodes, &live, unable);
             let directs = |name: &NodeName| {
-                observed.own != Some(name) && self.state.nodes.get(name).is_some_and(|node| observed.is_directed_by(node))
+                observed.own_node != Some(name) && self.state.nodes.get(name).is_some_and(|node| observed.is_eligible_director(node))
             };
             let missed = unable.iter().filter(|name| chosen.contains(*name) || directs(name));
             lacking.entry((&service.name, from)).or_default().extend(missed.cloned());
@@ -288,13 +288,13 @@ impl<'a> WarningInput<'a> {
             };
             Warning::ObserversLackAddress { service: service.clone(), from, nodes: nodes.into_iter().collect() }
         };
-        lacking.into_iter().filter(|(_, nodes)| !nodes.is_empty()).take(LOOKED_AT).map(warning).collect()
+        lacking.into_iter().filter(|(_, nodes)| !nodes.is_empty()).take(MAX_EXAMINED).map(warning).collect()
     }
 
     /// The members that are known to have no such address.
-    fn without(&self, from: &ProbeAddress) -> BTreeSet<NodeName> {
+    fn nodes_without(&self, from: &ProbeAddress) -> BTreeSet<NodeName> {
         let lacks = |node: &&NodeRecord| {
-            !from.admits(node.addr.ip()) && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
+            !from.matches(node.addr.ip()) && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
         };
         self.state.nodes.values().filter(lacks).map(|node| node.name.clone()).collect()
     }
@@ -311,11 +311,11 @@ impl<'a> WarningInput<'a> {
 
 /// The source of each server's probes: the address that its check names, or any of the server's
 /// family.
-fn asked_from(rules: &RuleSet) -> impl Iterator<Item = (&Service, &RealServer, ProbeAddress)> {
+fn probe_sources(rules: &RuleSet) -> impl Iterator<Item = (&Service, &RealServer, ProbeAddress)> {
     let services = rules.services.values().map(|service| &**service);
     let servers = services.flat_map(|service| service.servers.values().map(move |server| (service, server)));
     servers.flat_map(|(service, server)| {
-        let probes = service.checks_of(server).filter(|check| check.kind.is_exchange());
+        let probes = service.checks_of(server).filter(|check| check.kind.uses_network());
         probes.map(move |check| {
             let any = match check_address(service, server, check) {
                 SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

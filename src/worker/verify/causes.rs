@@ -4,7 +4,7 @@
 
 use lvs_api::verification::{Finding, Problem, Verification};
 use lvs_dataplane::kernel::io::Firewall;
-use lvs_model::{ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName, state::{ClusterState, listed}};
+use lvs_model::{ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName, state::{ClusterState, join_abbreviated}};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +19,13 @@ pub struct Causes {
 
 impl Causes {
     /// `strict_interfaces` are those with a strict reverse path filter, if the node has several.
-    pub fn of(me: &NodeName, state: &ClusterState, firewall: &Firewall, strict_interfaces: &[String]) -> Self {
+    pub fn detect(me: &NodeName, state: &ClusterState, firewall: &Firewall, strict_interfaces: &[String]) -> Self {
         let is_director = state.is_director(me);
         let services = || state.rules.services.values().map(|service| -> &Service { service });
         let servers = || services().flat_map(|service| service.servers.values());
         let is_here = |server: &RealServer| state.node_of(server).is_some_and(|node| node.name == *me);
         let is_server = servers().any(is_here);
-        let has_nat = servers().any(|server| server.forward.translates());
+        let has_nat = servers().any(|server| server.forward.is_nat());
         let has_one_way = servers().any(|server| !matches!(server.forward, ForwardMethod::Nat | ForwardMethod::SourceNat));
         let cause = |what: String, fix: String| Finding::new(me, format!("likely cause: {what}"), fix);
         let mut general = Vec::new();
@@ -44,7 +44,7 @@ impl Causes {
             general.push(cause(what, "accept packets for the VIPs before that rule, or exempt them with `notrack`".to_owned()));
         }
         if !firewall.legacy_tables.is_empty() && (is_director || is_server) {
-            let tables = listed(&Vec::from_iter(&firewall.legacy_tables));
+            let tables = join_abbreviated(&Vec::from_iter(&firewall.legacy_tables));
             let what = format!("its firewall has iptables-legacy tables ({tables}), which the agent cannot read");
             general
                 .push(cause(what, "look for a FORWARD or INPUT policy and for INVALID rules in `iptables-legacy -S`".to_owned()));
@@ -52,7 +52,7 @@ impl Causes {
         if !strict_interfaces.is_empty() && (is_director || is_server) {
             let what = format!(
                 "rp_filter is strict on {}, which drops clients whose route leaves by another interface",
-                listed(strict_interfaces)
+                join_abbreviated(strict_interfaces)
             );
             general.push(cause(what, "set net.ipv4.conf.INTERFACE.rp_filter to 2".to_owned()));
         }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     fn named(node: &str, state: &ClusterState) -> String {
-        Causes::of(&name(node), state, &hostile(), &[]).general.iter().map(|cause| cause.what.clone()).collect()
+        Causes::detect(&name(node), state, &hostile(), &[]).general.iter().map(|cause| cause.what.clone()).collect()
     }
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
     fn mark_is_missing_only_if_no_rule_could_set_it() {
         let mut state = cluster();
         service(&mut state.rules).listener = Listener::Mark(7);
-        let missing = |firewall: Firewall| Causes::of(&name("d1"), &state, &firewall, &[]).unmarked.len();
+        let missing = |firewall: Firewall| Causes::detect(&name("d1"), &state, &firewall, &[]).unmarked.len();
         assert_eq!(missing(Firewall { marks: [8].into(), ..Firewall::default() }), 1);
         assert_eq!(missing(Firewall { marks: [7].into(), ..Firewall::default() }), 0);
         assert_eq!(missing(Firewall { computes_marks: true, ..Firewall::default() }), 0);
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn causes_are_hidden_without_a_failure() {
         let (mut verification, causes) =
-            (Verification::default(), Causes::of(&name("d1"), &cluster(), &hostile(), &["eth0".to_owned()]));
+            (Verification::default(), Causes::detect(&name("d1"), &cluster(), &hostile(), &["eth0".to_owned()]));
         add_causes(&mut verification, &name("d1"), causes.clone(), false);
         assert_eq!(verification.problems, []);
         add_causes(&mut verification, &name("d1"), causes, true);

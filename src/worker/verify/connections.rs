@@ -13,7 +13,7 @@ pub struct PackedConnections(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl PackedConnections {
     /// Fails if the connections exceed the size limit.
-    pub fn of(connections: &[SyncedConnection]) -> Result<Self, CodecError> {
+    pub fn pack(connections: &[SyncedConnection]) -> Result<Self, CodecError> {
         packed::pack(&connections, MAX_PACKED_BYTES).map(Self)
     }
 
@@ -38,7 +38,7 @@ mod tests {
             SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 }
         };
         let connections: Vec<SyncedConnection> = (0..20_000).map(connection).collect();
-        let packed = PackedConnections::of(&connections).unwrap();
+        let packed = PackedConnections::pack(&connections).unwrap();
         assert_eq!(packed.unpack().unwrap(), connections);
         assert!(PackedConnections(vec![1, 2, 3]).unpack().is_err());
     }

@@ -23,7 +23,7 @@ pub struct Machine<'a> {
 }
 
 /// Returns the number of checks, and those that failed.
-pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
+pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
     let Machine { me, state, view, report, .. } = *machine;
     let mut findings = Vec::new();
     if machine.withdrawn {
@@ -34,10 +34,10 @@ pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
     findings.extend(
         report.error.iter().map(|error| Finding::new(me, format!("cannot program the kernel: {error}"), log())),
     );
-    for (vip, why) in report.in_place.iter().filter_map(|(vip, word)| Some((vip, word.as_ref().err()?))) {
+    for (vip, why) in report.vips_ready.iter().filter_map(|(vip, readiness)| Some((vip, readiness.as_ref().err()?))) {
         findings.push(Finding::new(me, format!("not ready to serve VIP group {vip}: {why}"), log()));
     }
-    for drift in report.drifted.iter().filter(|drift| machine.now < drift.last + RECENT) {
+    for drift in report.recent_drift.iter().filter(|drift| machine.now < drift.last + RECENT) {
         let ago = (machine.now - drift.last).as_secs();
         let what = format!(
             "another program keeps changing the agent's settings ({} times, last {ago} s ago): found {}, had to {}",
@@ -63,7 +63,7 @@ pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
             ));
         }
     }
-    (2 + report.in_place.len() + groups.len(), findings)
+    (2 + report.vips_ready.len() + groups.len(), findings)
 }
 
 fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Finding> {
@@ -99,7 +99,7 @@ mod tests {
         let holding = if holds { Holding::Held { epoch: 1, since_unix_ms: 0 } } else { Holding::NotHeld };
         view.nodes.insert(me.clone(), NodeView { holding: [(name("front"), holding)].into(), ..NodeView::default() });
         let machine = Machine { me: &me, state: &state, view: &view, report, addresses, withdrawn: false, now };
-        judge(&machine).1.into_iter().map(|finding| finding.what).collect()
+        evaluate(&machine).1.into_iter().map(|finding| finding.what).collect()
     }
 
     #[test]
@@ -117,9 +117,9 @@ mod tests {
     #[test]
     fn only_recent_drift_is_reported() {
         let drift = Drift { step: "add x".to_owned(), found: "nothing".to_owned(), times: 3, last: BootInstant::default() };
-        let report = ReconcileReport { drifted: vec![drift], ..ReconcileReport::default() };
-        let told = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
-        assert_eq!(told, ["another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"]);
+        let report = ReconcileReport { recent_drift: vec![drift], ..ReconcileReport::default() };
+        let reported = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
+        assert_eq!(reported, ["another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"]);
         assert_eq!(found(false, &[], &report, BootInstant::from_boot(RECENT)), [""; 0]);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Also defines the queries that members send each other about their machines.
 
-mod answers;
+mod arp;
 mod causes;
 mod connections;
 pub mod io;
@@ -18,22 +18,22 @@ mod task;
 pub use causes::{Causes, add_causes};
 pub use connections::PackedConnections;
 pub use open::{OpenConnections, OpenCount};
-pub use services::{judge_probes, with_services};
+pub use services::{evaluate_probes, with_services};
 pub use stalls::{Stall, may_stall, stalls};
 pub use tables_task::examine_tables;
-pub use task::{Subject, examine};
+pub use task::{VerifyInput, examine};
 
 use lvs_api::verification::Examined;
-use lvs_events::{EventQuery, HandedOver};
+use lvs_events::{EventQuery, ProgressByReceiver};
 use lvs_dataplane::kernel::listing::{IpvsState, Listing, WantedConnections};
 use lvs_model::{Event, VipName};
-use lvs_cluster::rpc::{Ask, Topic};
+use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A query to a member about its machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum MachineQuery {
     /// Runs the checks of `verify`.
     Verify,
     /// Lists the IPVS services and servers.
@@ -52,79 +52,79 @@ pub enum Question {
     Causes,
 }
 
-impl Question {
+impl MachineQuery {
     /// Returns true if the query concerns only directors.
-    pub const fn is_of_directors(self) -> bool {
+    pub const fn is_for_directors(self) -> bool {
         match self {
-            Question::Ipvs | Question::IpvsState(_) | Question::OpenConnections => true,
-            Question::Verify | Question::Causes | Question::Events(_) | Question::EventsAsJson(_) | Question::Connections => {
+            MachineQuery::Ipvs | MachineQuery::IpvsState(_) | MachineQuery::OpenConnections => true,
+            MachineQuery::Verify | MachineQuery::Causes | MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) | MachineQuery::Connections => {
                 false
             }
         }
     }
 }
 
-/// The response to a [`Question`].
+/// The response to a [`MachineQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Answer {
+pub enum MachineResponse {
     Examined(Examined),
     /// `None` if IPVS is not loaded.
     Ipvs(Option<Listing>),
     /// The events in time order, and the node's notification progress.
-    Events(Vec<Event>, HandedOver),
+    Events(Vec<Event>, ProgressByReceiver),
     /// The long-lived connections.
     Connections(PackedConnections),
     /// Counts with samples.
     OpenConnections(BTreeMap<VipName, OpenConnections>),
     IpvsState(IpvsState),
     /// The same as `Events`, with each event as JSON.
-    EventsAsJson(Vec<String>, HandedOver),
+    EventsAsJson(Vec<String>, ProgressByReceiver),
     Causes(Causes),
 }
 
-const OTHER_ANSWER: &str = "unexpected response";
+const UNEXPECTED_RESPONSE: &str = "unexpected response";
 
 /// Accessors for each kind of response. They fail on any other kind.
-impl Answer {
+impl MachineResponse {
     pub fn examined(self) -> Result<Examined, String> {
-        if let Self::Examined(examined) = self { Ok(examined) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::Examined(examined) = self { Ok(examined) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 
     pub fn causes(self) -> Result<Causes, String> {
-        if let Self::Causes(causes) = self { Ok(causes) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::Causes(causes) = self { Ok(causes) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 
     pub fn ipvs(self) -> Result<Option<Listing>, String> {
-        if let Self::Ipvs(table) = self { Ok(table) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::Ipvs(table) = self { Ok(table) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 
-    pub fn events(self) -> Result<(Vec<Event>, HandedOver), String> {
+    pub fn events(self) -> Result<(Vec<Event>, ProgressByReceiver), String> {
         match self {
             Self::Events(events, handed_over) => Ok((events, handed_over)),
             // Skips the kinds of later releases.
             Self::EventsAsJson(events, handed_over) => {
                 Ok((events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(), handed_over))
             }
-            _ => Err(OTHER_ANSWER.to_owned()),
+            _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
     pub fn connections(self) -> Result<PackedConnections, String> {
-        if let Self::Connections(packed) = self { Ok(packed) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::Connections(packed) = self { Ok(packed) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 
     pub fn open_connections(self) -> Result<BTreeMap<VipName, OpenConnections>, String> {
-        if let Self::OpenConnections(open) = self { Ok(open) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::OpenConnections(open) = self { Ok(open) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 
     pub fn ipvs_state(self) -> Result<IpvsState, String> {
-        if let Self::IpvsState(state) = self { Ok(state) } else { Err(OTHER_ANSWER.to_owned()) }
+        if let Self::IpvsState(state) = self { Ok(state) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
     }
 }
 
-impl Ask for Question {
-    const TOPIC: Topic = Topic::Machine;
-    type Answer = Result<Answer, String>;
+impl Rpc for MachineQuery {
+    const TOPIC: Method = Method::Machine;
+    type Response = Result<MachineResponse, String>;
 }
 
 #[cfg(test)]
@@ -135,10 +135,10 @@ mod tests {
 
     #[test]
     fn merges_equal_findings_and_reports_silent_nodes() {
-        let stranger = Finding::new("02:00:00:00:00:66", "answers for 192.0.2.100", "take it off");
-        let saw = || Ok(Examined { checks: 3, findings: vec![stranger.clone()], left_out: 7 });
+        let conflict = Finding::new("02:00:00:00:00:66", "answers for 192.0.2.100", "take it off");
+        let saw = || Ok(Examined { checks: 3, findings: vec![conflict.clone()], left_out: 7 });
         let silent = Err("connection refused".to_owned());
-        let found = Verification::of([(name("d1"), saw()), (name("d2"), saw()), (name("r1"), silent)], &name("d1"));
+        let found = Verification::merge([(name("d1"), saw()), (name("d2"), saw()), (name("r1"), silent)], &name("d1"));
         assert_eq!(found.looked, [(name("d1"), 3), (name("d2"), 3)].into());
         assert_eq!(found.left_out, [(name("d1"), 7), (name("d2"), 7)].into());
         assert_eq!(found.problems[0].seen_by, [name("d1"), name("d2")].into());
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn mismatched_response_is_an_error() {
-        assert_eq!(Answer::Ipvs(None).ipvs(), Ok(None));
-        assert_eq!(Answer::Ipvs(None).examined(), Err(OTHER_ANSWER.to_owned()));
+        assert_eq!(MachineResponse::Ipvs(None).ipvs(), Ok(None));
+        assert_eq!(MachineResponse::Ipvs(None).examined(), Err(UNEXPECTED_RESPONSE.to_owned()));
     }
 }

@@ -13,9 +13,9 @@ use std::{
 };
 
 /// The total sample size across all groups.
-const SAMPLED: usize = 8192;
+const SAMPLE_SIZE: usize = 8192;
 /// The minimum sample size per group.
-const LEAST_SAMPLED: usize = 64;
+const MIN_SAMPLE_SIZE: usize = 64;
 /// Prefixes of the TCP and SCTP handshake states (`net/netfilter/ipvs/ip_vs_proto_tcp.c`,
 /// `ip_vs_proto_sctp.c`).
 const OPENING: [&str; 4] = ["SYN", "INIT", "COOKIE", "C-"];
@@ -52,22 +52,22 @@ pub struct OpenCount {
     group_of: BTreeMap<IpAddr, VipName>,
     groups: BTreeMap<VipName, OpenConnections>,
     /// The sample size per group.
-    sampled: usize,
+    sample_size: usize,
 }
 
 impl OpenCount {
-    pub fn of(vips: &BTreeMap<VipName, VipGroup>) -> Self {
+    pub fn new(vips: &BTreeMap<VipName, VipGroup>) -> Self {
         let addresses =
             |group: &VipGroup| group.addresses.iter().map(|address| (*address, group.name.clone())).collect::<Vec<_>>();
         Self {
             group_of: vips.values().flat_map(addresses).collect(),
             groups: vips.keys().map(|group| (group.clone(), OpenConnections::default())).collect(),
-            sampled: (SAMPLED / vips.len().max(1)).max(LEAST_SAMPLED),
+            sample_size: (SAMPLE_SIZE / vips.len().max(1)).max(MIN_SAMPLE_SIZE),
         }
     }
 
     /// Counts one connection.
-    pub fn take(&mut self, connection: &Connection) {
+    pub fn add(&mut self, connection: &Connection) {
         let Connection { protocol, state, ends: [client, service, _], .. } = connection;
         let group = self.group_of.get(&service.ip()).and_then(|group| self.groups.get_mut(group));
         // An entry without a client port is a persistence template.
@@ -75,7 +75,7 @@ impl OpenCount {
         if state == "ESTABLISHED" {
             group.open += 1;
             group.sample.insert(stable_hash(format!("{protocol} {client} {service}").as_bytes()));
-            if group.sample.len() > self.sampled {
+            if group.sample.len() > self.sample_size {
                 group.sample.pop_last();
             }
         } else if OPENING.iter().any(|begin| state.starts_with(begin)) {
@@ -99,11 +99,11 @@ mod tests {
 
     /// Counts connections from these client ports to the VIP group `web` at 192.0.2.100.
     fn counted(ports: impl IntoIterator<Item = u16>, state: &str) -> OpenConnections {
-        let mut count = OpenCount::of(&[(name("web"), vip("web", 100))].into());
+        let mut count = OpenCount::new(&[(name("web"), vip("web", 100))].into());
         for port in ports {
             for service in ["C0000264", "C0000265"] {
                 let line = format!("TCP 0A000009 {port:04X} {service} 0050 0A000015 0050 {state} 900");
-                count.take(&line.parse().unwrap());
+                count.add(&line.parse().unwrap());
             }
         }
         count.into_groups().remove(&name("web")).unwrap()
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn large_tables_are_estimated_from_samples() {
         let here = counted(1000..41_000, "ESTABLISHED");
-        assert_eq!((here.open, here.sample.len()), (40_000, SAMPLED));
+        assert_eq!((here.open, here.sample.len()), (40_000, SAMPLE_SIZE));
         assert_eq!(here.known_by(&here), Some(40_000));
         let half = here.known_by(&counted(21_000..61_000, "ESTABLISHED")).unwrap();
         assert!((18_000..22_000).contains(&half), "{half}");

@@ -1,13 +1,13 @@
 //! Selects the real servers that a director probes for a VIP, and interprets the results.
 
 use lvs_api::verification::Finding;
-use lvs_health::path_probe::{asked_for, by, packets::AskedFor};
+use lvs_health::path_probe::{probe_destinations, describe_path, packets::ProbeDestination};
 use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
 use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Maximum servers probed across all services, so that the replies arrive within a second.
-const MOST: usize = 512;
+const MAX_PATHS: usize = 512;
 
 /// A forwarding path from this director to a real server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,10 +15,10 @@ pub struct Path {
     /// The server's name for messages.
     pub on: String,
     pub server: IpAddr,
-    pub way: ForwardMethod,
+    pub method: ForwardMethod,
     /// The probe's destination: the VIP, with the service's first port for TCP. Under NAT, the
     /// server's own address and port.
-    pub to: AskedFor,
+    pub to: ProbeDestination,
     /// No agent maintains its return path.
     pub is_agentless: bool,
     /// The server is down. The only question is whether a missing VIP is the cause.
@@ -27,18 +27,18 @@ pub struct Path {
 
 /// The result of a path probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Seen {
+pub enum PathResult {
     /// The server accepts connections.
-    Answers,
-    Refuses,
+    Accepted,
+    Refused,
     /// No reply arrived.
-    Silence,
+    NoReply,
     /// The server replies to short packets, but not to packets of this size.
     TooLong(usize),
     /// The server's address does not resolve on its network.
     NoNeighbour,
     /// This node could not send the probe, for this reason.
-    Unasked(String),
+    NotSent(String),
 }
 
 /// The paths to all servers that get traffic, or would if they were up, and the number of servers
@@ -46,23 +46,23 @@ pub enum Seen {
 /// to the holder.
 pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&VipName) -> bool) -> (Vec<Path>, usize) {
     let present: BTreeMap<_, _> = report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
-    let (mut paths, mut left_out) = (Vec::new(), 0);
+    let (mut paths, mut skipped) = (Vec::new(), 0);
     for (target, service, server) in state.rules.targets() {
         let is_down = match present.get(&target) {
-            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. }) => false,
+            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. }) => false,
             Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_))) if server.forward.needs_vip() => true,
             Some(Presence::Out(_)) | None => continue,
         };
-        let mut to = asked_for(state, service, server);
+        let mut to = probe_destinations(state, service, server);
         // An agent routes back only the service's own responses, and reports failures itself.
         if to.is_empty() && server.forward == ForwardMethod::Nat && server.agentless {
-            to.push(AskedFor::Echo(server.address));
+            to.push(ProbeDestination::Echo(server.address));
         }
         if to.is_empty() || (server.forward == ForwardMethod::Nat && !holds(&service.vip)) {
             continue;
         }
-        if paths.len() >= MOST {
-            left_out += 1;
+        if paths.len() >= MAX_PATHS {
+            skipped += 1;
             continue;
         }
         let on =
@@ -70,31 +70,31 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
         let path = |to| Path {
             on: on.clone(),
             server: server.address,
-            way: server.forward,
+            method: server.forward,
             to,
             is_agentless: server.agentless,
             is_down,
         };
         paths.extend(to.into_iter().map(path));
     }
-    (paths, left_out)
+    (paths, skipped)
 }
 
 /// The finding for a result, if it is a problem.
-pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
-    let Path { on, server, way, to, is_agentless, is_down } = path;
-    if *is_down && *seen != Seen::Silence {
+pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Finding> {
+    let Path { on, server, method, to, is_agentless, is_down } = path;
+    if *is_down && *result != PathResult::NoReply {
         return None;
     }
-    let by = by(*way);
+    let by = describe_path(*method);
     let vip = to.address();
-    let (what, fix) = match seen {
-        Seen::Answers => return None,
-        Seen::Refuses => (
+    let (what, fix) = match result {
+        PathResult::Accepted => return None,
+        PathResult::Refused => (
             format!("refuses connections to {to}"),
             format!("make the server listen on all addresses, or also on {vip}: check `ss -ltn` on {on}"),
         ),
-        Seen::Silence if *way == ForwardMethod::Nat => {
+        PathResult::NoReply if *method == ForwardMethod::Nat => {
             let route = match is_agentless {
                 true => {
                     "the default route must point to the VIP group's address on that network (`lvs-agent realserver-script --forward nat`)"
@@ -103,35 +103,35 @@ pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
                     "the agent must be running, no `ip rule` before 7400 may capture the responses, `nft -t list ruleset` must show lvs-agent-reply"
                 }
             };
-            let dropped = if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "the responses" };
+            let dropped = if matches!(to, ProbeDestination::Echo(_)) { "echo requests" } else { "the responses" };
             (
                 format!("responses from {to} to clients in other networks do not return through the director"),
                 format!("on {on}: {route}, and no firewall may drop {dropped}"),
             )
         }
-        Seen::Silence if matches!(to, AskedFor::Echo(_)) => (
+        PathResult::NoReply if matches!(to, ProbeDestination::Echo(_)) => (
             format!("does not answer an echo request to {vip} sent {by}"),
             format!(
                 "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and echo requests must be allowed (`sysctl net.ipv4.icmp_echo_ignore_all`, firewall)"
             ),
         ),
-        Seen::Silence => (
+        PathResult::NoReply => (
             format!("does not answer packets for {to} forwarded {by}"),
             format!(
                 "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and no firewall may drop packets for it"
             ),
         ),
-        Seen::TooLong(bytes) => (
+        PathResult::TooLong(bytes) => (
             format!("answers short packets for {to} {by}, but not packets of {bytes} bytes"),
             format!(
                 "give every link between directors and {on} the same MTU (`ip link`), or the servers' interfaces a smaller one than the directors'"
             ),
         ),
-        Seen::NoNeighbour => (
+        PathResult::NoNeighbour => (
             format!("{server} does not resolve on the network of {me}: direct routing cannot cross routers"),
             "connect it to the directors' network, or use forward = \"tun\"".to_owned(),
         ),
-        Seen::Unasked(why) => {
+        PathResult::NotSent(why) => {
             return Some(Finding::new(
                 me,
                 format!("cannot probe {on} for {to}: {why}"),
@@ -158,20 +158,20 @@ mod tests {
             remarks: "".into(),
             slow_start: None,
         };
-        let decisions = [decision("r1", Presence::In { weight: Weight(1) }), decision("r2", Presence::Out(OutReason::NotJudged))];
+        let decisions = [decision("r1", Presence::In { weight: Weight(1) }), decision("r2", Presence::Out(OutReason::NoVerdict))];
         let report = ReconcileReport { decisions: decisions.into_iter().collect(), ..ReconcileReport::default() };
-        let (paths, left_out) = paths(&state, &report, |_| true);
-        assert_eq!(left_out, 0);
-        let told: Vec<String> = paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
-        assert_eq!(told, ["r1 192.0.2.21 192.0.2.100:80"]);
+        let (paths, skipped) = paths(&state, &report, |_| true);
+        assert_eq!(skipped, 0);
+        let listed: Vec<String> = paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
+        assert_eq!(listed, ["r1 192.0.2.21 192.0.2.100:80"]);
         let me = name("d1");
-        assert_eq!(judge(&me, &paths[0], &Seen::Answers), None);
-        let found = judge(&me, &paths[0], &Seen::Silence).unwrap();
+        assert_eq!(evaluate(&me, &paths[0], &PathResult::Accepted), None);
+        let found = evaluate(&me, &paths[0], &PathResult::NoReply).unwrap();
         assert_eq!(found.what, "does not answer packets for 192.0.2.100:80 forwarded by direct routing");
-        assert_eq!(judge(&me, &paths[0], &Seen::Unasked("x".to_owned())).unwrap().on, "d1");
+        assert_eq!(evaluate(&me, &paths[0], &PathResult::NotSent("x".to_owned())).unwrap().on, "d1");
         let down = Path { is_down: true, ..paths[0].clone() };
-        assert!(judge(&me, &down, &Seen::Silence).is_some(), "the missing VIP is why it is down");
-        assert_eq!((judge(&me, &down, &Seen::Refuses), judge(&me, &down, &Seen::NoNeighbour)), (None, None));
+        assert!(evaluate(&me, &down, &PathResult::NoReply).is_some(), "the missing VIP is why it is down");
+        assert_eq!((evaluate(&me, &down, &PathResult::Refused), evaluate(&me, &down, &PathResult::NoNeighbour)), (None, None));
     }
 
     #[test]
@@ -194,10 +194,10 @@ mod tests {
         let (found, _) = paths(&state, &report, |_| true);
         assert_eq!(
             found.iter().map(|path| path.to).collect::<Vec<_>>(),
-            [AskedFor::Echo(host(22))],
+            [ProbeDestination::Echo(host(22))],
             "r1's agent routes back only UDP"
         );
-        let silent = judge(&name("d1"), &found[0], &Seen::Silence).unwrap();
+        let silent = evaluate(&name("d1"), &found[0], &PathResult::NoReply).unwrap();
         assert!(
             silent.what.contains("do not return through the director") && silent.fix.ends_with("echo requests"),
             "{silent:?}"
@@ -211,7 +211,7 @@ mod tests {
         let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
         service.listener = Listener::Mark(8);
         let server = service.servers.values().next().unwrap().clone();
-        for nth in 0..MOST {
+        for nth in 0..MAX_PATHS {
             let more = RealServer { name: name(&format!("more{nth}")), ..server.clone() };
             service.servers.insert(more.name.clone(), more);
         }
@@ -224,10 +224,10 @@ mod tests {
             slow_start: None,
         };
         let decisions = servers.iter().map(decision).collect();
-        let (paths, left_out) = paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
-        assert_eq!((paths.len(), left_out), (MOST, servers.len() - MOST));
+        let (paths, skipped) = paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
+        assert_eq!((paths.len(), skipped), (MAX_PATHS, servers.len() - MAX_PATHS));
         assert_eq!(paths[0].to.to_string(), "192.0.2.100");
-        let found = judge(&name("d1"), &paths[0], &Seen::Silence).unwrap();
+        let found = evaluate(&name("d1"), &paths[0], &PathResult::NoReply).unwrap();
         assert_eq!(found.what, "does not answer an echo request to 192.0.2.100 sent by direct routing");
     }
 }

@@ -4,13 +4,13 @@
 use lvs_api::verification::{Finding, Problem, Verification};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, vip_probe::Layer, state::ClusterState};
-use crate::vip_probe::{Conclusion, Doubt, Occasion, Outcome, Outcomes, Probed, Rosters, Unprobed, healthy_servers};
+use crate::vip_probe::{Conclusion, Doubt, ProbeMode, Outcome, Outcomes, Probed, Rosters, Unprobed, healthy_servers};
 
 /// Maximum services named for each kind of result.
 const NAMED: usize = 100;
 
 /// The findings of one prober.
-pub fn judge_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, probed: &[Probed]) -> Vec<Finding> {
+pub fn evaluate_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, probed: &[Probed]) -> Vec<Finding> {
     let rosters = Rosters::of(&state.rules);
     let outcomes = Outcomes::new(state, view, &rosters);
     let finding = |Probed { service, holder, conclusion, .. }: &Probed| {
@@ -53,18 +53,18 @@ pub fn judge_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, pro
 }
 
 /// Adds the services without a healthy server, and lists those that no node could probe.
-pub fn with_services(mut verification: Verification, asker: &NodeName, state: &ClusterState, view: &ClusterView) -> Verification {
+pub fn with_services(mut verification: Verification, requester: &NodeName, state: &ClusterState, view: &ClusterView) -> Verification {
     let services = || state.rules.services.values();
     for service in services().filter(|service| healthy_servers(state, view, service).is_empty()).take(NAMED) {
         let fix = format!("see `lvs-agent status --service {}`", service.name);
         let finding =
             Finding::new(format!("service {}", service.name), "no healthy server accepts new connections", fix);
-        verification.problems.push(Problem { finding, seen_by: [asker.clone()].into() });
+        verification.problems.push(Problem { finding, seen_by: [requester.clone()].into() });
     }
     let rosters = Rosters::of(&state.rules);
     let outcomes = Outcomes::new(state, view, &rosters);
     let unprobed = services().filter_map(|service| {
-        let why = match (outcomes.unprobed(service, Occasion::OnDemand), outcomes.of(service)) {
+        let why = match (outcomes.unprobed(service, ProbeMode::OnDemand), outcomes.of(service)) {
             (Some(Unprobed::NoServer), _) => return None,
             (Some(why), _) => why.to_string(),
             (None, Outcome::Unable(prober, obstacle)) => format!("{prober} {obstacle}"),
@@ -103,7 +103,7 @@ mod tests {
         let (state, view) = healthy();
         let blamed = |conclusion| {
             let probed = Probed { service: name("http"), address: (host(100), 80).into(), holder: name("d1"), conclusion };
-            judge_probes(&name("d2"), &state, &view, &[probed]).pop().map(|finding| finding.on)
+            evaluate_probes(&name("d2"), &state, &view, &[probed]).pop().map(|finding| finding.on)
         };
         assert_eq!(blamed(Some(Conclusion::Passed)), None);
         assert_eq!(blamed(Some(Conclusion::Unable(ProbeObstacle::NoRoute))), None);

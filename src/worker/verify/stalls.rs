@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Linux sends a SYN up to 11 times.
-const MOST_SYNS: u64 = 12;
+const MAX_SYNS: u64 = 12;
 /// A SYN with options over IPv6 has up to 84 bytes.
 const SYN_BYTES: u64 = 84;
 /// This many stuck handshakes make a stall.
@@ -29,7 +29,7 @@ pub fn may_stall(before: &Counters, now: &Counters) -> bool {
     let connections = now.connections.saturating_sub(before.connections);
     let packets = now.in_packets.saturating_sub(before.in_packets);
     let bytes = now.in_bytes.saturating_sub(before.in_bytes);
-    connections > 0 && packets <= connections * MOST_SYNS && bytes <= packets * SYN_BYTES
+    connections > 0 && packets <= connections * MAX_SYNS && bytes <= packets * SYN_BYTES
 }
 
 /// A service whose connections do not complete.
@@ -70,7 +70,7 @@ pub fn stalls(
     timeouts: Timeouts,
     sample: &[Connection],
 ) -> Vec<Stall> {
-    let services = ServicesByAddress::of(state, held);
+    let services = ServicesByAddress::new(state, held);
     // Probes through the VIP come from members, and may pass where clients fail.
     let further = view.nodes.values().filter_map(|node| node.network.as_ref()).flat_map(|network| &network.addresses);
     let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
@@ -114,7 +114,7 @@ fn idle_s(connection: &Connection, timeouts: Timeouts) -> Option<u32> {
 struct ServicesByAddress<'a>(BTreeMap<IpAddr, Vec<&'a Service>>);
 
 impl<'a> ServicesByAddress<'a> {
-    fn of(state: &'a ClusterState, held: &BTreeSet<VipName>) -> Self {
+    fn new(state: &'a ClusterState, held: &BTreeSet<VipName>) -> Self {
         let mut services = BTreeMap::<IpAddr, Vec<&Service>>::new();
         for service in state.rules.services.values().filter(|service| held.contains(&service.vip)) {
             state.rules.addresses_of(service).into_iter().for_each(|address| services.entry(address).or_default().push(service));

@@ -12,9 +12,9 @@ use tokio::{
 };
 
 /// The reconciler repairs or reports a fresh difference within this time.
-const MENDED: Duration = Duration::from_millis(1500);
+const REPAIR_TIME: Duration = Duration::from_millis(1500);
 /// Enough to read a table of thousands of services.
-const READ_WITHIN: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum differences named; the rest are counted.
 const NAMED: usize = 5;
 
@@ -25,20 +25,20 @@ pub async fn examine_tables(
     report: &watch::Receiver<ReconcileReport>,
 ) -> Vec<Finding> {
     let log = || format!("see `journalctl -u lvs-agent` on {me}");
-    let look = || async {
+    let read_once = || async {
         let (state, report) = (state.borrow().clone(), report.borrow().clone());
-        match timeout(READ_WITHIN, read(state, report)).await {
+        match timeout(READ_TIMEOUT, read(state, report)).await {
             Ok(read) => read.map_err(|why| Finding::new(me, format!("cannot read the IPVS tables: {why}"), log())),
-            Err(_) => Err(Finding::new(me, format!("cannot read the IPVS tables within {READ_WITHIN:?}"), log())),
+            Err(_) => Err(Finding::new(me, format!("cannot read the IPVS tables within {READ_TIMEOUT:?}"), log())),
         }
     };
     let both = async {
-        let first = look().await?;
+        let first = read_once().await?;
         if first.is_empty() {
             return Ok(first);
         }
-        sleep(MENDED).await;
-        let second = look().await?;
+        sleep(REPAIR_TIME).await;
+        let second = read_once().await?;
         Ok::<_, Finding>(second.intersection(&first).cloned().collect::<BTreeSet<String>>())
     };
     let wrong = match both.await {

@@ -1,11 +1,11 @@
 //! Runs one node's checks: itself, its neighbours and, on a director, the paths to real servers.
 
 use lvs_api::verification::{Examined, Finding};
-use super::{answers, io, machine::{self, Machine}, paths};
+use super::{arp, io, machine::{self, Machine}, paths};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
 use lvs_vip::guard::io::arp_probe;
-use lvs_dataplane::{kernel::io::{address::{Addresses, InstalledAddress}, network::is_unheard}, reconcile::ReconcileReport};
+use lvs_dataplane::{kernel::io::{address::{Addresses, InstalledAddress}, network::is_unresolvable}, reconcile::ReconcileReport};
 use lvs_model::{NodeName, VipGroup, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use std::{
 
 /// The state of the node that runs the checks.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
+pub struct VerifyInput<'a> {
     pub me: &'a NodeName,
     pub state: &'a ClusterState,
     pub view: &'a ClusterView,
@@ -23,33 +23,33 @@ pub struct Subject<'a> {
 }
 
 /// Runs the checks, which takes a second or two.
-pub async fn examine(subject: Subject<'_>) -> Examined {
-    let Subject { me, state, view, report, withdrawn } = subject;
+pub async fn examine(input: VerifyInput<'_>) -> Examined {
+    let VerifyInput { me, state, view, report, withdrawn } = input;
     let addresses = match Addresses::open() {
         Ok(addresses) => addresses.list().await,
         Err(error) => Err(error),
     };
     let vips: BTreeSet<IpAddr> = state.rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
     // Keep other addresses on such interfaces: they may be this machine's only probe sources.
-    let is_silent_vip = |found: &InstalledAddress| vips.contains(&found.address) && is_unheard(found);
+    let is_silent_vip = |found: &InstalledAddress| vips.contains(&found.address) && is_unresolvable(found);
     let addresses = match addresses {
         Ok(addresses) => addresses.into_iter().filter(|found| !is_silent_vip(found)).collect::<Vec<_>>(),
         Err(error) => {
-            let unseen = Finding::new(
+            let unreadable = Finding::new(
                 me,
                 format!("cannot read the node's addresses: {error}"),
                 format!("see `journalctl -u lvs-agent` on {me}"),
             );
-            return Examined { checks: 1, findings: vec![unseen], left_out: 0 };
+            return Examined { checks: 1, findings: vec![unreadable], left_out: 0 };
         }
     };
     let machine = Machine { me, state, view, report, addresses: &addresses, withdrawn, now: BootClock.now() };
-    let (mut checks, mut findings) = machine::judge(&machine);
-    for group in answers::asked(me, state, view) {
+    let (mut checks, mut findings) = machine::evaluate(&machine);
+    for group in arp::groups_to_probe(me, state, view) {
         for (interface, vips) in by_interface(group, &addresses) {
             checks += vips.len();
-            match arp_probe::answers(interface, &vips).await {
-                Ok(answers) => findings.extend(answers::judge(me, state, view, group, &answers)),
+            match arp_probe::resolve_owners(interface, &vips).await {
+                Ok(answers) => findings.extend(arp::evaluate(me, state, view, group, &answers)),
                 Err(error) => findings.push(Finding::new(
                     me,
                     format!("cannot send neighbour probes on {interface}: {error}"),
@@ -59,8 +59,8 @@ pub async fn examine(subject: Subject<'_>) -> Examined {
         }
     }
     let (paths, left_out) = paths::paths(state, report, |vip| view.holds(me, vip));
-    match io::ask(&paths, &addresses, &vips).await {
-        Ok(seen) => findings.extend(paths.iter().zip(&seen).filter_map(|(path, seen)| paths::judge(me, path, seen))),
+    match io::probe_paths(&paths, &addresses, &vips).await {
+        Ok(results) => findings.extend(paths.iter().zip(&results).filter_map(|(path, results)| paths::evaluate(me, path, results))),
         Err(error) => findings.push(Finding::new(
             me,
             format!("cannot probe real servers: {error}"),
@@ -74,13 +74,13 @@ pub async fn examine(subject: Subject<'_>) -> Examined {
 /// interface share a network, which this machine is on if it has an address in the subnet of any of
 /// them.
 fn by_interface<'a>(group: &VipGroup, addresses: &'a [InstalledAddress]) -> BTreeMap<&'a str, BTreeSet<IpAddr>> {
-    let mut asked = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
+    let mut grouped = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for interface in group.interfaces() {
         let vips: BTreeSet<IpAddr> = group.addresses_on(interface).collect();
         let mut own = addresses.iter().filter(|own| !own.is_host() && own.interface != "lo");
         if let Some(own) = own.find(|own| vips.iter().any(|vip| own.is_in_network(*vip))) {
-            asked.entry(&own.interface).or_default().extend(vips);
+            grouped.entry(&own.interface).or_default().extend(vips);
         }
     }
-    asked
+    grouped
 }

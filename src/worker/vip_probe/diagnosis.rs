@@ -99,7 +99,7 @@ impl Diagnosis {
     pub fn new(endpoint: &Endpoint) -> Self {
         let mut controls = Vec::new();
         for (index, server) in endpoint.sample().enumerate() {
-            let has_exchange = endpoint.service.checks_of(server).any(|check| check.kind.is_exchange());
+            let has_exchange = endpoint.service.checks_of(server).any(|check| check.kind.uses_network());
             controls.extend(has_exchange.then_some(Control::Check(index)));
             controls.extend(endpoint.check().is_none().then_some(Control::Connect(index)));
         }

@@ -1,12 +1,12 @@
 //! A healthy cluster for tests: d1 holds `front`, and r1 and r2 serve `http`.
 
 use super::{
-    plan::{Endpoint, Occasion, endpoints},
+    plan::{Endpoint, ProbeMode, endpoints},
     roster::{Bits, Rosters},
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Holding, Level, Protocol, Service, vip_probe::{GroupProbes, Layer, ProbeFailure, Symptom, Working}, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
+use lvs_model::{Holding, Level, Protocol, Service, vip_probe::{GroupProbes, Layer, ProbeFailure, Symptom, WorkingShare}, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
 use std::time::Duration;
 
 pub const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
@@ -20,7 +20,7 @@ pub fn healthy() -> (ClusterState, ClusterView) {
         let facts = Some(serde_json::from_value(facts).unwrap());
         view.nodes.insert(
             record.name.clone(),
-            NodeView { live: true, informed: true, revision: state.revision, facts, ..NodeView::default() },
+            NodeView { live: true, informed: true, revision: state.revision, info: facts, ..NodeView::default() },
         );
     }
     node(&mut view, "d1").holding.insert(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 });
@@ -41,7 +41,7 @@ pub fn node<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeView {
 pub(super) fn endpoint(edit: impl FnOnce(&mut Service)) -> Endpoint {
     let (mut state, view) = healthy();
     edit(service(&mut state.rules));
-    endpoints(&state, &view, &state.rules.services[&name("http")], Occasion::Continuous).unwrap().remove(0)
+    endpoints(&state, &view, &state.rules.services[&name("http")], ProbeMode::Continuous).unwrap().remove(0)
 }
 
 /// A confirmed failure of a probe that has passed before.
@@ -65,7 +65,7 @@ pub fn reports(state: &ClusterState, view: &mut ClusterView, prober: &str, failu
         passing.set(0);
     }
     let roster = Rosters::of(&state.rules).group(&name("front")).unwrap().hash;
-    let group = GroupProbes { holder: name("d1"), tenure: 1, roster, passing: passing.encode(), working: Working::Nothing };
+    let group = GroupProbes { holder: name("d1"), tenure: 1, roster, passing: passing.encode(), working: WorkingShare::Nothing };
     let report = &mut node(view, prober).vip_probes;
     report.groups.insert(name("front"), group);
     report.failures = failure.into_iter().map(|failure| (name("http"), failure)).collect();

@@ -1,11 +1,11 @@
 //! Combines the gossiped reports of all nodes into one outcome for each service. Pure.
 
 use super::{
-    plan::{self, Occasion, Unprobed},
+    plan::{self, ProbeMode, Unprobed},
     probers::{Candidates, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
-use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, Working}, state::ClusterState};
+use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, WorkingShare}, state::ClusterState};
 use lvs_cluster::gossip::ClusterView;
 use crate::neighbours::{Holder, holders};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,9 @@ pub enum Outcome<'a> {
     /// It passes for these probers.
     Passing(Vec<&'a NodeName>),
     /// Clients fail.
-    Failing(Trouble<'a>),
+    Failing(ConfirmedFailure<'a>),
     /// It fails for a prober, but clients may well be served.
-    Doubtful(Trouble<'a>, Doubt),
+    Doubtful(ConfirmedFailure<'a>, Doubt),
     /// This prober cannot run it, and no other has a result.
     Unable(&'a NodeName, ProbeObstacle),
     /// There is no result for the current holder.
@@ -27,7 +27,7 @@ pub enum Outcome<'a> {
 
 /// A confirmed failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Trouble<'a> {
+pub struct ConfirmedFailure<'a> {
     /// The active director.
     pub holder: &'a NodeName,
     /// The node that reports it.
@@ -35,7 +35,7 @@ pub struct Trouble<'a> {
     /// Its report.
     pub failure: &'a ProbeFailure,
     /// The share of the VIP group that still works.
-    pub working: Working,
+    pub working: WorkingShare,
     /// The probe has passed earlier, through any director.
     pub passed_before: bool,
 }
@@ -52,10 +52,10 @@ pub enum Doubt {
 }
 
 /// One prober's current report on a group.
-struct Voice<'a> {
+struct ProberReport<'a> {
     node: &'a NodeName,
     report: &'a VipProbeReport,
-    working: Working,
+    working: WorkingShare,
     /// `None` if its roster differs because the configuration has just changed.
     passing: Option<Bits>,
 }
@@ -71,7 +71,7 @@ pub struct Outcomes<'a> {
     view: &'a ClusterView,
     rosters: &'a Rosters,
     holders: BTreeMap<&'a VipName, Holder<'a>>,
-    voices: BTreeMap<&'a VipName, Vec<Voice<'a>>>,
+    reports: BTreeMap<&'a VipName, Vec<ProberReport<'a>>>,
     candidates: Candidates<'a>,
 }
 
@@ -79,26 +79,26 @@ impl<'a> Outcomes<'a> {
     /// `rosters` must belong to the configuration in `state`.
     pub fn new(state: &'a ClusterState, view: &'a ClusterView, rosters: &'a Rosters) -> Self {
         let holders = holders(state, view);
-        let mut voices = BTreeMap::<_, Vec<_>>::new();
-        for (node, heard) in view.nodes.iter().filter(|(node, heard)| can_probe(heard) && state.nodes.contains_key(*node)) {
-            for (vip, group) in &heard.vip_probes.groups {
+        let mut reports = BTreeMap::<_, Vec<_>>::new();
+        for (node, peer) in view.nodes.iter().filter(|(node, peer)| can_probe(peer) && state.nodes.contains_key(*node)) {
+            for (vip, group) in &peer.vip_probes.groups {
                 if holders.get(vip) == Some(&Holder { node: &group.holder, tenure: group.tenure }) {
                     let passing =
                         rosters.group(vip).filter(|roster| roster.hash == group.roster).map(|_| Bits::decode(&group.passing));
-                    voices.entry(vip).or_default().push(Voice {
+                    reports.entry(vip).or_default().push(ProberReport {
                         node,
-                        report: &heard.vip_probes,
+                        report: &peer.vip_probes,
                         working: group.working,
                         passing,
                     });
                 }
             }
         }
-        Self { state, view, rosters, holders, voices, candidates: Candidates::of(state, view) }
+        Self { state, view, rosters, holders, reports, candidates: Candidates::of(state, view) }
     }
 
-    fn voices(&self, service: &Service) -> &[Voice<'a>] {
-        self.voices.get(&service.vip).map_or(&[], Vec::as_slice)
+    fn reports(&self, service: &Service) -> &[ProberReport<'a>] {
+        self.reports.get(&service.vip).map_or(&[], Vec::as_slice)
     }
 
     /// The active director of a group.
@@ -109,23 +109,23 @@ impl<'a> Outcomes<'a> {
     /// The services with a reported failure, confirmed or not.
     pub fn suspect_services(&self) -> Vec<&'a Service> {
         let names: BTreeSet<&ServiceName> =
-            self.voices.values().flatten().flat_map(|voice| voice.report.failures.keys()).collect();
+            self.reports.values().flatten().flat_map(|prober| prober.report.failures.keys()).collect();
         let services = names.into_iter().filter_map(|name| self.state.rules.services.get(name)).map(|service| &**service);
         services.filter(|service| self.failures(service).next().is_some()).collect()
     }
 
     /// Each prober's failure of a service, confirmed or not.
     pub(super) fn failures(&self, service: &Service) -> impl Iterator<Item = &'a ProbeFailure> {
-        self.voices(service).iter().filter_map(|voice| voice.report.failures.get(&service.name))
+        self.reports(service).iter().filter_map(|prober| prober.report.failures.get(&service.name))
     }
 
     /// The shapes of the services that pass at every endpoint for some prober.
     pub(super) fn passing_shapes(&self) -> impl Iterator<Item = u64> {
-        let groups = self.voices.iter().filter_map(|(vip, voices)| Some((self.rosters.group(vip)?, voices)));
-        groups.flat_map(|(roster, voices)| {
+        let groups = self.reports.iter().filter_map(|(vip, reports)| Some((self.rosters.group(vip)?, reports)));
+        groups.flat_map(|(roster, reports)| {
             let services = roster.services.iter().enumerate();
             let passing = services.filter(|(position, (name, _))| {
-                voices.iter().any(|voice| voice.passes(*position) && !voice.report.obstacles.contains_key(name))
+                reports.iter().any(|prober| prober.passes(*position) && !prober.report.obstacles.contains_key(name))
             });
             passing.map(|(_, (_, shape))| *shape)
         })
@@ -141,34 +141,34 @@ impl<'a> Outcomes<'a> {
         let (Some(holder), Some((_, position, _))) = (self.holder(&service.vip), self.rosters.find(service)) else {
             return Outcome::Unknown;
         };
-        let voices = self.voices(service);
-        let confirmed = voices.iter().filter_map(|voice| Some((voice, voice.report.failures.get(&service.name)?)));
+        let reports = self.reports(service);
+        let confirmed = reports.iter().filter_map(|prober| Some((prober, prober.report.failures.get(&service.name)?)));
         let confirmed = confirmed.filter(|(_, failure)| failure.layer.is_some());
-        let Some((voice, failure)) = confirmed.min_by_key(|(_, failure)| (!failure.passed_before, failure.caveat.is_some()))
+        let Some((prober, failure)) = confirmed.min_by_key(|(_, failure)| (!failure.passed_before, failure.caveat.is_some()))
         else {
-            let passing: Vec<_> = voices.iter().filter(|voice| voice.passes(position)).map(|voice| voice.node).collect();
+            let passing: Vec<_> = reports.iter().filter(|prober| prober.passes(position)).map(|prober| prober.node).collect();
             let unable =
-                voices.iter().find_map(|voice| Some(Outcome::Unable(voice.node, *voice.report.obstacles.get(&service.name)?)));
+                reports.iter().find_map(|prober| Some(Outcome::Unable(prober.node, *prober.report.obstacles.get(&service.name)?)));
             return if passing.is_empty() { unable.unwrap_or(Outcome::Unknown) } else { Outcome::Passing(passing) };
         };
         if evidence.is_some_and(|evidence| evidence.is_pool_empty) {
             return Outcome::Unknown;
         }
         let passed_before = failure.passed_before || evidence.is_some_and(|evidence| evidence.passed_before);
-        let trouble = Trouble { holder: holder.node, prober: voice.node, failure, working: voice.working, passed_before };
-        let disputes = |voice: &Voice<'_>| {
+        let confirmed_failure = ConfirmedFailure { holder: holder.node, prober: prober.node, failure, working: prober.working, passed_before };
+        let disputes = |prober: &ProberReport<'_>| {
             let has_no_complaint =
-                !voice.report.failures.contains_key(&service.name) && !voice.report.obstacles.contains_key(&service.name);
-            has_no_complaint && (voice.passing.is_none() || voice.passes(position))
+                !prober.report.failures.contains_key(&service.name) && !prober.report.obstacles.contains_key(&service.name);
+            has_no_complaint && (prober.passing.is_none() || prober.passes(position))
         };
-        match if voices.iter().any(disputes) { Some(Doubt::Disputed) } else { doubt(failure, passed_before, evidence) } {
-            Some(doubt) => Outcome::Doubtful(trouble, doubt),
-            None => Outcome::Failing(trouble),
+        match if reports.iter().any(disputes) { Some(Doubt::Disputed) } else { doubt(failure, passed_before, evidence) } {
+            Some(doubt) => Outcome::Doubtful(confirmed_failure, doubt),
+            None => Outcome::Failing(confirmed_failure),
         }
     }
 
     /// The reason why no member probes a service, if that is the case.
-    pub fn unprobed(&self, service: &Shared<Service>, occasion: Occasion) -> Option<Unprobed> {
+    pub fn unprobed(&self, service: &Shared<Service>, occasion: ProbeMode) -> Option<Unprobed> {
         if let Err(unprobed) = plan::endpoints(self.state, self.view, service, occasion) {
             return Some(unprobed);
         }
@@ -176,11 +176,11 @@ impl<'a> Outcomes<'a> {
         if !self.candidates.probers(&service.vip, holder.node).iter().any(|node| may_probe(self.state, node, service)) {
             return Some(Unprobed::NoProber);
         }
-        (occasion == Occasion::Continuous && self.rosters.find(service).is_none()).then_some(Unprobed::TooMany)
+        (occasion == ProbeMode::Continuous && self.rosters.find(service).is_none()).then_some(Unprobed::TooMany)
     }
 }
 
-impl Voice<'_> {
+impl ProberReport<'_> {
     fn passes(&self, position: usize) -> bool {
         self.passing.as_ref().is_some_and(|bits| bits.get(position))
     }
@@ -216,7 +216,7 @@ mod tests {
     fn outcome(state: &ClusterState, view: &ClusterView) -> String {
         let rosters = Rosters::of(&state.rules);
         match Outcomes::new(state, view, &rosters).of(&state.rules.services[&name("http")]) {
-            Outcome::Failing(trouble) => format!("fails through {}", trouble.holder),
+            Outcome::Failing(confirmed_failure) => format!("fails through {}", confirmed_failure.holder),
             Outcome::Doubtful(_, doubt) => format!("{doubt:?}"),
             other => format!("{other:?}").split('(').next().unwrap().to_owned(),
         }

@@ -16,7 +16,7 @@ const COMMIT: Duration = Duration::from_millis(300);
 
 /// Whether probes repeat, or run once for `verify`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Occasion {
+pub enum ProbeMode {
     /// Every second, so their side effects add up.
     Continuous,
     /// Once.
@@ -114,7 +114,7 @@ pub fn healthy_servers<'a>(state: &ClusterState, view: &ClusterView, service: &'
         let is_up = !service.is_checked(server) || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
         // A director keeps a server in rotation until its agent reports otherwise.
         let is_ready = |node: &NodeRecord| {
-            view.nodes.get(&node.name).and_then(|heard| heard.in_place.get(&service.vip)).is_none_or(Result::is_ok)
+            view.nodes.get(&node.name).and_then(|peer| peer.in_place.get(&service.vip)).is_none_or(Result::is_ok)
         };
         is_up && takes_new(state, &target, server) && (server.agentless || state.node_of(server).is_some_and(is_ready))
     };
@@ -130,20 +130,20 @@ pub fn endpoints(
     state: &ClusterState,
     view: &ClusterView,
     service: &Shared<Service>,
-    occasion: Occasion,
+    mode: ProbeMode,
 ) -> Result<Vec<Endpoint>, Unprobed> {
     if service.no_vip_probe {
         return Err(Unprobed::Disabled);
     }
     let healthy = healthy_servers(state, view, service);
-    admit(state, service, healthy.len(), occasion)?;
+    admit(state, service, healthy.len(), mode)?;
     let names: Vec<&str> = healthy.iter().map(|server| server.name.as_str()).collect();
     let pool = stable_hash(names.join(" ").as_bytes());
     let mut all = Vec::new();
     let addresses = state.rules.addresses_of(service);
-    for Port { protocol, port, check, is_guess } in ports(state, service, occasion)? {
+    for Port { protocol, port, check, is_guess } in ports(state, service, mode)? {
         for vip in &addresses {
-            let mut servers = healthy.iter().filter(|server| server.is_reached_for(vip));
+            let mut servers = healthy.iter().filter(|server| server.can_serve(vip));
             let sample: Vec<ServerName> = servers.by_ref().take(MAX_SAMPLE).map(|server| server.name.clone()).collect();
             if !sample.is_empty() && all.len() < MAX_ENDPOINTS {
                 let (service, address, is_partial) = (service.clone(), SocketAddr::new(*vip, port), servers.next().is_some());
@@ -155,13 +155,13 @@ pub fn endpoints(
 }
 
 /// Refuses a pool in which probes would be meaningless or harmful.
-fn admit(state: &ClusterState, service: &Service, healthy: usize, occasion: Occasion) -> Result<(), Unprobed> {
+fn admit(state: &ClusterState, service: &Service, healthy: usize, mode: ProbeMode) -> Result<(), Unprobed> {
     let enabled = service.servers.values().filter(|server| takes_new(state, &target(service, server), server)).count();
     if healthy == 0 {
         Err(Unprobed::NoServer)
-    } else if healthy < service.when_down.floor_of(enabled) || state.why_gives_way(service, &Verdicts::new()).is_some() {
+    } else if healthy < service.when_down.min_active(enabled) || state.sorry_server_reason(service, &Verdicts::new()).is_some() {
         Err(Unprobed::Degraded)
-    } else if occasion == Occasion::OnDemand {
+    } else if mode == ProbeMode::OnDemand {
         Ok(())
     } else if service.persistence.is_some() && enabled < service.servers.len() {
         Err(Unprobed::Draining)
@@ -179,7 +179,7 @@ struct Port {
     is_guess: bool,
 }
 
-fn ports(state: &ClusterState, service: &Service, occasion: Occasion) -> Result<Vec<Port>, Unprobed> {
+fn ports(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<Vec<Port>, Unprobed> {
     let first = service.listener.first_port();
     let mut ports: Vec<(Protocol, u16)> = Vec::new();
     let checked = service.all_checks().filter_map(|check| checked_port(service, check));
@@ -195,7 +195,7 @@ fn ports(state: &ClusterState, service: &Service, occasion: Occasion) -> Result<
             ports.extend(checked);
             let mut others = state.rules.services.values().filter(|other| other.vip == service.vip && other.name != service.name);
             // A guessed port could not be credited to one of several such services.
-            if ports.is_empty() && occasion == Occasion::OnDemand && others.all(|other| other.listener.first_port().is_some()) {
+            if ports.is_empty() && mode == ProbeMode::OnDemand && others.all(|other| other.listener.first_port().is_some()) {
                 ports.extend(WEB_PORTS.map(|port| (Protocol::Tcp, port)));
             }
             ports.retain(|(by, _)| !matches!(listener, Listener::Ports(protocol, _) if protocol != by));
@@ -252,10 +252,10 @@ fn usable_check(service: &Service, protocol: Protocol, port: u16) -> Option<usiz
         // Without a name, the certificate would be compared with the VIP instead of the server.
         let is_tied_to_address = check.kind.tls().is_some_and(|tls| tls.ca.is_some() && tls.server_name.is_none());
         // The probe's own connection test proves more than a bare TCP check does.
-        let says_more = check.kind != CheckKind::Tcp || check.source.proxy_protocol.is_some();
+        let tests_more = check.kind != CheckKind::Tcp || check.source.proxy_protocol.is_some();
         // A redirect may lead to a port that the servers have and the VIP has not.
         let may_leave = matches!(&check.kind, CheckKind::Http(http) if http.requests().any(|request| request.follow_redirects));
-        says_more
+        tests_more
             && !is_tied_to_address
             && !may_leave
             && check.connect.is_empty()

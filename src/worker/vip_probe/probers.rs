@@ -27,8 +27,8 @@ pub struct Candidates<'a>(Vec<(&'a NodeRecord, &'a NodeView)>);
 
 impl<'a> Candidates<'a> {
     pub fn of(state: &'a ClusterState, view: &'a ClusterView) -> Self {
-        let heard = state.nodes.values().filter_map(|node| Some((node, view.nodes.get(&node.name)?)));
-        let mut able: Vec<_> = heard.filter(|(_, heard)| can_probe(heard)).collect();
+        let peer = state.nodes.values().filter_map(|node| Some((node, view.nodes.get(&node.name)?)));
+        let mut able: Vec<_> = peer.filter(|(_, peer)| can_probe(peer)).collect();
         // Directors first: they are sure to be on the VIP's network and to reach the servers.
         able.sort_by_key(|(node, _)| !node.roles.has(Role::Director));
         Self(able)
@@ -37,22 +37,22 @@ impl<'a> Candidates<'a> {
     /// The probers of a group. Its own real servers mostly have the VIP, so they are the last resort.
     pub fn probers(&self, vip: &VipName, holder: &NodeName) -> Vec<&'a NodeRecord> {
         let others = self.0.iter().filter(|(node, _)| node.name != *holder);
-        let outside = others.clone().filter(|(_, heard)| !heard.in_place.contains_key(vip));
+        let outside = others.clone().filter(|(_, peer)| !peer.in_place.contains_key(vip));
         let chosen: Vec<_> = outside.take(PROBERS).map(|(node, _)| *node).collect();
         if chosen.is_empty() { others.take(PROBERS).map(|(node, _)| *node).collect() } else { chosen }
     }
 }
 
 /// Whether a node is in a state to run probes.
-pub fn can_probe(heard: &NodeView) -> bool {
-    let facts = heard.facts.as_ref().filter(|_| heard.live);
+pub fn can_probe(peer: &NodeView) -> bool {
+    let facts = peer.info.as_ref().filter(|_| peer.live);
     facts.is_some_and(|facts| facts.build.max_level >= PROBING_LEVEL && !facts.withdrawn && !facts.replica.behind)
 }
 
 /// A real server cannot be its own client, unless the director hides the client's address.
 pub fn may_probe(state: &ClusterState, node: &NodeRecord, service: &Service) -> bool {
     let mut servers = service.servers.values();
-    !servers.any(|server| server.forward != ForwardMethod::SourceNat && state.is_at(server, node.addr.ip()))
+    !servers.any(|server| server.forward != ForwardMethod::SourceNat && state.is_server_at(server, node.addr.ip()))
 }
 
 pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties {
@@ -61,7 +61,7 @@ pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties
         .into_iter()
         .filter(|(vip, holder)| candidates.probers(vip, holder.node).iter().any(|node| node.name == *me));
     mine.map(|(vip, holder)| {
-        let is_ready = view.nodes.get(holder.node).is_some_and(|heard| heard.informed && heard.revision >= state.revision);
+        let is_ready = view.nodes.get(holder.node).is_some_and(|peer| peer.informed && peer.revision >= state.revision);
         (vip.clone(), Duty { holder: holder.node.clone(), tenure: holder.tenure, is_ready })
     })
     .collect()
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn servers_replace_an_old_standby_only_with_source_nat() {
         let (state, mut view) = healthy();
-        node(&mut view, "d2").facts.as_mut().unwrap().build.max_level = Level(2);
+        node(&mut view, "d2").info.as_mut().unwrap().build.max_level = Level(2);
         assert_eq!(probers(&state, &view), ["r1", "r2"]);
         let mut service = Service::clone(&state.rules.services[&name("http")]);
         assert!(!may_probe(&state, &state.nodes[&name("r1")], &service));

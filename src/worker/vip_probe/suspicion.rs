@@ -5,7 +5,7 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{NodeName, ServiceName, VipName, vip_probe::{Suspicion, Working}, state::ClusterState};
+use lvs_model::{NodeName, ServiceName, VipName, vip_probe::{Suspicion, WorkingShare}, state::ClusterState};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The initial back-off while the service also fails through the current holder.
@@ -19,7 +19,7 @@ const MAX_DOUBLINGS: u32 = 5;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Situation {
     /// It holds the group, and this service fails through it.
-    Failing(ServiceName, Working),
+    Failing(ServiceName, WorkingShare),
     /// The suspected service works through it, or is no longer probed.
     Cleared,
     /// It holds the group, and there is no result.
@@ -34,7 +34,7 @@ pub enum Situation {
 #[derive(Clone, Debug)]
 struct Record {
     service: ServiceName,
-    working: Working,
+    working: WorkingShare,
     /// When it lost the group. `None`: it has held it since the failure.
     lost_at: Option<BootInstant>,
     holds: bool,
@@ -71,8 +71,8 @@ impl Suspicions {
             (Situation::Failing(service, working), Some(record)) if record.lost_at.is_none() => {
                 (record.service, record.working) = (service, record.working.min(working));
             }
-            (Situation::Failing(service, working), former) => {
-                let is_retest = former.is_some();
+            (Situation::Failing(service, working), previous) => {
+                let is_retest = previous.is_some();
                 *self.strikes.entry(vip.clone()).or_default() += 1;
                 self.records.insert(vip.clone(), Record { service, working, lost_at: None, holds: true, is_retest });
             }
@@ -96,9 +96,9 @@ impl Suspicions {
     /// The suspicions for gossip and for the fitness.
     pub fn report(&self, me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<VipName, Suspicion> {
         let report = |(vip, record): (&VipName, &Record)| {
-            let may_do_better = |(node, heard): (&NodeName, &NodeView)| {
-                let can_hold = state.is_director(node) && !state.is_in_maintenance(node) && !heard.obstacles.contains_key(vip);
-                can_hold && heard.vip_probes.suspicions.get(vip).is_none_or(|theirs| theirs.working > record.working)
+            let may_do_better = |(node, peer): (&NodeName, &NodeView)| {
+                let can_hold = state.is_director(node) && !state.is_in_maintenance(node) && !peer.hold_blockers.contains_key(vip);
+                can_hold && peer.vip_probes.suspicions.get(vip).is_none_or(|theirs| theirs.working > record.working)
             };
             let yields = !record.holds || (record.lost_at.is_none() && view.others(me).any(may_do_better));
             (
@@ -117,7 +117,7 @@ mod tests {
     use crate::vip_probe::fixture::{START, healthy, node};
 
     /// Steps d1. Returns whether it yields, if it is suspected. `theirs`: the suspicion of d2.
-    fn step(own: &mut Suspicions, situation: Situation, minute: u64, theirs: Option<Working>) -> Option<bool> {
+    fn step(own: &mut Suspicions, situation: Situation, minute: u64, theirs: Option<WorkingShare>) -> Option<bool> {
         let (state, mut view) = healthy();
         let theirs = theirs
             .map(|working| (name("front"), Suspicion { service: name("http"), working, yields: true, failed_retest: false }));
@@ -126,33 +126,33 @@ mod tests {
         own.report(&name("d1"), &state, &view).get(&name("front")).map(|suspicion| suspicion.yields)
     }
 
-    fn failing(working: Working) -> Situation {
+    fn failing(working: WorkingShare) -> Situation {
         Situation::Failing(name("http"), working)
     }
 
     #[test]
     fn holder_yields_only_to_a_director_that_may_do_better() {
         let yields = |own, theirs| step(&mut Suspicions::default(), failing(own), 0, theirs).unwrap();
-        assert!(yields(Working::Nothing, None));
-        assert!(!yields(Working::Nothing, Some(Working::Nothing)));
-        assert!(yields(Working::Nothing, Some(Working::Most)));
-        assert!(!yields(Working::Most, Some(Working::Nothing)));
+        assert!(yields(WorkingShare::Nothing, None));
+        assert!(!yields(WorkingShare::Nothing, Some(WorkingShare::Nothing)));
+        assert!(yields(WorkingShare::Nothing, Some(WorkingShare::Most)));
+        assert!(!yields(WorkingShare::Most, Some(WorkingShare::Nothing)));
     }
 
     #[test]
     fn back_off_is_shorter_in_an_outage_and_doubles() {
         let own = &mut Suspicions::default();
         let standby = |holder_fails| Situation::Standby { holder_fails };
-        step(own, failing(Working::Nothing), 0, None);
+        step(own, failing(WorkingShare::Nothing), 0, None);
         assert_eq!([0, 59, 60].map(|minute| step(own, standby(false), minute, None)), [Some(true), Some(true), None]);
-        step(own, failing(Working::Nothing), 60, None);
+        step(own, failing(WorkingShare::Nothing), 60, None);
         assert_eq!([60, 79, 80].map(|minute| step(own, standby(true), minute, None)), [Some(true), Some(true), None]);
     }
 
     #[test]
     fn director_that_holds_again_is_tested_before_it_yields() {
         let own = &mut Suspicions::default();
-        step(own, failing(Working::Nothing), 0, None);
+        step(own, failing(WorkingShare::Nothing), 0, None);
         step(own, Situation::Standby { holder_fails: false }, 0, None);
         assert_eq!(step(own, Situation::Holding, 1, None), Some(false));
         assert_eq!(step(own, Situation::Cleared, 1, None), None);

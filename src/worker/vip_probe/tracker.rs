@@ -2,13 +2,13 @@
 
 use super::{
     diagnosis::Conclusion,
-    plan::{self, Endpoint, Occasion},
+    plan::{self, Endpoint, ProbeMode},
     probers::{Duties, may_probe},
     roster::{Bits, Rosters},
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, Protocol, ServiceName, vip_probe::{GroupProbes, ProbeFailure, ProbeObstacle, VipProbeReport, Working}, state::ClusterState};
+use lvs_model::{NodeName, Protocol, ServiceName, vip_probe::{GroupProbes, ProbeFailure, ProbeObstacle, VipProbeReport, WorkingShare}, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -57,7 +57,7 @@ impl Plan {
         for (name, shape) in duties.keys().filter_map(|vip| rosters.group(vip)).flat_map(|roster| &roster.services) {
             let service = &state.rules.services[name];
             if state.nodes.get(me).is_some_and(|node| may_probe(state, node, service)) {
-                let planned = plan::endpoints(state, view, service, Occasion::Continuous).unwrap_or_default();
+                let planned = plan::endpoints(state, view, service, ProbeMode::Continuous).unwrap_or_default();
                 endpoints.extend(planned.into_iter().map(|endpoint| (Key::of(&endpoint, *shape), endpoint)));
             }
         }
@@ -124,14 +124,14 @@ pub struct Tracker {
 impl Tracker {
     /// Adopts a new plan. Results count only for the director that they went through.
     pub fn replan(&mut self, Plan { duties, rosters, endpoints }: Plan) {
-        let mut former = std::mem::take(&mut self.entries);
+        let mut previous = std::mem::take(&mut self.entries);
         for (key, endpoint) in endpoints {
             let duty = &duties[&endpoint.service.vip];
             let same_holder = self
                 .duties
                 .get(&endpoint.service.vip)
                 .is_some_and(|old| (&old.holder, old.tenure) == (&duty.holder, duty.tenure));
-            let (latest, failing_since) = match former.remove(&key).filter(|_| same_holder) {
+            let (latest, failing_since) = match previous.remove(&key).filter(|_| same_holder) {
                 Some(entry) if *entry.endpoint == endpoint => {
                     self.entries.insert(key, entry);
                     continue;
@@ -215,7 +215,7 @@ impl Tracker {
         let Some((_, started)) = entry.running.take_if(|(running, _)| *running == serial) else { return false };
         let since = *entry.failing_since.get_or_insert(started);
         let Some(conclusion) = conclusion else { return false };
-        let is_news = !matches!((&entry.latest, &conclusion), (Latest::Passed(_), Conclusion::Passed));
+        let changed = !matches!((&entry.latest, &conclusion), (Latest::Passed(_), Conclusion::Passed));
         let [shortest, longest] = PAUSE;
         (entry.latest, entry.paused_until) = match conclusion {
             Conclusion::Passed => {
@@ -235,7 +235,7 @@ impl Tracker {
                 (Latest::Unable(obstacle), (obstacle == ProbeObstacle::UnusedPort).then(|| now + longest))
             }
         };
-        is_news
+        changed
     }
 
     /// The prober's part of this node's report.
@@ -287,15 +287,15 @@ impl Tracker {
 }
 
 /// Counts only passes since the latest confirmed fault began; older ones say nothing about it.
-fn working(entries: &[&Entry]) -> Working {
+fn working(entries: &[&Entry]) -> WorkingShare {
     let began = entries.iter().filter(|entry| entry.confirmed().is_some()).filter_map(|entry| entry.failing_since).max();
-    let Some(began) = began else { return Working::Most };
+    let Some(began) = began else { return WorkingShare::Most };
     let passing = entries.iter().filter(|entry| matches!(entry.latest, Latest::Passed(at) if at > began + FAULT_SPREADS)).count();
     let failing = entries.iter().filter(|entry| matches!(entry.latest, Latest::Failed(_))).count();
     match passing {
-        0 => Working::Nothing,
-        _ if passing < failing => Working::Few,
-        _ => Working::Most,
+        0 => WorkingShare::Nothing,
+        _ if passing < failing => WorkingShare::Few,
+        _ => WorkingShare::Most,
     }
 }
 

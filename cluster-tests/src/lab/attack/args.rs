@@ -2,7 +2,7 @@
 #![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
 
 use super::flood::{self, Kind, Plan};
-use super::{Door, capture, eavesdrop, frames, replay};
+use super::{Endpoint, capture, eavesdrop, frames, replay};
 use crate::lab::args::seconds;
 use crate::lab::hosts::Host;
 use crate::lab::{cli, report};
@@ -55,7 +55,7 @@ pub enum Attack {
         from: Option<Ipv4Addr>,
         /// gossip, lease, raft or api
         #[arg(long)]
-        only: Option<Door>,
+        only: Option<Endpoint>,
     },
     /// Print a well-formed join token for the CA with this fingerprint, which no cluster has issued
     ForgeToken {
@@ -77,7 +77,7 @@ pub enum Attack {
         host: Host,
         /// gossip, lease, raft or api
         #[arg(long)]
-        at: Door,
+        at: Endpoint,
         #[arg(long)]
         kind: Kind,
         #[arg(long)]
@@ -91,7 +91,7 @@ pub enum Attack {
 }
 
 /// Runs an attack command. `capture` runs on the switch, the others on the caller's host.
-pub fn carry_out(attack: Attack) -> Result<()> {
+pub fn run(attack: Attack) -> Result<()> {
     match attack {
         Attack::Capture { file, span } => {
             cli::enter_lab()?;
@@ -99,9 +99,9 @@ pub fn carry_out(attack: Attack) -> Result<()> {
         }
         Attack::Eavesdrop { file, words, hex, ports } => report::line(eavesdrop::run(&file, &ports, &words, &hex)?),
         Attack::Replay { file, from, only } => report::line(replay::run(&file, &replay::Plan { from, only })?),
-        Attack::ForgeToken { authority } => report::line(JoinToken::make(authority).text().as_str()),
+        Attack::ForgeToken { authority } => report::line(JoinToken::generate(authority).text().as_str()),
         Attack::Flood { host, at, kind, count, seed, capture } => {
-            let plan = Plan { host, door: at, kind, count, seed };
+            let plan = Plan { host, endpoint: at, kind, count, seed };
             if at.is_udp() {
                 report::line(flood::run(&plan, capture.as_deref())?);
             } else {

@@ -1,7 +1,7 @@
 //! `capture`: writes every frame that crosses the switch to a file.
 
 use super::super::lan::BRIDGE;
-use super::super::probe::waker::Waker;
+use super::super::probe::poller::Poller;
 use super::super::ticks;
 use super::pcap::{MAX_FRAME_BYTES, Writer};
 use anyhow::{Context, Result};
@@ -17,41 +17,41 @@ const BUFFER_BYTES: libc::c_int = 128 * 1024 * 1024;
 const ALL_PROTOCOLS: u16 = 0x0003;
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Stats {
     frames: u64,
     bytes: u64,
     /// Frames dropped because the buffer was full.
     lost: u32,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "frames={} bytes={} lost={}", self.frames, self.bytes, self.lost)
     }
 }
 
 /// Captures for `span`. The file is flushed whenever the LAN is idle, so the process may be killed.
-pub fn run(path: &Path, span: Duration) -> Result<Seen> {
+pub fn run(path: &Path, span: Duration) -> Result<Stats> {
     let mut writer = Writer::create(path)?;
     writer.flush()?;
     let socket = listen(BRIDGE).with_context(|| format!("listen on {BRIDGE}"))?;
-    let mut waker = Waker::new()?;
+    let mut waker = Poller::new()?;
     waker.add(&socket, 0, EventFlags::IN)?;
     let mut frame = vec![0; MAX_FRAME_BYTES];
-    let mut seen = Seen::default();
+    let mut stats = Stats::default();
     let end = ticks::now() + span;
     while ticks::now() < end {
         waker.sleep_until(end)?;
         let at = ticks::now();
         while let Ok(length) = rustix::io::read(&socket, &mut frame) {
             writer.add(at, &frame[..length])?;
-            seen.frames += 1;
-            seen.bytes += length as u64;
+            stats.frames += 1;
+            stats.bytes += length as u64;
         }
         writer.flush()?;
     }
-    seen.lost = lost(&socket)?;
-    Ok(seen)
+    stats.lost = lost(&socket)?;
+    Ok(stats)
 }
 
 /// Opens a packet socket on the bridge, which in promiscuous mode also sees forwarded frames.

@@ -2,7 +2,7 @@
 
 use super::packet::{self, Packet};
 use super::streams::conversations;
-use super::{Door, pcap};
+use super::{Endpoint, pcap};
 use crate::lab::report;
 use anyhow::{Result, bail};
 use std::fmt;
@@ -22,7 +22,7 @@ struct Pattern {
 }
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Stats {
     datagrams: usize,
     connections: usize,
     bytes: usize,
@@ -30,7 +30,7 @@ pub struct Seen {
     readable: usize,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { datagrams, connections, bytes, patterns, readable } = self;
         write!(f, "datagrams={datagrams} connections={connections} bytes={bytes} patterns={patterns} readable={readable}")
@@ -61,7 +61,7 @@ fn secret(hex: &str) -> Result<Pattern> {
 }
 
 /// Returns how often a word of `length` bytes may occur by chance in `total` random bytes.
-fn allowed(total: usize, length: usize) -> usize {
+fn max_chance_hits(total: usize, length: usize) -> usize {
     let expected = total as f64 / 256f64.powi(i32::try_from(length.min(32)).unwrap_or(32));
     // Poisson: well above the mean, P(X >= hits) is close to P(X = hits).
     let (mut hits, mut likelihood) = (0, (-expected).exp());
@@ -80,8 +80,8 @@ fn count(haystack: &[u8], needle: &[u8]) -> usize {
 }
 
 /// Searches the traffic on `ports` (default: all agent ports) and prints the words found.
-pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Result<Seen> {
-    let doors: Vec<u16> = if ports.is_empty() { Door::ALL.map(Door::port).to_vec() } else { ports.to_vec() };
+pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Result<Stats> {
+    let inspected_ports: Vec<u16> = if ports.is_empty() { Endpoint::ALL.map(Endpoint::port).to_vec() } else { ports.to_vec() };
     let mut wanted: Vec<Pattern> = words.iter().flat_map(|word| patterns(word)).collect();
     for key in hex {
         wanted.push(secret(key)?);
@@ -90,57 +90,57 @@ pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Resu
         bail!("no words to search for");
     }
     let packets = packet::read_all(&pcap::read(path)?);
-    let mut seen = Seen { patterns: wanted.len(), ..Seen::default() };
-    let mut spoken: Vec<(String, Vec<u8>)> = Vec::new();
+    let mut stats = Stats { patterns: wanted.len(), ..Stats::default() };
+    let mut payloads: Vec<(String, Vec<u8>)> = Vec::new();
     for packet in &packets {
         if let Packet::Datagram(datagram) = packet
-            && (doors.contains(&datagram.from.port()) || doors.contains(&datagram.to.port()))
+            && (inspected_ports.contains(&datagram.from.port()) || inspected_ports.contains(&datagram.to.port()))
         {
-            seen.datagrams += 1;
-            spoken.push((format!("udp {} > {}", datagram.from, datagram.to), datagram.body.clone()));
+            stats.datagrams += 1;
+            payloads.push((format!("udp {} > {}", datagram.from, datagram.to), datagram.body.clone()));
         }
     }
     for conversation in conversations(&packets) {
-        if doors.contains(&conversation.server.port()) {
-            seen.connections += 1;
+        if inspected_ports.contains(&conversation.server.port()) {
+            stats.connections += 1;
             let (client, server) = (conversation.client, conversation.server);
-            spoken.push((format!("tcp {client} > {server}"), conversation.said()));
-            spoken.push((format!("tcp {server} > {client}"), conversation.answered()));
+            payloads.push((format!("tcp {client} > {server}"), conversation.client_bytes()));
+            payloads.push((format!("tcp {server} > {client}"), conversation.server_bytes()));
         }
     }
-    seen.bytes = spoken.iter().map(|(_, bytes)| bytes.len()).sum();
+    stats.bytes = payloads.iter().map(|(_, bytes)| bytes.len()).sum();
     for pattern in &wanted {
         let hits: Vec<(&String, usize)> =
-            spoken.iter().map(|(who, bytes)| (who, count(bytes, &pattern.bytes))).filter(|(_, hits)| *hits > 0).collect();
+            payloads.iter().map(|(flow, bytes)| (flow, count(bytes, &pattern.bytes))).filter(|(_, hits)| *hits > 0).collect();
         let total: usize = hits.iter().map(|(_, hits)| hits).sum();
-        if total > allowed(seen.bytes, pattern.bytes.len()) {
-            seen.readable += 1;
+        if total > max_chance_hits(stats.bytes, pattern.bytes.len()) {
+            stats.readable += 1;
             report::line(format!("readable: {} ({total} times, first in {})", pattern.word, hits[0].0));
         }
     }
-    Ok(seen)
+    Ok(stats)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::lab::attack::mutate::noise;
-    use crate::sim::dice::Dice;
+    use crate::sim::rng::SimRng;
 
     #[test]
     fn chance_threshold_depends_on_size_and_word_length() {
-        assert_eq!(allowed(10_000_000, 8), 0);
-        assert!((1..=4).contains(&allowed(10_000_000, 4)), "{}", allowed(10_000_000, 4));
-        assert!((153..400).contains(&allowed(10_000_000, 2)), "{}", allowed(10_000_000, 2));
-        assert_eq!(allowed(0, 2), 0);
+        assert_eq!(max_chance_hits(10_000_000, 8), 0);
+        assert!((1..=4).contains(&max_chance_hits(10_000_000, 4)), "{}", max_chance_hits(10_000_000, 4));
+        assert!((153..400).contains(&max_chance_hits(10_000_000, 2)), "{}", max_chance_hits(10_000_000, 2));
+        assert_eq!(max_chance_hits(0, 2), 0);
     }
 
     #[test]
     fn noise_stays_below_the_threshold() {
-        let bytes = noise(&mut Dice::new(5), 2_000_000);
+        let bytes = noise(&mut SimRng::new(5), 2_000_000);
         for word in ["d1", "r3", "web", "10.0.0.11"] {
             for pattern in patterns(word) {
-                assert!(count(&bytes, &pattern.bytes) <= allowed(bytes.len(), pattern.bytes.len()), "{word}");
+                assert!(count(&bytes, &pattern.bytes) <= max_chance_hits(bytes.len(), pattern.bytes.len()), "{word}");
             }
         }
     }

@@ -4,9 +4,9 @@ use super::mutate::{MAX_BYTES, mutate, noise};
 use super::pace::Pace;
 use super::packet::{self, Datagram};
 use super::raw::Sender;
-use super::{Door, pcap};
+use super::{Endpoint, pcap};
 use crate::lab::hosts::Host;
-use crate::sim::dice::Dice;
+use crate::sim::rng::SimRng;
 use anyhow::{Result, bail};
 use std::fmt;
 use std::net::SocketAddrV4;
@@ -30,7 +30,7 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Plan {
     pub host: Host,
-    pub door: Door,
+    pub endpoint: Endpoint,
     pub kind: Kind,
     /// Number of datagrams or frames.
     pub count: u64,
@@ -39,14 +39,14 @@ pub struct Plan {
 }
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Stats {
     datagrams: u64,
     bytes: u64,
     spoofed: u64,
     longest: usize,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { datagrams, bytes, spoofed, longest } = self;
         write!(f, "datagrams={datagrams} bytes={bytes} spoofed={spoofed} longest={longest}")
@@ -57,15 +57,15 @@ impl fmt::Display for Seen {
 fn real(capture: Option<&Path>, plan: &Plan) -> Result<Vec<Datagram>> {
     let Some(path) = capture else { return Ok(Vec::new()) };
     let mut all = packet::datagrams(&pcap::read(path)?);
-    all.retain(|datagram| datagram.to.port() == plan.door.port());
+    all.retain(|datagram| datagram.to.port() == plan.endpoint.port());
     let (for_host, others): (Vec<Datagram>, Vec<Datagram>) =
         all.into_iter().partition(|datagram| *datagram.to.ip() == plan.host.address());
     Ok(if for_host.is_empty() { others } else { for_host })
 }
 
 /// Generates the datagrams of a flood.
-struct Maker {
-    dice: Dice,
+struct Generator {
+    dice: SimRng,
     to: SocketAddrV4,
     members: Vec<SocketAddrV4>,
     own: SocketAddrV4,
@@ -73,11 +73,11 @@ struct Maker {
     bodies: Vec<Vec<u8>>,
 }
 
-impl Maker {
+impl Generator {
     fn new(plan: &Plan, real: Vec<Datagram>) -> Self {
-        let port = plan.door.port();
+        let port = plan.endpoint.port();
         Self {
-            dice: Dice::new(plan.seed),
+            dice: SimRng::new(plan.seed),
             to: SocketAddrV4::new(plan.host.address(), port),
             members: Host::nodes()
                 .filter(|&host| host != plan.host)
@@ -105,8 +105,8 @@ impl Maker {
     }
 
     fn random(&mut self) -> Vec<u8> {
-        let most = if self.dice.chance(5) { MAX_BYTES as u64 } else { FRAME_BYTES };
-        let length = self.dice.below(most) as usize;
+        let max_length = if self.dice.chance(5) { MAX_BYTES as u64 } else { FRAME_BYTES };
+        let length = self.dice.below(max_length) as usize;
         let mut body = noise(&mut self.dice, length);
         if self.dice.chance(500) {
             let head = HEAD.len().min(body.len());
@@ -119,23 +119,23 @@ impl Maker {
     }
 }
 
-pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
+pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Stats> {
     let real = real(capture, plan)?;
     if plan.kind == Kind::Mutated && real.is_empty() {
-        bail!("the capture has no {} datagram to mutate (--capture FILE)", plan.door);
+        bail!("the capture has no {} datagram to mutate (--capture FILE)", plan.endpoint);
     }
-    let (mut maker, mut sender, mut pace) = (Maker::new(plan, real), Sender::open()?, Pace::default());
-    let mut seen = Seen::default();
+    let (mut generator, mut sender, mut pace) = (Generator::new(plan, real), Sender::open()?, Pace::default());
+    let mut stats = Stats::default();
     for _ in 0..plan.count {
-        let datagram = maker.next(plan.kind);
+        let datagram = generator.next(plan.kind);
         sender.send(&datagram)?;
-        seen.datagrams += 1;
-        seen.bytes += datagram.body.len() as u64;
-        seen.spoofed += u64::from(datagram.from.ip() != maker.own.ip());
-        seen.longest = seen.longest.max(datagram.body.len());
+        stats.datagrams += 1;
+        stats.bytes += datagram.body.len() as u64;
+        stats.spoofed += u64::from(datagram.from.ip() != generator.own.ip());
+        stats.longest = stats.longest.max(datagram.body.len());
         pace.sent(datagram.body.len());
     }
-    Ok(seen)
+    Ok(stats)
 }
 
 #[cfg(test)]
@@ -143,14 +143,14 @@ mod tests {
     use super::*;
 
     fn plan(kind: Kind) -> Plan {
-        Plan { host: Host::founder(), door: Door::Gossip, kind, count: 0, seed: 11 }
+        Plan { host: Host::founder(), endpoint: Endpoint::Gossip, kind, count: 0, seed: 11 }
     }
 
     fn first(kind: Kind, count: usize) -> Vec<Datagram> {
         let (from, to) = ("10.0.0.12:7400".parse().unwrap(), "10.0.0.11:7400".parse().unwrap());
         let real = vec![Datagram { from, to, body: b"lvsA\x02\x01 and a body that is sealed".to_vec() }];
-        let mut maker = Maker::new(&plan(kind), real);
-        (0..count).map(|_| maker.next(kind)).collect()
+        let mut generator = Generator::new(&plan(kind), real);
+        (0..count).map(|_| generator.next(kind)).collect()
     }
 
     #[test]

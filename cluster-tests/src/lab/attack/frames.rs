@@ -6,9 +6,9 @@ use super::hello::{client_hello, record};
 use super::mutate::{mutate, noise};
 use super::packet;
 use super::pcap;
-use super::stranger::{SERVER_NAME, Stranger};
+use super::anonymous_tls::{SERVER_NAME, AnonymousClient};
 use super::streams::conversations;
-use crate::sim::dice::Dice;
+use crate::sim::rng::SimRng;
 use anyhow::{Result, bail};
 use lvs_model::codec;
 use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
@@ -20,12 +20,12 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Number of connections that are left open and idle.
-const HELD: usize = 48;
+const IDLE_CONNECTIONS: usize = 48;
 /// Connections between two pauses.
 const BURST: u64 = 12;
 const PAUSE: Duration = Duration::from_millis(1);
 /// Timeout for connects, writes and handshakes.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// Length of the prefix of a captured connection that is mutated.
 const PREFIX_BYTES: usize = 4096;
 /// Share of connections that complete the handshake, which costs both sides more than everything
@@ -33,7 +33,7 @@ const PREFIX_BYTES: usize = 4096;
 const HANDSHAKES_PER_MILLE: u64 = 60;
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Stats {
     frames: u64,
     connections: u64,
     refused: u64,
@@ -43,7 +43,7 @@ pub struct Seen {
     closed: u64,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { frames, connections, refused, handshakes, bytes, closed } = self;
         write!(
@@ -55,24 +55,24 @@ impl fmt::Display for Seen {
 
 /// The frames of one connection, and whether they follow a TLS handshake.
 #[derive(Debug, PartialEq, Eq)]
-struct Speech {
+struct Payload {
     behind_tls: bool,
     frames: Vec<Vec<u8>>,
 }
 
-struct Maker {
-    dice: Dice,
+struct Generator {
+    dice: SimRng,
     real: Vec<Vec<u8>>,
 }
 
-impl Maker {
-    fn next(&mut self, kind: Kind) -> Speech {
+impl Generator {
+    fn next(&mut self, kind: Kind) -> Payload {
         if self.dice.chance(HANDSHAKES_PER_MILLE) {
             // A valid hello reaches the request parser. Without one, the frames exercise the hello
             // parser.
             let mut frames: Vec<Vec<u8>> = self.dice.chance(700).then(hello).into_iter().collect();
             frames.extend((0..self.dice.between(1, 16)).map(|_| self.inner()));
-            return Speech { behind_tls: true, frames };
+            return Payload { behind_tls: true, frames };
         }
         let frames = match kind {
             Kind::Random => self.random(),
@@ -81,11 +81,11 @@ impl Maker {
                 vec![mutate(&mut self.dice, &self.real[original], &self.real)]
             }
         };
-        Speech { behind_tls: false, frames }
+        Payload { behind_tls: false, frames }
     }
 
-    fn noise(&mut self, most: u64) -> Vec<u8> {
-        let length = self.dice.below(most) as usize;
+    fn noise(&mut self, max_length: u64) -> Vec<u8> {
+        let length = self.dice.below(max_length) as usize;
         noise(&mut self.dice, length)
     }
 
@@ -122,8 +122,8 @@ impl Maker {
         if let Some(first) = body.first_mut() {
             *first = self.dice.below(16) as u8;
         }
-        let lie = self.dice.pick(&[0, 1, 0xffff, 0x00ff_ffff, u32::MAX]).unwrap_or(0);
-        let length = if self.dice.chance(800) { body.len() as u32 } else { lie };
+        let bad_length = self.dice.pick(&[0, 1, 0xffff, 0x00ff_ffff, u32::MAX]).unwrap_or(0);
+        let length = if self.dice.chance(800) { body.len() as u32 } else { bad_length };
         [&length.to_be_bytes()[..], &body].concat()
     }
 }
@@ -139,74 +139,74 @@ fn hello() -> Vec<u8> {
 /// Returns the prefixes of the captured connections to `port`.
 fn real(capture: Option<&Path>, port: u16) -> Result<Vec<Vec<u8>>> {
     let Some(path) = capture else { return Ok(Vec::new()) };
-    let talks = conversations(&packet::read_all(&pcap::read(path)?));
-    let whole = talks.into_iter().filter(|talk| talk.server.port() == port && talk.from_start);
-    let mut all: Vec<Vec<u8>> = whole.map(|talk| talk.said()).filter(|said| !said.is_empty()).collect();
-    all.iter_mut().for_each(|said| said.truncate(PREFIX_BYTES));
+    let streams = conversations(&packet::read_all(&pcap::read(path)?));
+    let whole = streams.into_iter().filter(|stream| stream.server.port() == port && stream.from_start);
+    let mut all: Vec<Vec<u8>> = whole.map(|stream| stream.client_bytes()).filter(|sent| !sent.is_empty()).collect();
+    all.iter_mut().for_each(|sent| sent.truncate(PREFIX_BYTES));
     Ok(all)
 }
 
 /// Opens connections until `plan.count` frames are sent.
-pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
-    let real = real(capture, plan.door.port())?;
+pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Stats> {
+    let real = real(capture, plan.endpoint.port())?;
     if plan.kind == Kind::Mutated && real.is_empty() {
-        bail!("the capture has no complete {} connection to mutate (--capture FILE)", plan.door);
+        bail!("the capture has no complete {} connection to mutate (--capture FILE)", plan.endpoint);
     }
-    let server = SocketAddr::new(IpAddr::V4(plan.host.address()), plan.door.port());
-    let (mut maker, stranger) = (Maker { dice: Dice::new(plan.seed), real }, Stranger::new()?);
-    let (mut seen, mut held) = (Seen::default(), VecDeque::new());
+    let server = SocketAddr::new(IpAddr::V4(plan.host.address()), plan.endpoint.port());
+    let (mut generator, client) = (Generator { dice: SimRng::new(plan.seed), real }, AnonymousClient::new()?);
+    let (mut stats, mut held) = (Stats::default(), VecDeque::new());
     let mut attempts = 0;
-    while seen.frames < plan.count {
+    while stats.frames < plan.count {
         attempts += 1;
         if attempts % BURST == 0 {
             std::thread::sleep(PAUSE);
         }
-        let speech = maker.next(plan.kind);
-        let Ok(socket) = TcpStream::connect_timeout(&server, PATIENCE) else {
-            seen.refused += 1;
-            if seen.refused > plan.count {
-                bail!("{server} refuses connections: {seen}");
+        let payload = generator.next(plan.kind);
+        let Ok(socket) = TcpStream::connect_timeout(&server, TIMEOUT) else {
+            stats.refused += 1;
+            if stats.refused > plan.count {
+                bail!("{server} refuses connections: {stats}");
             }
             continue;
         };
         prepare(&socket)?;
-        seen.connections += 1;
-        if let Some(socket) = say(socket, &stranger, &speech, &mut seen) {
+        stats.connections += 1;
+        if let Some(socket) = send_payload(socket, &client, &payload, &mut stats) {
             held.push_back(socket);
         }
-        if held.len() > HELD
+        if held.len() > IDLE_CONNECTIONS
             && let Some(oldest) = held.pop_front()
         {
-            seen.closed += u64::from(has_ended(oldest));
+            stats.closed += u64::from(has_ended(oldest));
         }
     }
-    Ok(seen)
+    Ok(stats)
 }
 
 fn prepare(socket: &TcpStream) -> Result<()> {
     set_tcp_nodelay(socket, true)?;
     // Close with a reset, or TIME_WAIT would exhaust the source ports.
     set_socket_linger(socket, Some(Duration::ZERO))?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    Ok(socket.set_write_timeout(Some(PATIENCE))?)
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    Ok(socket.set_write_timeout(Some(TIMEOUT))?)
 }
 
 /// Sends the frames until a write fails. Returns the socket if it is still open.
-fn say(mut socket: TcpStream, stranger: &Stranger, speech: &Speech, seen: &mut Seen) -> Option<TcpStream> {
-    if !speech.behind_tls {
-        for frame in &speech.frames {
+fn send_payload(mut socket: TcpStream, client: &AnonymousClient, payload: &Payload, stats: &mut Stats) -> Option<TcpStream> {
+    if !payload.behind_tls {
+        for frame in &payload.frames {
             socket.write_all(frame).ok()?;
-            seen.frames += 1;
-            seen.bytes += frame.len() as u64;
+            stats.frames += 1;
+            stats.bytes += frame.len() as u64;
         }
         return Some(socket);
     }
-    let mut stream = stranger.speak(socket).ok()?;
-    for frame in &speech.frames {
+    let mut stream = client.connect(socket).ok()?;
+    for frame in &payload.frames {
         stream.write_all(frame).ok()?;
-        seen.handshakes += u64::from(std::ptr::eq(frame, &speech.frames[0]));
-        seen.frames += 1;
-        seen.bytes += frame.len() as u64;
+        stats.handshakes += u64::from(std::ptr::eq(frame, &payload.frames[0]));
+        stats.frames += 1;
+        stats.bytes += frame.len() as u64;
     }
     let _ = stream.flush();
     Some(stream.sock)
@@ -230,25 +230,25 @@ fn has_ended(mut socket: TcpStream) -> bool {
 mod tests {
     use super::*;
 
-    fn speeches(kind: Kind) -> Vec<Speech> {
-        let mut maker = Maker { dice: Dice::new(3), real: vec![client_hello(&mut Dice::new(4), SERVER_NAME)] };
-        (0..400).map(|_| maker.next(kind)).collect()
+    fn payloads(kind: Kind) -> Vec<Payload> {
+        let mut generator = Generator { dice: SimRng::new(3), real: vec![client_hello(&mut SimRng::new(4), SERVER_NAME)] };
+        (0..400).map(|_| generator.next(kind)).collect()
     }
 
     #[test]
     fn same_seed_gives_same_frames() {
         for kind in [Kind::Random, Kind::Mutated] {
-            assert_eq!(speeches(kind), speeches(kind));
+            assert_eq!(payloads(kind), payloads(kind));
         }
     }
 
     #[test]
     fn all_input_shapes_occur() {
-        let all = speeches(Kind::Random);
-        let some = |is: &dyn Fn(&Speech) -> bool| all.iter().filter(|speech| is(speech)).count();
-        assert!(some(&|speech| speech.behind_tls) > 5);
-        assert!(some(&|speech| !speech.behind_tls && speech.frames.len() > 1) > 50);
-        let hello = |speech: &Speech| !speech.behind_tls && speech.frames[0].starts_with(&[22, 3, 3]);
+        let all = payloads(Kind::Random);
+        let some = |is: &dyn Fn(&Payload) -> bool| all.iter().filter(|payload| is(payload)).count();
+        assert!(some(&|payload| payload.behind_tls) > 5);
+        assert!(some(&|payload| !payload.behind_tls && payload.frames.len() > 1) > 50);
+        let hello = |payload: &Payload| !payload.behind_tls && payload.frames[0].starts_with(&[22, 3, 3]);
         assert!(some(&hello) > 50);
     }
 }

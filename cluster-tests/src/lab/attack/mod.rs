@@ -18,7 +18,7 @@ pub mod packet;
 pub mod pcap;
 pub mod raw;
 pub mod replay;
-pub mod stranger;
+pub mod anonymous_tls;
 pub mod streams;
 
 use std::fmt;
@@ -26,7 +26,7 @@ use std::str::FromStr;
 
 /// A port on which agents listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Endpoint {
     /// UDP, worker to worker.
     Gossip,
     /// UDP, guard to guard.
@@ -37,7 +37,7 @@ pub enum Door {
     Api,
 }
 
-impl Door {
+impl Endpoint {
     pub const ALL: [Self; 4] = [Self::Gossip, Self::Lease, Self::Raft, Self::Api];
 
     pub fn port(self) -> u16 {
@@ -53,18 +53,18 @@ impl Door {
     }
 }
 
-impl FromStr for Door {
+impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
         Self::ALL
             .into_iter()
-            .find(|door| door.to_string() == name)
+            .find(|endpoint| endpoint.to_string() == name)
             .ok_or_else(|| format!("unknown endpoint {name:?}: use gossip, lease, raft or api"))
     }
 }
 
-impl fmt::Display for Door {
+impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Gossip => "gossip",

@@ -1,6 +1,6 @@
 //! Deterministic mutation of captured bytes, to produce almost valid input.
 
-use crate::sim::dice::Dice;
+use crate::sim::rng::SimRng;
 
 /// The longest payload of a UDP datagram over IPv4.
 pub const MAX_BYTES: usize = 65_507;
@@ -9,13 +9,13 @@ pub const MAX_BYTES: usize = 65_507;
 const NUMBERS: [u64; 10] = [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fff_ffff, u32::MAX as u64, u64::MAX];
 
 /// Random bytes.
-pub fn noise(dice: &mut Dice, length: usize) -> Vec<u8> {
+pub fn noise(dice: &mut SimRng, length: usize) -> Vec<u8> {
     (0..length).map(|_| dice.below(256) as u8).collect()
 }
 
 /// Applies one to four mutations. The result always differs from `original`. `others` are sources
 /// for splicing.
-pub fn mutate(dice: &mut Dice, original: &[u8], others: &[Vec<u8>]) -> Vec<u8> {
+pub fn mutate(dice: &mut SimRng, original: &[u8], others: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = original.to_vec();
     for _ in 0..dice.between(1, 4) {
         change(dice, &mut bytes, others);
@@ -27,11 +27,11 @@ pub fn mutate(dice: &mut Dice, original: &[u8], others: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-fn change(dice: &mut Dice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
+fn change(dice: &mut SimRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     match dice.below(8) {
         0 | 1 => flip(dice, bytes),
         2 => {
-            let at = place(dice, bytes);
+            let at = pick_offset(dice, bytes);
             if let Some(byte) = bytes.get_mut(at) {
                 *byte = dice.below(256) as u8;
             }
@@ -48,14 +48,14 @@ fn change(dice: &mut Dice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
 }
 
 /// Picks an offset, biased towards the header.
-fn place(dice: &mut Dice, bytes: &[u8]) -> usize {
+fn pick_offset(dice: &mut SimRng, bytes: &[u8]) -> usize {
     let length = bytes.len() as u64;
     let below = if dice.chance(600) { length.min(64) } else { length };
     dice.below(below) as usize
 }
 
-fn flip(dice: &mut Dice, bytes: &mut Vec<u8>) {
-    let at = place(dice, bytes);
+fn flip(dice: &mut SimRng, bytes: &mut Vec<u8>) {
+    let at = pick_offset(dice, bytes);
     match bytes.get_mut(at) {
         Some(byte) => *byte ^= 1 << dice.below(8),
         None => bytes.push(0),
@@ -63,25 +63,25 @@ fn flip(dice: &mut Dice, bytes: &mut Vec<u8>) {
 }
 
 /// Overwrites a field of one to eight bytes with a boundary value.
-fn overwrite(dice: &mut Dice, bytes: &mut [u8]) {
+fn overwrite(dice: &mut SimRng, bytes: &mut [u8]) {
     let width = dice.pick(&[1usize, 2, 4, 8]).unwrap_or(1);
     let number = dice.pick(&NUMBERS).unwrap_or(0).to_be_bytes();
-    let at = place(dice, bytes);
+    let at = pick_offset(dice, bytes);
     if let Some(field) = bytes.get_mut(at..at + width) {
         field.copy_from_slice(&number[8 - width..]);
     }
 }
 
 /// Joins a prefix of `bytes` with a suffix of another input.
-fn splice(dice: &mut Dice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
+fn splice(dice: &mut SimRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     let Some(other) = others.get(dice.below(others.len() as u64) as usize) else { return };
-    bytes.truncate(place(dice, bytes));
-    bytes.extend_from_slice(&other[place(dice, other)..]);
+    bytes.truncate(pick_offset(dice, bytes));
+    bytes.extend_from_slice(&other[pick_offset(dice, other)..]);
 }
 
 /// Duplicates a slice.
-fn repeat(dice: &mut Dice, bytes: &mut Vec<u8>) {
-    let from = place(dice, bytes);
+fn repeat(dice: &mut SimRng, bytes: &mut Vec<u8>) {
+    let from = pick_offset(dice, bytes);
     let to = from + dice.below(256).min((bytes.len() - from) as u64) as usize;
     let part = bytes[from..to].to_vec();
     bytes.splice(to..to, part);
@@ -91,15 +91,15 @@ fn repeat(dice: &mut Dice, bytes: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
-    fn some(seed: u64) -> Vec<Vec<u8>> {
-        let mut dice = Dice::new(seed);
+    fn samples(seed: u64) -> Vec<Vec<u8>> {
+        let mut dice = SimRng::new(seed);
         (0..20).map(|n| noise(&mut dice, n * 13)).collect()
     }
 
     #[test]
     fn mutation_differs_and_fits_a_datagram() {
-        let mut dice = Dice::new(1);
-        let mut originals = some(2);
+        let mut dice = SimRng::new(1);
+        let mut originals = samples(2);
         originals.push(vec![7; MAX_BYTES]);
         for round in 0..20_000 {
             let original = &originals[round % originals.len()];
@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn mutations_depend_only_on_the_seed() {
-        let originals = some(3);
+        let originals = samples(3);
         let all = |seed| -> Vec<Vec<u8>> {
-            let mut dice = Dice::new(seed);
+            let mut dice = SimRng::new(seed);
             (0..200).map(|n| mutate(&mut dice, &originals[n % 20], &originals)).collect()
         };
         assert_eq!(all(4), all(4));
@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn most_mutations_keep_the_header() {
-        let original = noise(&mut Dice::new(1), 200);
-        let mut dice = Dice::new(6);
+        let original = noise(&mut SimRng::new(1), 200);
+        let mut dice = SimRng::new(6);
         let kept = (0..1000).filter(|_| mutate(&mut dice, &original, &[]).starts_with(&original[..6])).count();
         assert!(kept > 500, "{kept}");
     }

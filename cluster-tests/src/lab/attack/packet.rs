@@ -42,7 +42,7 @@ pub enum Packet {
 
 /// Fragments of one packet by offset, and its total length once known.
 #[derive(Default)]
-struct Pieces {
+struct Fragments {
     parts: BTreeMap<usize, Vec<u8>>,
     length: Option<usize>,
 }
@@ -50,13 +50,13 @@ struct Pieces {
 /// Reassembles packets from frames in capture order.
 #[derive(Default)]
 pub struct Reader {
-    open: BTreeMap<(Ipv4Addr, Ipv4Addr, u16, u8), Pieces>,
+    open: BTreeMap<(Ipv4Addr, Ipv4Addr, u16, u8), Fragments>,
 }
 
 /// Every packet of a capture.
 pub fn read_all(frames: &[Vec<u8>]) -> Vec<Packet> {
     let mut reader = Reader::default();
-    frames.iter().filter_map(|frame| reader.take(frame)).collect()
+    frames.iter().filter_map(|frame| reader.push(frame)).collect()
 }
 
 /// The datagrams of a capture.
@@ -75,7 +75,7 @@ fn short(bytes: &[u8], at: usize) -> Option<u16> {
 
 impl Reader {
     /// Returns the packet that this frame contains or completes, if it is UDP or TCP over IPv4.
-    pub fn take(&mut self, frame: &[u8]) -> Option<Packet> {
+    pub fn push(&mut self, frame: &[u8]) -> Option<Packet> {
         if short(frame, 12)? != 0x0800 {
             return None;
         }
@@ -97,14 +97,14 @@ impl Reader {
         if !more {
             pieces.length = Some(offset + body.len());
         }
-        let whole = pieces.whole()?;
+        let reassembled = pieces.reassembled()?;
         self.open.remove(&key);
-        parse(from, to, protocol, &whole)
+        parse(from, to, protocol, &reassembled)
     }
 }
 
-impl Pieces {
-    fn whole(&self) -> Option<Vec<u8>> {
+impl Fragments {
+    fn reassembled(&self) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         for (&offset, part) in &self.parts {
             if offset != bytes.len() {
@@ -139,13 +139,13 @@ impl Datagram {
     /// checksum, and the UDP checksum is omitted, as RFC 768 allows.
     pub fn packets(&self, id: u16) -> Vec<Vec<u8>> {
         let length = UDP_HEADER_BYTES + self.body.len();
-        let mut whole = Vec::with_capacity(length);
+        let mut reassembled = Vec::with_capacity(length);
         for number in [self.from.port(), self.to.port(), u16::try_from(length).unwrap_or(u16::MAX), 0] {
-            whole.extend_from_slice(&number.to_be_bytes());
+            reassembled.extend_from_slice(&number.to_be_bytes());
         }
-        whole.extend_from_slice(&self.body);
-        let count = whole.chunks(FRAGMENT_BYTES).count();
-        let pieces = whole.chunks(FRAGMENT_BYTES).enumerate();
+        reassembled.extend_from_slice(&self.body);
+        let count = reassembled.chunks(FRAGMENT_BYTES).count();
+        let pieces = reassembled.chunks(FRAGMENT_BYTES).enumerate();
         pieces.map(|(at, piece)| self.packet(id, at * FRAGMENT_BYTES / 8, at + 1 < count, piece)).collect()
     }
 
@@ -207,12 +207,12 @@ mod tests {
 
     #[test]
     fn truncated_frames_do_not_panic() {
-        let whole = frame(&datagram(40).packets(1)[0]);
-        for end in 0..whole.len() {
-            Reader::default().take(&whole[..end]);
+        let reassembled = frame(&datagram(40).packets(1)[0]);
+        for end in 0..reassembled.len() {
+            Reader::default().push(&reassembled[..end]);
         }
-        let mut lying = whole;
+        let mut lying = reassembled;
         lying[14] = 0x4f;
-        Reader::default().take(&lying);
+        Reader::default().push(&lying);
     }
 }

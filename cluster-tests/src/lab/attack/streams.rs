@@ -28,7 +28,7 @@ pub struct Conversation {
 }
 
 impl Side {
-    fn take(&mut self, segment: &Segment) {
+    fn push(&mut self, segment: &Segment) {
         let first = if segment.syn { segment.sequence.wrapping_add(1) } else { segment.sequence };
         let base = *self.base.get_or_insert(first);
         let offset = first.wrapping_sub(base);
@@ -57,11 +57,11 @@ impl Side {
 }
 
 impl Conversation {
-    pub fn said(&self) -> Vec<u8> {
+    pub fn client_bytes(&self) -> Vec<u8> {
         self.up.bytes()
     }
 
-    pub fn answered(&self) -> Vec<u8> {
+    pub fn server_bytes(&self) -> Vec<u8> {
         self.down.bytes()
     }
 }
@@ -76,14 +76,14 @@ pub fn conversations(packets: &[Packet]) -> Vec<Conversation> {
         let ends = (segment.from.min(segment.to), segment.from.max(segment.to));
         let known = latest.get(&ends).copied().filter(|&at| !opens || all[at].up.base == Some(segment.sequence.wrapping_add(1)));
         let at = known.unwrap_or_else(|| {
-            let client_speaks = opens || (!segment.syn && segment.from.port() > segment.to.port());
-            let (client, server) = if client_speaks { (segment.from, segment.to) } else { (segment.to, segment.from) };
+            let is_from_client = opens || (!segment.syn && segment.from.port() > segment.to.port());
+            let (client, server) = if is_from_client { (segment.from, segment.to) } else { (segment.to, segment.from) };
             all.push(Conversation { client, server, from_start: opens, up: Side::default(), down: Side::default() });
             latest.insert(ends, all.len() - 1);
             all.len() - 1
         });
         let conversation = &mut all[at];
-        if segment.from == conversation.client { conversation.up.take(segment) } else { conversation.down.take(segment) }
+        if segment.from == conversation.client { conversation.up.push(segment) } else { conversation.down.push(segment) }
     }
     all
 }
@@ -114,7 +114,7 @@ mod tests {
         let [conversation] = &conversations(&packets)[..] else { panic!("one connection") };
         assert!(conversation.from_start);
         assert_eq!(conversation.client.port(), 40000);
-        assert_eq!((conversation.said(), conversation.answered()), (b"hello, you".to_vec(), b"yes".to_vec()));
+        assert_eq!((conversation.client_bytes(), conversation.server_bytes()), (b"hello, you".to_vec(), b"yes".to_vec()));
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
             segment(true, 500, "s", ""),
             segment(true, 501, "a", "two"),
         ];
-        let said: Vec<Vec<u8>> = conversations(&packets).iter().map(Conversation::said).collect();
+        let said: Vec<Vec<u8>> = conversations(&packets).iter().map(Conversation::client_bytes).collect();
         assert_eq!(said, [b"one".to_vec(), b"two".to_vec()]);
     }
 
@@ -134,6 +134,6 @@ mod tests {
         let packets = [segment(false, 7, "a", "answer"), segment(true, 3, "a", "question")];
         let [conversation] = &conversations(&packets)[..] else { panic!("one connection") };
         assert!(!conversation.from_start);
-        assert_eq!(conversation.said(), b"question");
+        assert_eq!(conversation.client_bytes(), b"question");
     }
 }

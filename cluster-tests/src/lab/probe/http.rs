@@ -1,10 +1,10 @@
 //! `probe http`: an open-loop load generator. Each request starts on schedule on a new connection.
 
 use super::Plan;
-use super::early;
+use super::sigterm;
 use super::outage::{Gap, Outage};
 use super::target::HttpTarget;
-use super::waker::Waker;
+use super::poller::Poller;
 use crate::lab::ticks;
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
@@ -17,10 +17,10 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 /// Largest response that is read.
-const ANSWER_MAX: usize = 64 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Answered(String),
     Failed(&'static str),
 }
@@ -28,21 +28,21 @@ enum Fate {
 struct Request {
     start: Duration,
     socket: Option<OwnedFd>,
-    asked: bool,
-    heard: Vec<u8>,
+    request_sent: bool,
+    received: Vec<u8>,
     /// The outcome and its time, once known.
-    fate: Option<(Duration, Fate)>,
+    outcome: Option<(Duration, Outcome)>,
 }
 
 #[derive(Debug)]
-pub struct Seen {
+pub struct Stats {
     sent: usize,
     answered: usize,
     gap: Gap,
     servers: BTreeMap<String, usize>,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let servers: Vec<String> = self.servers.iter().map(|(name, count)| format!("{name}:{count}")).collect();
         write!(
@@ -59,17 +59,17 @@ impl fmt::Display for Seen {
 }
 
 /// Sends the scheduled requests and waits for the last response or its timeout.
-pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
-    let mut waker = Waker::new()?;
+pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
+    let mut waker = Poller::new()?;
     let mut requests: Vec<Request> = Vec::new();
     let mut open: VecDeque<usize> = VecDeque::new();
     let mut outage = Outage::default();
     let start = ticks::now();
     let (mut count, mut span) = (usize::try_from(plan.count())?, plan.span);
-    early::listen()?;
+    sigterm::install()?;
     loop {
         let now = ticks::now();
-        if early::asked() && count > requests.len() {
+        if sigterm::received() && count > requests.len() {
             (count, span) = (requests.len(), now - start);
         }
         while requests.len() < count && start + plan.every * u32::try_from(requests.len())? <= now {
@@ -82,7 +82,7 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
             let request = &mut requests[key];
             let late = now >= request.start + plan.timeout;
             if late {
-                request.decide(now, Fate::Failed("timeout"));
+                request.finish(now, Outcome::Failed("timeout"));
                 request.socket = None;
             }
             if !late && request.socket.is_some() {
@@ -92,7 +92,7 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
         }
         let next_start = (requests.len() < count).then(|| start + plan.every * u32::try_from(requests.len()).unwrap_or(u32::MAX));
         let next_timeout = open.front().map(|&key| requests[key].start + plan.timeout);
-        let undecided = open.iter().any(|&key| requests[key].fate.is_none());
+        let undecided = open.iter().any(|&key| requests[key].outcome.is_none());
         let due = match (next_start, next_timeout) {
             (None, _) if !undecided => break,
             (None, None) => break,
@@ -101,9 +101,9 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
         };
         for key in waker.sleep_until(due)? {
             let request = &mut requests[usize::try_from(key)?];
-            let undecided = request.fate.is_none();
-            request.stir(target, key, &waker)?;
-            if undecided && let Some((at, Fate::Answered(_))) = &request.fate {
+            let undecided = request.outcome.is_none();
+            request.on_ready(target, key, &waker)?;
+            if undecided && let Some((at, Outcome::Answered(_))) = &request.outcome {
                 outage.answered(at.saturating_sub(start));
             }
         }
@@ -113,25 +113,25 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
     }
     let mut servers = BTreeMap::new();
     for request in &requests {
-        if let Some((_, Fate::Answered(name))) = &request.fate {
+        if let Some((_, Outcome::Answered(name))) = &request.outcome {
             *servers.entry(name.clone()).or_insert(0) += 1;
         }
     }
     let answered = servers.values().sum();
-    Ok(Seen { sent: requests.len(), answered, gap: outage.end(span), servers })
+    Ok(Stats { sent: requests.len(), answered, gap: outage.end(span), servers })
 }
 
-fn begin(target: &HttpTarget, now: Duration, key: usize, waker: &Waker) -> Result<Request> {
+fn begin(target: &HttpTarget, now: Duration, key: usize, waker: &Poller) -> Result<Request> {
     let family = if target.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
         .context("create a socket (too many in flight? lower --timeout or raise --every)")?;
-    let mut request = Request { start: now, socket: None, asked: false, heard: Vec::new(), fate: None };
+    let mut request = Request { start: now, socket: None, request_sent: false, received: Vec::new(), outcome: None };
     match rustix::net::connect(&socket, &target.address) {
         Ok(()) | Err(Errno::INPROGRESS) => {
             waker.add(&socket, u64::try_from(key)?, EventFlags::OUT)?;
             request.socket = Some(socket);
         }
-        Err(error) => request.decide(now, Fate::Failed(cause(error))),
+        Err(error) => request.finish(now, Outcome::Failed(cause(error))),
     }
     Ok(request)
 }
@@ -147,20 +147,20 @@ fn cause(error: Errno) -> &'static str {
 }
 
 impl Request {
-    fn decide(&mut self, now: Duration, fate: Fate) {
-        self.fate.get_or_insert((now, fate));
+    fn finish(&mut self, now: Duration, outcome: Outcome) {
+        self.outcome.get_or_insert((now, outcome));
     }
 
     fn fail(&mut self, error: Errno) {
-        self.decide(ticks::now(), Fate::Failed(cause(error)));
+        self.finish(ticks::now(), Outcome::Failed(cause(error)));
         self.socket = None;
     }
 
     /// Handles readiness: sends the request, or reads the response. The socket stays open until the
     /// server closes it, so that the client has no TIME_WAIT and IPVS sees an orderly close.
-    fn stir(&mut self, target: &HttpTarget, key: u64, waker: &Waker) -> Result<()> {
+    fn on_ready(&mut self, target: &HttpTarget, key: u64, waker: &Poller) -> Result<()> {
         let Some(socket) = &self.socket else { return Ok(()) };
-        if !self.asked {
+        if !self.request_sent {
             if let Err(error) = rustix::net::sockopt::socket_error(socket)? {
                 self.fail(error);
                 return Ok(());
@@ -169,15 +169,15 @@ impl Request {
                 Ok(_) => waker.change(socket, key, EventFlags::IN)?,
                 Err(error) => self.fail(error),
             }
-            self.asked = true;
+            self.request_sent = true;
             return Ok(());
         }
         let mut buffer = [0u8; 4096];
         let ended = match rustix::io::read(socket, &mut buffer) {
             Ok(0) => true,
             Ok(count) => {
-                self.heard.extend_from_slice(&buffer[..count]);
-                self.heard.len() > ANSWER_MAX
+                self.received.extend_from_slice(&buffer[..count]);
+                self.received.len() > MAX_RESPONSE_BYTES
             }
             Err(Errno::AGAIN | Errno::INTR) => false,
             Err(error) => {
@@ -185,8 +185,8 @@ impl Request {
                 return Ok(());
             }
         };
-        if let Some(fate) = read_answer(&self.heard, ended) {
-            self.decide(ticks::now(), fate);
+        if let Some(outcome) = parse_response(&self.received, ended) {
+            self.finish(ticks::now(), outcome);
         }
         if ended {
             self.socket = None;
@@ -196,13 +196,13 @@ impl Request {
 }
 
 /// Classifies a response, or returns `None` if it is incomplete.
-fn read_answer(heard: &[u8], ended: bool) -> Option<Fate> {
-    let cut = heard.windows(4).position(|end| end == b"\r\n\r\n");
+fn parse_response(received: &[u8], ended: bool) -> Option<Outcome> {
+    let cut = received.windows(4).position(|end| end == b"\r\n\r\n");
     let Some(cut) = cut else {
-        return ended.then_some(Fate::Failed("closed"));
+        return ended.then_some(Outcome::Failed("closed"));
     };
-    let head = String::from_utf8_lossy(&heard[..cut]);
-    let body = &heard[cut + 4..];
+    let head = String::from_utf8_lossy(&received[..cut]);
+    let body = &received[cut + 4..];
     let length = head.lines().skip(1).find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
@@ -211,28 +211,28 @@ fn read_answer(heard: &[u8], ended: bool) -> Option<Fate> {
         return None;
     }
     if length.is_some_and(|length| body.len() < length) {
-        return Some(Fate::Failed("closed"));
+        return Some(Outcome::Failed("closed"));
     }
     if head.split_whitespace().nth(1) != Some("200") {
-        return Some(Fate::Failed("status"));
+        return Some(Outcome::Failed("status"));
     }
     let first = String::from_utf8_lossy(body).lines().next().unwrap_or("").trim().chars().take(32).collect::<String>();
     let name: String =
         first.chars().map(|letter| if letter.is_whitespace() || letter == ',' || letter == ':' { '_' } else { letter }).collect();
-    Some(Fate::Answered(if name.is_empty() { "?".to_owned() } else { name }))
+    Some(Outcome::Answered(if name.is_empty() { "?".to_owned() } else { name }))
 }
 
 fn write_log(path: &std::path::Path, start: Duration, requests: &[Request]) -> Result<()> {
     let mut log = BufWriter::new(std::fs::File::create(path)?);
     for request in requests {
         let at = (request.start.saturating_sub(start)).as_secs_f64() * 1e3;
-        let Some((end, fate)) = &request.fate else {
+        let Some((end, outcome)) = &request.outcome else {
             continue;
         };
         let took = end.saturating_sub(request.start).as_secs_f64() * 1e3;
-        match fate {
-            Fate::Answered(server) => writeln!(log, "{at:.1} {took:.1} ok {server}")?,
-            Fate::Failed(why) => writeln!(log, "{at:.1} {took:.1} {why} -")?,
+        match outcome {
+            Outcome::Answered(server) => writeln!(log, "{at:.1} {took:.1} ok {server}")?,
+            Outcome::Failed(why) => writeln!(log, "{at:.1} {took:.1} {why} -")?,
         }
     }
     Ok(log.flush()?)
@@ -245,16 +245,16 @@ mod tests {
     #[test]
     fn response_counts_once_its_body_is_complete() {
         let whole = b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nr1\n";
-        assert_eq!(read_answer(whole, false), Some(Fate::Answered("r1".into())));
-        assert_eq!(read_answer(&whole[..whole.len() - 1], false), None);
-        assert_eq!(read_answer(&whole[..whole.len() - 1], true), Some(Fate::Failed("closed")));
-        assert_eq!(read_answer(b"HTTP/1.0 200 OK\r\n\r\nr1", false), None);
-        assert_eq!(read_answer(b"HTTP/1.0 200 OK\r\n\r\nr1", true), Some(Fate::Answered("r1".into())));
+        assert_eq!(parse_response(whole, false), Some(Outcome::Answered("r1".into())));
+        assert_eq!(parse_response(&whole[..whole.len() - 1], false), None);
+        assert_eq!(parse_response(&whole[..whole.len() - 1], true), Some(Outcome::Failed("closed")));
+        assert_eq!(parse_response(b"HTTP/1.0 200 OK\r\n\r\nr1", false), None);
+        assert_eq!(parse_response(b"HTTP/1.0 200 OK\r\n\r\nr1", true), Some(Outcome::Answered("r1".into())));
     }
 
     #[test]
     fn status_other_than_200_fails() {
-        assert_eq!(read_answer(b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", false), Some(Fate::Failed("status")));
-        assert_eq!(read_answer(b"", true), Some(Fate::Failed("closed")));
+        assert_eq!(parse_response(b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", false), Some(Outcome::Failed("status")));
+        assert_eq!(parse_response(b"", true), Some(Outcome::Failed("closed")));
     }
 }

@@ -1,14 +1,14 @@
 //! Probes that measure the cluster from a client's point of view.
 
-pub mod crowd;
-pub mod early;
+pub mod tcp_many;
+pub mod sigterm;
 pub mod flows;
 pub mod generation;
 pub mod http;
 pub mod outage;
 pub mod target;
 pub mod tcp;
-pub mod waker;
+pub mod poller;
 
 use std::path::PathBuf;
 use std::time::Duration;

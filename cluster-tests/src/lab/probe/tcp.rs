@@ -1,10 +1,10 @@
 //! `probe tcp`: measures the longest stall of one long-lived echo connection.
 
 use super::Plan;
-use super::early;
+use super::sigterm;
 use super::outage::Outage;
 use super::target::TcpTarget;
-use super::waker::Waker;
+use super::poller::Poller;
 use crate::lab::ticks;
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
@@ -29,14 +29,14 @@ pub enum End {
 }
 
 #[derive(Debug)]
-pub struct Seen {
+pub struct Stats {
     sent: u64,
     echoed: u64,
     stall: Duration,
     end: End,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = match self.end {
             End::Alive => "alive",
@@ -47,35 +47,35 @@ impl fmt::Display for Seen {
     }
 }
 
-struct Line {
+struct Connection {
     socket: OwnedFd,
     connected: bool,
     /// Bytes written and bytes echoed.
-    out: u64,
-    back: u64,
+    written: u64,
+    echoed_bytes: u64,
     /// Bytes that are due but not written yet.
-    rest: usize,
+    pending: usize,
 }
 
 /// Sends a message every `plan.every` until the schedule ends or SIGTERM arrives. Waits for the
 /// last echo.
-pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Seen> {
+pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Stats> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket =
         socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None).context("create a socket")?;
     rustix::net::sockopt::set_tcp_nodelay(&socket, true)?;
     let mut log = plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?;
-    let mut waker = Waker::new()?;
-    let mut line = Line { socket, connected: false, out: 0, back: 0, rest: 0 };
+    let mut waker = Poller::new()?;
+    let mut connection = Connection { socket, connected: false, written: 0, echoed_bytes: 0, pending: 0 };
     let start = ticks::now();
     let mut stop = start + plan.span;
-    early::listen()?;
+    sigterm::install()?;
     let mut outage = Outage::default();
     let mut sent = 0u64;
     let mut due = start;
     let size = MESSAGE.len() as u64;
-    let begun = match rustix::net::connect(&line.socket, &address) {
-        Ok(()) | Err(Errno::INPROGRESS) => waker.add(&line.socket, 0, EventFlags::OUT | EventFlags::IN).map(|()| true)?,
+    let begun = match rustix::net::connect(&connection.socket, &address) {
+        Ok(()) | Err(Errno::INPROGRESS) => waker.add(&connection.socket, 0, EventFlags::OUT | EventFlags::IN).map(|()| true)?,
         Err(_) => false,
     };
     let end = loop {
@@ -83,65 +83,65 @@ pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Seen> {
             break End::Reset;
         }
         let now = ticks::now();
-        if early::asked() {
+        if sigterm::received() {
             stop = stop.min(now);
         }
-        let overdue = !line.connected || line.out > line.back || line.rest > 0;
+        let overdue = !connection.connected || connection.written > connection.echoed_bytes || connection.pending > 0;
         if now >= stop && (!overdue || now >= stop + plan.timeout) {
             break if overdue { End::Timeout } else { End::Alive };
         }
-        if !line.connected && now >= start + plan.timeout {
+        if !connection.connected && now >= start + plan.timeout {
             break End::Timeout;
         }
-        let next = match (now < stop, line.connected) {
+        let next = match (now < stop, connection.connected) {
             (true, true) => due.min(stop),
             (true, false) => start + plan.timeout,
             (false, _) => stop + plan.timeout,
         };
-        let stirred = !waker.sleep_until(next)?.is_empty();
+        let is_ready = !waker.sleep_until(next)?.is_empty();
         let now = ticks::now();
-        if stirred && !line.connected {
-            if rustix::net::sockopt::socket_error(&line.socket)?.is_err() {
+        if is_ready && !connection.connected {
+            if rustix::net::sockopt::socket_error(&connection.socket)?.is_err() {
                 break End::Reset;
             }
-            line.connected = true;
+            connection.connected = true;
             due = now;
-            waker.change(&line.socket, 0, EventFlags::IN)?;
+            waker.change(&connection.socket, 0, EventFlags::IN)?;
         }
-        if !line.connected {
+        if !connection.connected {
             continue;
         }
-        let Ok(heard) = line.hear() else { break End::Reset };
-        if heard > 0 {
+        let Ok(received) = connection.receive() else { break End::Reset };
+        if received > 0 {
             outage.answered(now - start);
             if let Some(log) = &mut log {
-                writeln!(log, "{:.1} {}", (now - start).as_secs_f64() * 1e3, line.back / size)?;
+                writeln!(log, "{:.1} {}", (now - start).as_secs_f64() * 1e3, connection.echoed_bytes / size)?;
             }
         }
         while due <= now && due < stop {
             due += plan.every;
             sent += 1;
-            line.rest += MESSAGE.len();
+            connection.pending += MESSAGE.len();
         }
-        if !line.say() {
+        if !connection.send_pending() {
             break End::Reset;
         }
     };
     let over = ticks::now() - start;
     let last = if end == End::Alive { over.min(plan.span) } else { over };
-    Ok(Seen { sent, echoed: line.back / size, stall: outage.end(last).length, end })
+    Ok(Stats { sent, echoed: connection.echoed_bytes / size, stall: outage.end(last).length, end })
 }
 
-impl Line {
+impl Connection {
     /// Writes the pending bytes, and returns false if the connection is broken. If the socket
     /// buffer is full, the rest is written later and still counts as sent.
-    fn say(&mut self) -> bool {
-        while self.rest > 0 {
-            let part = &MESSAGE[MESSAGE.len() - ((self.rest - 1) % MESSAGE.len() + 1)..];
+    fn send_pending(&mut self) -> bool {
+        while self.pending > 0 {
+            let part = &MESSAGE[MESSAGE.len() - ((self.pending - 1) % MESSAGE.len() + 1)..];
             match rustix::net::send(&self.socket, part, rustix::net::SendFlags::NOSIGNAL) {
                 Ok(count) => {
-                    self.rest -= count;
-                    self.out += count as u64;
+                    self.pending -= count;
+                    self.written += count as u64;
                 }
                 Err(Errno::AGAIN) => return true,
                 Err(_) => return false,
@@ -151,7 +151,7 @@ impl Line {
     }
 
     /// Reads the available bytes and returns their count. Fails if the peer has closed.
-    fn hear(&mut self) -> Result<u64, ()> {
+    fn receive(&mut self) -> Result<u64, ()> {
         let mut buffer = [0u8; 4096];
         let mut total = 0;
         loop {
@@ -163,7 +163,7 @@ impl Line {
                 Err(_) => return Err(()),
             }
         }
-        self.back += total;
+        self.echoed_bytes += total;
         Ok(total)
     }
 }

@@ -1,60 +1,60 @@
 //! The simulated cluster and its main loop.
 
 use super::{
-    Findings, Millis, VerdictRules, Violated,
-    gossip::{Arrival, Gossip, Word},
+    RunStats, Millis, VerdictRules, ViolationReport,
+    gossip::{Arrival, Gossip, Message},
     invariant::VerdictHistory,
     leader::Leadership,
     member::Member,
     pools::POOLS_EVERY,
-    surroundings::{Server, Servers, Surroundings},
+    environment::{Server, Servers, Environment},
 };
-use crate::sim::dice::Dice;
+use crate::sim::rng::SimRng;
 use lvs_model::{config::cluster, NodeName, PublicKey, Role, Roles, state::{ClusterState, Command, Joining, RuleSet, Target}};
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 const STEP: Millis = 10;
 /// The start time, offset so that earlier times can be computed.
-pub(super) const BEGINNING: Millis = 1_000_000;
+pub(super) const START: Millis = 1_000_000;
 /// The interval between invariant checks.
-const LOOK: Millis = 100;
+const CHECK_INTERVAL: Millis = 100;
 
 pub struct Cluster {
     pub(super) rules: VerdictRules,
     /// Members only crash, restart or are partitioned, and never lie. Enables the pool invariant.
     pub(super) crashes_only: bool,
-    pub(super) around: Surroundings,
+    pub(super) env: Environment,
     pub(super) members: Vec<Member>,
     pub(super) gossip: Gossip,
     pub(super) state: Arc<ClusterState>,
     /// The address at which each target is probed.
-    pub(super) asked_at: BTreeMap<Target, SocketAddr>,
+    pub(super) endpoints: BTreeMap<Target, SocketAddr>,
     pub(super) port: u16,
     pub(super) witnesses: u8,
     pub(super) leadership: Leadership,
     pub(super) history: VerdictHistory,
     /// A flapping server: its address, next flip, period and end time.
     pub(super) flapping: Option<(SocketAddr, Millis, Millis, Millis)>,
-    pub(super) violated: Option<Violated>,
-    pub(super) findings: Findings,
+    pub(super) violated: Option<ViolationReport>,
+    pub(super) stats: RunStats,
 }
 
 impl Cluster {
     /// Two or three directors and some real servers as members. All start honest and healthy.
     pub fn new(seed: u64, rules: VerdictRules) -> Self {
-        let mut dice = Dice::new(seed);
-        let members = (dice.between(2, 3), dice.between(3, 5));
-        Self::with_members(dice, members, rules, false)
+        let mut rng = SimRng::new(seed);
+        let members = (rng.between(2, 3), rng.between(3, 5));
+        Self::with_members(rng, members, rules, false)
     }
 
     /// Two or three directors and up to three other members, any number of which may crash.
     pub fn crashing(seed: u64, rules: VerdictRules) -> Self {
-        let mut dice = Dice::new(seed);
-        let members = (dice.between(2, 3), dice.pick(&[0, 0, 1, 3]).unwrap_or(0));
-        Self::with_members(dice, members, rules, true)
+        let mut rng = SimRng::new(seed);
+        let members = (rng.between(2, 3), rng.pick(&[0, 0, 1, 3]).unwrap_or(0));
+        Self::with_members(rng, members, rules, true)
     }
 
-    fn with_members(dice: Dice, (directors, others): (u64, u64), rules: VerdictRules, crashes_only: bool) -> Self {
+    fn with_members(rng: SimRng, (directors, others): (u64, u64), rules: VerdictRules, crashes_only: bool) -> Self {
         let nodes: Vec<Command> = (1..=directors)
             .map(|n| joined("d", n, Role::Director))
             .chain((1..=others).map(|n| joined("r", n, Role::RealServer)))
@@ -63,26 +63,26 @@ impl Cluster {
         for node in &nodes {
             state.apply(node).expect("names and addresses are unique");
         }
-        let around = Surroundings { now: BEGINNING, dice, servers: Servers::new(), states: Vec::new() };
+        let env = Environment { now: START, rng, servers: Servers::new(), states: Vec::new() };
         let mut cluster = Self {
             rules,
             crashes_only,
-            around,
+            env,
             members: Vec::new(),
             gossip: Gossip::new(),
             state: Arc::new(state),
-            asked_at: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
             port: 80,
             witnesses: 0,
-            leadership: Leadership::new(BEGINNING),
+            leadership: Leadership::new(START),
             history: VerdictHistory::default(),
             flapping: None,
             violated: None,
-            findings: Findings::default(),
+            stats: RunStats::default(),
         };
         cluster.apply_rules();
         let names: Vec<NodeName> = cluster.state.nodes.keys().cloned().collect();
-        cluster.members = names.into_iter().map(|name| Member::new(name, &mut cluster.around)).collect();
+        cluster.members = names.into_iter().map(|name| Member::new(name, &mut cluster.env)).collect();
         cluster
     }
 
@@ -90,64 +90,64 @@ impl Cluster {
     ///
     /// # Errors
     /// The first violation.
-    pub fn run(&mut self, lasts: Millis) -> Result<Findings, Violated> {
-        let end = self.around.now + lasts;
-        let pause = self.around.dice.pick(&[1_000, 4_000, 15_000]).unwrap_or(4_000);
-        let mut mishap = self.around.now + 2_000;
-        while self.around.now < end {
+    pub fn run(&mut self, duration: Millis) -> Result<RunStats, ViolationReport> {
+        let end = self.env.now + duration;
+        let pause = self.env.rng.pick(&[1_000, 4_000, 15_000]).unwrap_or(4_000);
+        let mut next_fault = self.env.now + 2_000;
+        while self.env.now < end {
             self.step();
             if let Some(violated) = self.violated.take() {
                 return Err(violated);
             }
-            if self.around.now >= mishap {
-                self.mishap();
-                mishap = self.around.now + 1 + self.around.dice.below(2 * pause);
+            if self.env.now >= next_fault {
+                self.inject_fault();
+                next_fault = self.env.now + 1 + self.env.rng.below(2 * pause);
             }
         }
-        Ok(self.findings)
+        Ok(self.stats)
     }
 
     /// Applies the configuration for the current port and witness count.
     pub(super) fn apply_rules(&mut self) {
-        let now = self.around.now;
+        let now = self.env.now;
         let rules = rule_set(self.port, self.witnesses, &self.state);
         let state = Arc::make_mut(&mut self.state);
         state.apply(&Command::Apply { base_revision: None, rules: rules.into() }).expect("no VIP is a node's address");
         let targets = self.state.rules.checked_targets();
-        let asked_at: BTreeMap<Target, SocketAddr> =
+        let endpoints: BTreeMap<Target, SocketAddr> =
             targets.map(|(target, service, server)| (target, service.endpoint(server))).collect();
-        for (target, address) in &asked_at {
-            self.around.servers.entry(*address).or_insert_with(Server::new);
-            if self.asked_at.get(target) != Some(address) {
+        for (target, address) in &endpoints {
+            self.env.servers.entry(*address).or_insert_with(Server::new);
+            if self.endpoints.get(target) != Some(address) {
                 self.history.forget(target);
             }
         }
-        self.asked_at = asked_at;
-        self.around.states.push((now, self.state.clone()));
+        self.endpoints = endpoints;
+        self.env.states.push((now, self.state.clone()));
     }
 
     fn step(&mut self) {
-        self.around.now += STEP;
-        self.findings.steps += 1;
-        let now = self.around.now;
+        self.env.now += STEP;
+        self.stats.steps += 1;
+        let now = self.env.now;
         if let Some((server, next, every, until)) = self.flapping.filter(|(_, next, ..)| *next <= now) {
-            self.turn_server(server);
+            self.flip_server(server);
             self.flapping = (now < until).then_some((server, next + every, every, until));
         }
-        for Arrival { to, from, word } in self.gossip.arrived(now) {
+        for Arrival { to, from, message: word } in self.gossip.arrived(now) {
             let member = &mut self.members[to];
             if let Some(agent) = member.agent.as_mut().filter(|_| !member.is_cut_off) {
-                agent.hear(&from, Word { heard: now, ..word });
+                agent.receive(&from, Message { received_at: now, ..word });
             }
         }
         for from in 0..self.members.len() {
-            let said = self.members[from].turn(&mut self.around);
-            if let Some(word) = said.filter(|_| !self.members[from].is_cut_off) {
-                self.tell_others(from, &word);
+            let update = self.members[from].step(&mut self.env);
+            if let Some(word) = update.filter(|_| !self.members[from].is_cut_off) {
+                self.broadcast(from, &word);
             }
         }
         self.lead();
-        if now.is_multiple_of(LOOK) {
+        if now.is_multiple_of(CHECK_INTERVAL) {
             self.check();
         }
         if self.crashes_only && now.is_multiple_of(POOLS_EVERY) {
@@ -155,19 +155,19 @@ impl Cluster {
         }
     }
 
-    fn tell_others(&mut self, from: usize, word: &Word) {
+    fn broadcast(&mut self, from: usize, word: &Message) {
         let name = &self.members[from].name;
         for to in (0..self.members.len()).filter(|to| *to != from) {
-            let sent = Arrival { to, from: name.clone(), word: word.clone() };
-            self.gossip.send(sent, self.around.now, &mut self.around.dice);
+            let sent = Arrival { to, from: name.clone(), message: word.clone() };
+            self.gossip.send(sent, self.env.now, &mut self.env.rng);
         }
     }
 
     /// Flips a server between up and down.
-    pub(super) fn turn_server(&mut self, address: SocketAddr) {
-        let now = self.around.now;
-        if let Some(server) = self.around.servers.get_mut(&address) {
-            server.turn(!server.is_up, now);
+    pub(super) fn flip_server(&mut self, address: SocketAddr) {
+        let now = self.env.now;
+        if let Some(server) = self.env.servers.get_mut(&address) {
+            server.set_up(!server.is_up, now);
         }
     }
 }

@@ -14,16 +14,16 @@
 //! **Weight:** the effective weight lies within the server's recent weights. Honest observers
 //! disagree during a change, so it may be an intermediate value.
 
-use super::{Cluster, Millis, Violated, Violation, cluster::BEGINNING, liar::Conduct, member::Member, surroundings::Server};
+use super::{Cluster, Millis, ViolationReport, Violation, cluster::START, liar::Behaviour, member::Member, environment::Server};
 use lvs_model::{NodeName, state::{Target, Verdict, VerdictChange}};
 use std::collections::BTreeMap;
 
 /// Maximum age of a result: a full run of probes, some of them lost, plus gossip delay.
-const LATELY: Millis = 8_000;
+const RECENT: Millis = 8_000;
 /// A change must be committed within this time.
-const WITHIN: Millis = 8_000;
+const COMMIT_WITHIN: Millis = 8_000;
 /// Damping holds a healthy server down for at most this long.
-const KEPT_OUT: Millis = 60_000;
+const MAX_HOLD_DOWN: Millis = 60_000;
 /// This many verdict changes take at least this long: a minute, less clock drift.
 const CHANGES: (usize, Millis) = (9, 59_000);
 
@@ -32,7 +32,7 @@ const CHANGES: (usize, Millis) = (9, 59_000);
 pub(super) struct VerdictHistory(BTreeMap<Target, Vec<Millis>>);
 
 impl VerdictHistory {
-    pub fn changes(&mut self, target: &Target, now: Millis) {
+    pub fn record_change(&mut self, target: &Target, now: Millis) {
         self.0.entry(target.clone()).or_default().push(now);
     }
 
@@ -49,7 +49,7 @@ impl VerdictHistory {
 impl Member {
     /// Since when the member has been honest and reachable, if it is.
     fn honest_since(&self) -> Option<Millis> {
-        (self.conduct == Conduct::Honest && self.is_there()).then_some(self.behaves_since.max(self.there_since))
+        (self.behaviour == Behaviour::Honest && self.is_up()).then_some(self.behaviour_since.max(self.up_since))
     }
 }
 
@@ -59,22 +59,22 @@ impl Cluster {
     }
 
     fn server(&self, target: &Target) -> Option<&Server> {
-        self.around.servers.get(self.asked_at.get(target)?)
+        self.env.servers.get(self.endpoints.get(target)?)
     }
 
     /// Checks validity for one decision of the leader.
-    pub(super) fn prove(&mut self, change: &VerdictChange) {
-        let since = self.around.now - LATELY;
+    pub(super) fn check_decision(&mut self, change: &VerdictChange) {
+        let since = self.env.now - RECENT;
         let Some(observers) = self.leadership.observers.get(&change.target) else { return };
         let members = observers.keys().filter_map(|observer| self.member(observer));
-        let honest = members.filter(|member| member.conduct == Conduct::Honest && member.behaves_since <= since).count();
+        let honest = members.filter(|member| member.behaviour == Behaviour::Honest && member.behaviour_since <= since).count();
         if honest * 2 <= observers.len() {
             return;
         }
-        let was_so = self.server(&change.target).is_some_and(|server| server.was(change.to == Verdict::Up, since));
-        self.findings.decisions += 1;
-        if !was_so {
-            self.violates(Violation::WrongDecision, &change.target);
+        let was_true = self.server(&change.target).is_some_and(|server| server.was(change.to == Verdict::Up, since));
+        self.stats.decisions += 1;
+        if !was_true {
+            self.report_violation(Violation::WrongDecision, &change.target);
         }
     }
 
@@ -82,31 +82,31 @@ impl Cluster {
     pub(super) fn check(&mut self) {
         let Some(led) = self.leadership.leader.and_then(|leader| self.members[leader].honest_since()) else { return };
         // The number of observers depends on the configuration.
-        let ruled = self.around.states.last().map_or(0, |(since, _)| *since);
-        let led = led.max(self.leadership.since).max(ruled);
+        let configured_at = self.env.states.last().map_or(0, |(since, _)| *since);
+        let led = led.max(self.leadership.since).max(configured_at);
         let mut found = Vec::new();
         for (target, observers) in &self.leadership.observers {
             let steady = self.steady_for(target, observers, led);
             match (steady, self.wrong_for(target)) {
                 (None, _) => {}
                 (Some(steady), Some(allowed)) if steady > allowed => found.push((Violation::NotCommitted, target.clone())),
-                (Some(steady), Some(WITHIN)) => self.findings.slowest = self.findings.slowest.max(steady),
+                (Some(steady), Some(COMMIT_WITHIN)) => self.stats.slowest = self.stats.slowest.max(steady),
                 (Some(_), Some(_)) => {}
                 (Some(steady), None) => {
-                    self.findings.right += 1;
-                    if steady > WITHIN && !self.is_weight_right(target) {
+                    self.stats.right += 1;
+                    if steady > COMMIT_WITHIN && !self.is_weight_right(target) {
                         found.push((Violation::WrongWeight, target.clone()));
                     }
                 }
             }
         }
-        found.iter().for_each(|(what, target)| self.violates(*what, target));
+        found.iter().for_each(|(what, target)| self.report_violation(*what, target));
     }
 
     /// How long nothing has prevented the correct verdict.
     fn steady_for(&self, target: &Target, observers: &BTreeMap<NodeName, Millis>, led: Millis) -> Option<Millis> {
         let since = led.max(self.honest_majority_since(target, observers)?).max(self.server(target)?.changed);
-        self.around.now.checked_sub(since)
+        self.env.now.checked_sub(since)
     }
 
     /// Since when a majority of the observers has been honest, reachable and not lagging.
@@ -131,20 +131,20 @@ impl Cluster {
         let is_up = self.server(target)?.is_up;
         match self.state.verdicts.get(target) {
             Some((verdict, _)) if (*verdict == Verdict::Up) == is_up => None,
-            Some((_, why)) if why.held_back.is_some() => Some(WITHIN + KEPT_OUT),
-            Some(_) | None => Some(WITHIN),
+            Some((_, why)) if why.held_back.is_some() => Some(COMMIT_WITHIN + MAX_HOLD_DOWN),
+            Some(_) | None => Some(COMMIT_WITHIN),
         }
     }
 
     fn is_weight_right(&self, target: &Target) -> bool {
         let service = self.state.rules.services.get(&target.service);
-        let tells = service.is_some_and(|service| service.all_checks().any(|check| check.kind.tells_weight()));
+        let reports_weight = service.is_some_and(|service| service.all_checks().any(|check| check.kind.reports_weight()));
         let leader = self.leadership.leader.and_then(|leader| self.members[leader].agent.as_ref());
-        let (Some(server), Some(agent)) = (self.server(target).filter(|server| server.is_up && tells), leader) else {
+        let (Some(server), Some(agent)) = (self.server(target).filter(|server| server.is_up && reports_weight), leader) else {
             return true;
         };
-        let told = self.weights(&agent.words).get(target).and_then(|told| told.by_checks);
-        told.is_some_and(|weight| server.weights(self.around.now - LATELY).contains(&weight.0))
+        let reported = self.weights(&agent.gossip).get(target).and_then(|reported| reported.by_checks);
+        reported.is_some_and(|weight| server.weights(self.env.now - RECENT).contains(&weight.0))
     }
 
     /// Checks damping.
@@ -153,17 +153,17 @@ impl Cluster {
         let is_too_often = |changes: &Vec<Millis>| changes.windows(most).any(|some| some[most - 1] - some[0] < lasts);
         let found = self.history.0.iter().find(|(_, changes)| is_too_often(changes)).map(|(target, _)| target.clone());
         if let Some(target) = found {
-            self.violates(Violation::TooOften, &target);
+            self.report_violation(Violation::TooOften, &target);
         }
     }
 
-    pub(super) fn violates(&mut self, what: Violation, target: &Target) {
+    pub(super) fn report_violation(&mut self, what: Violation, target: &Target) {
         let behaves = |(observer, _): (&NodeName, &Millis)| {
             let member = self.member(observer);
-            format!("{observer} {:?}", member.map(|member| (member.conduct, member.is_there())))
+            format!("{observer} {:?}", member.map(|member| (member.behaviour, member.is_up())))
         };
         let observers = self.leadership.observers.get(target).into_iter().flatten().map(behaves).collect();
-        let after = self.around.now - BEGINNING;
-        self.violated.get_or_insert(Violated { what, target: target.clone(), after, observers });
+        let after = self.env.now - START;
+        self.violated.get_or_insert(ViolationReport { kind: what, target: target.clone(), after, observers });
     }
 }

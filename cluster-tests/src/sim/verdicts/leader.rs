@@ -1,7 +1,7 @@
 //! The leader's verdict task on top of a simulated Raft. Disabled rules take effect here.
 
-use super::{Cluster, Millis, gossip::Words, liar::Conduct, member::Member, pools::all_in_place};
-use lvs_model::{shared::Shared, NodeName, state::{Command, Target, VerdictChange}, verdict::{Ballot, ChosenObservers, Finding, KnownObservers, LostObservers, ObserverReports, TargetObservers, ToldWeights, Witnesses, asked_if_checked, ballots, observers_of_targets, told_weights, verdict_changes}};
+use super::{Cluster, Millis, gossip::GossipView, liar::Behaviour, member::Member, pools::all_in_place};
+use lvs_model::{shared::Shared, NodeName, state::{Command, Target, VerdictChange}, verdict::{Ballot, ChosenObservers, HealthState, ObserverCache, LostObservers, ObserverReports, TargetObservers, DynamicWeights, ObserverPool, fingerprint_or_zero, ballots, observers_of_targets, dynamic_weights, verdict_changes}};
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::reconcile::short_pools;
 use std::{
@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The window of changes that damping considers.
-const MEMORY: Millis = 60_000;
+const DAMPING_WINDOW: Millis = 60_000;
 
 /// The current leader and its state.
 pub(super) struct Leadership {
@@ -20,15 +20,15 @@ pub(super) struct Leadership {
     pub since: Millis,
     /// Each target's observers and since when, excluding those that cannot run the check.
     pub observers: BTreeMap<Target, BTreeMap<NodeName, Millis>>,
-    known: KnownObservers,
+    known: ObserverCache,
     lost: LostObservers,
     /// The pending proposal and its commit time.
     proposed: Option<(Millis, Vec<VerdictChange>)>,
     /// The inputs at the last evaluation: gossip changes, live members, revision and verdict
     /// changes.
-    seen: Option<(u64, BTreeSet<NodeName>, u64, u64)>,
+    last_inputs: Option<(u64, BTreeSet<NodeName>, u64, u64)>,
     /// When a held-back change is due.
-    again: Option<BootInstant>,
+    recheck_at: Option<BootInstant>,
 }
 
 impl Leadership {
@@ -37,24 +37,24 @@ impl Leadership {
             leader: None,
             since: now,
             observers: BTreeMap::new(),
-            known: KnownObservers::default(),
+            known: ObserverCache::default(),
             lost: LostObservers::default(),
             proposed: None,
-            seen: None,
-            again: None,
+            last_inputs: None,
+            recheck_at: None,
         }
     }
 }
 
 /// Liars are never elected: Raft tolerates crashes, not Byzantine faults.
 fn can_lead(member: &Member) -> bool {
-    member.is_there() && !matches!(member.conduct, Conduct::Lies(_))
+    member.is_up() && !matches!(member.behaviour, Behaviour::Lies(_))
 }
 
 impl Cluster {
     /// Runs the leader for one step, or elects one.
     pub(super) fn lead(&mut self) {
-        let now = self.around.now;
+        let now = self.env.now;
         let lacks_majority = || self.crashes_only && self.able_voters().len() * 2 <= self.voters();
         if self.leadership.leader.is_some_and(|leader| !can_lead(&self.members[leader]) || lacks_majority()) {
             self.depose();
@@ -69,37 +69,37 @@ impl Cluster {
             return;
         }
         let clock = self.members[leader].clocks(now).boot;
-        let Some(agent) = self.members[leader].agent.as_ref().filter(|agent| agent.wakes <= now) else { return };
-        let seen = (agent.news, agent.words.live(now), self.state.revision, self.findings.changes);
-        let is_due = self.leadership.again.is_some_and(|at| at <= clock);
-        if !is_due && self.leadership.seen.as_ref() == Some(&seen) {
+        let Some(agent) = self.members[leader].agent.as_ref().filter(|agent| agent.stalled_until <= now) else { return };
+        let seen = (agent.gossip_changes, agent.gossip.live(now), self.state.revision, self.stats.changes);
+        let is_due = self.leadership.recheck_at.is_some_and(|at| at <= clock);
+        if !is_due && self.leadership.last_inputs.as_ref() == Some(&seen) {
             return;
         }
-        self.leadership.seen = Some(seen);
-        let words = agent.words.clone();
-        self.leadership.lost.update(&self.state, &words.reports(now), self.rules.lost_observers, clock);
-        self.note_observers(&words);
-        let due = self.decide(&self.falsified(words));
-        due.iter().for_each(|change| self.prove(change));
-        self.members[leader].note_verdicts(&self.state, now);
+        self.leadership.last_inputs = Some(seen);
+        let gossip = agent.gossip.clone();
+        self.leadership.lost.update(&self.state, &gossip.reports(now), self.rules.lost_observers, clock);
+        self.record_observers(&gossip);
+        let due = self.decide(&self.falsified(gossip));
+        due.iter().for_each(|change| self.check_decision(change));
+        self.members[leader].record_verdicts(&self.state, now);
         let Some(agent) = self.members[leader].agent.as_mut() else { return };
-        let short = short_pools(&self.state, &due, &agent.damping, all_in_place(&self.state), &ToldWeights::default());
+        let short = short_pools(&self.state, &due, &agent.damping, all_in_place(&self.state), &DynamicWeights::default());
         for change in due.iter().filter(|change| agent.damping.delays(change) && short.contains(&change.target.service)) {
             self.history.forget(&change.target);
         }
         let (admitted, again) =
             if self.rules.damping { agent.damping.admit(due, &self.state.verdicts, &short, clock) } else { (due, None) };
-        self.leadership.again = again.into_iter().chain(self.leadership.lost.deadline()).min();
+        self.leadership.recheck_at = again.into_iter().chain(self.leadership.lost.deadline()).min();
         if !admitted.is_empty() {
-            self.leadership.proposed = Some((now + self.around.dice.between(5, 60), admitted));
+            self.leadership.proposed = Some((now + self.env.rng.between(5, 60), admitted));
         }
     }
 
     /// Ends the leadership. A pending proposal may still commit.
     pub(super) fn depose(&mut self) {
         self.leadership.leader = None;
-        self.leadership.since = self.around.now + self.around.dice.between(300, 1_500);
-        if let Some((_, changes)) = self.leadership.proposed.take().filter(|_| self.around.dice.chance(500)) {
+        self.leadership.since = self.env.now + self.env.rng.between(300, 1_500);
+        if let Some((_, changes)) = self.leadership.proposed.take().filter(|_| self.env.rng.chance(500)) {
             self.commit(changes);
         }
     }
@@ -114,30 +114,30 @@ impl Cluster {
     }
 
     fn elect(&mut self) {
-        let now = self.around.now;
+        let now = self.env.now;
         let able = self.able_voters();
         if now < self.leadership.since || able.len() * 2 <= self.voters() {
             return;
         }
-        let Some(leader) = self.around.dice.pick(&able) else { return };
+        let Some(leader) = self.env.rng.pick(&able) else { return };
         self.leadership = Leadership { leader: Some(leader), ..Leadership::new(now) };
         // A leader that started within the last minute does not know about earlier changes.
-        if now - self.members[leader].there_since < MEMORY {
+        if now - self.members[leader].up_since < DAMPING_WINDOW {
             self.history.forget_all();
         }
     }
 
     /// Records each target's observers, from the unfalsified reports.
-    fn note_observers(&mut self, words: &Words) {
-        let (now, heard) = (self.around.now, words.reports(self.around.now));
-        let witnesses = Witnesses::heard(&self.state, &heard);
+    fn record_observers(&mut self, gossip: &GossipView) {
+        let (now, reports) = (self.env.now, gossip.reports(self.env.now));
+        let witnesses = ObserverPool::from_reports(&self.state, &reports);
         let known = self.leadership.known.get(&self.state, &witnesses);
         let chosen = known.unwrap_or_else(|| {
             let observers = observers_of_targets(&self.state, &witnesses);
             self.leadership.known.put(&self.state, &witnesses, observers)
         });
         let counted = |target: &Target| -> BTreeMap<NodeName, Millis> {
-            let ballots = ballots(&self.state, &heard, &chosen, target).into_iter().filter(Ballot::counts);
+            let ballots = ballots(&self.state, &reports, &chosen, target).into_iter().filter(Ballot::counts);
             let observers: Vec<NodeName> =
                 ballots.map(|ballot| ballot.observer).filter(|name| !self.leadership.lost.names().contains(name)).collect();
             let former = self.leadership.observers.get(target);
@@ -154,51 +154,51 @@ impl Cluster {
     }
 
     /// Falsifies the leader's input to undo the disabled rules.
-    fn falsified(&self, mut words: Words) -> Words {
-        let asked = |target: &Target| {
+    fn falsified(&self, mut gossip: GossipView) -> GossipView {
+        let fingerprint_of = |target: &Target| {
             let service = self.state.rules.services.get(&target.service)?;
-            Some(asked_if_checked(service, service.servers.get(&target.server)?))
+            Some(fingerprint_or_zero(service, service.servers.get(&target.server)?))
         };
-        let is_as_said = self.rules.fingerprint && self.rules.suspicion && self.rules.able_only;
-        words.is_spelt_out = !is_as_said;
-        for word in words.all_mut() {
+        let is_unmodified = self.rules.fingerprint && self.rules.suspicion && self.rules.able_only;
+        gossip.uses_full_records = !is_unmodified;
+        for message in gossip.all_mut() {
             if !self.rules.silence {
-                word.heard = Millis::MAX;
+                message.received_at = Millis::MAX;
             }
-            if is_as_said {
+            if is_unmodified {
                 continue;
             }
-            for (target, said) in &mut Arc::make_mut(&mut word.said).all {
+            for (target, observation) in &mut Arc::make_mut(&mut message.report).all {
                 if !self.rules.fingerprint {
-                    said.fingerprint = asked(target).unwrap_or(said.fingerprint);
+                    observation.fingerprint = fingerprint_of(target).unwrap_or(observation.fingerprint);
                 }
-                if !self.rules.suspicion && said.seen == Finding::Suspect {
-                    said.seen = Finding::Down;
+                if !self.rules.suspicion && observation.state == HealthState::Suspect {
+                    observation.state = HealthState::Down;
                 }
-                if !self.rules.able_only && said.seen == Finding::Unable {
-                    said.seen = Finding::Late;
+                if !self.rules.able_only && observation.state == HealthState::Unable {
+                    observation.state = HealthState::Late;
                 }
             }
         }
-        words
+        gossip
     }
 
-    fn observers(&self, heard: &ObserverReports<'_>) -> TargetObservers {
-        let witnesses = Witnesses::heard(&self.state, heard);
+    fn observers(&self, reports: &ObserverReports<'_>) -> TargetObservers {
+        let witnesses = ObserverPool::from_reports(&self.state, reports);
         let known = self.leadership.known.get(&self.state, &witnesses);
         known.map_or_else(|| observers_of_targets(&self.state, &witnesses), |known| TargetObservers::clone(&known))
     }
 
     /// The verdicts on which a majority of the observers disagrees with the state.
-    fn decide(&self, words: &Words) -> Vec<VerdictChange> {
-        let heard = words.reports(self.around.now);
-        let observers = self.observers(&heard);
+    fn decide(&self, gossip: &GossipView) -> Vec<VerdictChange> {
+        let reports = gossip.reports(self.env.now);
+        let observers = self.observers(&reports);
         if self.rules.majority {
-            return verdict_changes(&self.state, &heard, &observers, self.leadership.lost.names());
+            return verdict_changes(&self.state, &reports, &observers, self.leadership.lost.names());
         }
         let mut changes = BTreeMap::new();
         for node in self.state.nodes.keys() {
-            for change in verdict_changes(&self.state, &heard, &alone(node, &observers), &BTreeSet::new()) {
+            for change in verdict_changes(&self.state, &reports, &alone(node, &observers), &BTreeSet::new()) {
                 changes.entry(change.target.clone()).or_insert(change);
             }
         }
@@ -206,36 +206,36 @@ impl Cluster {
     }
 
     /// The weights that a director would compute from the leader's gossip view.
-    pub(super) fn weights(&self, words: &Words) -> ToldWeights {
-        let heard = words.reports(self.around.now);
-        let mut observers = self.observers(&heard);
+    pub(super) fn weights(&self, gossip: &GossipView) -> DynamicWeights {
+        let reports = gossip.reports(self.env.now);
+        let mut observers = self.observers(&reports);
         if !self.rules.observers_only {
             observers.values_mut().for_each(|chosen| chosen.names.extend(self.state.nodes.keys().cloned()));
         }
-        if !self.rules.middle {
+        if !self.rules.median {
             for (target, chosen) in &mut observers {
                 let finds_up = |observer: &&NodeName| {
-                    let report = heard.get(*observer).filter(|report| report.live);
-                    let said = report.and_then(|report| report.observations.get(target));
-                    said.is_some_and(|said| said.seen == Finding::Up)
+                    let report = reports.get(*observer).filter(|report| report.live);
+                    let observation = report.and_then(|report| report.observations.get(target));
+                    observation.is_some_and(|observation| observation.state == HealthState::Up)
                 };
                 let one: BTreeSet<NodeName> = chosen.names.iter().find(finds_up).cloned().into_iter().collect();
                 chosen.names = one.into();
             }
         }
-        told_weights(&self.state, &heard, &observers)
+        dynamic_weights(&self.state, &reports, &observers)
     }
 
     fn commit(&mut self, changes: Vec<VerdictChange>) {
-        let (now, state) = (self.around.now, Arc::make_mut(&mut self.state));
+        let (now, state) = (self.env.now, Arc::make_mut(&mut self.state));
         for VerdictChange { target, to, .. } in &changes {
             if state.verdicts.get(target).is_some_and(|(verdict, _)| verdict != to) {
-                self.history.changes(target, now);
+                self.history.record_change(target, now);
             }
         }
-        self.findings.changes += changes.len() as u64;
+        self.stats.changes += changes.len() as u64;
         state.apply(&Command::Verdicts(changes)).expect("verdicts are never refused");
-        self.members.iter_mut().for_each(|member| member.note_verdicts(&self.state, now));
+        self.members.iter_mut().for_each(|member| member.record_verdicts(&self.state, now));
         self.check_changes();
     }
 }
@@ -244,5 +244,5 @@ impl Cluster {
 fn alone(node: &NodeName, observers: &TargetObservers) -> TargetObservers {
     let its = observers.iter().filter(|(_, chosen)| chosen.names.contains(node));
     let names = Shared::from(BTreeSet::from([node.clone()]));
-    its.map(|(target, chosen)| (target.clone(), ChosenObservers { asked: chosen.asked, names: names.clone() })).collect()
+    its.map(|(target, chosen)| (target.clone(), ChosenObservers { fingerprint: chosen.fingerprint, names: names.clone() })).collect()
 }

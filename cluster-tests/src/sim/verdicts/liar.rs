@@ -1,10 +1,10 @@
 //! Observer behaviours, including lies.
 
-use super::{Millis, gossip::Observations, surroundings::Surroundings};
-use lvs_model::{NodeName, RealServer, Service, Weight, state::{ClusterState, Target}, verdict::{Finding, Observation, asked_if_checked, stable_hash}};
+use super::{Millis, gossip::Observations, environment::Environment};
+use lvs_model::{NodeName, RealServer, Service, Weight, state::{ClusterState, Target}, verdict::{HealthState, Observation, fingerprint_or_zero, stable_hash}};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Conduct {
+pub(super) enum Behaviour {
     Honest,
     /// Honest, but no server responds to it.
     Blind,
@@ -23,57 +23,57 @@ pub(super) enum Lie {
     /// Random states.
     Flaps,
     /// The opposite of the true state, with the fingerprint of a previous check.
-    Former,
+    StaleCheck,
 }
 
 /// All faulty behaviours.
-pub(super) const FAULTS: [Conduct; 6] = [
-    Conduct::Blind,
-    Conduct::Late,
-    Conduct::Lies(Lie::Down),
-    Conduct::Lies(Lie::Up),
-    Conduct::Lies(Lie::Flaps),
-    Conduct::Lies(Lie::Former),
+pub(super) const FAULTS: [Behaviour; 6] = [
+    Behaviour::Blind,
+    Behaviour::Late,
+    Behaviour::Lies(Lie::Down),
+    Behaviour::Lies(Lie::Up),
+    Behaviour::Lies(Lie::Flaps),
+    Behaviour::Lies(Lie::StaleCheck),
 ];
 
 /// A liar keeps its story for this long.
-const SAME: Millis = 1_700;
+const LIE_PERIOD: Millis = 1_700;
 
 impl Lie {
     /// The false reports of `me`. Its own server is excluded, because a server's agent is trusted
     /// on its own about it.
-    pub fn words(self, me: &NodeName, state: &ClusterState, around: &Surroundings) -> Observations {
-        let turn = around.now / SAME;
+    pub fn observations(self, me: &NodeName, state: &ClusterState, env: &Environment) -> Observations {
+        let turn = env.now / LIE_PERIOD;
         let others =
             state.rules.checked_targets().filter(|(_, _, server)| state.node_of(server).is_none_or(|own| own.name != *me));
         let lie = |(target, service, server): (Target, &Service, &RealServer)| {
-            let asked = asked_if_checked(service, server);
-            let chance = stable_hash(format!("{turn} {target}").as_bytes());
+            let current = fingerprint_or_zero(service, server);
+            let hash = stable_hash(format!("{turn} {target}").as_bytes());
             let (seen, fingerprint) = match self {
-                Lie::Down => (Finding::Down, asked),
-                Lie::Up => (Finding::Up, asked),
+                Lie::Down => (HealthState::Down, current),
+                Lie::Up => (HealthState::Up, current),
                 Lie::Flaps => {
-                    let findings = [Finding::Up, Finding::Suspect, Finding::Down, Finding::Unable];
-                    (findings[(chance % 4) as usize], asked)
+                    let findings = [HealthState::Up, HealthState::Suspect, HealthState::Down, HealthState::Unable];
+                    (findings[(hash % 4) as usize], current)
                 }
-                Lie::Former => {
-                    let is_up = around.servers.get(&service.endpoint(server)).is_some_and(|server| server.is_up);
-                    (if is_up { Finding::Down } else { Finding::Up }, former(&target, asked, around))
+                Lie::StaleCheck => {
+                    let is_up = env.servers.get(&service.endpoint(server)).is_some_and(|server| server.is_up);
+                    (if is_up { HealthState::Down } else { HealthState::Up }, previous_fingerprint(&target, current, env))
                 }
             };
-            let weight = Some(Weight((chance / 4 % 100) as u16));
-            (target, Observation { seen, reason: "so I say".into(), weight, since_unix_ms: turn, fingerprint })
+            let weight = Some(Weight((hash / 4 % 100) as u16));
+            (target, Observation { state: seen, reason: "so I say".into(), weight, since_unix_ms: turn, fingerprint })
         };
         others.map(lie).collect()
     }
 }
 
 /// The fingerprint of the target's previous check, or else the current one.
-fn former(target: &Target, asked: u32, around: &Surroundings) -> u32 {
-    let asked_then = |state: &ClusterState| {
+fn previous_fingerprint(target: &Target, current: u32, env: &Environment) -> u32 {
+    let fingerprint_in = |state: &ClusterState| {
         let service = state.rules.services.get(&target.service)?;
-        Some(asked_if_checked(service, service.servers.get(&target.server)?))
+        Some(fingerprint_or_zero(service, service.servers.get(&target.server)?))
     };
-    let mut each = around.states.iter().rev().filter_map(|(_, state)| asked_then(state));
-    each.find(|former| *former != asked).unwrap_or(asked)
+    let mut each = env.states.iter().rev().filter_map(|(_, state)| fingerprint_in(state));
+    each.find(|previous_fingerprint| *previous_fingerprint != current).unwrap_or(current)
 }

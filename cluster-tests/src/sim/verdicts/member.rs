@@ -3,18 +3,18 @@
 use super::{
     Millis,
     agent::Agent,
-    gossip::{Said, Word},
-    liar::Conduct,
-    surroundings::Surroundings,
+    gossip::{Report, Message},
+    liar::Behaviour,
+    environment::Environment,
 };
 use lvs_base::clock::{BootInstant, BothClocks};
 use lvs_model::{NodeName, state::ClusterState};
 use std::{sync::Arc, time::Duration};
 
 /// Per mille of a lagging member's turns that start a stall.
-const STANDSTILLS: u64 = 30;
+const STALLS_PER_MILLE: u64 = 30;
 /// The interval for resending an unchanged report.
-const REPEATS: Millis = 250;
+const RESEND_INTERVAL: Millis = 250;
 /// The interval at which a liar updates its report.
 const LIES_EVERY: Millis = 500;
 /// How long after its last stall a member may still consider itself lagging: the agent's 16
@@ -23,16 +23,16 @@ const LATE_FOR: Millis = 20_000;
 
 pub(super) struct Member {
     pub name: NodeName,
-    pub conduct: Conduct,
+    pub behaviour: Behaviour,
     /// When its current behaviour began; 0 means always.
-    pub behaves_since: Millis,
+    pub behaviour_since: Millis,
     /// Until then it may consider itself lagging, and abstain from down votes.
     pub late_until: Millis,
     pub is_cut_off: bool,
     /// Its machine lacks the files that file checks read.
     pub lacks_files: bool,
     /// Since when it has been running and connected.
-    pub there_since: Millis,
+    pub up_since: Millis,
     /// `None` while stopped.
     pub agent: Option<Agent>,
     clock: MemberClock,
@@ -59,53 +59,53 @@ impl MemberClock {
 
 impl Member {
     /// An honest, running member.
-    pub fn new(name: NodeName, around: &mut Surroundings) -> Self {
-        let dice = &mut around.dice;
+    pub fn new(name: NodeName, env: &mut Environment) -> Self {
+        let rng = &mut env.rng;
         let clock = MemberClock {
-            boot: Duration::from_millis(dice.below(1_000_000_000)),
-            unix: Duration::from_millis(1_000_000_000_000 + dice.below(2_000)),
-            gains: dice.below(2_000),
+            boot: Duration::from_millis(rng.below(1_000_000_000)),
+            unix: Duration::from_millis(1_000_000_000_000 + rng.below(2_000)),
+            gains: rng.below(2_000),
         };
-        let (lag, conduct) = (dice.below(300), Conduct::Honest);
+        let (lag, behaviour) = (rng.below(300), Behaviour::Honest);
         let mut member = Self {
             name,
-            conduct,
-            behaves_since: 0,
+            behaviour,
+            behaviour_since: 0,
             late_until: 0,
             is_cut_off: false,
             lacks_files: false,
-            there_since: 0,
+            up_since: 0,
             agent: None,
             clock,
             lag,
             version: 0,
         };
-        member.start(around);
+        member.start(env);
         member
     }
 
     /// Starts the agent with empty state.
-    pub fn start(&mut self, around: &Surroundings) {
-        (self.there_since, self.late_until) = (around.now, 0);
+    pub fn start(&mut self, env: &Environment) {
+        (self.up_since, self.late_until) = (env.now, 0);
         self.version += 1;
-        self.agent = Some(Agent::new(self.name.clone(), self.known_state(around)));
+        self.agent = Some(Agent::new(self.name.clone(), self.known_state(env)));
     }
 
-    pub fn behave(&mut self, conduct: Conduct, now: Millis) {
-        if self.conduct == Conduct::Late {
+    pub fn set_behaviour(&mut self, behaviour: Behaviour, now: Millis) {
+        if self.behaviour == Behaviour::Late {
             self.late_until = now + LATE_FOR;
         }
-        (self.conduct, self.behaves_since) = (conduct, now);
+        (self.behaviour, self.behaviour_since) = (behaviour, now);
         if let Some(agent) = &mut self.agent {
-            agent.has_found = true;
+            agent.has_new_results = true;
         }
     }
 
     /// Feeds the committed verdicts to its damping.
-    pub fn note_verdicts(&mut self, state: &ClusterState, real: Millis) {
+    pub fn record_verdicts(&mut self, state: &ClusterState, real: Millis) {
         let now = self.clock.now(real).boot;
         if let Some(agent) = &mut self.agent {
-            agent.damping.note(state, now);
+            agent.damping.record(state, now);
         }
     }
 
@@ -114,47 +114,47 @@ impl Member {
     }
 
     /// True if it is running and connected.
-    pub fn is_there(&self) -> bool {
+    pub fn is_up(&self) -> bool {
         self.agent.is_some() && !self.is_cut_off
     }
 
-    fn known_state(&self, around: &Surroundings) -> Arc<ClusterState> {
-        let known = around.states.iter().rev().find(|(since, _)| since + self.lag <= around.now);
-        known.or(around.states.first()).map(|(_, state)| state.clone()).expect("there is an initial configuration")
+    fn known_state(&self, env: &Environment) -> Arc<ClusterState> {
+        let known = env.states.iter().rev().find(|(since, _)| since + self.lag <= env.now);
+        known.or(env.states.first()).map(|(_, state)| state.clone()).expect("there is an initial configuration")
     }
 
     /// Does what is due, and returns the message to broadcast, if any.
-    pub fn turn(&mut self, around: &mut Surroundings) -> Option<Word> {
-        let (now, state) = (self.clock.now(around.now), self.known_state(around));
-        let agent = self.agent.as_mut().filter(|agent| agent.wakes <= around.now)?;
-        if self.conduct == Conduct::Late && around.dice.chance(STANDSTILLS) {
-            agent.wakes = around.now + around.dice.between(300, 1_500);
+    pub fn step(&mut self, env: &mut Environment) -> Option<Message> {
+        let (now, state) = (self.clock.now(env.now), self.known_state(env));
+        let agent = self.agent.as_mut().filter(|agent| agent.stalled_until <= env.now)?;
+        if self.behaviour == Behaviour::Late && env.rng.chance(STALLS_PER_MILLE) {
+            agent.stalled_until = env.now + env.rng.between(300, 1_500);
             return None;
         }
-        (agent.is_blind, agent.lacks_files) = (self.conduct == Conduct::Blind, self.lacks_files);
+        (agent.is_blind, agent.lacks_files) = (self.behaviour == Behaviour::Blind, self.lacks_files);
         agent.take_state(state, now.boot);
-        agent.look(now, around);
-        agent.probe(now, around);
-        agent.take_answers(now, around);
-        let said = match self.conduct {
-            Conduct::Lies(lie) => {
-                let is_due = around.now.is_multiple_of(LIES_EVERY) || agent.has_found;
-                is_due.then(|| lie.words(&self.name, &agent.state, around))
+        agent.poll(now, env);
+        agent.probe(now, env);
+        agent.finish_probes(now, env);
+        let report = match self.behaviour {
+            Behaviour::Lies(lie) => {
+                let is_due = env.now.is_multiple_of(LIES_EVERY) || agent.has_new_results;
+                is_due.then(|| lie.observations(&self.name, &agent.state, env))
             }
-            Conduct::Honest | Conduct::Blind | Conduct::Late => agent.has_found.then(|| agent.told()),
+            Behaviour::Honest | Behaviour::Blind | Behaviour::Late => agent.has_new_results.then(|| agent.reported()),
         };
-        agent.has_found = false;
-        let said = said.map(|all| Said::by(agent.words.numberings.told(), all));
-        if let Some(said) = said.filter(|said| *said != *agent.said) {
+        agent.has_new_results = false;
+        let report = report.map(|all| Report::new(agent.gossip.numberings.published(), all));
+        if let Some(report) = report.filter(|report| *report != *agent.published) {
             self.version += 1;
-            agent.said = Arc::new(said);
-        } else if around.now < agent.repeats {
+            agent.published = Arc::new(report);
+        } else if env.now < agent.resend_at {
             return None;
         }
-        agent.repeats = around.now + REPEATS;
-        let word = Word { version: self.version, heard: around.now, said: agent.said.clone() };
+        agent.resend_at = env.now + RESEND_INTERVAL;
+        let message = Message { version: self.version, received_at: env.now, report: agent.published.clone() };
         // A member always sees itself as live.
-        agent.hear(&self.name, Word { heard: Millis::MAX, ..word.clone() });
-        Some(word)
+        agent.receive(&self.name, Message { received_at: Millis::MAX, ..message.clone() });
+        Some(message)
     }
 }

@@ -13,7 +13,7 @@ mod leader;
 mod liar;
 mod member;
 mod pools;
-mod surroundings;
+mod environment;
 
 pub use cluster::Cluster;
 
@@ -39,7 +39,7 @@ pub struct VerdictRules {
     /// A flapping server is held down for a while.
     pub damping: bool,
     /// The median of the reported weights is used.
-    pub middle: bool,
+    pub median: bool,
     /// Only a server's observers report its weight.
     pub observers_only: bool,
     /// The majority is counted without lost observers.
@@ -54,7 +54,7 @@ impl VerdictRules {
         fingerprint: true,
         suspicion: true,
         damping: true,
-        middle: true,
+        median: true,
         observers_only: true,
         lost_observers: true,
     };
@@ -77,8 +77,8 @@ pub enum Violation {
 
 /// The details of a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Violated {
-    pub what: Violation,
+pub struct ViolationReport {
+    pub kind: Violation,
     pub target: Target,
     /// Time since the start.
     pub after: Millis,
@@ -88,7 +88,7 @@ pub struct Violated {
 
 /// The statistics of one run.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Findings {
+pub struct RunStats {
     pub steps: u64,
     /// Decisions checked against the true state.
     pub decisions: u64,

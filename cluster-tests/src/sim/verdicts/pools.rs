@@ -5,8 +5,8 @@
 
 use super::{Cluster, Millis, Violation, member::Member};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::{kernel::{IpvsService, KernelState}, reconcile::{KnownServices, ReconcileInputs, SlowStart, VipsReady}};
-use lvs_model::{NodeName, Service, state::ClusterState, verdict::{Leaderless, Witnesses, heard_verdicts, observers_of_targets}};
+use lvs_dataplane::{kernel::{IpvsService, KernelState}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, VipsReady}};
+use lvs_model::{NodeName, Service, state::ClusterState, verdict::{Leaderless, ObserverPool, local_verdicts, observers_of_targets}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -37,13 +37,13 @@ pub(super) fn all_in_place(state: &ClusterState) -> BTreeMap<NodeName, VipsReady
 impl Cluster {
     /// Lets each director compute its pools, and checks them.
     pub(super) fn check_pools(&mut self) {
-        let (now, mut wrong) = (self.around.now, Vec::new());
+        let (now, mut wrong) = (self.env.now, Vec::new());
         let is_led = self.leadership.leader.is_some();
-        let rules_since = self.around.states.last().map_or(0, |(since, _)| *since);
+        let rules_since = self.env.states.last().map_or(0, |(since, _)| *since);
         for member in self.members.iter_mut().filter(|member| self.state.is_director(&member.name)) {
             let Some((started, pools)) = pools_of(member, &self.state, is_led, now) else { continue };
             for service in self.state.rules.services.values() {
-                let servers: Vec<_> = endpoints(service).map(|address| (address, &self.around.servers[&address])).collect();
+                let servers: Vec<_> = endpoints(service).map(|address| (address, &self.env.servers[&address])).collect();
                 let changed = servers.iter().map(|(_, server)| server.changed).chain([started, rules_since]).max().unwrap_or(0);
                 let healthy: BTreeSet<SocketAddr> =
                     servers.iter().filter(|(_, server)| server.is_up).map(|(at, _)| *at).collect();
@@ -57,15 +57,15 @@ impl Cluster {
                 if healthy.is_empty() || !has_rules {
                     continue;
                 }
-                self.findings.pools += 1;
+                self.stats.pools += 1;
                 if pool.is_empty() || !pool.is_subset(&healthy) {
-                    self.findings.slowest_pool = self.findings.slowest_pool.max(now - changed);
-                    let first = self.asked_at.keys().find(|target| target.service == service.name);
+                    self.stats.slowest_pool = self.stats.slowest_pool.max(now - changed);
+                    let first = self.endpoints.keys().find(|target| target.service == service.name);
                     wrong.extend(first.filter(|_| now - changed > RECOVERS).cloned());
                 }
             }
         }
-        wrong.iter().for_each(|target| self.violates(Violation::DeadServer, target));
+        wrong.iter().for_each(|target| self.report_violation(Violation::DeadServer, target));
     }
 }
 
@@ -82,21 +82,21 @@ fn pools_of(member: &mut Member, committed: &Arc<ClusterState>, is_led: bool, re
     if !member.is_cut_off || director.state.is_none() {
         director.state = Some(committed.clone());
     }
-    let (state, reports) = (director.state.clone()?, agent.words.reports(real));
+    let (state, reports) = (director.state.clone()?, agent.gossip.reports(real));
     // The agent probes according to its own copy of the configuration.
     if state.revision != agent.state.revision {
         return None;
     }
     let uncommitted =
-        || heard_verdicts(&member.name, &state, &reports, &observers_of_targets(&state, &Witnesses::heard(&state, &reports)));
-    let is_leaderless = director.leaderless.is_alone();
+        || local_verdicts(&member.name, &state, &reports, &observers_of_targets(&state, &ObserverPool::from_reports(&state, &reports)));
+    let is_leaderless = director.leaderless.use_local_verdicts();
     let inputs = ReconcileInputs {
         own: Arc::new(agent.own.clone()),
-        heard_verdicts: Arc::new(if is_leaderless { uncommitted() } else { BTreeMap::new() }),
+        local_verdicts: Arc::new(if is_leaderless { uncommitted() } else { BTreeMap::new() }),
         is_leaderless,
-        ..ReconcileInputs::of_any_director(state.clone(), all_in_place(&state), Arc::default())
+        ..ReconcileInputs::for_any_director(state.clone(), all_in_place(&state), Arc::default())
     };
-    let desired = KnownServices::default().desired(&inputs, &director.kernel, &SlowStart::default(), now);
+    let desired = ServiceCache::default().desired(&inputs, &director.kernel, &SlowStart::default(), now);
     director.kernel.services =
         desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service))).collect::<BTreeMap<_, _>>().into();
     let dests = director.kernel.services.values().flat_map(|service| &service.dests).filter(|(_, dest)| dest.weight > 0);

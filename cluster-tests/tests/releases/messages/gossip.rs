@@ -74,18 +74,18 @@ fn every_key() -> Entries {
 
 /// Reads a node's entries, and writes them as this build would for the same node.
 fn rewrite(entries: &Entries) -> Result<Entries, String> {
-    let keys::Heard { view, junk } = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let keys::ParsedState { view, junk } = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     if let Some(key) = junk {
         return Err(format!("the key {key} is not understood"));
     }
     let state = NodeState {
-        facts: view.facts.ok_or("the facts are missing")?,
+        info: view.info.ok_or("the facts are missing")?,
         observations: (*view.observations).clone(),
-        found_up: (*view.found_up).clone(),
+        up_bitmap: (*view.up_bitmap).clone(),
         in_place: view.in_place,
         holding: view.holding,
-        obstacles: view.obstacles,
-        less_fit: view.less_fit,
+        hold_blockers: view.hold_blockers,
+        degraded: view.degraded,
         moved_off: view.moved_off,
         network: view.network,
         neighbours: view.neighbours,
@@ -108,5 +108,5 @@ fn entries_content(bytes: &[u8]) -> Result<Value, String> {
 fn message_content(bytes: &[u8]) -> Result<Value, String> {
     let message = Message::read(bytes).map_err(|why| why.to_string())?;
     message.write().map_err(|why| why.to_string())?;
-    Ok(json!({ "syn": message.is_question(), "syn_ack": message.is_answer(), "ack": message.is_last() }))
+    Ok(json!({ "syn": message.is_syn(), "syn_ack": message.is_syn_ack(), "ack": message.is_ack() }))
 }

@@ -4,7 +4,7 @@
 //! those and the wire types, too.
 
 use super::{Kind, encode, encoded, exact};
-use lvs_cluster::{rpc::Ask, raft::{message::{RaftAnswer, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, RaftMember, SnapshotMeta, StoredMembership, Vote}}};
+use lvs_cluster::{rpc::Rpc, raft::{message::{RaftResponse, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, RaftMember, SnapshotMeta, StoredMembership, Vote}}};
 use lvs_model::state::{Command, Origin};
 use openraft::{
     EntryPayload, Membership,
@@ -35,12 +35,12 @@ fn membership() -> Membership<u64, RaftMember> {
 
 fn requests() -> Vec<RaftRequest> {
     let vote = Vote::new_committed(301, 3);
-    let command = PackedCommand::of(&Command::NodeLeft("r1".parse().expect("a name"))).expect("a short command");
+    let command = PackedCommand::pack(&Command::NodeLeft("r1".parse().expect("a name"))).expect("a short command");
     let origin = Origin { node: "d1".parse().expect("a name"), unix_ms: 1_800_000_000_000 };
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Normal(command.clone()),
-        EntryPayload::Normal(command.given(origin)),
+        EntryPayload::Normal(command.with_origin(origin)),
         EntryPayload::Membership(membership()),
     ];
     let entries = payloads.into_iter().zip(11..).map(|(payload, index)| Entry { log_id: log_id(index), payload }).collect();
@@ -58,19 +58,19 @@ fn requests() -> Vec<RaftRequest> {
     ]
 }
 
-fn responses() -> Vec<RaftAnswer> {
+fn responses() -> Vec<RaftResponse> {
     let (vote, other) = (Vote::new_committed(301, 3), Vote::new(302, 1));
     vec![
-        RaftAnswer::Append(AppendEntriesResponse::Success),
-        RaftAnswer::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(12)))),
-        RaftAnswer::Append(AppendEntriesResponse::Conflict),
-        RaftAnswer::Append(AppendEntriesResponse::HigherVote(other)),
-        RaftAnswer::Vote(VoteResponse::new(other, Some(log_id(6)), true)),
-        RaftAnswer::Vote(VoteResponse::new(vote, None, false)),
-        RaftAnswer::Snapshot(SnapshotResponse::new(vote)),
-        RaftAnswer::Transfer(Ok(())),
-        RaftAnswer::Transfer(Err(TransferLeaderError::VoteChanged { expected: vote, actual: other })),
-        RaftAnswer::Transfer(Err(TransferLeaderError::LogNotFlushed { expected: Some(log_id(5)), actual: Some(log_id(4)) })),
+        RaftResponse::Append(AppendEntriesResponse::Success),
+        RaftResponse::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(12)))),
+        RaftResponse::Append(AppendEntriesResponse::Conflict),
+        RaftResponse::Append(AppendEntriesResponse::HigherVote(other)),
+        RaftResponse::Vote(VoteResponse::new(other, Some(log_id(6)), true)),
+        RaftResponse::Vote(VoteResponse::new(vote, None, false)),
+        RaftResponse::Snapshot(SnapshotResponse::new(vote)),
+        RaftResponse::Transfer(Ok(())),
+        RaftResponse::Transfer(Err(TransferLeaderError::VoteChanged { expected: vote, actual: other })),
+        RaftResponse::Transfer(Err(TransferLeaderError::LogNotFlushed { expected: Some(log_id(5)), actual: Some(log_id(4)) })),
     ]
 }
 
@@ -126,23 +126,23 @@ fn request_content(request: &RaftRequest) -> Value {
     }
 }
 
-fn response_content(response: &RaftAnswer) -> Value {
+fn response_content(response: &RaftResponse) -> Value {
     match response {
-        RaftAnswer::Append(AppendEntriesResponse::Success) => json!("appended"),
-        RaftAnswer::Append(AppendEntriesResponse::PartialSuccess(id)) => json!({ "appended_up_to": id_content(id.as_ref()) }),
-        RaftAnswer::Append(AppendEntriesResponse::Conflict) => json!("conflict"),
-        RaftAnswer::Append(AppendEntriesResponse::HigherVote(vote)) => json!({ "higher_vote": vote_content(vote) }),
-        RaftAnswer::Vote(response) => json!({
+        RaftResponse::Append(AppendEntriesResponse::Success) => json!("appended"),
+        RaftResponse::Append(AppendEntriesResponse::PartialSuccess(id)) => json!({ "appended_up_to": id_content(id.as_ref()) }),
+        RaftResponse::Append(AppendEntriesResponse::Conflict) => json!("conflict"),
+        RaftResponse::Append(AppendEntriesResponse::HigherVote(vote)) => json!({ "higher_vote": vote_content(vote) }),
+        RaftResponse::Vote(response) => json!({
             "vote": vote_content(&response.vote),
             "granted": response.vote_granted,
             "last": id_content(response.last_log_id.as_ref()),
         }),
-        RaftAnswer::Snapshot(response) => json!({ "installed": vote_content(&response.vote) }),
-        RaftAnswer::Transfer(Ok(())) => json!("transferred"),
-        RaftAnswer::Transfer(Err(TransferLeaderError::VoteChanged { expected, actual })) => {
+        RaftResponse::Snapshot(response) => json!({ "installed": vote_content(&response.vote) }),
+        RaftResponse::Transfer(Ok(())) => json!("transferred"),
+        RaftResponse::Transfer(Err(TransferLeaderError::VoteChanged { expected, actual })) => {
             json!({ "expected_vote": vote_content(expected), "actual_vote": vote_content(actual) })
         }
-        RaftAnswer::Transfer(Err(TransferLeaderError::LogNotFlushed { expected, actual })) => {
+        RaftResponse::Transfer(Err(TransferLeaderError::LogNotFlushed { expected, actual })) => {
             json!({ "expected_entry": id_content(expected.as_ref()), "actual_entry": id_content(actual.as_ref()) })
         }
     }

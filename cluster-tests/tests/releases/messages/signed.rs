@@ -2,8 +2,8 @@
 
 use super::{Kind, LIMIT, exact};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::node_state::{self, Origin};
-use lvs_transport::{datagram::{self, Opened, Seal}, frame::write_frame, node_key::{NodeKey, Purpose}};
+use lvs_cluster::gossip::signature::{self, Origin};
+use lvs_transport::{datagram::{self, Opened, DatagramCipher}, frame::write_frame, node_key::{NodeKey, Purpose}};
 use lvs_model::{KeyId, NodeId, Secret, state::security::KeyRing};
 use futures_util::FutureExt;
 use ring::signature::{Ed25519KeyPair, KeyPair};
@@ -13,7 +13,7 @@ const CLUSTER_ID: &str = "0123456789abcdef";
 
 pub fn kinds() -> [Kind; 5] {
     let origin = Origin { cluster_id: CLUSTER_ID, node: NodeId(1), generation: 1_800_000_000 };
-    let state_signature = node_state::sign(&node_key(1), origin, 9, [("informed", ""), ("rev", "7")].into_iter());
+    let state_signature = signature::sign(&node_key(1), origin, 9, [("informed", ""), ("rev", "7")].into_iter());
     let mut frame = Vec::new();
     write_frame(&mut frame, &"body", LIMIT).now_or_never().expect("memory does not block").expect("a short frame");
     [
@@ -43,15 +43,15 @@ fn handshake(kind: datagram::Kind) -> Vec<Vec<u8>> {
     let ring = KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([3; 32]))].into(), ..KeyRing::default() };
     let members = [1, 2].map(|node| (NodeId(node.into()), (address(node), node_key(node).public()))).into();
     let [first, second] = [1, 2].map(|node| {
-        let seal = Seal::fixed(kind, CLUSTER_ID, NodeId(node.into()), 40 + node, Arc::new(node_key(node)));
+        let seal = DatagramCipher::fixed(kind, CLUSTER_ID, NodeId(node.into()), 40 + node, Arc::new(node_key(node)));
         seal.update(&ring, &members);
         seal
     });
     let mut sent = Vec::new();
-    let mut deliver = |mut datagram: Vec<u8>, from: u8, to: &Seal| {
+    let mut deliver = |mut datagram: Vec<u8>, from: u8, to: &DatagramCipher| {
         sent.push(datagram.clone());
         match to.open(address(from), &mut datagram, BootInstant::from_boot(Duration::ZERO)).expect("a genuine datagram") {
-            Opened::Answer(answer) => answer,
+            Opened::Reply(answer) => answer,
             Opened::Body { body, .. } => body.to_vec(),
             Opened::Nothing => Vec::new(),
         }

@@ -123,23 +123,23 @@ fn response_losses(exchange: &Exchange) -> Vec<String> {
         "GET /v1/next-holder" => through::<Option<lvs_api::NextHolder>>,
         "GET /v1/tokens" => through::<Vec<lvs_api::TokenStatus>>,
         "GET /v1/identities" => through::<Vec<lvs_api::IdentityStatus>>,
-        "POST /v1/plan" => through::<lvs_api::PlanAnswer>,
-        "POST /v1/apply" => through::<lvs_api::ApplyAnswer>,
+        "POST /v1/plan" => through::<lvs_api::PlanResponse>,
+        "POST /v1/apply" => through::<lvs_api::ApplyResponse>,
         "POST /v1/ipvs/zero" => through::<Vec<lvs_api::NodeZeroed>>,
-        "POST /v1/maintenance" => through::<lvs_api::MaintenanceAnswer>,
-        "POST /v1/switchover" => through::<lvs_api::SwitchoverAnswer>,
-        "POST /v1/node-maintenance" => through::<lvs_api::NodeMaintenanceAnswer>,
-        "POST /v1/tokens" => through::<lvs_api::TokenMade>,
-        "POST /v1/identities" => through::<lvs_api::IdentityMade>,
-        "POST /v1/init" => through::<lvs_api::InitAnswer>,
-        "POST /v1/join" => through::<lvs_api::JoinAnswer>,
-        "POST /v1/withdraw" => through::<lvs_api::WithdrawAnswer>,
+        "POST /v1/maintenance" => through::<lvs_api::MaintenanceResponse>,
+        "POST /v1/switchover" => through::<lvs_api::SwitchoverResponse>,
+        "POST /v1/node-maintenance" => through::<lvs_api::NodeMaintenanceResponse>,
+        "POST /v1/tokens" => through::<lvs_api::CreatedToken>,
+        "POST /v1/identities" => through::<lvs_api::CreatedIdentity>,
+        "POST /v1/init" => through::<lvs_api::InitResponse>,
+        "POST /v1/join" => through::<lvs_api::JoinClusterResponse>,
+        "POST /v1/withdraw" => through::<lvs_api::WithdrawResponse>,
         // Text and empty objects. The responses of newer routes are checked through their commands.
         _ => return Vec::new(),
     };
     let recorded: Value = serde_json::from_str(&exchange.response_body).unwrap();
     match convert(recorded.clone()) {
-        Ok(today) => losses(&format!("{route}: "), &recorded, &today, Value::eq),
+        Ok(current) => losses(&format!("{route}: "), &recorded, &current, Value::eq),
         Err(error) => vec![format!("{route}: {error}")],
     }
 }

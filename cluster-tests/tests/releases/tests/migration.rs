@@ -144,6 +144,6 @@ async fn the_log_of_another_node_is_not_converted() {
 async fn leaving_removes_the_kept_log() {
     let dir = old_data_dir("log-d1");
     open(dir.path()).await.unwrap();
-    NodeIdentity::forget(dir.path()).unwrap();
+    NodeIdentity::remove_all(dir.path()).unwrap();
     assert_eq!(log_files(dir.path()), Vec::<String>::new());
 }

@@ -92,7 +92,7 @@ fn status_pair(status: &Value, Opened { vote, membership, state, .. }: &Opened) 
         json!([target.server, verdict, status.state, status.weight])
     };
     let security = &state.security;
-    let today = json!({
+    let current = json!({
         "cluster": [state.cluster_id, state.revision, security.authorities.issuing, security.keyring.primary],
         "nodes": state.nodes.values().map(|node| {
             let is_voter = membership.membership().voter_ids().any(|id| id == node.id.0);
@@ -101,7 +101,7 @@ fn status_pair(status: &Value, Opened { vote, membership, state, .. }: &Opened) 
         }).collect::<Value>(),
         "servers": state.rules.targets().map(|(target, ..)| server(target)).collect::<Value>(),
     });
-    [recorded, today]
+    [recorded, current]
 }
 
 /// A map of the state as the list that a command prints: each value, with its key as a field.
@@ -127,14 +127,14 @@ fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
             );
         }
     }
-    let [recorded, today] = status_pair(&json_file(&fixture.join("status.json.zst")), opened);
-    let mut problems = losses("status", &recorded, &today, Value::eq);
-    for (name, today) in
+    let [recorded, current] = status_pair(&json_file(&fixture.join("status.json.zst")), opened);
+    let mut problems = losses("status", &recorded, &current, Value::eq);
+    for (name, current) in
         [("tokens", listed(json!(state.security.tokens), "id")), ("identities", listed(json!(state.security.identities), "name"))]
     {
         let recorded = json_file(&fixture.join(format!("{name}.json")));
         assert_ne!(recorded, json!([]));
-        problems.extend(losses(name, &recorded, &today, Value::eq));
+        problems.extend(losses(name, &recorded, &current, Value::eq));
     }
     assert_none(fixture, problems);
 }
@@ -155,8 +155,8 @@ fn check_files(dir: &Path, state: &ClusterState) {
         let events = EventLog::open(dir, &state.cluster_id).since(EventQuery { since_unix_ms: 0, most: u32::MAX });
         for line in recorded.lines().skip(1) {
             let recorded: Value = serde_json::from_str(line).unwrap();
-            let today = events.iter().find(|event| recorded["id"] == event.id);
-            assert_none(dir, losses("event", &recorded, &json!(today), Value::eq));
+            let current = events.iter().find(|event| recorded["id"] == event.id);
+            assert_none(dir, losses("event", &recorded, &json!(current), Value::eq));
         }
     }
 }

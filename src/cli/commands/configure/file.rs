@@ -12,7 +12,7 @@ use std::{
 use time::OffsetDateTime;
 
 /// The agent.toml found on disk.
-pub(super) struct FormerFile {
+pub(super) struct ExistingFile {
     /// The raw bytes, so that the backup keeps the encoding.
     bytes: Vec<u8>,
     /// `None` if there was no file.
@@ -22,12 +22,12 @@ pub(super) struct FormerFile {
 }
 
 /// A planned replacement of the file.
-pub(super) struct Change {
+pub(super) struct Replacement {
     /// The backup path. `None` if there is nothing worth keeping.
     pub(super) backup: Option<PathBuf>,
 }
 
-impl FormerFile {
+impl ExistingFile {
     pub(super) fn read(path: &Path) -> Result<Self, CommandFailure> {
         match read_agent(path) {
             Ok(bytes) => Ok(Self { config: load_agent(path).ok(), text: Some(decode(bytes.clone()).content), bytes }),
@@ -38,30 +38,30 @@ impl FormerFile {
 
     /// Plans the replacement. Returns `None` if the file already has the wanted settings. A
     /// hand-edited file is replaced only with `force`.
-    pub(super) fn change(&self, path: &Path, wanted: &AgentFile, force: bool) -> Result<Option<Change>, CommandFailure> {
-        let Some(text) = &self.text else { return Ok(Some(Change { backup: None })) };
-        let origin = FileOrigin::of(text);
-        let says_it = self.config.as_ref().is_some_and(|config| wanted.is_said_by(config));
-        if says_it && !(force && origin == FileOrigin::Edited) {
+    pub(super) fn change(&self, path: &Path, wanted: &AgentFile, force: bool) -> Result<Option<Replacement>, CommandFailure> {
+        let Some(text) = &self.text else { return Ok(Some(Replacement { backup: None })) };
+        let origin = FileOrigin::detect(text);
+        let is_up_to_date = self.config.as_ref().is_some_and(|config| wanted.is_satisfied_by(config));
+        if is_up_to_date && !(force && origin == FileOrigin::Edited) {
             return Ok(None);
         }
         if origin == FileOrigin::Edited && !force {
-            return Err(refused(path, wanted));
+            return Err(hand_edited_error(path, wanted));
         }
-        Ok(Some(Change { backup: (text != TEMPLATE).then(|| unused(path)) }))
+        Ok(Some(Replacement { backup: (text != TEMPLATE).then(|| backup_path(path)) }))
     }
 
     /// Returns a warning if the old file set keys that the new one does not.
-    pub(super) fn lost(&self, new: &str, change: &Change) -> Option<String> {
+    pub(super) fn dropped_keys(&self, new: &str, change: &Replacement) -> Option<String> {
         let backup = change.backup.as_ref()?;
         let (former, now) = (keys(self.text.as_ref()?)?, keys(new)?);
-        let lost: Vec<&str> = former.difference(&now).map(String::as_str).collect();
+        let dropped_keys: Vec<&str> = former.difference(&now).map(String::as_str).collect();
         let kept = backup.display();
-        (!lost.is_empty()).then(|| format!("the previous file also set {}, which the new one omits: see {kept}", lost.join(", ")))
+        (!dropped_keys.is_empty()).then(|| format!("the previous file also set {}, which the new one omits: see {kept}", dropped_keys.join(", ")))
     }
 
     /// Writes the backup and the new file.
-    pub(super) fn replace(&self, path: &Path, text: &str, change: &Change) -> Result<(), CommandFailure> {
+    pub(super) fn replace(&self, path: &Path, text: &str, change: &Replacement) -> Result<(), CommandFailure> {
         let failed = |line: String| {
             let mut failure = CommandFailure::new(Exit::Failed, line);
             if !rustix::process::geteuid().is_root() {
@@ -69,25 +69,25 @@ impl FormerFile {
             }
             failure
         };
-        make_folder(path).map_err(|error| failed(format!("cannot create the directory for {}: {error}", path.display())))?;
+        create_parent_dir(path).map_err(|error| failed(format!("cannot create the directory for {}: {error}", path.display())))?;
         if let Some(backup) = &change.backup {
             durable::write(backup, &self.bytes).map_err(|fault| failed(with_sources(&fault)))?;
         }
         // If the path is a symlink, replace its target.
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        durable::write_for_all(&target, text.as_bytes()).map_err(|fault| failed(with_sources(&fault)))
+        durable::write_world_readable(&target, text.as_bytes()).map_err(|fault| failed(with_sources(&fault)))
     }
 }
 
 /// Creates the world-readable parent directory if it is missing.
-fn make_folder(path: &Path) -> std::io::Result<()> {
-    let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists()) else { return Ok(()) };
-    fs::create_dir_all(folder)?;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
-    durable::sync_parent(folder)
+fn create_parent_dir(path: &Path) -> std::io::Result<()> {
+    let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists()) else { return Ok(()) };
+    fs::create_dir_all(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+    durable::sync_parent(dir)
 }
 
-fn refused(path: &Path, wanted: &AgentFile) -> CommandFailure {
+fn hand_edited_error(path: &Path, wanted: &AgentFile) -> CommandFailure {
     let lines = wanted.text();
     let settings = lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| format!("  {line}"));
     let mut lines =
@@ -98,7 +98,7 @@ fn refused(path: &Path, wanted: &AgentFile) -> CommandFailure {
 }
 
 /// Returns an unused backup path: the UTC time, plus a counter if needed.
-fn unused(path: &Path) -> PathBuf {
+fn backup_path(path: &Path) -> PathBuf {
     let now = OffsetDateTime::now_utc();
     let (year, month, day) = now.to_calendar_date();
     let (hour, minute, second) = now.to_hms();

@@ -12,7 +12,7 @@ const BOOTED: &str = "/run/systemd/system";
 /// systemctl blocks until the unit is ready. The unit allows 15 s to stop and 30 s to start.
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(60);
 /// The worker, which serves the API, starts shortly after the guard, which is the service.
-const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 /// A node that reports that it cannot start may only need a moment more.
 const START_LIMIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
@@ -21,25 +21,25 @@ const POLL: Duration = Duration::from_millis(100);
 /// the reason why the node cannot start, if any.
 ///
 /// `is_default_path` is true if the file written is the one that the unit reads.
-pub(super) async fn take_up(
+pub(super) async fn start(
     client: &Client,
-    unit_reads_it: bool,
+    is_default_path: bool,
     changed: bool,
     progress: &mut Progress,
 ) -> Result<(ServiceOutcome, Option<String>), CommandFailure> {
-    if !is_systemds() {
+    if !has_systemd() {
         return Ok((ServiceOutcome::NoSystemd, None));
     }
-    let unit = Unit::look().await?;
+    let unit = Unit::query().await?;
     match unit.load.as_str() {
         "not-found" => return Ok((ServiceOutcome::NotInstalled, None)),
-        "loaded" if !unit_reads_it => return Ok((ServiceOutcome::OtherFile, None)),
+        "loaded" if !is_default_path => return Ok((ServiceOutcome::OtherFile, None)),
         "loaded" => {}
         "masked" => return Err(failed(format!("{UNIT} is masked: run `systemctl unmask {UNIT}` and try again"))),
         state => return Err(with_status(format!("systemd cannot load {UNIT} ({state})")).await),
     }
-    done(&["enable", UNIT]).await?;
-    let outcome = match (unit.runs(), changed || unit.active != "active") {
+    run_systemctl(&["enable", UNIT]).await?;
+    let outcome = match (unit.is_running(), changed || unit.active != "active") {
         (false, _) => ServiceOutcome::Started,
         (true, true) => ServiceOutcome::Restarted,
         (true, false) => ServiceOutcome::Running,
@@ -47,20 +47,20 @@ pub(super) async fn take_up(
     match outcome {
         ServiceOutcome::Started => {
             progress.step("starting lvs-agent");
-            done(&["start", UNIT]).await?;
+            run_systemctl(&["start", UNIT]).await?;
         }
         ServiceOutcome::Restarted => {
             progress.step("restarting lvs-agent; it hands its VIPs over first");
-            done(&["restart", UNIT]).await?;
+            run_systemctl(&["restart", UNIT]).await?;
         }
         _ => {}
     }
     progress.step("waiting for the agent to respond");
-    Ok((outcome, answered(client).await?))
+    Ok((outcome, wait_for_agent(client).await?))
 }
 
 /// Returns true if systemd is the init system.
-pub(super) fn is_systemds() -> bool {
+pub(super) fn has_systemd() -> bool {
     Path::new(BOOTED).is_dir()
 }
 
@@ -71,33 +71,33 @@ struct Unit {
 }
 
 impl Unit {
-    async fn look() -> Result<Self, CommandFailure> {
-        let said = done(&["show", UNIT, "--property=LoadState,ActiveState"]).await?;
-        let value = |name: &str| property(&said, name).unwrap_or_default().to_owned();
+    async fn query() -> Result<Self, CommandFailure> {
+        let stdout = run_systemctl(&["show", UNIT, "--property=LoadState,ActiveState"]).await?;
+        let value = |name: &str| property(&stdout, name).unwrap_or_default().to_owned();
         Ok(Self { load: value("LoadState"), active: value("ActiveState") })
     }
 
     /// Returns true if the unit is running or in transition.
-    fn runs(&self) -> bool {
+    fn is_running(&self) -> bool {
         ["active", "activating", "reloading", "deactivating"].contains(&self.active.as_str())
     }
 }
 
 /// Waits for the agent to respond. Returns the reason if its node still cannot start.
-async fn answered(client: &Client) -> Result<Option<String>, CommandFailure> {
-    let begun = Instant::now();
+async fn wait_for_agent(client: &Client) -> Result<Option<String>, CommandFailure> {
+    let started = Instant::now();
     loop {
-        let waited = begun.elapsed();
+        let waited = started.elapsed();
         match client.status().await {
             Ok(status) if status.not_started.is_none() || waited >= START_LIMIT => return Ok(status.not_started),
             Ok(_) => {}
-            Err(error @ (ClientError::NotReachable { .. } | ClientError::NoAnswer(_))) if waited >= ANSWER_LIMIT => {
-                let line = format!("the service is running, but the agent did not respond within {} s", ANSWER_LIMIT.as_secs());
+            Err(error @ (ClientError::NotReachable { .. } | ClientError::Timeout(_))) if waited >= RESPONSE_LIMIT => {
+                let line = format!("the service is running, but the agent did not respond within {} s", RESPONSE_LIMIT.as_secs());
                 let mut failure = with_status(format!("{line}: {}", with_sources(&error))).await;
                 failure.exit = Exit::NotReachable;
                 return Err(failure);
             }
-            Err(ClientError::NotReachable { .. } | ClientError::NoAnswer(_)) => {}
+            Err(ClientError::NotReachable { .. } | ClientError::Timeout(_)) => {}
             Err(error) => return Err(error.into()),
         }
         sleep(POLL).await;
@@ -105,10 +105,10 @@ async fn answered(client: &Client) -> Result<Option<String>, CommandFailure> {
 }
 
 /// Runs systemctl and returns its stdout. A failure includes the unit's status.
-async fn done(words: &[&str]) -> Result<String, CommandFailure> {
-    match systemctl::done(words, SYSTEMCTL_LIMIT).await {
-        Ok(said) => Ok(said),
-        Err(why) => Err(with_status(why).await),
+async fn run_systemctl(argv: &[&str]) -> Result<String, CommandFailure> {
+    match systemctl::run_checked(argv, SYSTEMCTL_LIMIT).await {
+        Ok(stdout) => Ok(stdout),
+        Err(reason) => Err(with_status(reason).await),
     }
 }
 

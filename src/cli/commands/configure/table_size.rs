@@ -17,7 +17,7 @@ pub(super) fn configure() -> Option<String> {
     );
     // If the directory cannot be created, the write below reports it.
     let _ = path.parent().map(fs::create_dir_all);
-    if let Err(error) = durable::write_for_all(path, text.as_bytes()) {
+    if let Err(error) = durable::write_world_readable(path, text.as_bytes()) {
         return Some(format!("the IPVS connection table keeps its default size: {}", with_sources(&error)));
     }
     pending(table_size::loaded()?, bits)

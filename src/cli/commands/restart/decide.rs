@@ -7,12 +7,12 @@ use std::time::Duration;
 
 /// Another node that is unhealthy may be restarting, so wait this long for it even if it is not
 /// needed for quorum. A longer outage is assumed to be lasting.
-pub(super) const SETTLES: Duration = Duration::from_secs(15);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// Whether the cluster can do without this node for a moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Spared {
-    Yes,
+pub(super) enum RestartSafety {
+    Safe,
     /// The conditions being waited for.
     NotYet(Vec<String>),
     /// The reason why the cluster's layout never allows it.
@@ -20,61 +20,61 @@ pub(super) enum Spared {
 }
 
 /// Decides whether a restart is safe. `watched` is the time spent waiting so far.
-pub(super) fn spared(status: &Status, watched: Duration) -> Spared {
-    let Some(cluster) = &status.cluster else { return Spared::Yes };
+pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafety {
+    let Some(cluster) = &status.cluster else { return RestartSafety::Safe };
     let me = &status.this;
     let others: Vec<&NodeStatus> = status.nodes.iter().filter(|node| node.name != *me).collect();
     let held: Vec<&VipStatus> = status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(me)).collect();
     if let Some(vip) = held.first()
         && !others.iter().any(|node| node.roles.has(Role::Director))
     {
-        return Spared::Never(format!("{me} holds VIP group {}, and there is no other director to take over", vip.name));
+        return RestartSafety::Never(format!("{me} holds VIP group {}, and there is no other director to take over", vip.name));
     }
     let needed = cluster.voters.len() / 2 + 1;
     let voters: Vec<&NodeName> = cluster.voters.iter().filter(|voter| *voter != me).collect();
     if !others.is_empty() && voters.len() < needed {
         // Voters are added one at a time, over several seconds after the third member joins.
         return if others.iter().filter(|node| node.reachable).count() >= 2 {
-            Spared::NotYet(vec![format!("a third voter: the cluster has no quorum without {me} yet")])
+            RestartSafety::NotYet(vec![format!("a third voter: the cluster has no quorum without {me} yet")])
         } else {
             let role = if voters.is_empty() { "the only voter" } else { "one of two voters" };
-            Spared::Never(format!("{me} is {role}, so the cluster has no quorum without it"))
+            RestartSafety::Never(format!("{me} is {role}, so the cluster has no quorum without it"))
         };
     }
     let mut waits = Vec::new();
-    let (heard, silent): (Vec<&NodeName>, Vec<&NodeName>) =
+    let (reachable, unreachable): (Vec<&NodeName>, Vec<&NodeName>) =
         voters.into_iter().partition(|voter| others.iter().any(|node| node.name == **voter && node.reachable));
-    if !others.is_empty() && heard.len() < needed {
-        let names: Vec<String> = silent.iter().map(ToString::to_string).collect();
+    if !others.is_empty() && reachable.len() < needed {
+        let names: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
         waits.push(format!("quorum without {me} (unreachable: {})", names.join(", ")));
     }
-    waits.extend(held.iter().filter_map(|vip| successor(vip, me, &others)));
-    if waits.is_empty() && watched < SETTLES {
-        waits.extend(unsettled(cluster, status, &others));
+    waits.extend(held.iter().filter_map(|vip| missing_successor(vip, me, &others)));
+    if waits.is_empty() && watched < SETTLE_TIME {
+        waits.extend(restarting_nodes(cluster, status, &others));
     }
-    if waits.is_empty() { Spared::Yes } else { Spared::NotYet(waits) }
+    if waits.is_empty() { RestartSafety::Safe } else { RestartSafety::NotYet(waits) }
 }
 
 /// If no other director can take over `vip`, describes what is missing.
-fn successor(vip: &VipStatus, me: &NodeName, others: &[&NodeStatus]) -> Option<String> {
+fn missing_successor(vip: &VipStatus, me: &NodeName, others: &[&NodeStatus]) -> Option<String> {
     let found = match &vip.could_hold {
         Some(directors) => directors.iter().any(|director| director != me),
         // Older agents do not report candidates, so fall back to reachability.
         None => others.iter().any(|node| node.roles.has(Role::Director) && node.reachable && !node.withdrawn),
     };
     let directors = others.iter().filter(|node| node.roles.has(Role::Director));
-    let stands = |node: &&NodeStatus| match (node.reachable, node.withdrawn) {
+    let describe = |node: &&NodeStatus| match (node.reachable, node.withdrawn) {
         (false, _) => format!("{} is unreachable", node.name),
         (true, false) if node.maintenance_since_unix_s.is_some() => format!("{} is in maintenance", node.name),
         (true, true) => format!("{} is withdrawn", node.name),
         (true, false) => format!("{} is not ready", node.name),
     };
-    let each: Vec<String> = directors.map(stands).collect();
-    (!found).then(|| format!("another director that can take VIP group {}: {}", vip.name, each.join(", ")))
+    let states: Vec<String> = directors.map(describe).collect();
+    (!found).then(|| format!("another director that can take VIP group {}: {}", vip.name, states.join(", ")))
 }
 
 /// Lists other nodes that may be restarting right now.
-fn unsettled(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -> Vec<String> {
+fn restarting_nodes(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -> Vec<String> {
     let in_service = others.iter().filter(|node| !node.withdrawn && node.maintenance_since_unix_s.is_none());
     let nodes = in_service.clone().filter_map(|node| match node.reachable {
         false => Some(format!("{}, which is unreachable", node.name)),
@@ -91,8 +91,8 @@ fn unsettled(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -
         // A director that has just restarted has not synced the open connections yet.
         let less =
             |vip: &VipStatus| Some((vip.name.clone(), vip.less_fit.iter().find(|less| less.node == node.name)?.why.clone()));
-        let (vip, why) = elsewhere().find_map(less)?;
-        Some(format!("{}, which is degraded for VIP group {vip}: {why}", node.name))
+        let (vip, reason) = elsewhere().find_map(less)?;
+        Some(format!("{}, which is degraded for VIP group {vip}: {reason}", node.name))
     });
     nodes.chain(unready).collect()
 }
@@ -101,7 +101,7 @@ fn unsettled(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -
 ///
 /// # Errors
 /// The incompatibility and the next step.
-pub(super) fn may_mix(this: &Version, agent: &Version, status: &Status) -> Result<(), String> {
+pub(super) fn check_compatible(this: &Version, agent: &Version, status: &Status) -> Result<(), String> {
     let (ours, theirs) = (&this.version, &agent.version);
     if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
         return Err(format!(
@@ -112,15 +112,15 @@ pub(super) fn may_mix(this: &Version, agent: &Version, status: &Status) -> Resul
     if status.nodes.iter().all(|node| node.name == status.this) {
         return Ok(());
     }
-    let why = match &agent.formats {
+    let reason = match &agent.formats {
         Some(formats) => match formats.unsupported() {
             same if same.is_empty() => return Ok(()),
-            apart => format!("they differ in {}", apart.join(", ")),
+            differences => format!("they differ in {}", differences.join(", ")),
         },
         None => "the running agent does not report its protocol versions".to_owned(),
     };
     Err(format!(
-        "lvs-agent {ours} (this binary) and {theirs} (the running agent) cannot share a cluster: {why}. Stop the agents on all nodes, install {ours} everywhere and start them again (see docs/upgrade.md), or use --force to restart only this node"
+        "lvs-agent {ours} (this binary) and {theirs} (the running agent) cannot share a cluster: {reason}. Stop the agents on all nodes, install {ours} everywhere and start them again (see docs/upgrade.md), or use --force to restart only this node"
     ))
 }
 
@@ -128,7 +128,7 @@ pub(super) fn may_mix(this: &Version, agent: &Version, status: &Status) -> Resul
 ///
 /// # Errors
 /// The reason why it cannot.
-pub(super) fn worker_first(this: &Version, agent: &Version) -> Result<(), String> {
+pub(super) fn check_guard_channel(this: &Version, agent: &Version) -> Result<(), String> {
     match (&this.formats, &agent.formats) {
         (Some(this), Some(agent)) if this.guard_channel == agent.guard_channel => Ok(()),
         (Some(_), Some(_)) => Err("the running guard uses a different guard channel version".to_owned()),
@@ -137,16 +137,16 @@ pub(super) fn worker_first(this: &Version, agent: &Version) -> Result<(), String
 }
 
 /// Returns what the node still lacks compared with before the restart, or `None` once it is ready.
-pub(super) fn not_back(before: &Status, now: &Status, waited: Duration) -> Option<String> {
-    let had = before.cluster.as_ref()?;
+pub(super) fn not_ready(before: &Status, now: &Status, waited: Duration) -> Option<String> {
+    let cluster_before = before.cluster.as_ref()?;
     let Some(cluster) = &now.cluster else {
-        let why = now.not_started.clone().unwrap_or_else(|| "its member has not started".to_owned());
-        return Some(why);
+        let reason = now.not_started.clone().unwrap_or_else(|| "its member has not started".to_owned());
+        return Some(reason);
     };
     let me = &now.this;
     let own = |status: &Status| status.nodes.iter().find(|node| node.name == *me).cloned();
     let Some(node) = own(now) else { return Some("it has not received the member list yet".to_owned()) };
-    if had.quorum && !cluster.quorum {
+    if cluster_before.quorum && !cluster.quorum {
         return Some("it has no quorum yet".to_owned());
     }
     let wanted = own(before).map_or(0, |node| node.revision).min(cluster.revision);
@@ -154,29 +154,29 @@ pub(super) fn not_back(before: &Status, now: &Status, waited: Duration) -> Optio
         return Some(format!("its kernel has configuration revision {}, not yet {wanted}", node.revision));
     }
     // Another node may have failed in the meantime, so wait only briefly for it.
-    let heard = |status: &Status, name: &NodeName| status.nodes.iter().any(|node| node.name == *name && node.reachable);
-    let unheard = now.nodes.iter().find(|node| !node.reachable && heard(before, &node.name));
-    if let Some(node) = unheard.filter(|_| waited < SETTLES) {
+    let reachable = |status: &Status, name: &NodeName| status.nodes.iter().any(|node| node.name == *name && node.reachable);
+    let lost = now.nodes.iter().find(|node| !node.reachable && reachable(before, &node.name));
+    if let Some(node) = lost.filter(|_| waited < SETTLE_TIME) {
         return Some(format!("it cannot reach {} yet", node.name));
     }
     let lacks = |vip: &VipStatus| vip.missing.iter().find(|missing| missing.node == *me).cloned();
     let serves =
         |vip: &VipStatus| vip.could_hold.as_ref().is_none_or(|could| could.contains(me)) || vip.holder.as_ref() == Some(me);
     now.vips.iter().find_map(|vip| {
-        let former = before.vips.iter().find(|former| former.name == vip.name)?;
-        match lacks(vip).filter(|_| lacks(former).is_none()) {
+        let previous = before.vips.iter().find(|previous| previous.name == vip.name)?;
+        match lacks(vip).filter(|_| lacks(previous).is_none()) {
             Some(missing) => Some(format!("VIP group {} is not configured on it yet: {}", vip.name, missing.why)),
-            None => (serves(former) && !serves(vip) && node.roles.has(Role::Director))
+            None => (serves(previous) && !serves(vip) && node.roles.has(Role::Director))
                 .then(|| format!("it is not ready to take VIP group {}", vip.name)),
         }
     })
 }
 
 /// Explains how to roll back when the new worker does not become ready.
-pub(super) fn how_to_go_back(agent: &Version, last: &str, seconds: u32) -> String {
-    let (this, former) = (build_info::version(), &agent.version);
+pub(super) fn rollback_advice(agent: &Version, last: &str, seconds: u32) -> String {
+    let (this, previous) = (build_info::version(), &agent.version);
     format!(
-        "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard still runs {former}. It keeps its VIPs for 10 s without a working worker, then other directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {former}; the guard starts it automatically"
+        "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard still runs {previous}. It keeps its VIPs for 10 s without a working worker, then other directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {previous}; the guard starts it automatically"
     )
 }
 

@@ -5,21 +5,21 @@ use lvs_vip::guard;
 use std::{path::Path, time::Duration};
 
 /// Timeout for `systemctl show`.
-const ANSWER: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the unit's stop and start timeouts combined.
-const RESTART: Duration = Duration::from_secs(90);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Checks that systemd's main process is the guard that owns `data_dir`.
 ///
 /// # Errors
 /// The reason why that could not be confirmed.
-pub(super) async fn runs_the_guard(data_dir: &Path) -> Result<(), String> {
+pub(super) async fn manages_guard(data_dir: &Path) -> Result<(), String> {
     let Some(guard) = guard::lock_holder(data_dir) else { return Err("the guard's process ID is unknown".to_owned()) };
-    let shown = systemctl::done(&["show", UNIT, "--property=ActiveState,MainPID"], ANSWER).await?;
-    judge(guard, &shown)
+    let shown = systemctl::run_checked(&["show", UNIT, "--property=ActiveState,MainPID"], QUERY_TIMEOUT).await?;
+    check_main_pid(guard, &shown)
 }
 
-fn judge(guard: u32, shown: &str) -> Result<(), String> {
+fn check_main_pid(guard: u32, shown: &str) -> Result<(), String> {
     let property = |name| systemctl::property(shown, name);
     match (property("ActiveState"), property("MainPID").and_then(|pid| pid.trim().parse::<u32>().ok())) {
         (Some("active"), Some(main)) if main == guard => Ok(()),
@@ -33,7 +33,7 @@ fn judge(guard: u32, shown: &str) -> Result<(), String> {
 /// # Errors
 /// systemctl's error message.
 pub(super) async fn restart() -> Result<(), String> {
-    systemctl::done(&["restart", UNIT], RESTART).await.map(drop)
+    systemctl::run_checked(&["restart", UNIT], RESTART_TIMEOUT).await.map(drop)
 }
 
 #[cfg(test)]
@@ -42,13 +42,13 @@ mod tests {
 
     #[test]
     fn main_pid_must_be_the_guard() {
-        assert_eq!(judge(7, "MainPID=7\nActiveState=active\n"), Ok(()));
-        for (shown, said) in [
+        assert_eq!(check_main_pid(7, "MainPID=7\nActiveState=active\n"), Ok(()));
+        for (shown, expected) in [
             ("MainPID=8\nActiveState=active\n", "the guard is process 7, but systemd's lvs-agent.service is process 8"),
             ("MainPID=0\nActiveState=inactive\n", "systemd's lvs-agent.service is inactive, and the guard is process 7"),
             ("", "systemd's lvs-agent.service is unknown, and the guard is process 7"),
         ] {
-            assert_eq!(judge(7, shown).unwrap_err(), said);
+            assert_eq!(check_main_pid(7, shown).unwrap_err(), expected);
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 /// Resolves port and host names.
 #[derive(Clone, Copy)]
-pub struct Names<'a> {
+pub struct Resolver<'a> {
     pub ports: &'a PortNames,
     /// Returns a host's addresses, or none if it is unknown.
     pub host: &'a dyn Fn(&str) -> Vec<IpAddr>,
@@ -79,28 +79,28 @@ struct Settings {
 }
 
 /// Parses a command: `ipvsadm` with options, or only the options as in a file for `ipvsadm -R`.
-pub(super) fn read(words: &[String], names: &Names<'_>) -> Result<Line, String> {
-    understand(words, names).map_err(|why| match words.iter().find_map(|word| Suspect::find(word)) {
+pub(super) fn read(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
+    interpret(words, names).map_err(|reason| match words.iter().find_map(|word| Suspect::find(word)) {
         Some((_, suspect)) => format!("this line contains {suspect}"),
-        None => why,
+        None => reason,
     })
 }
 
-fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
+fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
     let first = words.first().map_or("", String::as_str);
     let is_script = !first.starts_with('-');
     if is_script && program::restores(words) {
         return Err("this command reads its rules from another file: pass that file to `lvs-agent ipvs restore`".to_owned());
     }
-    if is_script && !program::is(first, "ipvsadm") {
+    if is_script && !program::runs(first, "ipvsadm") {
         if program::hides_rule(words.iter().map(String::as_str)) {
-            return Err(format!("cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_IT}"));
+            return Err(format!("cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_SCRIPT_HINT}"));
         }
         return Ok(Line::Other(format!("`{first:.80}` is not an ipvsadm rule")));
     }
     let words = &words[usize::from(is_script)..];
     let unknown = words.iter().find(|word| word.contains(['$', '`']));
-    let options = Options::of(words);
+    let options = Options::parse(words);
     let is_setting = |word: &&String| SETTINGS.contains(&word.split('=').next().unwrap_or_default());
     match (options.command(), unknown) {
         (None, _) if let Some(setting) = words.iter().find(is_setting) => match unknown {
@@ -113,16 +113,16 @@ fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
         (Some("clear"), _) => Ok(Line::Remove(Removal::All)),
         // Scripts often delete rules before adding them, and in their `stop` action.
         (Some("delete-service" | "delete-server"), _) if is_script => {
-            let unread = || Line::Other("a removal that cannot be parsed; only the script's additions are used".to_owned());
-            Ok(removal(&options, names).map_or_else(|_| unread(), Line::Remove))
+            let unparsed = || Line::Other("a removal that cannot be parsed; only the script's additions are used".to_owned());
+            Ok(removal(&options, names).map_or_else(|_| unparsed(), Line::Remove))
         }
-        (Some("delete-service" | "delete-server" | "edit-service" | "edit-server" | "restore"), _) => Err(ONLY_ADDED.to_owned()),
+        (Some("delete-service" | "delete-server" | "edit-service" | "edit-server" | "restore"), _) => Err(ONLY_ADDITIONS.to_owned()),
         (None | Some("add-service" | "add-server"), Some(word)) => Err(format!(
-            "`{word:.80}`: the variable's value is unknown without running the script: set it to a literal value on an earlier line. {RUN_IT}"
+            "`{word:.80}`: the variable's value is unknown without running the script: set it to a literal value on an earlier line. {RUN_SCRIPT_HINT}"
         )),
-        (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.fault => Err(fault.clone()),
+        (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.error => Err(fault.clone()),
         (Some("add-service" | "add-server"), None) => addition(&options, names).map(Line::Add),
-        (None, None) if words.len() > 1 => Err(ONLY_ADDED.to_owned()),
+        (None, None) if words.len() > 1 => Err(ONLY_ADDITIONS.to_owned()),
         (None | Some(_), _) => {
             let command = words.first().map_or("", String::as_str);
             Ok(Line::Other(format!("`{}` does not change the table", ["ipvsadm", command].join(" ").trim_end())))
@@ -130,13 +130,13 @@ fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
     }
 }
 
-fn service_key(options: &Options<'_>, names: &Names<'_>) -> Result<ServiceKey, String> {
+fn service_key(options: &Options<'_>, names: &Resolver<'_>) -> Result<ServiceKey, String> {
     let by_address = ["tcp-service", "udp-service", "sctp-service"].map(|name| options.text(name));
     let key = named_service(by_address, (options.number("fwmark-service")?, options.has("ipv6")), names)?;
     key.ok_or_else(|| "no service given: use -t, -u, --sctp-service or -f".to_owned())
 }
 
-fn addition(options: &Options<'_>, names: &Names<'_>) -> Result<Addition, String> {
+fn addition(options: &Options<'_>, names: &Resolver<'_>) -> Result<Addition, String> {
     let key = service_key(options, names)?;
     if options.has("add-server") {
         return destination(options, &key, names).map(|(dest, to)| Addition::Dest(key, dest, to));
@@ -147,7 +147,7 @@ fn addition(options: &Options<'_>, names: &Names<'_>) -> Result<Addition, String
     Ok(Addition::Service(key, service_options(options, &key)?))
 }
 
-fn removal(options: &Options<'_>, names: &Names<'_>) -> Result<Removal, String> {
+fn removal(options: &Options<'_>, names: &Resolver<'_>) -> Result<Removal, String> {
     let key = service_key(options, names)?;
     if options.has("delete-service") {
         return Ok(Removal::Service(key));
@@ -157,7 +157,7 @@ fn removal(options: &Options<'_>, names: &Names<'_>) -> Result<Removal, String> 
 }
 
 fn settings(words: &[String]) -> Result<Line, String> {
-    let read = Settings::try_parse_from(words).map_err(|error| explain(&error))?;
+    let read = Settings::try_parse_from(words).map_err(|error| first_line(&error))?;
     if let Some(timeouts) = read.set {
         return Ok(Line::Timeouts(timeouts));
     }
@@ -174,11 +174,11 @@ fn settings(words: &[String]) -> Result<Line, String> {
 }
 
 const SETTINGS: [&str; 2] = ["--set", "--start-daemon"];
-const ONLY_ADDED: &str = "only commands that add a service (-A) or a server (-a) are supported";
-const RUN_IT: &str = "Alternatively, run the script and restore the output of `ipvsadm -S -n`";
+const ONLY_ADDITIONS: &str = "only commands that add a service (-A) or a server (-a) are supported";
+const RUN_SCRIPT_HINT: &str = "Alternatively, run the script and restore the output of `ipvsadm -S -n`";
 
 /// Returns the first line of clap's message, which names the option.
-fn explain(error: &clap::Error) -> String {
+fn first_line(error: &clap::Error) -> String {
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
@@ -191,7 +191,7 @@ fn explain(error: &clap::Error) -> String {
 pub fn named_service(
     by_address: [Option<&str>; 3],
     (mark, ipv6): (Option<u32>, bool),
-    names: &Names<'_>,
+    names: &Resolver<'_>,
 ) -> Result<Option<ServiceKey>, String> {
     let mut by_protocol = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().zip(by_address);
     if let Some((protocol, text)) = by_protocol.find_map(|(protocol, text)| Some((protocol, text?))) {
@@ -205,7 +205,7 @@ pub fn named_service(
 }
 
 /// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`. Each part may be a name.
-fn endpoint(text: &str, protocol: Protocol, names: &Names<'_>) -> Result<(IpAddr, Option<u16>), String> {
+fn endpoint(text: &str, protocol: Protocol, names: &Resolver<'_>) -> Result<(IpAddr, Option<u16>), String> {
     if let Ok(both) = text.parse::<SocketAddrV4>() {
         return Ok(((*both.ip()).into(), Some(both.port())));
     }
@@ -214,7 +214,7 @@ fn endpoint(text: &str, protocol: Protocol, names: &Names<'_>) -> Result<(IpAddr
         Ok(address) => return Ok((address, None)),
         Err(_) => text.rsplit_once(':').unwrap_or((text, "0")),
     };
-    let address = whole(host).ok().or_else(|| address_of(host, names)).ok_or_else(|| {
+    let address = whole(host).ok().or_else(|| resolve_host(host, names)).ok_or_else(|| {
         format!("`{host}` is not an address and cannot be resolved: use `ipvsadm -S -n`, which prints addresses")
     })?;
     let named = || names.ports.port(&protocol.to_string(), port);
@@ -223,7 +223,7 @@ fn endpoint(text: &str, protocol: Protocol, names: &Names<'_>) -> Result<(IpAddr
 }
 
 /// Resolves a host name, to IPv6 if it is in brackets. As in ipvsadm, the first address is used.
-fn address_of(host: &str, names: &Names<'_>) -> Option<IpAddr> {
+fn resolve_host(host: &str, names: &Resolver<'_>) -> Option<IpAddr> {
     let name = host.trim_matches(['[', ']']);
     (names.host)(name).into_iter().find(|address| address.is_ipv6() == host.starts_with('['))
 }
@@ -231,14 +231,14 @@ fn address_of(host: &str, names: &Names<'_>) -> Option<IpAddr> {
 fn service_options(options: &Options<'_>, key: &ServiceKey) -> Result<ServiceOptions, String> {
     let name = options.text("scheduler").unwrap_or("wlc");
     let scheduler =
-        Scheduler::of_kernel(&name.to_ascii_lowercase()).ok_or_else(|| format!("`{name}` is not a valid scheduler name"))?;
+        Scheduler::from_kernel_name(&name.to_ascii_lowercase()).ok_or_else(|| format!("`{name}` is not a valid scheduler name"))?;
     let mut flags = SchedulerFlags::default();
     for flag in options.text("sched-flags").into_iter().flat_map(|flags| flags.split(',')) {
-        flags = flags | SchedulerFlags::one(flag, &scheduler)?;
+        flags = flags | SchedulerFlags::parse_flag(flag, &scheduler)?;
     }
     let read = ServiceOptions::plain(&scheduler, key.family()).with_flags(flags, options.has("ops"));
     let engine = match options.text("pe") {
-        Some(name) => Some(PersistenceEngine::of_kernel(name).ok_or_else(|| format!("`{name}` is not a persistence engine"))?),
+        Some(name) => Some(PersistenceEngine::from_kernel_name(name).ok_or_else(|| format!("`{name}` is not a persistence engine"))?),
         None => None,
     };
     if !options.has("persistent") {
@@ -265,13 +265,13 @@ fn prefix_of(mask: &str) -> Result<u8, String> {
     u8::try_from(prefix).map_err(|error| error.to_string())
 }
 
-fn real_server(options: &Options<'_>, key: &ServiceKey, names: &Names<'_>) -> Result<(IpAddr, Option<u16>), String> {
+fn real_server(options: &Options<'_>, key: &ServiceKey, names: &Resolver<'_>) -> Result<(IpAddr, Option<u16>), String> {
     let text = options.text("real-server").ok_or("-a requires a real server: -r ADDRESS:PORT")?;
     let protocol = if let ServiceKey::Address { protocol, .. } = key { *protocol } else { Protocol::Tcp };
     endpoint(text, protocol, names)
 }
 
-fn destination(options: &Options<'_>, key: &ServiceKey, names: &Names<'_>) -> Result<(DestKey, Dest), String> {
+fn destination(options: &Options<'_>, key: &ServiceKey, names: &Resolver<'_>) -> Result<(DestKey, Dest), String> {
     let (address, port) = real_server(options, key, names)?;
     let forward = match (options.has("masquerading"), options.has("ipip")) {
         (true, _) => ForwardMethod::Nat,
@@ -283,7 +283,7 @@ fn destination(options: &Options<'_>, key: &ServiceKey, names: &Names<'_>) -> Re
     let thresholds =
         Thresholds { upper: options.number("u-threshold")?.unwrap_or(0), lower: options.number("l-threshold")?.unwrap_or(0) };
     let weight = Weight(options.number("weight")?.unwrap_or(1));
-    Ok((DestKey { address, port }, Dest::plain(weight, forward).limited(thresholds)))
+    Ok((DestKey { address, port }, Dest::plain(weight, forward).with_thresholds(thresholds)))
 }
 
 fn tunnel(options: &Options<'_>) -> Result<Tunnel, String> {

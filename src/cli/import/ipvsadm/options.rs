@@ -61,16 +61,16 @@ const SPECS: [Spec; 38] = [
 pub(super) struct Options<'w> {
     given: Vec<(&'static Spec, Option<&'w str>)>,
     /// The first parse error. It is ignored for commands that only display something.
-    pub(super) fault: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 impl<'w> Options<'w> {
-    pub(super) fn of(words: &'w [String]) -> Self {
+    pub(super) fn parse(words: &'w [String]) -> Self {
         let mut options = Self::default();
         let mut rest = words;
         while let Some(word) = rest.split_off_first() {
-            if let Err(fault) = options.read_word(word, &mut rest) {
-                options.fault.get_or_insert(fault);
+            if let Err(error) = options.read_word(word, &mut rest) {
+                options.error.get_or_insert(error);
             }
         }
         options

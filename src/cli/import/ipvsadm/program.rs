@@ -5,7 +5,7 @@ use lvs_model::config::value;
 use std::net::IpAddr;
 
 /// Returns true if `word` runs `program`, by name, by path or through a variable of that name.
-pub(super) fn is(word: &str, program: &str) -> bool {
+pub(super) fn runs(word: &str, program: &str) -> bool {
     let name = word.trim_matches(['$', '{', '}']).rsplit('/').next();
     name.is_some_and(|name| name.eq_ignore_ascii_case(program))
 }
@@ -13,7 +13,7 @@ pub(super) fn is(word: &str, program: &str) -> bool {
 /// Returns true if a command reads rules from standard input.
 pub(super) fn restores(words: &[String]) -> bool {
     match words {
-        [program, option, ..] if matches!(option.as_str(), "-R" | "--restore") => is(program, "ipvsadm"),
+        [program, option, ..] if matches!(option.as_str(), "-R" | "--restore") => runs(program, "ipvsadm"),
         [program, ..] => program.ends_with("ipvsadm-restore"),
         [] => false,
     }
@@ -22,7 +22,7 @@ pub(super) fn restores(words: &[String]) -> bool {
 /// Returns the output of `echo`, or of `printf` without conversions.
 pub(super) fn printed(words: &[String]) -> Option<String> {
     let (program, arguments) = words.split_first()?;
-    let is_plain = is(program, "echo") || (is(program, "printf") && !arguments.iter().any(|word| word.contains('%')));
+    let is_plain = runs(program, "echo") || (runs(program, "printf") && !arguments.iter().any(|word| word.contains('%')));
     let text = arguments.iter().map(String::as_str).skip_while(|word| matches!(*word, "-e" | "-n" | "--"));
     is_plain.then(|| text.collect::<Vec<_>>().join(" ").replace("\\n", "\n"))
 }
@@ -33,7 +33,7 @@ pub(super) fn hides_rule<'t>(texts: impl IntoIterator<Item = &'t str>) -> bool {
     let (mut names_ipvsadm, mut adds, mut has_detail, mut names_service) = (false, false, false, false);
     let mut previous = "";
     for word in texts.into_iter().flat_map(str::split_whitespace) {
-        let dashless = word.trim_start_matches(|c| c == '-' || Suspect::of(c).is_some());
+        let dashless = word.trim_start_matches(|c| c == '-' || Suspect::classify(c).is_some());
         let option = if dashless.len() < word.len() { dashless } else { "" };
         let (option, attached) = option.split_once('=').unwrap_or((option, ""));
         adds |= matches!(option, "A" | "a" | "At" | "at" | "Au" | "au" | "add-service" | "add-server");
@@ -60,7 +60,7 @@ fn after<'w>(words: &'w [String], options: &[&str]) -> Option<&'w str> {
 }
 
 /// For an iptables(8) command that marks packets to an address, returns the mark and the address.
-pub(super) fn marked(words: &[String]) -> Option<(u32, IpAddr)> {
+pub(super) fn marked_address(words: &[String]) -> Option<(u32, IpAddr)> {
     let mark = after(words, &["--set-mark", "--set-xmark"])?;
     let mark = mark.split_once('/').map_or(mark, |(mark, _)| mark);
     let mark = mark.strip_prefix("0x").map_or_else(|| mark.parse(), |hex| u32::from_str_radix(hex, 16));
@@ -68,12 +68,12 @@ pub(super) fn marked(words: &[String]) -> Option<(u32, IpAddr)> {
 }
 
 /// For `ifconfig` or `ip address add`, returns the address and its interface without any alias.
-pub(super) fn placed(words: &[String]) -> Option<(IpAddr, String)> {
+pub(super) fn configured_address(words: &[String]) -> Option<(IpAddr, String)> {
     let (program, arguments) = words.split_first()?;
     let has = |wanted: &[&str]| arguments.iter().any(|word| wanted.contains(&word.as_str()));
-    let interface = if is(program, "ifconfig") && !has(&["down", "del"]) {
+    let interface = if runs(program, "ifconfig") && !has(&["down", "del"]) {
         arguments.first()?
-    } else if is(program, "ip") && has(&["a", "addr", "address"]) && has(&["add", "replace"]) {
+    } else if runs(program, "ip") && has(&["a", "addr", "address"]) && has(&["add", "replace"]) {
         after(arguments, &["dev"])?
     } else {
         return None;

@@ -1,6 +1,6 @@
 //! Converts an IPVS table to a rule set that produces the same table on a director.
 
-use super::Read;
+use super::Imported;
 use lvs_dataplane::kernel::{DestKey, Family, Forward, IpvsService, ServiceKey};
 use lvs_model::{ForwardMethod, Listener, OnQuorumLoss, Ports, RealServer, Scheduler, ServerName, Service, ServiceName, Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet};
 use std::{
@@ -10,7 +10,7 @@ use std::{
 
 /// Information that an IPVS table lacks.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Origin {
+pub struct ImportOptions {
     /// The directors' interface for the VIPs. If `None`, the one that the script uses, or `eth0`.
     pub interface: Option<String>,
     /// Additional VIPs, for firewall-mark services.
@@ -26,15 +26,15 @@ pub struct Origin {
 ///
 /// # Errors
 /// Everything that a rule set cannot express, one line each.
-pub fn rules(Read { table, settings, interfaces, .. }: &Read, origin: &Origin) -> Result<RuleSet, Vec<String>> {
-    let addresses: BTreeSet<IpAddr> = table.keys().filter_map(ServiceKey::address).chain(origin.vips.iter().copied()).collect();
+pub fn rules(Imported { table, settings, interfaces, .. }: &Imported, import: &ImportOptions) -> Result<RuleSet, Vec<String>> {
+    let addresses: BTreeSet<IpAddr> = table.keys().filter_map(ServiceKey::address).chain(import.vips.iter().copied()).collect();
     let mut rules = RuleSet { ipvs: settings.clone(), ..RuleSet::default() };
     let all: Vec<IpAddr> = addresses.iter().copied().collect();
-    for (number, addresses) in (1..).zip(all.chunks(origin.group_size)) {
+    for (number, addresses) in (1..).zip(all.chunks(import.group_size)) {
         let name = name::<VipName>(if number == 1 { "main".to_owned() } else { format!("main-{number}") });
         let placed = addresses.iter().filter_map(|address| Some((*address, interfaces.get(address)?.clone())));
-        let mut elsewhere: BTreeMap<IpAddr, String> = placed.filter(|_| origin.interface.is_none()).collect();
-        let interface = origin.interface.as_ref().or(elsewhere.values().next()).map_or("eth0", String::as_str).to_owned();
+        let mut elsewhere: BTreeMap<IpAddr, String> = placed.filter(|_| import.interface.is_none()).collect();
+        let interface = import.interface.as_ref().or(elsewhere.values().next()).map_or("eth0", String::as_str).to_owned();
         elsewhere.retain(|_, on| *on != interface);
         rules.vips.insert(
             name.clone(),
@@ -54,13 +54,13 @@ pub fn rules(Read { table, settings, interfaces, .. }: &Read, origin: &Origin) -
     for (key, service) in table {
         match self::service(key, service, &rules, addresses.len() == 1) {
             Ok(service) => drop(rules.services.insert(service.name.clone(), service.into())),
-            Err(why) => problems.push(why),
+            Err(reason) => problems.push(reason),
         }
     }
     if problems.is_empty() { Ok(rules) } else { Err(problems) }
 }
 
-fn service(key: &ServiceKey, of_kernel: &IpvsService, rules: &RuleSet, has_one_vip: bool) -> Result<Service, String> {
+fn service(key: &ServiceKey, kernel_service: &IpvsService, rules: &RuleSet, has_one_vip: bool) -> Result<Service, String> {
     let is_of_family = |address: &IpAddr| Family::of(address) == key.family();
     let (group, vip) = match key.address() {
         Some(vip) => (rules.vips.values().find(|group| group.addresses.contains(&vip)), Some(vip)),
@@ -73,27 +73,27 @@ fn service(key: &ServiceKey, of_kernel: &IpvsService, rules: &RuleSet, has_one_v
     let (Some(group), Some(vip)) = (group, vip) else {
         return Err(format!("service {key} has no virtual address: pass --vip ADDRESS with the destination of its packets"));
     };
-    let (listener, called) = match key {
+    let (listener, name_text) = match key {
         ServiceKey::Mark { mark, family: Family::V4 } => (Listener::Mark(*mark), format!("mark-{mark}")),
         ServiceKey::Mark { mark, family: Family::V6 } => (Listener::Mark(*mark), format!("mark-{mark}-ipv6")),
         ServiceKey::Address { protocol, port, .. } => {
             let ports = if *port == 0 { Ports::all() } else { Ports::one(*port) };
-            let place = if has_one_vip { String::new() } else { format!("{}-", spelt(vip)) };
+            let place = if has_one_vip { String::new() } else { format!("{}-", name_part(vip)) };
             (Listener::Ports(*protocol, ports.clone()), format!("{place}{protocol}-{ports}"))
         }
     };
-    let options = &of_kernel.options;
-    let scheduler = Scheduler::of_kernel(&options.scheduler).ok_or_else(|| format!("service {key}: no such scheduler"))?;
-    let (own, others): (Vec<&DestKey>, Vec<&DestKey>) = of_kernel.dests.keys().partition(|dest| dest.address.is_loopback());
-    let sorry_server = own.first().map(|dest| sorry_server(key, of_kernel, dest)).transpose()?;
+    let options = &kernel_service.options;
+    let scheduler = Scheduler::from_kernel_name(&options.scheduler).ok_or_else(|| format!("service {key}: no such scheduler"))?;
+    let (own, others): (Vec<&DestKey>, Vec<&DestKey>) = kernel_service.dests.keys().partition(|dest| dest.address.is_loopback());
+    let sorry_server = own.first().map(|dest| sorry_server(key, kernel_service, dest)).transpose()?;
     let mut servers = BTreeMap::new();
     for dest in others {
-        let server = server(key, of_kernel, dest)?;
+        let server = server(key, kernel_service, dest)?;
         servers.insert(server.name.clone(), server);
     }
     Ok(Service {
         when_down: WhenDown { sorry_server, ..WhenDown::default() },
-        name: name::<ServiceName>(called),
+        name: name::<ServiceName>(name_text),
         vip: group.name.clone(),
         addresses: if group.addresses.len() == 1 { BTreeSet::new() } else { [vip].into() },
         listener,
@@ -139,11 +139,11 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
         }
     };
     let is_alone = service.dests.range(DestKey { port: 0, ..*dest }..=DestKey { port: u16::MAX, ..*dest }).nth(1).is_none();
-    let called = if is_alone { spelt(dest.address) } else { format!("{}-{}", spelt(dest.address), dest.port) };
+    let name_text = if is_alone { name_part(dest.address) } else { format!("{}-{}", name_part(dest.address), dest.port) };
     let weight =
         u16::try_from(properties.weight).map_err(|_| format!("{dest} of {key}: weight {} is above 65535", properties.weight))?;
     Ok(RealServer {
-        name: name::<ServerName>(called),
+        name: name::<ServerName>(name_text),
         address: dest.address,
         node: None,
         port: port_of(key, dest),
@@ -156,7 +156,7 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
 }
 
 /// Formats an address for use in a name.
-fn spelt(address: IpAddr) -> String {
+fn name_part(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join("-"),

@@ -28,24 +28,24 @@ const SAVED: &str = "\
 ";
 
 /// Parses with no port names and one known host name.
-fn read_here(file: &str, text: &str) -> Result<Read, Vec<String>> {
+fn parse(file: &str, text: &str) -> Result<Imported, Vec<String>> {
     let host = |name: &str| -> Vec<IpAddr> {
         let addresses = ["2001:db8::21", "10.0.0.21", "10.0.0.22"].map(|address| address.parse::<IpAddr>().unwrap());
         if name == "r1.example" { addresses.into() } else { Vec::new() }
     };
-    read(file, text, &Names { ports: &PortNames::default(), host: &host })
+    read(file, text, &Resolver { ports: &PortNames::default(), host: &host })
 }
 
 fn table(text: &str) -> Table {
-    read_here("t", text).unwrap().table
+    parse("t", text).unwrap().table
 }
 
 #[test]
 fn a_saved_table_becomes_rules_that_say_the_same() {
-    let read = read_here("t", SAVED).unwrap();
+    let read = parse("t", SAVED).unwrap();
     let dests = read.table.values().map(|service| service.dests.len());
     assert_eq!((read.table.len(), dests.sum::<usize>()), (8, 9));
-    let origin = Origin { interface: None, vips: [].into(), group_size: 64 };
+    let origin = ImportOptions { interface: None, vips: [].into(), group_size: 64 };
     let rules = rules(&read, &origin).unwrap();
     let text = lvs_model::config::cluster::to_toml(&rules);
     assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
@@ -55,12 +55,12 @@ fn a_saved_table_becomes_rules_that_say_the_same() {
 #[test]
 fn non_ipvsadm_commands_are_skipped() {
     let script = "#!/bin/sh\niptables -t mangle -A PREROUTING -j MARK --set-mark 8\n/sbin/ipvsadm -C\n\nipvsadm -A -f 8 -s rr  # marked\nipvsadm -a -f 8 -r 192.168.1.198 -w 2 -g\nipvsadm --set 900 120 300\n";
-    let read = read_here("lvs.sh", script).unwrap();
+    let read = parse("lvs.sh", script).unwrap();
     let key = ServiceKey::Mark { mark: 8, family: Family::V4 };
     assert_eq!(read.table[&key].dests.values().map(ToString::to_string).collect::<Vec<_>>(), ["dr weight 2"]);
-    assert_eq!(read.passed_over.len(), 1, "{:?}", read.passed_over);
+    assert_eq!(read.skipped.len(), 1, "{:?}", read.skipped);
     let origin =
-        |vips: &[&str]| Origin { interface: None, vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(), group_size: 64 };
+        |vips: &[&str]| ImportOptions { interface: None, vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(), group_size: 64 };
     assert!(rules(&read, &origin(&[])).unwrap_err()[0].contains("pass --vip ADDRESS"));
     assert_eq!(rules(&read, &origin(&["192.168.1.200"])).unwrap().services.len(), 1);
 }
@@ -68,41 +68,41 @@ fn non_ipvsadm_commands_are_skipped() {
 #[test]
 fn loopback_destination_becomes_the_sorry_server() {
     let restored = |dests: &str| {
-        let read = read_here("t", &format!("-A -t 10.0.0.100:80 -s rr\n{dests}")).unwrap();
-        let rules = rules(&read, &Origin { interface: None, vips: [].into(), group_size: 64 })?;
+        let read = parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{dests}")).unwrap();
+        let rules = rules(&read, &ImportOptions { interface: None, vips: [].into(), group_size: 64 })?;
         let text = lvs_model::config::cluster::to_toml(&rules);
         assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
         let service = rules.services.values().next().unwrap();
         let sorry = service.when_down.sorry_server.as_ref().unwrap();
         Ok::<_, Vec<String>>((sorry.address.to_string(), sorry.forward.name(), service.servers.len()))
     };
-    let itself = |method: &str, weight: u8| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:80 {method} -w {weight}\n");
+    let loopback = |method: &str, weight: u8| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:80 {method} -w {weight}\n");
     let other = |weight: u8| format!("-a -t 10.0.0.100:80 -r 10.0.0.21:80 -g -w {weight}\n");
     let sorry = |servers| Ok(("127.0.0.1".to_owned(), "dr", servers));
-    assert_eq!(restored(&itself("-g", 1)), sorry(0));
-    assert_eq!(restored(&itself("-m", 1)), sorry(0), "the kernel would drop what clients send there");
-    assert_eq!(restored(&(other(0) + &itself("-g", 1))), sorry(1), "while the others are down");
-    assert_eq!(restored(&(other(1) + &itself("-g", 0))), sorry(1), "while they are up");
-    let refused = restored(&(other(1) + &itself("-g", 1))).unwrap_err();
+    assert_eq!(restored(&loopback("-g", 1)), sorry(0));
+    assert_eq!(restored(&loopback("-m", 1)), sorry(0), "the kernel would drop what clients send there");
+    assert_eq!(restored(&(other(0) + &loopback("-g", 1))), sorry(1), "while the others are down");
+    assert_eq!(restored(&(other(1) + &loopback("-g", 0))), sorry(1), "while they are up");
+    let refused = restored(&(other(1) + &loopback("-g", 1))).unwrap_err();
     assert!(refused[0].contains("gets clients alongside other servers"), "{refused:?}");
 }
 
 #[test]
 fn second_loopback_destination_is_refused() {
-    let itself = |port: u16| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:{port} -m -w 0\n");
-    let refused = read_here("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", itself(81), itself(80))).unwrap_err();
-    let why =
+    let loopback = |port: u16| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:{port} -m -w 0\n");
+    let refused = parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", loopback(81), loopback(80))).unwrap_err();
+    let expected =
         "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as 127.0.0.1:81: remove one of the two lines";
-    assert_eq!(refused, [format!("t:3: {why}")]);
+    assert_eq!(refused, [format!("t:3: {expected}")]);
 }
 
 #[test]
 fn timeouts_and_daemons_become_ipvs_settings() {
     let daemons = "ipvsadm --start-daemon master --mcast-interface eth1 --syncid 7\nipvsadm --start-daemon=backup --mcast-interface=eth1 --syncid=7\n";
     let table = "ipvsadm -A -t 10.0.0.100:80 -s rr\n";
-    let read = read_here("lvs.sh", &format!("ipvsadm --set 900 120 300\nipvsadm --set 1200 0 77\n{daemons}{table}")).unwrap();
-    assert_eq!(read.passed_over, Vec::<String>::new());
-    let origin = Origin { interface: None, vips: [].into(), group_size: 64 };
+    let read = parse("lvs.sh", &format!("ipvsadm --set 900 120 300\nipvsadm --set 1200 0 77\n{daemons}{table}")).unwrap();
+    assert_eq!(read.skipped, Vec::<String>::new());
+    let origin = ImportOptions { interface: None, vips: [].into(), group_size: 64 };
     let text = lvs_model::config::cluster::to_toml(&rules(&read, &origin).unwrap());
     for line in [
         "tcp_timeout = \"20m\"",
@@ -115,14 +115,14 @@ fn timeouts_and_daemons_become_ipvs_settings() {
         assert!(text.contains(line), "{line} is missing in\n{text}");
     }
     // Without options, the daemons get the cluster's defaults.
-    let plain = read_here("t", &format!("--start-daemon backup\n{table}")).unwrap().settings;
+    let plain = parse("t", &format!("--start-daemon backup\n{table}")).unwrap().settings;
     assert_eq!(plain, IpvsSettings { sync: Some(Default::default()), ..Default::default() });
-    let other = read_here("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}")).unwrap();
-    assert!(other.passed_over[0].starts_with("lvs.sh:3: all directors of a cluster"), "{:?}", other.passed_over);
-    let unknown = read_here("lvs.sh", &format!("ipvsadm --start-daemon $STATE\n{table}")).unwrap();
-    assert!(unknown.passed_over[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(), "{:?}", unknown.passed_over);
+    let other = parse("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}")).unwrap();
+    assert!(other.skipped[0].starts_with("lvs.sh:3: all directors of a cluster"), "{:?}", other.skipped);
+    let unknown = parse("lvs.sh", &format!("ipvsadm --start-daemon $STATE\n{table}")).unwrap();
+    assert!(unknown.skipped[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(), "{:?}", unknown.skipped);
     for wrong in ["--set 900 120", "--set 900 120 2678401", "--start-daemon both", "--start-daemon master --syncid 256"] {
-        assert!(read_here("t", wrong).unwrap_err()[0].starts_with("t:1: "), "{wrong}");
+        assert!(parse("t", wrong).unwrap_err()[0].starts_with("t:1: "), "{wrong}");
     }
 }
 
@@ -138,10 +138,10 @@ fn short_and_long_options_are_equivalent() {
 
 #[test]
 fn named_service_accepts_address_mark_or_nothing() {
-    let names = Names { ports: &PortNames::default(), host: &|_| Vec::new() };
+    let names = Resolver { ports: &PortNames::default(), host: &|_| Vec::new() };
     let named = |udp: Option<&str>, mark| named_service([None, udp, None], mark, &names);
-    let of_udp = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
-    assert_eq!(named(Some("10.0.0.100:53"), (None, false)), Ok(Some(of_udp)));
+    let udp_key = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
+    assert_eq!(named(Some("10.0.0.100:53"), (None, false)), Ok(Some(udp_key)));
     assert_eq!(named(None, (Some(8), true)), Ok(Some(ServiceKey::Mark { mark: 8, family: Family::V6 })));
     assert_eq!(named(None, (None, false)), Ok(None));
     assert!(named(None, (Some(0), false)).is_err());
@@ -152,28 +152,28 @@ fn variables_and_host_names_are_resolved() {
     let script = "IPVSADM=/sbin/ipvsadm\nVIP=10.0.0.100\ncase \"$1\" in\nstart)\n  $IPVSADM -D -t $VIP:80 2>/dev/null\n  $IPVSADM -A -t \"${VIP}:80\" \\\n    -s wlc -p 300 -M 255.255.255.0\n  $IPVSADM -a -t $VIP:80 -r r1.example:80 -m || exit 1\n  ;;\nstop) $IPVSADM -C ;;\nesac\n";
     let rules = "-A -t 10.0.0.100:80 -s wlc -p 300 -M 255.255.255.0\n-a -t 10.0.0.100:80 -r 10.0.0.21:80 -m -w 1\n";
     assert_eq!(table(script), table(rules));
-    let of_ipv6 = table("-A -t [r1.example]:80 -s rr\n");
-    assert_eq!(of_ipv6.keys().next().unwrap().address(), Some("2001:db8::21".parse().unwrap()));
-    let unknown = read_here("lvs.sh", "for R in 1 2\ndo ipvsadm -A -t 10.0.0.$R:80\ndone\n").unwrap_err();
+    let ipv6_table = table("-A -t [r1.example]:80 -s rr\n");
+    assert_eq!(ipv6_table.keys().next().unwrap().address(), Some("2001:db8::21".parse().unwrap()));
+    let unknown = parse("lvs.sh", "for R in 1 2\ndo ipvsadm -A -t 10.0.0.$R:80\ndone\n").unwrap_err();
     assert!(unknown[0].starts_with("lvs.sh:2: `10.0.0.$R:80`: the variable's value is unknown"), "{unknown:?}");
 }
 
 #[test]
 fn mark_service_takes_its_vip_from_iptables() {
-    let marked = |how: &str| {
+    let marked = |option: &str| {
         let rule = "iptables -t mangle -A PREROUTING -d 10.0.0.100/32 -p tcp --dport 80 -j MARK";
-        read_here("lvs.sh", &format!("{rule} {how}\nipvsadm -A -f 8 -s rr\n")).unwrap().marked.into_iter().collect::<Vec<_>>()
+        parse("lvs.sh", &format!("{rule} {option}\nipvsadm -A -f 8 -s rr\n")).unwrap().marked.into_iter().collect::<Vec<_>>()
     };
-    for how in ["--set-mark 8", "--set-xmark 0x8/0xffffffff"] {
-        assert_eq!(marked(how), ["10.0.0.100".parse::<IpAddr>().unwrap()], "{how}");
+    for option in ["--set-mark 8", "--set-xmark 0x8/0xffffffff"] {
+        assert_eq!(marked(option), ["10.0.0.100".parse::<IpAddr>().unwrap()], "{option}");
     }
-    for how in ["", "--set-mark 9"] {
-        assert_eq!(marked(how), Vec::<IpAddr>::new(), "{how}: not for this service");
+    for option in ["", "--set-mark 9"] {
+        assert_eq!(marked(option), Vec::<IpAddr>::new(), "{option}: not for this service");
     }
 }
 
 #[test]
 fn every_wrong_line_is_said_with_its_place() {
     let text = "-A -t 10.0.0.100:80\n-A -t 10.0.0.100:80 -s rr\n-a -t 10.0.0.100:81 -r 10.0.0.21\n-a -t 10.0.0.100:80\n-D -t 10.0.0.100:80\n-A\n-A -t www:80\n-A -t 10.0.0.1:nosuch\n-A -t 10.0.0.1:81 -s rr --colour\n-A -t 10.0.0.1:82 -p 60 -M 255.0.255.0\n-A -f 0\n-a -t 10.0.0.100:80 -r 10.0.0.21 -i --tun-type gue\n";
-    insta::assert_snapshot!(read_here("t", text).unwrap_err().join("\n"));
+    insta::assert_snapshot!(parse("t", text).unwrap_err().join("\n"));
 }

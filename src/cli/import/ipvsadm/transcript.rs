@@ -20,14 +20,14 @@ const USE_SAVE: &str = "use the output of `ipvsadm -Sn`";
 
 impl Transcript {
     /// Converts `text`. Fails with the number of the first invalid listing line, and the reason.
-    pub(super) fn of(text: &str) -> Result<Self, (usize, String)> {
+    pub(super) fn parse(text: &str) -> Result<Self, (usize, String)> {
         let mut transcript = Self { script: String::with_capacity(text.len()), ..Self::default() };
         for (number, line) in (1..).zip(text.lines()) {
             let line = transcript.without_prompt(line);
             if line.strip_prefix("# ipvsadm -").is_some_and(|rest| rest.starts_with(['A', 'a'])) {
                 transcript.commented_rule.get_or_insert(number);
             }
-            let rule = transcript.listed(line).map_err(|why| (number, format!("{why}: {USE_SAVE}")))?;
+            let rule = transcript.listing_rule(line).map_err(|reason| (number, format!("{reason}: {USE_SAVE}")))?;
             transcript.script.push_str(rule.as_deref().unwrap_or(line));
             transcript.script.push('\n');
         }
@@ -46,7 +46,7 @@ impl Transcript {
 
     /// Converts a listing line to a rule, or to an empty string for a heading. Returns `None` for
     /// other lines.
-    fn listed(&mut self, line: &str) -> Result<Option<String>, &'static str> {
+    fn listing_rule(&mut self, line: &str) -> Result<Option<String>, &'static str> {
         /// The longest line has 12 words.
         const MAX_WORDS: usize = 16;
         if !matches!(line.split_whitespace().next(), Some("IP" | "Prot" | "pro" | "TCP" | "UDP" | "SCTP" | "FWM" | "->")) {

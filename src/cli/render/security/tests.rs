@@ -1,13 +1,13 @@
 //! Snapshot and width tests for tokens, members and identities.
 
 use super::*;
-use lvs_api::{JoinAnswer, status::sample};
+use lvs_api::{JoinClusterResponse, status::sample};
 use crate::render::text::columns;
 use lvs_model::{Fingerprint, TokenId};
 
 const PLAIN: Palette = Palette { colours: false };
 
-fn made(uses: u32, roles: &[Role]) -> TokenMade {
+fn created_token(uses: u32, roles: &[Role]) -> CreatedToken {
     let status = TokenStatus {
         id: TokenId([0x5f, 0x0c, 0x2a, 0x9e, 0x11, 0xd3, 0xb7, 0xa4]),
         roles: Roles::new(roles.iter().copied()).unwrap(),
@@ -15,10 +15,10 @@ fn made(uses: u32, roles: &[Role]) -> TokenMade {
         expires_unix_s: 1_795_000_000,
         made_by: "d1".parse().unwrap(),
     };
-    TokenMade { token: "lvs1_secret".to_owned().into(), status }
+    CreatedToken { token: "lvs1_secret".to_owned().into(), status }
 }
 
-fn fits(text: &str) {
+fn assert_fits(text: &str) {
     for line in text.lines() {
         assert!(columns(line) <= WIDTH, "{} columns: {line}", columns(line));
     }
@@ -26,20 +26,20 @@ fn fits(text: &str) {
 
 #[test]
 fn a_founder_is_told_the_line_for_the_others() {
-    let membership = JoinAnswer { cluster_id: "7f3a9c51e2b04d18".to_owned(), node: "d1".parse().unwrap() };
-    let mut founded = InitAnswer { membership, seed: "10.0.0.11:7400".parse().unwrap(), token: Some(made(100, &Role::ALL)) };
-    insta::assert_snapshot!(super::founded(&founded));
+    let membership = JoinClusterResponse { cluster_id: "7f3a9c51e2b04d18".to_owned(), node: "d1".parse().unwrap() };
+    let mut founded = InitResponse { membership, seed: "10.0.0.11:7400".parse().unwrap(), token: Some(created_token(100, &Role::ALL)) };
+    insta::assert_snapshot!(cluster_created(&founded));
     founded.token = None;
-    assert!(super::founded(&founded).ends_with("agent.toml:\n  lvs-agent join 10.0.0.11\n"));
+    assert!(cluster_created(&founded).ends_with("agent.toml:\n  lvs-agent join 10.0.0.11\n"));
 }
 
 #[test]
 fn a_token_comes_with_its_line_and_what_it_is_good_for() {
     let members = ["10.0.0.11:7400", "10.0.0.12:7500"].map(|member| member.parse().unwrap());
-    let text = token(&made(1, &[Role::Director, Role::RealServer]), &members);
-    fits(&text);
+    let text = token(&created_token(1, &[Role::Director, Role::RealServer]), &members);
+    assert_fits(&text);
     insta::assert_snapshot!(text);
-    assert!(token(&made(2, &[Role::Witness]), &[]).contains("lvs-agent join SEED --token"));
+    assert!(token(&created_token(2, &[Role::Witness]), &[]).contains("lvs-agent join SEED --token"));
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn lists_are_tables_that_fit() {
         certificate: Fingerprint([0xab; 32]),
         expires_unix_s: 1_795_000_000,
     });
-    let tokens = [made(1, &[Role::RealServer]).status, made(30, &Role::ALL).status];
+    let tokens = [created_token(1, &[Role::RealServer]).status, created_token(30, &Role::ALL).status];
     let text = [
         super::tokens(&tokens, PLAIN),
         super::identities(&identities, PLAIN),
@@ -58,7 +58,7 @@ fn lists_are_tables_that_fit() {
         identity(&identities[1], "grafana.pem"),
     ]
     .join("\n");
-    fits(&text);
+    assert_fits(&text);
     insta::assert_snapshot!(text);
     assert_eq!(super::tokens(&[], PLAIN), "");
 }
@@ -70,9 +70,9 @@ fn members_are_listed_with_why_they_vote() {
     status.nodes[4].voter = false;
     status.nodes[4].voter_why = "does not vote: five others do".to_owned();
     let text = nodes(&status, PLAIN);
-    fits(&text);
+    assert_fits(&text);
     insta::assert_snapshot!(text);
-    fits(&nodes(&sample::status_with_long_names(), PLAIN));
+    assert_fits(&nodes(&sample::status_with_long_names(), PLAIN));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn barred_names_are_listed_with_the_fix() {
     let names = (0..30).map(|n| format!("web{n}").parse().unwrap());
     status.cluster.as_mut().unwrap().security.barred = names.collect();
     let text = barred(&status);
-    fits(&text);
+    assert_fits(&text);
     assert!(text.starts_with("removed and barred until `lvs-agent node allow NAME`: web0, web1"), "{text}");
     assert!(text.contains("web29"), "{text}");
 }

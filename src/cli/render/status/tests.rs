@@ -52,7 +52,7 @@ fn colours_change_no_text() {
 
 #[test]
 fn status_outside_a_cluster_gives_the_next_step() {
-    let text = status(&Status::outside("d9".parse().unwrap()), true, PLAIN);
+    let text = status(&Status::not_in_cluster("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
         "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
         lvs_base::build_info::version()
@@ -104,10 +104,10 @@ fn a_probe_result_cannot_move_the_cursor() {
 fn large_cluster_shows_only_affected_services() {
     let mut sample = sample::status();
     sample.counts = PoolCounts { services: 65536, servers: 262_144, servers_in: 262_140 };
-    let mut well = sample.services[0].clone();
-    well.name = "well".parse().unwrap();
-    well.servers.iter_mut().for_each(|server| server.state = Pool::In);
-    sample.services.push(well.clone());
+    let mut healthy = sample.services[0].clone();
+    healthy.name = "well".parse().unwrap();
+    healthy.servers.iter_mut().for_each(|server| server.state = Rotation::In);
+    sample.services.push(healthy.clone());
     let mut wide = sample.services[0].clone();
     wide.name = "wide".parse().unwrap();
     wide.servers = vec![wide.servers[1].clone(); SHOWN_SERVERS];
@@ -118,6 +118,6 @@ fn large_cluster_shows_only_affected_services() {
     let summary = "  65536 services, 262140 of 262144 servers in rotation; 1 more have servers out";
     assert!(text.contains(summary), "{text}");
     // A requested service is shown even if it is healthy.
-    sample.services = vec![well];
+    sample.services = vec![healthy];
     assert!(status(&sample, true, PLAIN).contains("SERVICE well: "));
 }

@@ -58,20 +58,20 @@ mod tests {
         }
     }
 
-    fn heard(conditions: &[Condition]) -> Vec<Condition> {
-        let mut heard = Vec::new();
+    fn round_trip(conditions: &[Condition]) -> Vec<Condition> {
+        let mut round_trip = Vec::new();
         for (_, value) in entries(conditions) {
             assert!(value.len() <= MAX_VALUE_BYTES, "{} bytes", value.len());
-            read_entry(&mut heard, &value).unwrap();
+            read_entry(&mut round_trip, &value).unwrap();
         }
-        heard
+        round_trip
     }
 
     #[test]
     fn long_text_is_cut_and_the_rest_survives() {
         for text in ["\"", "é", "\n", "x"] {
-            let heard = heard(&[condition(Severity::Critical, &text.repeat(5000))]);
-            assert_eq!(heard, [condition(Severity::Critical, &heard[0].message)]);
+            let round_trip = round_trip(&[condition(Severity::Critical, &text.repeat(5000))]);
+            assert_eq!(round_trip, [condition(Severity::Critical, &round_trip[0].message)]);
         }
     }
 
@@ -79,7 +79,7 @@ mod tests {
     fn critical_condition_displaces_warnings() {
         let mut many = vec![condition(Severity::Warning, "a"); 100];
         many.push(condition(Severity::Critical, "b"));
-        let heard = heard(&many);
-        assert_eq!((heard.len(), heard.first()), (MAX_CONDITIONS, many.last()));
+        let round_trip = round_trip(&many);
+        assert_eq!((round_trip.len(), round_trip.first()), (MAX_CONDITIONS, many.last()));
     }
 }

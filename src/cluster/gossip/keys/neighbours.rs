@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, fmt::Display, net::IpAddr};
 
 /// Encodes the report, truncated to the publishable size.
 pub(super) fn entries(report: &NeighbourReport) -> impl Iterator<Item = (String, String)> {
-    let NeighbourReport { lans, answers, stale } = report.told();
+    let NeighbourReport { lans, answers, stale } = report.for_gossip();
     let lans = lans.into_iter().map(|(interface, Lan { mac, networks })| {
-        let words = [mac.to_string()].into_iter().chain(networks.iter().map(IpPrefix::to_string));
-        (format!("lan/{interface}"), words.collect::<Vec<_>>().join(" "))
+        let fields = [mac.to_string()].into_iter().chain(networks.iter().map(IpPrefix::to_string));
+        (format!("lan/{interface}"), fields.collect::<Vec<_>>().join(" "))
     });
     let answers = answers.into_iter().map(|(vip, macs)| (format!("arp/{vip}"), spaced(&macs)));
     let stale = stale.into_iter().map(|(vip, gateway)| (format!("stale/{vip}"), gateway.to_string()));
@@ -20,28 +20,28 @@ fn spaced<T: Display>(all: &BTreeSet<T>) -> String {
 }
 
 /// Adds an entry to the report. Returns `None` if it is invalid or exceeds the limits.
-pub(super) fn read_entry(report: &mut NeighbourReport, kind: &str, of: &str, value: &str) -> Option<()> {
-    let mut words = value.split_ascii_whitespace();
+pub(super) fn read_entry(report: &mut NeighbourReport, kind: &str, name: &str, value: &str) -> Option<()> {
+    let mut fields = value.split_ascii_whitespace();
     match kind {
         "lan" => {
-            let mac = words.next()?.parse().ok()?;
-            let networks = words.map(str::parse).collect::<Result<_, _>>().ok()?;
-            report.lans.insert(of.to_owned(), Lan { mac, networks });
+            let mac = fields.next()?.parse().ok()?;
+            let networks = fields.map(str::parse).collect::<Result<_, _>>().ok()?;
+            report.lans.insert(name.to_owned(), Lan { mac, networks });
         }
         "arp" => {
-            let macs = words.map(str::parse::<Mac>).collect::<Result<_, _>>().ok()?;
-            report.answers.insert(address(of)?, macs);
+            let macs = fields.map(str::parse::<Mac>).collect::<Result<_, _>>().ok()?;
+            report.answers.insert(address(name)?, macs);
         }
         "stale" => {
-            report.stale.insert(address(of)?, address(value)?);
+            report.stale.insert(address(name)?, address(value)?);
         }
         _ => return None,
     }
     // Apply the sender's limits on the receiving side too.
-    let told = report.told();
-    let is_told = told == *report;
-    *report = told;
-    is_told.then_some(())
+    let bounded = report.for_gossip();
+    let within_limits = bounded == *report;
+    *report = bounded;
+    within_limits.then_some(())
 }
 
 /// Accepts only the canonical form, so that each address has one key.
@@ -57,8 +57,8 @@ mod tests {
     fn read<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> (NeighbourReport, Vec<&'a str>) {
         let (mut report, mut junk) = (NeighbourReport::default(), Vec::new());
         for (key, value) in entries {
-            let (kind, of) = key.split_once('/').unwrap();
-            junk.extend(read_entry(&mut report, kind, of, value).is_none().then_some(key));
+            let (kind, name) = key.split_once('/').unwrap();
+            junk.extend(read_entry(&mut report, kind, name, value).is_none().then_some(key));
         }
         (report, junk)
     }
@@ -103,6 +103,6 @@ mod tests {
         let many: Vec<String> = (0..100).map(|n| format!("arp/10.0.0.{n}")).collect();
         let (report, junk) = read(many.iter().map(|key| (key.as_str(), "02:00:0a:00:00:0b")));
         assert_eq!(report.answers.len() + junk.len(), 100);
-        assert_eq!(report, report.told());
+        assert_eq!(report, report.for_gossip());
     }
 }

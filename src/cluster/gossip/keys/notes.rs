@@ -3,14 +3,14 @@
 //! The reason in `obs/` is text of bounded length, so nothing is read from it. Keys are read in
 //! order, and `why` sorts after `obs`.
 
-use lvs_model::verdict::{Cause, CertificateEnd, Notes, Observation};
+use lvs_model::verdict::{Cause, CertificateExpiry, Notes, Observation};
 
 /// `None` if the observation has no notes.
 pub(super) fn value(observation: &Observation) -> Option<String> {
     let Notes { certificate, no_return_path } = observation.reason.notes();
     let certificate = certificate.map(|end| match end {
-        CertificateEnd::Invalid => "certificate=invalid".to_owned(),
-        CertificateEnd::InDays(days) => format!("certificate={days}"),
+        CertificateExpiry::Invalid => "certificate=invalid".to_owned(),
+        CertificateExpiry::InDays(days) => format!("certificate={days}"),
     });
     let words: Vec<String> = certificate.into_iter().chain(no_return_path.then(|| "no-return-path".to_owned())).collect();
     (!words.is_empty()).then(|| words.join(" "))
@@ -21,8 +21,8 @@ pub(super) fn read(observation: &mut Observation, value: &str) -> Option<()> {
     let mut notes = Notes::default();
     for word in value.split(' ') {
         match word.split_once('=') {
-            Some(("certificate", "invalid")) => notes.certificate = Some(CertificateEnd::Invalid),
-            Some(("certificate", days)) => notes.certificate = Some(CertificateEnd::InDays(days.parse().ok()?)),
+            Some(("certificate", "invalid")) => notes.certificate = Some(CertificateExpiry::Invalid),
+            Some(("certificate", days)) => notes.certificate = Some(CertificateExpiry::InDays(days.parse().ok()?)),
             _ => notes.no_return_path |= word == "no-return-path",
         }
     }

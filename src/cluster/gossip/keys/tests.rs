@@ -1,17 +1,17 @@
 //! Tests of writing and reading gossip keys.
 
 use super::*;
-use lvs_model::{NeighbourReport, Role, Roles, verdict::{Cause, CertificateEnd, Reason}};
+use lvs_model::{NeighbourReport, Role, Roles, verdict::{Cause, CertificateExpiry, Reason}};
 use proptest::prelude::*;
 
-fn facts() -> Facts {
+fn facts() -> NodeInfo {
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
     let json = serde_json::json!({ "roles": roles, "addr": "192.0.2.1:7400", "version": "0.1.0", "kernel": ["ip_vs 1.2.1"] });
     serde_json::from_value(json).unwrap()
 }
 
 prop_compose! {
-    fn some_word()(
+    fn any_node_state()(
         observations in prop::collection::btree_map(
             ("[a-z][a-z0-9.-]{0,5}", "[a-z][a-z0-9.-]{0,5}"),
             (0..5, "[ -~é]{0,60}", prop::option::of(any::<u16>()), any::<u64>(), any::<u32>()),
@@ -23,11 +23,11 @@ prop_compose! {
         less_fit in prop::collection::btree_map("[a-z]{1,4}", (0..1000_u16, "[ -~é]{0,40}"), 0..3),
         moved_off in prop::collection::btree_set("[a-z]{1,4}", 0..3),
         interfaces in prop::option::of(prop::collection::btree_set("[!-.0-9;-~]{1,15}", 0..20)),
-        found_up in found_up::some(),
+        found_up in up_bitmap::any_bitmap(),
         revision: u64,
         informed: bool,
     ) -> NodeState {
-        let seen = [Finding::Up, Finding::Suspect, Finding::Down, Finding::Unable, Finding::Late];
+        let seen = [HealthState::Up, HealthState::Suspect, HealthState::Down, HealthState::Unable, HealthState::Late];
         let target = |(service, server): (String, String)| Target { service: service.parse().unwrap(), server: server.parse().unwrap() };
         let holding = |held| match held {
             Some((0, since_unix_ms)) => Holding::Fallback { since_unix_ms },
@@ -38,48 +38,48 @@ prop_compose! {
         };
         let obstacle = |(vip, held): (&String, &Option<_>)| Some((vip.parse().unwrap(), why.clone().filter(|_| held.is_none())?));
         let obstacles = held.iter().filter_map(obstacle).collect();
-        let less = |(fitness, why)| LessFit { fitness: Fitness(fitness), why };
+        let less = |(fitness, why)| Degraded { fitness: Fitness(fitness), reason: why };
         NodeState {
-            obstacles,
-            less_fit: less_fit.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),
+            hold_blockers: obstacles,
+            degraded: less_fit.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),
             moved_off: moved_off.into_iter().map(|vip| vip.parse().unwrap()).collect(),
             network: interfaces.map(|interfaces| NodeNetwork { interfaces, ..NodeNetwork::default() }),
             neighbours: NeighbourReport::default(),
             vip_probes: Default::default(),
             conditions: Vec::new(),
-            facts: facts(),
+            info: facts(),
             observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
-                (target(on), Observation { seen: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
+                (target(on), Observation { state: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
             }).collect(),
             in_place: places.into_iter().map(|(vip, why)| (vip.parse().unwrap(), why.map_or(Ok(()), Err))).collect(),
             holding: held.into_iter().map(|(vip, held)| (vip.parse().unwrap(), holding(held))).collect(),
-            found_up,
+            up_bitmap: found_up,
             revision,
             informed,
         }
     }
 }
 
-fn read_all(entries: &BTreeMap<String, String>) -> Heard {
+fn read_all(entries: &BTreeMap<String, String>) -> ParsedState {
     read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())))
 }
 
 proptest! {
     #[test]
-    fn node_state_round_trips(word in some_word()) {
-        let (entries, too_long) = entries(&word);
+    fn node_state_round_trips(state in any_node_state()) {
+        let (entries, too_long) = entries(&state);
         prop_assert!(too_long.is_empty());
-        let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = word;
+        let NodeState { info: facts, observations, up_bitmap: found_up, in_place, holding, hold_blockers: obstacles, degraded: less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = state;
         let facts = Some(facts);
-        let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed, is_overgrown: false };
-        prop_assert_eq!(read_all(&entries), Heard { view, junk: None });
+        let view = NodeView { live: true, returns: 0, info: facts, observations: observations.into(), up_bitmap: found_up.into(), target_index: None, in_place, holding, hold_blockers: obstacles, degraded: less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed, is_oversized: false };
+        prop_assert_eq!(read_all(&entries), ParsedState { view, junk: None });
     }
 
     #[test]
     fn junk_is_skipped_and_reported(key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts", value in "\\PC{0,40}") {
-        let heard = read([(key.as_str(), value.as_str()), ("rev", "7")].into_iter());
-        prop_assert_eq!(heard.view.revision, 7);
-        prop_assert!(heard.junk.is_none_or(|junk| junk == key));
+        let parsed = read([(key.as_str(), value.as_str()), ("rev", "7")].into_iter());
+        prop_assert_eq!(parsed.view.revision, 7);
+        prop_assert!(parsed.junk.is_none_or(|junk| junk == key));
     }
 }
 
@@ -112,9 +112,9 @@ fn each_kind_of_junk_is_refused() {
         ("facts", "{}"),
         ("news", "1"),
     ] {
-        let heard = read([(key, value)].into_iter());
-        assert_eq!(heard.junk.as_deref(), Some(key), "{value:.40}");
-        assert_eq!(heard.view, NodeView { live: true, ..NodeView::default() });
+        let parsed = read([(key, value)].into_iter());
+        assert_eq!(parsed.junk.as_deref(), Some(key), "{value:.40}");
+        assert_eq!(parsed.view, NodeView { live: true, ..NodeView::default() });
     }
 }
 
@@ -128,24 +128,24 @@ fn ipvs_sysctls_require_the_network_key() {
 
 #[test]
 fn notes_survive_truncated_reason() {
-    let causes = [Cause::Passed("x".repeat(500)), Cause::Certificate(CertificateEnd::InDays(3)), Cause::NoReturnPath];
+    let causes = [Cause::Passed("x".repeat(500)), Cause::Certificate(CertificateExpiry::InDays(3)), Cause::NoReturnPath];
     let reason: Reason = causes.map(Reason::from).into_iter().collect();
-    let said = Observation { seen: Finding::Up, reason, weight: None, since_unix_ms: 5, fingerprint: 6 };
-    let (text, notes) = (observation_text(&said), notes::value(&said).unwrap());
-    let heard = read_all(&[("obs/http/r1".to_owned(), text), ("why/http/r1".to_owned(), notes)].into());
-    assert_eq!(heard.view.observations.values().next().unwrap().reason.notes(), said.reason.notes());
+    let sent = Observation { state: HealthState::Up, reason, weight: None, since_unix_ms: 5, fingerprint: 6 };
+    let (text, notes) = (observation_text(&sent), notes::value(&sent).unwrap());
+    let parsed = read_all(&[("obs/http/r1".to_owned(), text), ("why/http/r1".to_owned(), notes)].into());
+    assert_eq!(parsed.view.observations.values().next().unwrap().reason.notes(), sent.reason.notes());
 }
 
 #[test]
 fn oversized_value_is_not_published() {
-    let mut word = NodeState {
-        facts: facts(),
+    let mut state = NodeState {
+        info: facts(),
         observations: BTreeMap::new(),
-        found_up: Default::default(),
+        up_bitmap: Default::default(),
         in_place: BTreeMap::new(),
         holding: BTreeMap::new(),
-        obstacles: BTreeMap::new(),
-        less_fit: BTreeMap::new(),
+        hold_blockers: BTreeMap::new(),
+        degraded: BTreeMap::new(),
         moved_off: Default::default(),
         network: None,
         neighbours: NeighbourReport::default(),
@@ -154,8 +154,8 @@ fn oversized_value_is_not_published() {
         revision: 3,
         informed: false,
     };
-    word.facts.kernel = vec!["x".repeat(MAX_VALUE_BYTES)];
-    let (entries, too_long) = entries(&word);
+    state.info.kernel = vec!["x".repeat(MAX_VALUE_BYTES)];
+    let (entries, too_long) = entries(&state);
     assert_eq!(too_long, ["facts"]);
     assert_eq!(read_all(&entries).view.revision, 3);
 }
@@ -163,7 +163,7 @@ fn oversized_value_is_not_published() {
 #[test]
 fn reason_is_truncated_to_one_line() {
     let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000)).into();
-    let text = observation_text(&Observation { seen: Finding::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
+    let text = observation_text(&Observation { state: HealthState::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
     let read = read_observation(&text).unwrap();
     assert!(
         read.reason.to_string().starts_with("status  [2J xxx") && read.reason.to_string().chars().count() == MAX_REASON_CHARS

@@ -43,11 +43,11 @@ fn read<'a, K: FromStr + Ord, V: DeserializeOwned>(into: &'a mut BTreeMap<K, V>,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Protocol, vip_probe::{GroupProbes, HolderEvidence, Layer, ProbeObstacle, Suspicion, Working}, state::fixture::{host, name}};
+    use lvs_model::{Protocol, vip_probe::{GroupProbes, HolderEvidence, Layer, ProbeObstacle, Suspicion, WorkingShare}, state::fixture::{host, name}};
 
     fn report(reason: &str) -> VipProbeReport {
         let group =
-            GroupProbes { holder: name("d1"), tenure: 3, roster: u64::MAX, passing: "AQ".to_owned(), working: Working::Few };
+            GroupProbes { holder: name("d1"), tenure: 3, roster: u64::MAX, passing: "AQ".to_owned(), working: WorkingShare::Few };
         let failure = ProbeFailure {
             address: (host(100), 80).into(),
             protocol: Protocol::Tcp,
@@ -65,7 +65,7 @@ mod tests {
             evidence: [(name("http"), HolderEvidence::default())].into(),
             suspicions: [(
                 name("back"),
-                Suspicion { service: name("db"), working: Working::Most, yields: true, failed_retest: false },
+                Suspicion { service: name("db"), working: WorkingShare::Most, yields: true, failed_retest: false },
             )]
             .into(),
         }

@@ -3,8 +3,8 @@
 use super::*;
 use proptest::prelude::*;
 
-fn voice(node: u64, session: u64, millis: u64) -> Voice {
-    Voice { node: NodeId(node), session, now: BootInstant::from_boot(Duration::from_millis(millis)) }
+fn sender(node: u64, session: u64, millis: u64) -> Sender {
+    Sender { node: NodeId(node), session, now: BootInstant::from_boot(Duration::from_millis(millis)) }
 }
 
 fn parts(number: u32, message: &[u8]) -> Vec<Vec<u8>> {
@@ -22,10 +22,10 @@ fn only_mid_sized_messages_are_split() {
 
 #[test]
 fn malformed_parts_are_rejected() {
-    let mut assembly = Assembly::default();
+    let mut assembly = Reassembler::default();
     let good = parts(7, &[1; PART_BYTES * 2 + 5]);
     let refused =
-        |assembly: &mut Assembly, body: &[u8]| assert_eq!(assembly.add(voice(1, 1, 0), body), Err(Refusal::Part), "{body:?}");
+        |assembly: &mut Reassembler, body: &[u8]| assert_eq!(assembly.add(sender(1, 1, 0), body), Err(Invalid::Part), "{body:?}");
     let with = |at: usize, to: u8| {
         let mut bytes = good[0].clone();
         bytes[at] = to;
@@ -44,40 +44,40 @@ fn malformed_parts_are_rejected() {
         refused(&mut assembly, body);
     }
     assert_eq!(assembly.bytes(), 0);
-    assert_eq!(assembly.add(voice(1, 1, 0), &good[0]), Ok(None));
+    assert_eq!(assembly.add(sender(1, 1, 0), &good[0]), Ok(None));
     refused(&mut assembly, &with(7, 4));
     // Parts from another sender or session belong to another message.
-    for other in [voice(2, 1, 0), voice(1, 2, 0)] {
+    for other in [sender(2, 1, 0), sender(1, 2, 0)] {
         assert_eq!(assembly.add(other, &good[1]), Ok(None));
         assert_eq!(assembly.add(other, &good[2]), Ok(None));
     }
-    assert_eq!(assembly.add(voice(1, 1, 0), &good[1]), Ok(None));
-    assert_eq!(assembly.add(voice(1, 1, 0), &good[2]), Ok(Some(vec![1; PART_BYTES * 2 + 5])));
+    assert_eq!(assembly.add(sender(1, 1, 0), &good[1]), Ok(None));
+    assert_eq!(assembly.add(sender(1, 1, 0), &good[2]), Ok(Some(vec![1; PART_BYTES * 2 + 5])));
 }
 
 #[test]
 fn incomplete_message_expires() {
-    let mut assembly = Assembly::default();
+    let mut assembly = Reassembler::default();
     let message = [2; PART_BYTES + 1];
     let both = parts(1, &message);
-    assert_eq!(assembly.add(voice(1, 1, 0), &both[0]), Ok(None));
-    assert_eq!(assembly.add(voice(1, 1, 1000), &both[1]), Ok(None));
+    assert_eq!(assembly.add(sender(1, 1, 0), &both[0]), Ok(None));
+    assert_eq!(assembly.add(sender(1, 1, 1000), &both[1]), Ok(None));
     assert_eq!(assembly.bytes(), 1);
-    assert_eq!(assembly.add(voice(1, 1, 1999), &both[0]), Ok(Some(message.to_vec())));
+    assert_eq!(assembly.add(sender(1, 1, 1999), &both[0]), Ok(Some(message.to_vec())));
 }
 
 #[test]
 fn buffer_is_bounded_per_member_and_in_total() {
-    let mut assembly = Assembly::default();
+    let mut assembly = Reassembler::default();
     let first = |number: u32| parts(number, &[3; PART_BYTES * MAX_PARTS])[0].clone();
     for number in 0..100 {
-        assembly.add(voice(1, 1, u64::from(number)), &first(number)).unwrap();
+        assembly.add(sender(1, 1, u64::from(number)), &first(number)).unwrap();
     }
-    assert_eq!(assembly.bytes(), PER_MEMBER * PART_BYTES);
+    assert_eq!(assembly.bytes(), MAX_PENDING_PER_MEMBER * PART_BYTES);
     for member in 2..1000 {
-        assembly.add(voice(member, 1, 200), &first(0)).unwrap();
+        assembly.add(sender(member, 1, 200), &first(0)).unwrap();
     }
-    assert_eq!(assembly.bytes(), TOGETHER * PART_BYTES);
+    assert_eq!(assembly.bytes(), MAX_PENDING * PART_BYTES);
 }
 
 proptest! {
@@ -90,28 +90,28 @@ proptest! {
         let messages: Vec<(u64, Vec<u8>)> =
             lengths.iter().zip(0_u8..).map(|((length, member), fill)| (*member, vec![fill; *length])).collect();
         let mut pipe: Vec<(usize, usize, Vec<u8>)> = Vec::new();
-        for (at, (_, message)) in messages.iter().enumerate().take(PER_MEMBER) {
+        for (at, (_, message)) in messages.iter().enumerate().take(MAX_PENDING_PER_MEMBER) {
             pipe.extend(parts(at as u32, message).into_iter().enumerate().map(|(index, part)| (at, index, part)));
         }
         let total = pipe.clone();
-        let mut assembly = Assembly::default();
-        let (mut came, mut whole) = (std::collections::BTreeSet::new(), Vec::new());
+        let mut assembly = Reassembler::default();
+        let (mut arrived, mut whole) = (std::collections::BTreeSet::new(), Vec::new());
         for pick in order {
             // Parts may be duplicated, lost or reordered.
             let (at, index, part) = &total[pick.index(total.len())];
-            if !came.insert((*at, *index)) && whole.contains(at) {
+            if !arrived.insert((*at, *index)) && whole.contains(at) {
                 // In production the replay window drops this duplicate. Before completion a
                 // duplicate is harmless.
                 continue;
             }
-            if let Some(message) = assembly.add(voice(messages[*at].0, 1, 0), part).unwrap() {
+            if let Some(message) = assembly.add(sender(messages[*at].0, 1, 0), part).unwrap() {
                 prop_assert_eq!(&message, &messages[*at].1);
                 whole.push(*at);
             }
         }
-        for (at, (_, message)) in messages.iter().enumerate().take(PER_MEMBER) {
+        for (at, (_, message)) in messages.iter().enumerate().take(MAX_PENDING_PER_MEMBER) {
             let count = parts(0, message).len();
-            let all_came = came.iter().filter(|(of, _)| *of == at).count() == count;
+            let all_came = arrived.iter().filter(|(of, _)| *of == at).count() == count;
             prop_assert_eq!(whole.iter().filter(|of| **of == at).count(), usize::from(all_came));
         }
     }
@@ -120,11 +120,11 @@ proptest! {
     fn random_parts_never_panic_or_exceed_bound(
         bodies in prop::collection::vec((1_u64..4, 0_u8..10, 0_u8..10, 0_usize..1200), 0..60)
     ) {
-        let mut assembly = Assembly::default();
+        let mut assembly = Reassembler::default();
         for (member, index, count, length) in bodies {
             let body = [&MARK[..], &[0, 0, 0, 1, index, count], &vec![0; length]].concat();
-            let _ = assembly.add(voice(member, 1, 0), &body);
-            prop_assert!(assembly.bytes() <= 3 * PER_MEMBER * MAX_MESSAGE_BYTES);
+            let _ = assembly.add(sender(member, 1, 0), &body);
+            prop_assert!(assembly.bytes() <= 3 * MAX_PENDING_PER_MEMBER * MAX_MESSAGE_BYTES);
         }
     }
 }

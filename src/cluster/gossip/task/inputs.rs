@@ -1,7 +1,7 @@
 //! The gossip task's input channels.
 
 use crate::gossip::view::NodeState;
-use lvs_model::{state::security::PeerKeys, verdict::Numberings};
+use lvs_model::{state::security::PeerKeys, verdict::TargetIndexes};
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use tokio::sync::watch;
 
@@ -11,9 +11,9 @@ pub struct GossipInputs {
     /// all.
     pub seeds: watch::Receiver<BTreeSet<SocketAddr>>,
     /// The members and keys. Only these nodes are accepted, and nothing is sent without a key.
-    pub speakers: watch::Receiver<Arc<PeerKeys>>,
+    pub peer_keys: watch::Receiver<Arc<PeerKeys>>,
     /// The state to publish.
-    pub word: watch::Receiver<Arc<NodeState>>,
+    pub node_state: watch::Receiver<Arc<NodeState>>,
     /// Needed to decode other nodes' bitmaps of healthy servers.
-    pub numberings: watch::Receiver<Numberings>,
+    pub target_indexes: watch::Receiver<TargetIndexes>,
 }

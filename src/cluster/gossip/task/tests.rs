@@ -1,13 +1,13 @@
 //! Tests with real gossip between nodes on loopback.
 
-mod found_up;
-mod lies;
+mod up_bitmap;
+mod forgery;
 mod measurement;
-mod post;
+mod bulk;
 
 use super::*;
-use crate::gossip::Facts;
-use lvs_model::{KeyId, Roles, Secret, state::{Target, security::KeyRing}, verdict::{Finding, Observation}};
+use crate::gossip::NodeInfo;
+use lvs_model::{KeyId, Roles, Secret, state::{Target, security::KeyRing}, verdict::{HealthState, Observation}};
 use lvs_transport::node_key::NodeKey;
 use lvs_model::NodeId;
 use std::{
@@ -20,7 +20,7 @@ use std::{
 use tokio::task::JoinHandle;
 
 /// Generous, for busy machines.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Uses a unique IP address, so that no other test takes the port before it is bound.
 fn free_addr() -> SocketAddr {
@@ -29,26 +29,26 @@ fn free_addr() -> SocketAddr {
     UdpSocket::bind((Ipv4Addr::new(127, 4, third, fourth), 0)).unwrap().local_addr().unwrap()
 }
 
-fn word(addr: SocketAddr, revision: u64) -> NodeState {
-    let facts = Facts {
+fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
+    let facts = NodeInfo {
         roles: Roles::new([Role::Director]).unwrap(),
         addr,
         version: "0.1.0".to_owned(),
         kernel: Vec::new(),
-        holds: crate::gossip::KeyInventory::default(),
+        key_inventory: crate::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
         build: Default::default(),
         replica: Default::default(),
     };
     NodeState {
-        facts,
+        info: facts,
         observations: BTreeMap::new(),
-        found_up: Default::default(),
+        up_bitmap: Default::default(),
         in_place: BTreeMap::new(),
         holding: BTreeMap::new(),
-        obstacles: BTreeMap::new(),
-        less_fit: BTreeMap::new(),
+        hold_blockers: BTreeMap::new(),
+        degraded: BTreeMap::new(),
         moved_off: Default::default(),
         network: None,
         neighbours: Default::default(),
@@ -63,8 +63,8 @@ fn target(server: &str) -> Target {
     Target { service: "web".parse().unwrap(), server: server.parse().unwrap() }
 }
 
-fn seen(seen: Finding, since_unix_ms: u64) -> Observation {
-    Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms, fingerprint: 1 }
+fn observation(observation: HealthState, since_unix_ms: u64) -> Observation {
+    Observation { state: observation, reason: "connection refused".into(), weight: None, since_unix_ms, fingerprint: 1 }
 }
 
 /// A node's ID (the last byte of its name) and its key, stable across restarts.
@@ -78,14 +78,14 @@ fn keyring() -> KeyRing {
     KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([7; 32]))].into(), ..KeyRing::default() }
 }
 
-fn speakers(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
-    let mut speakers = PeerKeys { keyring: keyring(), ..PeerKeys::default() };
+fn peer_keys(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
+    let mut peer_keys = PeerKeys { keyring: keyring(), ..PeerKeys::default() };
     for (name, addr) in nodes {
         let (id, key) = key_of(name);
-        speakers.members.insert(id, (*addr, key.public()));
-        speakers.names.insert(name.parse().unwrap(), id);
+        peer_keys.members.insert(id, (*addr, key.public()));
+        peer_keys.names.insert(name.parse().unwrap(), id);
     }
-    speakers
+    peer_keys
 }
 
 fn settings(name: &str, cluster: &str, listen: SocketAddr, generation: u64, interval: Duration) -> GossipSettings {
@@ -95,10 +95,10 @@ fn settings(name: &str, cluster: &str, listen: SocketAddr, generation: u64, inte
 
 struct Node {
     name: NodeName,
-    word: watch::Sender<Arc<NodeState>>,
+    node_state: watch::Sender<Arc<NodeState>>,
     seeds: watch::Sender<BTreeSet<SocketAddr>>,
-    speakers: watch::Sender<Arc<PeerKeys>>,
-    numberings: watch::Sender<Numberings>,
+    peer_keys: watch::Sender<Arc<PeerKeys>>,
+    numberings: watch::Sender<TargetIndexes>,
     view: watch::Receiver<Arc<ClusterView>>,
     shutdown: CancellationToken,
     task: JoinHandle<Result<(), GossipError>>,
@@ -107,28 +107,28 @@ struct Node {
 const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
-    fn start(settings: GossipSettings, seeds: &[SocketAddr], speakers: PeerKeys) -> Self {
-        let (name, mailbox) = (settings.node.clone(), post::mailbox(&settings, &speakers));
+    fn start(settings: GossipSettings, seeds: &[SocketAddr], peer_keys: PeerKeys) -> Self {
+        let (name, mailbox) = (settings.node.clone(), bulk::bulk_queues(&settings, &peer_keys));
         let (seeds, seeds_rx) = watch::channel(seeds.iter().copied().collect());
-        let (speakers, speakers_rx) = watch::channel(Arc::new(speakers));
-        let (word, word_rx) = watch::channel(Arc::new(word(settings.listen, settings.generation)));
-        let (numberings, numberings_rx) = watch::channel(Numberings::default());
+        let (peer_keys, peer_keys_rx) = watch::channel(Arc::new(peer_keys));
+        let (node_state, node_state_rx) = watch::channel(Arc::new(node_state(settings.listen, settings.generation)));
+        let (numberings, numberings_rx) = watch::channel(TargetIndexes::default());
         let (shutdown, (view_tx, view)) = (CancellationToken::new(), watch::channel(Arc::default()));
-        let inputs = GossipInputs { seeds: seeds_rx, speakers: speakers_rx, word: word_rx, numberings: numberings_rx };
+        let inputs = GossipInputs { seeds: seeds_rx, peer_keys: peer_keys_rx, node_state: node_state_rx, target_indexes: numberings_rx };
         let task = tokio::spawn(run(settings, inputs, view_tx, mailbox, shutdown.clone()));
-        Self { name, word, seeds, speakers, numberings, view, shutdown, task }
+        Self { name, node_state, seeds, peer_keys, numberings, view, shutdown, task }
     }
 
-    fn hears(&self, speakers: PeerKeys) {
-        self.speakers.send_replace(Arc::new(speakers));
+    fn set_peer_keys(&self, peer_keys: PeerKeys) {
+        self.peer_keys.send_replace(Arc::new(peer_keys));
     }
 
-    fn say(&self, change: impl FnOnce(&mut NodeState)) {
-        self.word.send_modify(|word| change(Arc::make_mut(word)));
+    fn update_state(&self, change: impl FnOnce(&mut NodeState)) {
+        self.node_state.send_modify(|node_state| change(Arc::make_mut(node_state)));
     }
 
-    async fn sees(&mut self, what: &str, expected: impl Fn(&ClusterView) -> bool) {
-        let waited = timeout(PATIENCE, self.view.wait_for(|view| expected(view))).await.map(|view| view.is_ok());
+    async fn wait_for(&mut self, what: &str, expected: impl Fn(&ClusterView) -> bool) {
+        let waited = timeout(TIMEOUT, self.view.wait_for(|view| expected(view))).await.map(|view| view.is_ok());
         assert_eq!(waited, Ok(true), "{} never saw {what}: {:?}", self.name, self.view.borrow());
     }
 
@@ -152,57 +152,57 @@ async fn one_seed_connects_all_nodes() {
     let addrs = [free_addr(), free_addr(), free_addr()];
     let members: Vec<_> = ["a", "b", "c"].into_iter().zip(addrs).collect();
     let start = |(name, addr): &(&str, SocketAddr)| {
-        Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs[..1], speakers(&members))
+        Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs[..1], peer_keys(&members))
     };
     let mut nodes: Vec<Node> = members.iter().map(start).collect();
     for node in &mut nodes {
-        node.sees("all three", |view| live("a b c")(view) && view.nodes.values().all(|node| node.facts.is_some())).await;
+        node.wait_for("all three", |view| live("a b c")(view) && view.nodes.values().all(|node| node.info.is_some())).await;
     }
-    nodes[2].say(|word| {
-        word.observations.insert(target("r1"), seen(Finding::Down, 7));
-        word.in_place.insert("front".parse().unwrap(), Err("no address".to_owned()));
+    nodes[2].update_state(|node_state| {
+        node_state.observations.insert(target("r1"), observation(HealthState::Down, 7));
+        node_state.in_place.insert("front".parse().unwrap(), Err("no address".to_owned()));
     });
     let c: NodeName = "c".parse().unwrap();
     for node in &mut nodes {
         let said = |view: &ClusterView| {
-            view.nodes[&c].observations.get(&target("r1")) == Some(&seen(Finding::Down, 7)) && view.nodes[&c].in_place.len() == 1
+            view.nodes[&c].observations.get(&target("r1")) == Some(&observation(HealthState::Down, 7)) && view.nodes[&c].in_place.len() == 1
         };
-        node.sees("c's observation", said).await;
+        node.wait_for("c's observation", said).await;
     }
-    nodes[2].say(|word| word.observations.clear());
+    nodes[2].update_state(|node_state| node_state.observations.clear());
     for node in &mut nodes {
-        node.sees("that c's observation is gone", |view| view.nodes[&c].observations.is_empty()).await;
+        node.wait_for("that c's observation is gone", |view| view.nodes[&c].observations.is_empty()).await;
     }
 }
 
 #[tokio::test]
 async fn dead_node_keeps_last_state_until_restart() {
     let (one, two) = (free_addr(), free_addr());
-    let members = speakers(&[("a", one), ("b", two)]);
+    let members = peer_keys(&[("a", one), ("b", two)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[], members.clone());
     let b = Node::start(settings("b", "blue", two, 5, INTERVAL), &[one], members.clone());
-    a.sees("b", |view| live("a b")(view) && revision(view, "b") == Some(5)).await;
+    a.wait_for("b", |view| live("a b")(view) && revision(view, "b") == Some(5)).await;
     b.kill();
-    a.sees("b's death", live("a")).await;
+    a.wait_for("b's death", live("a")).await;
     assert_eq!(revision(&a.view.borrow(), "b"), Some(5));
     // The restarted node has no seeds, so `a` must contact it.
     let mut b = Node::start(settings("b", "blue", two, 6, INTERVAL), &[], members);
     a.seeds.send_replace([one, two].into());
-    a.sees("b again", |view| live("a b")(view) && revision(view, "b") == Some(6)).await;
-    b.sees("a", live("a b")).await;
+    a.wait_for("b again", |view| live("a b")(view) && revision(view, "b") == Some(6)).await;
+    b.wait_for("a", live("a b")).await;
 }
 
 #[tokio::test]
 async fn stopping_node_says_goodbye() {
     let (one, two) = (free_addr(), free_addr());
     // The peer is a bare chitchat, so the test sees the goodbye itself and not the later timeout.
-    let members = speakers(&[("a", one), ("b", two)]);
+    let members = peer_keys(&[("a", one), ("b", two)]);
     let peer = settings("a", "blue", one, 1, INTERVAL);
-    let seal = Seal::new(Kind::Gossip, "blue", peer.id, 1, peer.key.clone());
+    let seal = DatagramCipher::new(Kind::Gossip, "blue", peer.id, 1, peer.key.clone());
     seal.update(&members.keyring, &members.members);
-    let mut validation = Validation::new(own_id(&peer), "blue".to_owned(), kept(&peer));
+    let mut validation = Validator::new(own_id(&peer), "blue".to_owned(), incarnation_retention(&peer));
     validation.update(&members);
-    let peer = spawn_chitchat(config(&peer), Vec::new(), &SealedUdp::new(seal, validation, INTERVAL)).await.unwrap();
+    let peer = spawn_chitchat(config(&peer), Vec::new(), &GossipTransport::new(seal, validation, INTERVAL)).await.unwrap();
     let goodbye = Arc::new(Notify::new());
     let told = goodbye.clone();
     peer.with_chitchat(|chitchat| {
@@ -212,9 +212,9 @@ async fn stopping_node_says_goodbye() {
     .await;
     // The bare peer has no signed state, so it is absent from b's view.
     let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one], members);
-    b.sees("itself", live("b")).await;
+    b.wait_for("itself", live("b")).await;
     let b_id = ChitchatId::new("b", 1, two);
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         while peer.with_chitchat(|chitchat| chitchat.node_state(&b_id).is_none()).await {
             tokio::time::sleep(INTERVAL).await;
         }
@@ -223,19 +223,19 @@ async fn stopping_node_says_goodbye() {
     .unwrap();
     b.shutdown.cancel();
     b.task.await.unwrap().unwrap();
-    timeout(PATIENCE, goodbye.notified()).await.unwrap();
+    timeout(TIMEOUT, goodbye.notified()).await.unwrap();
 }
 
 #[tokio::test]
 async fn other_cluster_is_ignored() {
     let addrs = [free_addr(), free_addr(), free_addr()];
     // `x` has the same key ring and is wrongly registered as a member.
-    let members = speakers(&[("a", addrs[0]), ("x", addrs[1]), ("c", addrs[2])]);
+    let members = peer_keys(&[("a", addrs[0]), ("x", addrs[1]), ("c", addrs[2])]);
     let mut a = Node::start(settings("a", "blue", addrs[0], 1, INTERVAL), &addrs, members.clone());
     let mut x = Node::start(settings("x", "green", addrs[1], 1, INTERVAL), &addrs, members.clone());
     let mut c = Node::start(settings("c", "blue", addrs[2], 1, INTERVAL), &addrs, members);
-    a.sees("c", live("a c")).await;
-    c.sees("a", live("a c")).await;
+    a.wait_for("c", live("a c")).await;
+    c.wait_for("a", live("a c")).await;
     // Allow several rounds of contact attempts in both directions.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(live("x")(&x.view.borrow_and_update()) && x.view.borrow().nodes.len() == 1);
@@ -247,25 +247,25 @@ async fn view_follows_membership() {
     let addrs = [free_addr(), free_addr(), free_addr()];
     let [a, b, c] = [("a", addrs[0]), ("b", addrs[1]), ("c", addrs[2])];
     let start = |(name, addr): (&str, SocketAddr), members| {
-        Node::start(settings(name, "blue", addr, 1, INTERVAL), &addrs, speakers(members))
+        Node::start(settings(name, "blue", addr, 1, INTERVAL), &addrs, peer_keys(members))
     };
     let (mut one, mut two, mut three) = (start(a, &[a, b]), start(b, &[a, b]), start(c, &[a, b, c]));
-    one.sees("b", live("a b")).await;
+    one.wait_for("b", live("a b")).await;
     for node in [&one, &two] {
-        node.hears(speakers(&[a, b, c]));
+        node.set_peer_keys(peer_keys(&[a, b, c]));
     }
     for node in [&mut one, &mut two, &mut three] {
-        node.sees("all three", live("a b c")).await;
+        node.wait_for("all three", live("a b c")).await;
     }
     for node in [&one, &two] {
-        node.hears(speakers(&[a, b]));
+        node.set_peer_keys(peer_keys(&[a, b]));
     }
     for node in [&mut one, &mut two] {
-        node.sees("that c is forgotten", |view| live("a b")(view) && view.nodes.len() == 2).await;
+        node.wait_for("that c is forgotten", |view| live("a b")(view) && view.nodes.len() == 2).await;
     }
     // The removed node keeps gossiping without effect, and loses all peers.
-    three.say(|word| word.revision = 99);
-    three.sees("no peers", live("c")).await;
+    three.update_state(|node_state| node_state.revision = 99);
+    three.wait_for("no peers", live("c")).await;
     assert!(one.view.borrow().nodes.len() == 2 && two.view.borrow().nodes.len() == 2);
 }
 
@@ -274,10 +274,10 @@ async fn key_rotation_keeps_all_nodes_live() {
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];
     let start =
-        |(name, addr): &(&str, SocketAddr)| Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs, speakers(&members));
+        |(name, addr): &(&str, SocketAddr)| Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs, peer_keys(&members));
     let mut nodes: Vec<Node> = members.iter().map(start).collect();
     for node in &mut nodes {
-        node.sees("both", live("a b")).await;
+        node.wait_for("both", live("a b")).await;
     }
     let secret = |id: u16| (KeyId(id), Secret::new([u8::try_from(id).unwrap(); 32]));
     let first = keyring().keys[&KeyId(1)].clone();
@@ -286,10 +286,10 @@ async fn key_rotation_keeps_all_nodes_live() {
     for (round, (primary, keys)) in (2..).zip(rings) {
         for turn in [0, 1] {
             let ring = KeyRing { primary: Some(KeyId(primary)), keys: keys.clone(), ..KeyRing::default() };
-            nodes[turn].hears(PeerKeys { keyring: ring, ..speakers(&members) });
-            nodes[turn].say(|word| word.revision = round);
-            let (told, teller) = (1 - turn, ["a", "b"][turn]);
-            nodes[told].sees("the new revision", |view| revision(view, teller) == Some(round)).await;
+            nodes[turn].set_peer_keys(PeerKeys { keyring: ring, ..peer_keys(&members) });
+            nodes[turn].update_state(|node_state| node_state.revision = round);
+            let (told, publisher) = (1 - turn, ["a", "b"][turn]);
+            nodes[told].wait_for("the new revision", |view| revision(view, publisher) == Some(round)).await;
             assert!(live("a b")(&nodes[told].view.borrow()));
         }
     }
@@ -297,24 +297,24 @@ async fn key_rotation_keeps_all_nodes_live() {
 
 #[tokio::test]
 async fn impersonated_state_is_ignored() {
-    let (one, two, liar_at) = (free_addr(), free_addr(), free_addr());
-    let members = speakers(&[("a", one), ("b", two), ("z", liar_at)]);
-    let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[two, liar_at], members.clone());
-    let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one, liar_at], members.clone());
-    a.sees("b", live("a b")).await;
-    b.sees("a", live("a b")).await;
+    let (one, two, attacker_addr) = (free_addr(), free_addr(), free_addr());
+    let members = peer_keys(&[("a", one), ("b", two), ("z", attacker_addr)]);
+    let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[two, attacker_addr], members.clone());
+    let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one, attacker_addr], members.clone());
+    a.wait_for("b", live("a b")).await;
+    b.wait_for("a", live("a b")).await;
     // Publish under b's name, signed with the attacker's key.
-    let mut liar = settings("z", "blue", liar_at, 1, INTERVAL);
-    let seal = Seal::new(Kind::Gossip, "blue", liar.id, 1, liar.key.clone());
+    let mut attacker = settings("z", "blue", attacker_addr, 1, INTERVAL);
+    let seal = DatagramCipher::new(Kind::Gossip, "blue", attacker.id, 1, attacker.key.clone());
     seal.update(&members.keyring, &members.members);
-    (liar.node, liar.generation) = ("b".parse().unwrap(), 2);
-    let mut validation = Validation::new(own_id(&liar), "blue".to_owned(), kept(&liar));
+    (attacker.node, attacker.generation) = ("b".parse().unwrap(), 2);
+    let mut validation = Validator::new(own_id(&attacker), "blue".to_owned(), incarnation_retention(&attacker));
     validation.update(&members);
-    let chitchat = spawn_chitchat(config(&liar), Vec::new(), &SealedUdp::new(seal, validation, INTERVAL)).await.unwrap();
+    let chitchat = spawn_chitchat(config(&attacker), Vec::new(), &GossipTransport::new(seal, validation, INTERVAL)).await.unwrap();
     let origin = Origin { cluster_id: "blue", node: key_of("b").0, generation: 2 };
-    let (lies, _) = keys::entries(&word(liar_at, 66));
-    chitchat.with_chitchat(|chitchat| LocalState::default().say(chitchat, &liar.key, origin, lies.clone())).await;
-    let forged = ChitchatId::new("b", 2, liar_at);
+    let (forged_entries, _) = keys::entries(&node_state(attacker_addr, 66));
+    chitchat.with_chitchat(|chitchat| LocalState::default().publish(chitchat, &attacker.key, origin, forged_entries.clone())).await;
+    let forged = ChitchatId::new("b", 2, attacker_addr);
     for to in [one, two] {
         chitchat.gossip(to).unwrap();
     }
@@ -341,11 +341,11 @@ fn push_prefers_directors_and_rotates() {
     let peers: BTreeMap<SocketAddr, bool> = (1..=20).map(|i| (addr(i), i > 18)).collect();
     let mut told = BTreeSet::new();
     for turn in 0..18 {
-        let hearers = first_hearers(&peers, turn);
-        assert_eq!(hearers.len(), FIRST_HEARERS);
-        assert_eq!(hearers[..2].iter().collect::<BTreeSet<_>>(), [addr(19), addr(20)].iter().collect());
-        told.extend(hearers);
+        let targets = push_targets(&peers, turn);
+        assert_eq!(targets.len(), PUSH_FANOUT);
+        assert_eq!(targets[..2].iter().collect::<BTreeSet<_>>(), [addr(19), addr(20)].iter().collect());
+        told.extend(targets);
     }
     assert_eq!(told.len(), 20);
-    assert_eq!(first_hearers(&BTreeMap::new(), 3), []);
+    assert_eq!(push_targets(&BTreeMap::new(), 3), []);
 }

@@ -1,8 +1,8 @@
 //! Validation state per member: its own latest claim, and the incarnations that chitchat may hold.
 
-use super::voice::{FLOOR, Voice};
+use super::sender::{UNCLAIMED_LIMIT, Sender};
 use lvs_base::clock::BootInstant;
-use crate::gossip::{peer_key::PeerKey, refusal::Refusal, wire::Part};
+use crate::gossip::{peer_key::PeerKey, invalid::Invalid, wire::NodeDelta};
 use lvs_model::NodeId;
 use chitchat::ChitchatId;
 use std::{
@@ -13,8 +13,8 @@ use std::{
 
 /// Maximum lead of relayed numbers over a node's own claim: a constant plus a rate. A node
 /// increments its heartbeat for every message it receives.
-pub(super) const STEP: u64 = 1 << 16;
-const STEP_PER_S: u64 = 1 << 14;
+pub(super) const MAX_LEAD: u64 = 1 << 16;
+const MAX_LEAD_PER_S: u64 = 1 << 14;
 /// Lifetime of a node's own claim as the reference for others: half the tombstone retention.
 const FRESH: Duration = Duration::from_secs(30);
 /// chitchat's memory overhead per key.
@@ -22,13 +22,13 @@ pub const KEY_BYTES: usize = 128;
 
 #[derive(Debug)]
 pub(super) struct Member {
-    speaker: PeerKey,
+    peer: PeerKey,
     claim: Option<Claim>,
     /// Incarnations that chitchat may hold, with the time of their last mention.
-    pub starts: BTreeMap<u64, BootInstant>,
+    pub incarnations: BTreeMap<u64, BootInstant>,
     /// Incarnations whose relayed state was forged.
-    pub speaks_alone: BTreeSet<u64>,
-    pub weight: Weight,
+    pub first_hand_only: BTreeSet<u64>,
+    pub usage: Usage,
 }
 
 /// The counters that a node reported about itself.
@@ -42,79 +42,79 @@ pub(super) struct Claim {
 
 /// Bytes of a node's state, across all its incarnations.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Weight {
+pub(super) struct Usage {
     /// Held by chitchat at the last measurement.
     pub held: usize,
     /// Accepted since then.
-    pub told: usize,
+    pub added: usize,
     /// A delta has been rejected for size since then.
     pub is_exceeded: bool,
 }
 
-impl Weight {
-    pub fn add(&mut self, part: &Part, limit: usize) -> Result<bool, Refusal> {
-        let more = part.changes.len() + part.count * KEY_BYTES;
-        if self.held + self.told + more > limit {
+impl Usage {
+    pub fn add(&mut self, delta: &NodeDelta, limit: usize) -> Result<bool, Invalid> {
+        let more = delta.changes.len() + delta.count * KEY_BYTES;
+        if self.held + self.added + more > limit {
             self.is_exceeded = true;
-            return Err(Refusal::Flood);
+            return Err(Invalid::TooLarge);
         }
-        self.told += more;
+        self.added += more;
         Ok(true)
     }
 }
 
 impl Member {
-    pub fn new(speaker: PeerKey) -> Self {
-        let (claim, starts, speaks_alone, weight) = Default::default();
-        Self { speaker, claim, starts, speaks_alone, weight }
+    pub fn new(peer: PeerKey) -> Self {
+        let (claim, incarnations, first_hand_only, usage) = Default::default();
+        Self { peer, claim, incarnations, first_hand_only, usage }
     }
 
     /// Updates the member's identity. Its incarnations stay, because chitchat still holds them.
-    pub fn now(mut self, speaker: PeerKey) -> Self {
-        if !self.speaker.is_same_node(&speaker) {
+    pub fn with_identity(mut self, peer: PeerKey) -> Self {
+        if !self.peer.is_same_node(&peer) {
             self.claim = None;
         }
-        self.speaker = speaker;
+        self.peer = peer;
         self
     }
 
     pub fn is(&self, node: NodeId) -> bool {
-        self.speaker.id == node
+        self.peer.id == node
     }
 
     pub fn id(&self) -> NodeId {
-        self.speaker.id
+        self.peer.id
     }
 
     pub fn addr(&self) -> SocketAddr {
-        self.speaker.addr
+        self.peer.addr
     }
 
     /// Compares exactly: chitchat treats another spelling of the address as another incarnation.
     pub fn is_at(&self, addr: SocketAddr) -> bool {
-        (self.speaker.addr.ip(), self.speaker.addr.port()) == (addr.ip(), addr.port())
+        (self.peer.addr.ip(), self.peer.addr.port()) == (addr.ip(), addr.port())
     }
 
     /// Drops incarnations that have not been mentioned for `kept`.
-    pub fn forget(&mut self, now: BootInstant, kept: Duration) {
-        self.starts.retain(|_, last| now - *last < kept);
-        self.speaks_alone.retain(|generation| self.starts.contains_key(generation));
+    pub fn expire(&mut self, now: BootInstant, kept: Duration) {
+        self.incarnations.retain(|_, last| now - *last < kept);
+        self.first_hand_only.retain(|generation| self.incarnations.contains_key(generation));
     }
 
     /// Number of incarnations that chitchat may hold.
-    pub fn held(&self, now: BootInstant, kept: Duration) -> usize {
-        self.starts.values().filter(|last| now.saturating_since(**last) < kept).count()
+    pub fn incarnation_count(&self, now: BootInstant, kept: Duration) -> usize {
+        self.incarnations.values().filter(|last| now.saturating_since(**last) < kept).count()
     }
 
-    pub fn claims(&mut self, claim: Claim) {
+    pub fn set_claim(&mut self, claim: Claim) {
         self.claim = Some(claim);
     }
 
     /// A node may mention only its current incarnation. Others may also mention a later one, which
     /// they may have seen first.
-    pub fn may_mean(&self, by: Voice, id: &ChitchatId) -> bool {
-        if self.is(by.node) {
-            return id.generation_id == by.session;
+    pub fn may_mention(&self, sender: Sender, id: &ChitchatId) -> bool {
+        if self.is(sender.node) {
+            return id.generation_id == sender.session;
         }
         self.claim.is_none_or(|claim| claim.generation <= id.generation_id)
     }
@@ -128,14 +128,14 @@ impl Member {
     }
 
     pub fn heartbeat_limit(&self, id: &ChitchatId, now: BootInstant) -> u64 {
-        self.claim_of(id).map_or(FLOOR, |claim| since(claim.heartbeat, claim.at, now))
+        self.claim_of(id).map_or(UNCLAIMED_LIMIT, |claim| limit_since(claim.heartbeat, claim.at, now))
     }
 
     pub fn version_limit(&self, id: &ChitchatId, now: BootInstant) -> u64 {
-        self.claim_of(id).map_or(FLOOR, |claim| since(claim.version, claim.at, now))
+        self.claim_of(id).map_or(UNCLAIMED_LIMIT, |claim| limit_since(claim.version, claim.at, now))
     }
 }
 
-fn since(number: u64, at: BootInstant, now: BootInstant) -> u64 {
-    number.saturating_add(STEP).saturating_add((now - at).as_secs().saturating_mul(STEP_PER_S))
+fn limit_since(number: u64, at: BootInstant, now: BootInstant) -> u64 {
+    number.saturating_add(MAX_LEAD).saturating_add((now - at).as_secs().saturating_mul(MAX_LEAD_PER_S))
 }

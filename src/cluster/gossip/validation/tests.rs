@@ -2,7 +2,7 @@
 
 mod size;
 
-use super::{member::STEP, *};
+use super::{member::MAX_LEAD, *};
 use crate::gossip::wire::craft::{ack, digest, max_version, node, set, syn, syn_ack};
 use lvs_model::PublicKey;
 
@@ -18,16 +18,16 @@ fn id(name: &str, generation: u64) -> ChitchatId {
     ChitchatId::new(name, generation, addr(name))
 }
 
-fn validation() -> Validation {
-    let mut validation = Validation::new(id("me", 7), "blue".to_owned(), KEPT);
-    let mut speakers = PeerKeys::default();
+fn validator() -> Validator {
+    let mut validator = Validator::new(id("me", 7), "blue".to_owned(), KEPT);
+    let mut peer_keys = PeerKeys::default();
     for (number, name) in (1..).zip(NAMES) {
-        speakers.members.insert(NodeId(number), (addr(name), PublicKey([number as u8; 32])));
-        speakers.names.insert(name.parse().unwrap(), NodeId(number));
+        peer_keys.members.insert(NodeId(number), (addr(name), PublicKey([number as u8; 32])));
+        peer_keys.names.insert(name.parse().unwrap(), NodeId(number));
     }
-    validation.update(&speakers);
-    validation.own_numbers(10, 1000);
-    validation
+    validator.update(&peer_keys);
+    validator.set_own_counters(10, 1000);
+    validator
 }
 
 fn at(second: u64) -> BootInstant {
@@ -35,221 +35,221 @@ fn at(second: u64) -> BootInstant {
 }
 
 /// A sender in its first session.
-fn by(name: &str, second: u64) -> Voice {
-    by_start(name, 1, second)
+fn by(name: &str, second: u64) -> Sender {
+    by_session(name, 1, second)
 }
 
-fn by_start(name: &str, session: u64, second: u64) -> Voice {
+fn by_session(name: &str, session: u64, second: u64) -> Sender {
     let node = NodeId(NAMES.iter().position(|known| *known == name).unwrap() as u64 + 1);
-    Voice { node, session, now: at(second) }
+    Sender { node, session, now: at(second) }
 }
 
 /// The filtered message in debug form, and the reasons for what was dropped.
-fn heard(validation: &mut Validation, by: Voice, body: &[u8]) -> (String, Vec<Refusal>) {
-    let Heard { message, doubts } = validation.hear(by, body).unwrap();
-    (format!("{message:?}"), doubts.into_iter().collect())
+fn filter(validator: &mut Validator, by: Sender, body: &[u8]) -> (String, Vec<Invalid>) {
+    let Validated { message, dropped } = validator.validate(by, body).unwrap();
+    (format!("{message:?}"), dropped.into_iter().collect())
 }
 
 /// The heartbeat of a digest entry after filtering, or `None` if the entry was dropped.
 fn mentioned(
-    validation: &mut Validation,
-    by: Voice,
+    validator: &mut Validator,
+    by: Sender,
     id: &ChitchatId,
     heartbeat: u64,
     version: u64,
-) -> (Option<u64>, Vec<Refusal>) {
-    let (text, doubts) = heard(validation, by, &syn("blue", &digest(&[(id, heartbeat, 0, version)])));
+) -> (Option<u64>, Vec<Invalid>) {
+    let (text, dropped) = filter(validator, by, &syn("blue", &digest(&[(id, heartbeat, 0, version)])));
     let left = text.split_once("heartbeat: Heartbeat(").map(|(_, rest)| rest.split(')').next().unwrap().parse().unwrap());
-    (left, doubts)
+    (left, dropped)
 }
 
 /// Returns whether a delta up to `version` is accepted.
 fn passed(
-    validation: &mut Validation,
-    by: Voice,
+    validator: &mut Validator,
+    by: Sender,
     id: &ChitchatId,
     last_gc_version: u64,
     version: u64,
-) -> Result<bool, Vec<Refusal>> {
-    let (text, doubts) = heard(validation, by, &ack(&[node(id, last_gc_version, 0), set("k", "v", version)]));
-    if doubts.is_empty() { Ok(text.contains("NodeDelta {")) } else { Err(doubts) }
+) -> Result<bool, Vec<Invalid>> {
+    let (text, dropped) = filter(validator, by, &ack(&[node(id, last_gc_version, 0), set("k", "v", version)]));
+    if dropped.is_empty() { Ok(text.contains("NodeDelta {")) } else { Err(dropped) }
 }
 
 #[test]
 fn only_members_at_their_addresses_are_accepted() {
-    let mut validation = validation();
+    let mut validator = validator();
     let elsewhere = ChitchatId::new("a", 1, addr("z"));
-    for stranger in [id("x", 1), elsewhere, id("me", 6), id("me", 8), ChitchatId::new("\u{1f980}".repeat(9), 1, addr("a"))] {
-        assert_eq!(mentioned(&mut validation, by("z", 0), &stranger, 5, 5), (None, vec![]), "{stranger:?}");
-        assert_eq!(passed(&mut validation, by("z", 0), &stranger, 0, 5), Ok(false), "{stranger:?}");
+    for non_member in [id("x", 1), elsewhere, id("me", 6), id("me", 8), ChitchatId::new("\u{1f980}".repeat(9), 1, addr("a"))] {
+        assert_eq!(mentioned(&mut validator, by("z", 0), &non_member, 5, 5), (None, vec![]), "{non_member:?}");
+        assert_eq!(passed(&mut validator, by("z", 0), &non_member, 0, 5), Ok(false), "{non_member:?}");
     }
-    assert_eq!(mentioned(&mut validation, by("z", 0), &id("a", 1), 5, 5), (Some(5), vec![]));
-    assert_eq!(passed(&mut validation, by("z", 0), &id("a", 1), 0, 5), Ok(true));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &id("a", 1), 5, 5), (Some(5), vec![]));
+    assert_eq!(passed(&mut validator, by("z", 0), &id("a", 1), 0, 5), Ok(true));
     // chitchat ignores deltas of an incarnation that no digest has introduced.
-    assert_eq!(passed(&mut validation, by("b", 0), &id("b", 1), 0, 5), Ok(false));
+    assert_eq!(passed(&mut validator, by("b", 0), &id("b", 1), 0, 5), Ok(false));
 }
 
 #[test]
 fn other_cluster_is_rejected() {
-    assert_eq!(validation().hear(by("a", 0), &syn("green", &digest(&[]))).unwrap_err(), Refusal::Cluster);
+    assert_eq!(validator().validate(by("a", 0), &syn("green", &digest(&[]))).unwrap_err(), Invalid::Cluster);
 }
 
 #[test]
 fn own_claim_bounds_relayed_numbers() {
-    let mut validation = validation();
+    let mut validator = validator();
     let a = id("a", 1);
-    assert_eq!(mentioned(&mut validation, by("a", 0), &a, 500, 50), (Some(500), vec![]));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &a, 500 + STEP, 50), (Some(500 + STEP), vec![]));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &a, 501 + STEP, 50), (Some(0), vec![Refusal::Ahead]));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 0, 50 + STEP), Ok(true));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 0, 51 + STEP), Err(vec![Refusal::Ahead]));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 50, 60), Ok(true));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 51, 60), Err(vec![Refusal::Collected]));
+    assert_eq!(mentioned(&mut validator, by("a", 0), &a, 500, 50), (Some(500), vec![]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &a, 500 + MAX_LEAD, 50), (Some(500 + MAX_LEAD), vec![]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &a, 501 + MAX_LEAD, 50), (Some(0), vec![Invalid::Ahead]));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 0, 50 + MAX_LEAD), Ok(true));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 0, 51 + MAX_LEAD), Err(vec![Invalid::Ahead]));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 50, 60), Ok(true));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 51, 60), Err(vec![Invalid::GcAhead]));
     // The allowed lead grows with time.
-    assert_eq!(mentioned(&mut validation, by("z", 1), &a, 501 + STEP, 50), (Some(501 + STEP), vec![]));
-    assert_eq!(passed(&mut validation, by("z", 1), &a, 0, 51 + STEP), Ok(true));
+    assert_eq!(mentioned(&mut validator, by("z", 1), &a, 501 + MAX_LEAD, 50), (Some(501 + MAX_LEAD), vec![]));
+    assert_eq!(passed(&mut validator, by("z", 1), &a, 0, 51 + MAX_LEAD), Ok(true));
     // A node's claims about itself are not bounded this way.
-    assert_eq!(passed(&mut validation, by("a", 1), &a, 1 << 50, 1 << 60), Ok(true));
-    assert_eq!(mentioned(&mut validation, by("a", 1), &a, 1 << 61, 1 << 61), (Some(1 << 61), vec![]));
+    assert_eq!(passed(&mut validator, by("a", 1), &a, 1 << 50, 1 << 60), Ok(true));
+    assert_eq!(mentioned(&mut validator, by("a", 1), &a, 1 << 61, 1 << 61), (Some(1 << 61), vec![]));
 }
 
 #[test]
 fn unheard_node_has_a_fixed_bound() {
-    let mut validation = validation();
+    let mut validator = validator();
     let a = id("a", 1);
-    assert_eq!(mentioned(&mut validation, by("z", 0), &a, FLOOR + 1, 5), (None, vec![Refusal::Ahead]));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &a, FLOOR, 5), (Some(FLOOR), vec![]));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 0, FLOOR), Ok(true));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 0, FLOOR + 1), Err(vec![Refusal::Ahead]));
-    assert_eq!(passed(&mut validation, by("z", 0), &a, 6, 5), Err(vec![Refusal::Collected]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT + 1, 5), (None, vec![Invalid::Ahead]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT, 5), (Some(UNCLAIMED_LIMIT), vec![]));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 0, UNCLAIMED_LIMIT), Ok(true));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 0, UNCLAIMED_LIMIT + 1), Err(vec![Invalid::Ahead]));
+    assert_eq!(passed(&mut validator, by("z", 0), &a, 6, 5), Err(vec![Invalid::GcAhead]));
 }
 
 #[test]
 fn older_incarnation_is_ignored() {
-    let mut validation = validation();
+    let mut validator = validator();
     let (former, present, next) = (id("a", 1), id("a", 2), id("a", 3));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &former, 5, 5), (Some(5), vec![]));
-    assert_eq!(mentioned(&mut validation, by_start("a", 2, 0), &present, 5, 5), (Some(5), vec![]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &former, 5, 5), (Some(5), vec![]));
+    assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), &present, 5, 5), (Some(5), vec![]));
     // The versions are kept, so that chitchat does not resend everything.
-    assert_eq!(mentioned(&mut validation, by("z", 0), &former, 6, 5), (Some(0), vec![]));
-    assert_eq!(passed(&mut validation, by("z", 0), &former, 0, 6), Ok(false));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &next, 5, 5), (Some(5), vec![]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &former, 6, 5), (Some(0), vec![]));
+    assert_eq!(passed(&mut validator, by("z", 0), &former, 0, 6), Ok(false));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &next, 5, 5), (Some(5), vec![]));
     // A node may not mention its other incarnations.
     for other in [&former, &next] {
-        assert_eq!(mentioned(&mut validation, by_start("a", 2, 0), other, 7, 7), (Some(0), vec![]));
-        assert_eq!(passed(&mut validation, by_start("a", 2, 0), other, 0, 7), Ok(false));
+        assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), other, 7, 7), (Some(0), vec![]));
+        assert_eq!(passed(&mut validator, by_session("a", 2, 0), other, 0, 7), Ok(false));
     }
-    assert_eq!(mentioned(&mut validation, by_start("a", 2, 0), &id("a", 9), 7, 7), (None, vec![]));
+    assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), &id("a", 9), 7, 7), (None, vec![]));
 }
 
 #[test]
 fn invented_incarnations_do_not_block_the_real_one() {
-    let mut validation = validation();
+    let mut validator = validator();
     let told =
-        |validation: &mut Validation, by: Voice, generation| mentioned(validation, by, &id("a", generation), 5, 5).0.is_some();
-    let invented = (1..10_000).filter(|generation| told(&mut validation, by("z", 0), *generation)).count();
+        |validator: &mut Validator, by: Sender, generation| mentioned(validator, by, &id("a", generation), 5, 5).0.is_some();
+    let invented = (1..10_000).filter(|generation| told(&mut validator, by("z", 0), *generation)).count();
     assert!(invented > 10, "{invented} incarnations fit");
-    assert!(told(&mut validation, by_start("a", 20_000, 0), 20_000));
-    let started = (20_001..40_000).filter(|start| told(&mut validation, by_start("a", *start, 0), *start)).count();
-    let all = (1 + invented + started) * (MENTION_BYTES + 1) * NAMES.len();
+    assert!(told(&mut validator, by_session("a", 20_000, 0), 20_000));
+    let started = (20_001..40_000).filter(|start| told(&mut validator, by_session("a", *start, 0), *start)).count();
+    let all = (1 + invented + started) * (DIGEST_ENTRY_BYTES + 1) * NAMES.len();
     assert!(all <= DIGEST_BYTES, "{all} bytes if every member had as many");
-    assert_eq!(mentioned(&mut validation, by_start("a", 50_000, 0), &id("a", 50_000), 5, 5), (None, vec![Refusal::Crowd]));
+    assert_eq!(mentioned(&mut validator, by_session("a", 50_000, 0), &id("a", 50_000), 5, 5), (None, vec![Invalid::TooManyIncarnations]));
     // Space is freed once chitchat has forgotten them.
-    assert!(told(&mut validation, by_start("a", 50_000, KEPT.as_secs()), 50_000));
+    assert!(told(&mut validator, by_session("a", 50_000, KEPT.as_secs()), 50_000));
 }
 
 #[test]
 fn claims_about_this_node_are_bounded() {
-    let mut validation = validation();
+    let mut validator = validator();
     let me = id("me", 7);
-    assert_eq!(passed(&mut validation, by("z", 0), &me, 10, 10 + OWN_STEP), Ok(true));
-    assert_eq!(passed(&mut validation, by("z", 0), &me, 0, 11 + OWN_STEP), Err(vec![Refusal::Ahead]));
-    assert_eq!(passed(&mut validation, by("z", 0), &me, 11, 12), Err(vec![Refusal::Collected]));
-    assert_eq!((mentioned(&mut validation, by("z", 0), &me, 1000, 5).0, validation.overtaken()), (Some(1000), None));
-    mentioned(&mut validation, by("z", 0), &me, 1002, 5);
-    mentioned(&mut validation, by("z", 0), &me, 1001, 5);
-    mentioned(&mut validation, by("z", 0), &me, FLOOR + 1, 5);
-    assert_eq!((validation.overtaken(), validation.overtaken()), (Some(1002), None));
+    assert_eq!(passed(&mut validator, by("z", 0), &me, 10, 10 + MAX_OWN_LEAD), Ok(true));
+    assert_eq!(passed(&mut validator, by("z", 0), &me, 0, 11 + MAX_OWN_LEAD), Err(vec![Invalid::Ahead]));
+    assert_eq!(passed(&mut validator, by("z", 0), &me, 11, 12), Err(vec![Invalid::GcAhead]));
+    assert_eq!((mentioned(&mut validator, by("z", 0), &me, 1000, 5).0, validator.overtaken()), (Some(1000), None));
+    mentioned(&mut validator, by("z", 0), &me, 1002, 5);
+    mentioned(&mut validator, by("z", 0), &me, 1001, 5);
+    mentioned(&mut validator, by("z", 0), &me, UNCLAIMED_LIMIT + 1, 5);
+    assert_eq!((validator.overtaken(), validator.overtaken()), (Some(1002), None));
 }
 
 #[test]
 fn forged_state_is_taken_only_first_hand() {
-    let mut validation = validation();
+    let mut validator = validator();
     let a = id("a", 1);
-    mentioned(&mut validation, by("a", 0), &a, 5, 5);
-    validation.distrust(&a);
-    assert_eq!(passed(&mut validation, by("z", 29), &a, 0, 6), Ok(false));
-    assert_eq!(passed(&mut validation, by("a", 29), &a, 0, 6), Ok(true));
-    assert_eq!(mentioned(&mut validation, by("z", 29), &a, 6, 5), (Some(6), vec![]), "relayed heartbeats are still accepted");
-    assert_eq!(passed(&mut validation, by("z", 30), &a, 0, 6), Ok(true));
+    mentioned(&mut validator, by("a", 0), &a, 5, 5);
+    validator.distrust(&a);
+    assert_eq!(passed(&mut validator, by("z", 29), &a, 0, 6), Ok(false));
+    assert_eq!(passed(&mut validator, by("a", 29), &a, 0, 6), Ok(true));
+    assert_eq!(mentioned(&mut validator, by("z", 29), &a, 6, 5), (Some(6), vec![]), "relayed heartbeats are still accepted");
+    assert_eq!(passed(&mut validator, by("z", 30), &a, 0, 6), Ok(true));
 }
 
 #[test]
 fn state_size_is_bounded() {
-    let mut validation = validation();
+    let mut validator = validator();
     let (a, me) = (id("a", 1), id("me", 7));
-    mentioned(&mut validation, by("a", 0), &a, 5, 5);
+    mentioned(&mut validator, by("a", 0), &a, 5, 5);
     let value = "v".repeat(2048);
     let full = |id: &ChitchatId| {
         let keys = (1..900).map(|version| set(&format!("k{version}"), &value, version));
         ack(&std::iter::once(node(id, 0, 0)).chain(keys).collect::<Vec<_>>())
     };
-    let until_flood = |validation: &mut Validation, by: Voice, body: &[u8]| {
-        (0..100).take_while(|_| heard(validation, by, body).1 != [Refusal::Flood]).count()
+    let until_flood = |validator: &mut Validator, by: Sender, body: &[u8]| {
+        (0..100).take_while(|_| filter(validator, by, body).1 != [Invalid::TooLarge]).count()
     };
     let (of_a, of_me) = (full(&a), full(&me));
-    assert_eq!(until_flood(&mut validation, by("z", 0), &of_a), 8);
-    assert_eq!(until_flood(&mut validation, by("z", 0), &of_me), 8);
-    assert_eq!(until_flood(&mut validation, by("a", 0), &of_a), 9, "the node itself has twice the budget");
-    assert_eq!(validation.weighed(&[("a".to_owned(), 12 << 20)].into()), ["a", "me"].map(str::to_owned).into());
-    assert_eq!(validation.weighed(&[("a".to_owned(), 12 << 20)].into()), BTreeSet::new(), "nothing was rejected since");
-    assert_eq!(until_flood(&mut validation, by("z", 0), &of_a), 2);
-    assert_eq!(until_flood(&mut validation, by("z", 0), &of_me), 8);
+    assert_eq!(until_flood(&mut validator, by("z", 0), &of_a), 8);
+    assert_eq!(until_flood(&mut validator, by("z", 0), &of_me), 8);
+    assert_eq!(until_flood(&mut validator, by("a", 0), &of_a), 9, "the node itself has twice the budget");
+    assert_eq!(validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()), ["a", "me"].map(str::to_owned).into());
+    assert_eq!(validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()), BTreeSet::new(), "nothing was rejected since");
+    assert_eq!(until_flood(&mut validator, by("z", 0), &of_a), 2);
+    assert_eq!(until_flood(&mut validator, by("z", 0), &of_me), 8);
 }
 
 #[test]
 fn budget_scales_with_configuration_and_is_capped() {
     let share = |members: usize, entries| {
-        let mut speakers = PeerKeys { entries, ..PeerKeys::default() };
+        let mut peer_keys = PeerKeys { entries, ..PeerKeys::default() };
         for number in 0..members {
-            speakers.members.insert(NodeId(number as u64), (addr("a"), PublicKey([1; 32])));
-            speakers.names.insert(format!("n{number}").parse().unwrap(), NodeId(number as u64));
+            peer_keys.members.insert(NodeId(number as u64), (addr("a"), PublicKey([1; 32])));
+            peer_keys.names.insert(format!("n{number}").parse().unwrap(), NodeId(number as u64));
         }
-        let mut validation = validation();
-        validation.update(&speakers);
-        validation.share()
+        let mut validator = validator();
+        validator.update(&peer_keys);
+        validator.state_budget()
     };
-    assert_eq!([share(3, 10), share(3, 20_000)], [WORD_BYTES; 2]);
+    assert_eq!([share(3, 10), share(3, 20_000)], [MAX_STATE_BYTES; 2]);
     assert_eq!(share(MAX_MEMBERS, 1000), ENTRY_BYTES * 1000);
     // The maximum number of checked servers, at a typical observation size.
     for members in [45, 100, MAX_MEMBERS] {
         assert!(share(members, 16_384) > 16_384 * 200, "{members} members");
-        assert!(share(members, 16_384) * members <= MOST_WORDS_BYTES, "{members} members");
+        assert!(share(members, 16_384) * members <= MAX_TOTAL_STATE_BYTES, "{members} members");
     }
 }
 
 #[test]
 fn invalid_claims_are_dropped_and_the_rest_kept() {
-    let mut validation = validation();
+    let mut validator = validator();
     let (a, b, me) = (id("a", 1), id("b", 1), id("me", 7));
-    let told = digest(&[(&a, FLOOR + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
-    let items = [node(&b, 0, 0), set("k", "v", 5), node(&me, 0, 0), max_version(FLOOR), node(&a, 0, 0), max_version(5)];
-    let (left, doubts) = heard(&mut validation, by("z", 0), &syn_ack(&told, &items));
-    assert_eq!(doubts, [Refusal::Ahead]);
+    let told = digest(&[(&a, UNCLAIMED_LIMIT + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
+    let items = [node(&b, 0, 0), set("k", "v", 5), node(&me, 0, 0), max_version(UNCLAIMED_LIMIT), node(&a, 0, 0), max_version(5)];
+    let (left, dropped) = filter(&mut validator, by("z", 0), &syn_ack(&told, &items));
+    assert_eq!(dropped, [Invalid::Ahead]);
     assert_eq!(left.matches("b:1:").count(), 2, "{left}");
     assert!(!left.contains("a:1:") && !left.contains("me:7:") && !left.contains("x:1:"), "{left}");
 }
 
 #[test]
 fn replaced_node_starts_with_no_claim() {
-    let mut validation = validation();
-    mentioned(&mut validation, by_start("a", 9, 0), &id("a", 9), 5, 5);
-    let speakers = PeerKeys {
+    let mut validator = validator();
+    mentioned(&mut validator, by_session("a", 9, 0), &id("a", 9), 5, 5);
+    let peer_keys = PeerKeys {
         members: [(NodeId(8), (addr("a"), PublicKey([8; 32])))].into(),
         names: [("a".parse().unwrap(), NodeId(8))].into(),
         ..PeerKeys::default()
     };
-    validation.update(&speakers);
-    assert_eq!(mentioned(&mut validation, by("z", 0), &id("a", 1), 6, 5), (Some(6), vec![]));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &id("b", 1), 6, 5), (None, vec![]), "no longer a member");
+    validator.update(&peer_keys);
+    assert_eq!(mentioned(&mut validator, by("z", 0), &id("a", 1), 6, 5), (Some(6), vec![]));
+    assert_eq!(mentioned(&mut validator, by("z", 0), &id("b", 1), 6, 5), (None, vec![]), "no longer a member");
 }

@@ -4,9 +4,9 @@ use super::{ACK, END, KEY_VALUE, NODE, PLAIN, PREFIX, SET_MAX_VERSION, SYN, SYN_
 use chitchat::{ChitchatId, Serializable};
 
 /// Encodes a digest from (ID, heartbeat, GC version, maximum version).
-pub fn digest(mentions: &[(&ChitchatId, u64, u64, u64)]) -> Vec<u8> {
-    let mut bytes = (mentions.len() as u16).to_le_bytes().to_vec();
-    for (id, heartbeat, last_gc_version, max_version) in mentions {
+pub fn digest(entries: &[(&ChitchatId, u64, u64, u64)]) -> Vec<u8> {
+    let mut bytes = (entries.len() as u16).to_le_bytes().to_vec();
+    for (id, heartbeat, last_gc_version, max_version) in entries {
         id.serialize(&mut bytes);
         bytes.extend([heartbeat, last_gc_version, max_version].into_iter().flat_map(|number| number.to_le_bytes()));
     }

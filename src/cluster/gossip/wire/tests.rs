@@ -14,7 +14,7 @@ fn id(name: &str) -> ChitchatId {
     ChitchatId::new(name, 1, ([10, 0, 0, 1], 7400).into())
 }
 
-fn refusal(items: &[Vec<u8>]) -> Option<Refusal> {
+fn refusal(items: &[Vec<u8>]) -> Option<Invalid> {
     Message::read(&ack(items)).err()
 }
 
@@ -26,12 +26,12 @@ fn decompression_bomb_is_rejected() {
     let ack = |blocks: &[u8]| [&PREFIX[..], &[ACK], blocks, &[END]].concat();
     let refused = ChitchatMessage::deserialize(&mut &ack(&bomb)[..]).unwrap_err();
     assert!(!format!("{refused:#}").contains("decompress"), "{refused:#}");
-    assert_eq!(Message::read(&ack(&bomb)), Err(Refusal::Packing));
+    assert_eq!(Message::read(&ack(&bomb)), Err(Invalid::Compression));
     let plain = |bytes: usize| [&[PLAIN][..], &u16::try_from(bytes).unwrap().to_le_bytes(), &vec![0; bytes]].concat();
-    assert_eq!(Message::read(&ack(&plain(BLOCK_BYTES + 1))), Err(Refusal::Packing));
+    assert_eq!(Message::read(&ack(&plain(BLOCK_BYTES + 1))), Err(Invalid::Compression));
     let empty = plain(0);
     assert_eq!(Message::read(&ack(&empty.repeat(MAX_BLOCKS))).unwrap().delta, []);
-    assert_eq!(Message::read(&ack(&empty.repeat(MAX_BLOCKS + 1))), Err(Refusal::Packing));
+    assert_eq!(Message::read(&ack(&empty.repeat(MAX_BLOCKS + 1))), Err(Invalid::Compression));
 }
 
 #[test]
@@ -41,26 +41,26 @@ fn invalid_deltas_are_rejected() {
     let key = |version| set("k", "v", version);
     assert_eq!(refusal(&[of_a(), key(6), deleted("l", 7), node(&b, 3, 0), max_version(9)]), None);
     for (items, expected) in [
-        (vec![key(6)], Refusal::Order),
-        (vec![of_a(), key(6), key(6)], Refusal::Order),
-        (vec![of_a(), key(7), key(6)], Refusal::Order),
-        (vec![of_a(), key(5)], Refusal::Order),
-        (vec![of_a(), key(7), max_version(6)], Refusal::Order),
-        (vec![of_a(), key(7), max_version(8)], Refusal::Order),
-        (vec![of_a(), max_version(5)], Refusal::Order),
-        (vec![of_a(), max_version(7), max_version(8)], Refusal::Order),
-        (vec![of_a(), max_version(7), key(8)], Refusal::Order),
-        (vec![of_a(), key(6), of_a()], Refusal::Twice),
-        (vec![node(&a, MAX_NUMBER + 1, 0)], Refusal::Number),
-        (vec![node(&a, 0, u64::MAX)], Refusal::Number),
-        (vec![of_a(), key(MAX_NUMBER + 1)], Refusal::Number),
-        (vec![of_a(), max_version(u64::MAX)], Refusal::Number),
-        (vec![of_a(), set("ü", "v", 6)], Refusal::Text),
-        (vec![of_a(), set(&"k".repeat(MAX_KEY_BYTES + 1), "v", 6)], Refusal::Text),
-        (vec![of_a(), set("k", &"v".repeat(MAX_VALUE_BYTES + 1), 6)], Refusal::Text),
-        (vec![of_a(), change("k", "v", 6, 2)], Refusal::Layout),
-        (vec![of_a(), vec![3]], Refusal::Layout),
-        (vec![of_a()[..20].to_vec()], Refusal::Layout),
+        (vec![key(6)], Invalid::OutOfOrder),
+        (vec![of_a(), key(6), key(6)], Invalid::OutOfOrder),
+        (vec![of_a(), key(7), key(6)], Invalid::OutOfOrder),
+        (vec![of_a(), key(5)], Invalid::OutOfOrder),
+        (vec![of_a(), key(7), max_version(6)], Invalid::OutOfOrder),
+        (vec![of_a(), key(7), max_version(8)], Invalid::OutOfOrder),
+        (vec![of_a(), max_version(5)], Invalid::OutOfOrder),
+        (vec![of_a(), max_version(7), max_version(8)], Invalid::OutOfOrder),
+        (vec![of_a(), max_version(7), key(8)], Invalid::OutOfOrder),
+        (vec![of_a(), key(6), of_a()], Invalid::DuplicateNode),
+        (vec![node(&a, MAX_NUMBER + 1, 0)], Invalid::OutOfRange),
+        (vec![node(&a, 0, u64::MAX)], Invalid::OutOfRange),
+        (vec![of_a(), key(MAX_NUMBER + 1)], Invalid::OutOfRange),
+        (vec![of_a(), max_version(u64::MAX)], Invalid::OutOfRange),
+        (vec![of_a(), set("ü", "v", 6)], Invalid::BadEntry),
+        (vec![of_a(), set(&"k".repeat(MAX_KEY_BYTES + 1), "v", 6)], Invalid::BadEntry),
+        (vec![of_a(), set("k", &"v".repeat(MAX_VALUE_BYTES + 1), 6)], Invalid::BadEntry),
+        (vec![of_a(), change("k", "v", 6, 2)], Invalid::Malformed),
+        (vec![of_a(), vec![3]], Invalid::Malformed),
+        (vec![of_a()[..20].to_vec()], Invalid::Malformed),
     ] {
         assert_eq!(refusal(&items), Some(expected), "{items:?}");
     }
@@ -71,12 +71,12 @@ fn invalid_digests_are_rejected() {
     let a = id("a");
     let read = |mentions: &[(&ChitchatId, u64, u64, u64)]| Message::read(&syn("blue", &digest(mentions))).err();
     assert_eq!(read(&[(&a, MAX_NUMBER, MAX_NUMBER, MAX_NUMBER), (&id("b"), 0, 0, 0)]), None);
-    assert_eq!(read(&[(&a, 1, 1, 1), (&a, 1, 1, 1)]), Some(Refusal::Twice));
+    assert_eq!(read(&[(&a, 1, 1, 1), (&a, 1, 1, 1)]), Some(Invalid::DuplicateNode));
     for numbers in [[u64::MAX, 0, 0], [0, u64::MAX, 0], [0, 0, u64::MAX]] {
-        assert_eq!(read(&[(&a, numbers[0], numbers[1], numbers[2])]), Some(Refusal::Number));
+        assert_eq!(read(&[(&a, numbers[0], numbers[1], numbers[2])]), Some(Invalid::OutOfRange));
     }
     let trailed = [syn("blue", &digest(&[])), vec![0]].concat();
-    assert_eq!(Message::read(&trailed), Err(Refusal::Layout));
+    assert_eq!(Message::read(&trailed), Err(Invalid::Malformed));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn messages_round_trip() {
     let mut bytes = ack(&[node(&a, 0, 0), set("k", "\u{1}\u{1}", 6)]);
     let value = bytes.windows(2).rposition(|two| two == [1, 1]).unwrap();
     bytes[value] = 0xff;
-    assert_eq!(Message::read(&bytes).unwrap().write(), Err(Refusal::Layout));
+    assert_eq!(Message::read(&bytes).unwrap().write(), Err(Invalid::Malformed));
 }
 
 /// An empty digest makes chitchat reply with its whole state.
@@ -101,22 +101,22 @@ fn messages_round_trip() {
 async fn real_chitchat_message_is_parsed() {
     const KEYS: usize = 2000;
     let transport = ChannelTransport::default();
-    let (talker, stranger) = (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([127, 0, 0, 1], 2)));
+    let (source, newcomer) = (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([127, 0, 0, 1], 2)));
     let keys = (0..KEYS).map(|n| (format!("obs/http/r{n}"), format!("up {n:08x} 1800000000000 200 OK"))).collect();
     let config = ChitchatConfig {
-        chitchat_id: ChitchatId::new("d1".to_owned(), 1, talker),
+        chitchat_id: ChitchatId::new("d1".to_owned(), 1, source),
         cluster_id: "blue".to_owned(),
         gossip_interval: Duration::from_millis(50),
-        listen_addr: talker,
+        listen_addr: source,
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig::default(),
         marked_for_deletion_grace_period: Duration::from_secs(60),
         catchup_callback: None,
         extra_liveness_predicate: None,
     };
-    let mut socket = transport.open(stranger).await.unwrap();
+    let mut socket = transport.open(newcomer).await.unwrap();
     let chitchat = spawn_chitchat(config, keys, &transport).await.unwrap();
-    socket.send(talker, Message::read(&syn("blue", &digest(&[]))).unwrap().write().unwrap()).await.unwrap();
+    socket.send(source, Message::read(&syn("blue", &digest(&[]))).unwrap().write().unwrap()).await.unwrap();
     let (_, answer) = socket.recv().await.unwrap();
     let mut bytes = Vec::new();
     answer.serialize(&mut bytes);

@@ -13,13 +13,13 @@ struct Case {
     state: ClusterState,
     key: NodeKey,
     token: JoinToken,
-    living: Vec<NodeName>,
+    reachable: Vec<NodeName>,
     awaited: Vec<NodeName>,
 }
 
 impl Case {
     fn new() -> Self {
-        let (mut state, token) = (cluster(), JoinToken::make(CA));
+        let (mut state, token) = (cluster(), JoinToken::generate(CA));
         let known = Token {
             key: token.public(),
             roles: Roles::new([Role::RealServer]).unwrap(),
@@ -30,7 +30,7 @@ impl Case {
         };
         let made = SecurityChange::TokenMade { id: token.id(), token: known, at_unix_s: NOW };
         state.apply(&Command::Security(made)).unwrap();
-        Self { state, key: NodeKey::generate(), token, living: Vec::new(), awaited: Vec::new() }
+        Self { state, key: NodeKey::generate(), token, reachable: Vec::new(), awaited: Vec::new() }
     }
 
     fn request(&self) -> JoinRequest {
@@ -53,14 +53,14 @@ impl Case {
     }
 
     fn decide_as(&self, signed: &SignedJoin, certificate: Option<&Certificate>) -> Result<Admission, JoinRefusal> {
-        let is_heard = |node: &NodeRecord| self.living.contains(&node.name);
+        let is_reachable = |node: &NodeRecord| self.reachable.contains(&node.name);
         let is_awaited = |node: &NodeRecord| self.awaited.contains(&node.name);
         let join = signed.clone().verify()?;
         decide(&AdmissionInput {
             state: &self.state,
             join: &join,
             certificate,
-            is_heard: &is_heard,
+            is_reachable: &is_reachable,
             is_awaited: &is_awaited,
             now_unix_s: NOW,
         })
@@ -74,7 +74,7 @@ impl Case {
     fn commit(&mut self, request: &JoinRequest) -> NodeId {
         match self.decide(request).unwrap() {
             Admission::Commit(change) => self.state.apply(&change).unwrap().unwrap(),
-            Admission::Is(id) => id,
+            Admission::AlreadyMember(id) => id,
         }
     }
 }
@@ -111,11 +111,11 @@ fn captured_request_admits_no_other_node() {
     let mut renamed = signed.clone();
     renamed.request = case.signed(&JoinRequest { name: name("r8"), ..case.request() }).request;
     assert_eq!(case.decide_as(&renamed, None), Err(JoinRefusal::Forged));
-    let late = NOW + SIGNED_WITHIN_S + 1;
-    let nobody = |_: &NodeRecord| false;
+    let late = NOW + MAX_REQUEST_AGE_S + 1;
+    let never = |_: &NodeRecord| false;
     let (state, join) = (&case.state, &signed.verify().unwrap());
-    let asked = AdmissionInput { state, join, certificate: None, is_heard: &nobody, is_awaited: &nobody, now_unix_s: late };
-    assert_eq!(decide(&asked), Err(JoinRefusal::Clock { s: 3601 }));
+    let input = AdmissionInput { state, join, certificate: None, is_reachable: &never, is_awaited: &never, now_unix_s: late };
+    assert_eq!(decide(&input), Err(JoinRefusal::Clock { s: 3601 }));
 }
 
 #[test]
@@ -152,11 +152,11 @@ fn rejoining_member_needs_no_token() {
     let again = joining(case.decide(&case.request()));
     assert_eq!((again.token, again.keeps_id), (None, false));
     let returning = JoinRequest { known: Some(("test".to_owned(), first)), ..case.request() };
-    assert_eq!(case.decide(&returning), Ok(Admission::Is(first)));
+    assert_eq!(case.decide(&returning), Ok(Admission::AlreadyMember(first)));
     let moved = JoinRequest { addr: "192.0.2.98:7420".parse().unwrap(), zone: Some(name("z1")), ..returning.clone() };
     let change = joining(case.decide(&moved));
     assert_eq!((change.addr, change.zone.clone(), change.keeps_id), (moved.addr, moved.zone.clone(), true));
-    case.living.push(name("r9"));
+    case.reachable.push(name("r9"));
     assert!(matches!(case.decide(&moved), Err(JoinRefusal::NameTaken { .. })), "it is reachable at its old address, so this is a copy");
     case.state.apply(&Command::NodeLeft(name("r9"))).unwrap();
     assert_eq!(case.decide(&returning), Err(JoinRefusal::Forgotten { id: first }));
@@ -168,7 +168,7 @@ fn replayed_request_cannot_displace_live_member() {
     case.commit(&case.request());
     case.awaited.push(name("r9"));
     assert!(case.decide(&case.request()).is_ok(), "a retry after a lost response is accepted");
-    case.living.push(name("r9"));
+    case.reachable.push(name("r9"));
     assert!(matches!(case.decide(&case.request()), Err(JoinRefusal::NameTaken { .. })), "it would get a new ID");
 }
 
@@ -179,7 +179,7 @@ fn member_keeps_its_granted_roles() {
     let both = Roles::new([Role::RealServer, Role::Witness]).unwrap();
     case.state.apply(&Command::NodeRoles { name: name("r9"), roles: both.clone() }).unwrap();
     let fewer = JoinRequest { known: Some(("test".to_owned(), id)), ..case.request() };
-    assert_eq!(case.decide(&fewer), Ok(Admission::Is(id)));
+    assert_eq!(case.decide(&fewer), Ok(Admission::AlreadyMember(id)));
     let more = JoinRequest { roles: Roles::new(Role::ALL).unwrap(), ..fewer };
     let refused = case.decide(&more).unwrap_err();
     assert_eq!(
@@ -193,18 +193,18 @@ fn only_a_dead_members_name_can_be_taken() {
     let mut case = Case::new();
     let request = JoinRequest { name: name("r1"), ..case.request() };
     assert!(!joining(case.decide(&request)).keeps_id);
-    case.living.push(name("r1"));
+    case.reachable.push(name("r1"));
     let addr = case.state.nodes[&name("r1")].addr;
     assert_eq!(case.decide(&request), Err(JoinRefusal::NameTaken { name: name("r1"), addr }));
     // Claiming the same address proves nothing.
     let same_place = JoinRequest { addr, ..request };
     let refused = case.decide(&same_place).unwrap_err();
     assert_eq!(refused, JoinRefusal::NameTaken { name: name("r1"), addr });
-    let words = refused.to_string();
+    let message = refused.to_string();
     for next in ["is still reachable", "stop that one and wait", "`lvs-agent node remove r1`"] {
-        assert!(words.contains(next), "{words}");
+        assert!(message.contains(next), "{message}");
     }
-    case.living.clear();
+    case.reachable.clear();
     assert!(case.decide(&same_place).is_ok(), "the machine was reinstalled");
 }
 
@@ -280,9 +280,9 @@ fn external_ca_admits_by_certificate_only() {
     let barred = Err(JoinRefusal::Refused(CommandRefusal::Barred(name("r9"))));
     assert_eq!(case.decide_as(&signed, Some(&right)), barred);
     case.key = NodeKey::generate();
-    let anew = case.signed(&JoinRequest { key: case.key.public(), ..request });
-    assert_eq!(case.decide_as(&anew, Some(&right)), barred);
-    assert_eq!(case.decide_as(&anew, None), Err(JoinRefusal::NoCertificate), "the bar is not revealed without a certificate");
+    let new_key_request = case.signed(&JoinRequest { key: case.key.public(), ..request });
+    assert_eq!(case.decide_as(&new_key_request, Some(&right)), barred);
+    assert_eq!(case.decide_as(&new_key_request, None), Err(JoinRefusal::NoCertificate), "the bar is not revealed without a certificate");
     case.state.apply(&Command::Security(SecurityChange::NodeAllowed(name("r9")))).unwrap();
-    assert!(case.decide_as(&anew, Some(&right)).is_ok());
+    assert!(case.decide_as(&new_key_request, Some(&right)).is_ok());
 }

@@ -1,6 +1,6 @@
 //! `identity.json`, which records this node's cluster, ID and name.
 
-use lvs_base::io::durable::{self, FileFault};
+use lvs_base::io::durable::{self, FileIoError};
 use lvs_transport::io::files::{self, FileError};
 use lvs_model::{NodeId, NodeName, TimingProfile};
 use crate::{rpc::BootstrapPeer, raft::{MIGRATION_FILES, RejoinHint}};
@@ -28,7 +28,7 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(transparent)]
-    File(#[from] FileFault),
+    File(#[from] FileIoError),
     #[error(
         "{} is damaged; {}",
         path.display(),
@@ -64,11 +64,11 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// An I/O error. The remaining files may be removed by hand.
-    pub fn forget(data_dir: &Path) -> Result<(), IdentityError> {
+    pub fn remove_all(data_dir: &Path) -> Result<(), IdentityError> {
         for file in [FILE, files::RAFT_LOG].into_iter().chain(MIGRATION_FILES) {
             durable::remove(&data_dir.join(file))?;
         }
-        files::forget(data_dir)?;
+        files::remove_credentials(data_dir)?;
         Ok(())
     }
 }

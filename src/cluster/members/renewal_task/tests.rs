@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use tokio::time::timeout;
 
 /// Generous; only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct NoGuard;
 
@@ -24,8 +24,8 @@ struct Director {
     dir: Scratch,
     config: Arc<AgentConfig>,
     member: ClusterMember,
-    holds: watch::Receiver<KeyInventory>,
-    troubles: watch::Receiver<Vec<String>>,
+    inventory: watch::Receiver<KeyInventory>,
+    errors: watch::Receiver<Vec<String>>,
     stop: CancellationToken,
 }
 
@@ -52,29 +52,29 @@ impl Director {
         let settings = MemberSettings { data_dir: dir.path().to_owned(), identity, addr: free, credentials: credentials.clone() };
         let live = watch::channel(BTreeSet::new()).1;
         let member = ClusterMember::start(settings, Arc::new(NoGuard), live, CancellationToken::new()).await.unwrap();
-        let (holds_in, holds) = watch::channel(KeyInventory::default());
-        let (troubles_in, troubles) = watch::channel(Vec::new());
+        let (inventory_tx, inventory) = watch::channel(KeyInventory::default());
+        let (errors_tx, errors) = watch::channel(Vec::new());
         let renewal = Renewal {
             config: config.clone(),
             member: member.clone(),
             credentials,
-            holds: holds_in,
-            troubles: troubles_in,
+            key_inventory: inventory_tx,
+            renewal_errors: errors_tx,
             key_files: Arc::default(),
-            look_now: Arc::default(),
+            poll_now: Arc::default(),
         };
         let stop = CancellationToken::new();
         tokio::spawn(renewal.run(stop.clone()));
-        Self { dir, config, member, holds, troubles, stop }
+        Self { dir, config, member, inventory, errors, stop }
     }
 
     async fn commit(&self, change: SecurityChange) {
-        self.member.raft().propose(Command::Security(change), PATIENCE).await.unwrap();
+        self.member.raft().propose(Command::Security(change), TIMEOUT).await.unwrap();
     }
 
-    async fn says(&mut self, what: impl FnMut(&KeyInventory) -> bool) -> KeyInventory {
-        let said = timeout(PATIENCE, self.holds.wait_for(what)).await.map(|said| said.unwrap().clone());
-        said.unwrap_or_else(|_| panic!("{:?} {:?}", self.holds.borrow(), self.troubles.borrow()))
+    async fn wait_for_inventory(&mut self, what: impl FnMut(&KeyInventory) -> bool) -> KeyInventory {
+        let reported = timeout(TIMEOUT, self.inventory.wait_for(what)).await.map(|reported| reported.unwrap().clone());
+        reported.unwrap_or_else(|_| panic!("{:?} {:?}", self.inventory.borrow(), self.errors.borrow()))
     }
 }
 
@@ -91,24 +91,24 @@ fn ca_key(dir: &std::path::Path) -> std::path::PathBuf {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotation_repairs_a_damaged_ca_key() {
     let mut director = Director::start(|dir| std::fs::write(ca_key(dir), "rubbish").unwrap()).await;
-    let said = director.says(|holds| holds.issuer.is_some()).await;
-    let old = said.issuer.unwrap();
-    assert_eq!((said.authorities, said.signs, said.keys.len()), ([old].into(), BTreeSet::new(), 1));
-    let mut troubles = director.troubles.clone();
-    let lasting = timeout(PATIENCE, troubles.wait_for(|troubles| !troubles.is_empty())).await.unwrap().unwrap().clone();
+    let reported = director.wait_for_inventory(|inventory| inventory.issuer.is_some()).await;
+    let old = reported.issuer.unwrap();
+    assert_eq!((reported.authorities, reported.signs, reported.keys.len()), ([old].into(), BTreeSet::new(), 1));
+    let mut errors = director.errors.clone();
+    let lasting = timeout(TIMEOUT, errors.wait_for(|errors| !errors.is_empty())).await.unwrap().unwrap().clone();
     assert!(lasting[0].contains("lvs-agent ca rotate"), "{lasting:?}");
 
-    let new = Authority::make(director.member.raft().cluster_id(), BootClock.unix_now());
+    let new = Authority::generate(director.member.raft().cluster_id(), BootClock.unix_now());
     files::save_authority(director.dir.path(), &new).unwrap();
     let fingerprint: Fingerprint = new.fingerprint();
     director.commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() }).await;
-    let said = director.says(|holds| holds.authorities.len() == 2).await;
-    assert_eq!((said.issuer, said.signs), (Some(old), [fingerprint].into()), "it can sign with the new one");
+    let reported = director.wait_for_inventory(|inventory| inventory.authorities.len() == 2).await;
+    assert_eq!((reported.issuer, reported.signs), (Some(old), [fingerprint].into()), "it can sign with the new one");
     director.commit(SecurityChange::AuthorityPromoted(fingerprint)).await;
-    director.says(|holds| holds.issuer == Some(fingerprint)).await;
+    director.wait_for_inventory(|inventory| inventory.issuer == Some(fingerprint)).await;
     director.commit(SecurityChange::AuthorityDropped(old)).await;
-    director.says(|holds| holds.authorities == [fingerprint].into()).await;
-    timeout(PATIENCE, troubles.wait_for(Vec::is_empty)).await.unwrap().unwrap();
+    director.wait_for_inventory(|inventory| inventory.authorities == [fingerprint].into()).await;
+    timeout(TIMEOUT, errors.wait_for(Vec::is_empty)).await.unwrap().unwrap();
     assert!(ca_key(director.dir.path()).to_string_lossy().contains(&fingerprint.to_string()), "the damaged one is gone");
     director.stop.cancel();
     director.member.raft().shutdown().await;
@@ -116,23 +116,23 @@ async fn rotation_repairs_a_damaged_ca_key() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adopted_ca_stays_trusted_until_in_state() {
-    let new = Authority::make("c", BootClock.unix_now());
+    let new = Authority::generate("c", BootClock.unix_now());
     let mut director = Director::start(|dir| {
         let (key, mut trusted) = (files::node_key(dir).unwrap(), files::trusted(dir).unwrap());
         let (name, roles) = ("d1".parse().unwrap(), Roles::new([Role::Director]).unwrap());
         let cluster_id = NodeIdentity::load(dir).unwrap().unwrap().cluster_id;
         let subject = authority::NodeSubject { cluster_id: &cluster_id, name: &name, id: lvs_model::NodeId(1), roles: &roles };
         let leaf = new.sign_node(&authority::request(&key), &subject, BootClock.unix_now()).unwrap();
-        files::save_ahead(dir, &[new.certificate().to_vec()]).unwrap();
+        files::save_adopted_authorities(dir, &[new.certificate().to_vec()]).unwrap();
         files::save_certificate(dir, &[leaf.der, new.certificate().to_vec()]).unwrap();
         trusted.truncate(1);
         files::save_trusted(dir, &trusted).unwrap();
     })
     .await;
     let fingerprint = new.fingerprint();
-    let said = director.says(|holds| holds.authorities.contains(&fingerprint)).await;
+    let reported = director.wait_for_inventory(|inventory| inventory.authorities.contains(&fingerprint)).await;
     assert_eq!(
-        (said.issuer, said.authorities.len()),
+        (reported.issuer, reported.authorities.len()),
         (Some(fingerprint), 2),
         "it must not sign for itself with the old CA key"
     );
@@ -140,11 +140,11 @@ async fn adopted_ca_stays_trusted_until_in_state() {
     director.commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() }).await;
     let dir = director.dir.path().to_owned();
     let caught_up = async {
-        while !files::ahead(&dir).unwrap().is_empty() {
+        while !files::adopted_authorities(&dir).unwrap().is_empty() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, caught_up).await.unwrap();
+    timeout(TIMEOUT, caught_up).await.unwrap();
     director.stop.cancel();
     director.member.raft().shutdown().await;
 }
@@ -157,7 +157,7 @@ fn mismatched_tls_files_are_reported() {
         std::fs::write(dir.path().join(name), &*text).unwrap();
     };
     let key = lvs_transport::node_key::NodeKey::generate();
-    let (ours, theirs) = (Authority::make("c", BootClock.unix_now()), Authority::make("c", BootClock.unix_now()));
+    let (ours, theirs) = (Authority::generate("c", BootClock.unix_now()), Authority::generate("c", BootClock.unix_now()));
     let put = |ca: &Authority, name: &str| {
         let (name, roles) = (name.parse().unwrap(), Roles::new([Role::Director]).unwrap());
         let subject = authority::NodeSubject { cluster_id: "c", name: &name, id: lvs_model::NodeId(1), roles: &roles };
@@ -170,7 +170,7 @@ fn mismatched_tls_files_are_reported() {
     let tls = format!("[tls]\ncertificate = \"{}\"\nkey = \"{}\"\nca = \"{}\"\n", at("n.crt"), at("n.key"), at("ca.crt"));
     let config = config(dir.path(), "192.0.2.1:7400".parse().unwrap(), &tls);
     let read =
-        |roles: &[Role]| external(&config, config.tls.as_ref().unwrap(), Roles::new(roles.iter().copied()).as_ref()).map(|_| ());
+        |roles: &[Role]| load_external(&config, config.tls.as_ref().unwrap(), Roles::new(roles.iter().copied()).as_ref()).map(|_| ());
     put(&ours, "d1");
     assert_eq!(read(&[Role::Director]), Ok(()));
     let error = read(&[Role::Director, Role::RealServer]).unwrap_err();

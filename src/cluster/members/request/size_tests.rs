@@ -1,7 +1,7 @@
 //! Tests of message size limits and of decoding malformed input.
 
 use super::*;
-use crate::rpc::{AnswerFrame, HelloRefusal, QuestionFrame, Topic, hello::{Hello, MAX_HELLO_BYTES, Welcome}, question::MAX_STRANGERS_QUESTION_BYTES};
+use crate::rpc::{RpcResponse, HelloRefusal, RpcRequest, Method, hello::{Hello, MAX_HELLO_BYTES, Accepted}, message::MAX_NON_MEMBER_REQUEST_BYTES};
 use lvs_model::{codec, Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, Role, Roles, TimingProfile, TokenId};
 use lvs_transport::node_key::{NodeKey, Signature};
 use proptest::prelude::*;
@@ -45,13 +45,13 @@ fn accepted(nodes: u64) -> JoinAccepted {
 
 #[test]
 fn largest_request_and_response_fit() {
-    let request = codec::encode(&QuestionFrame::of(&signed()).unwrap(), MAX_STRANGERS_QUESTION_BYTES).unwrap();
-    let question = codec::decode::<QuestionFrame>(&request, MAX_STRANGERS_QUESTION_BYTES).unwrap();
-    assert!(question.read::<SignedJoin>().is_ok_and(|read| read.verify().is_ok()));
-    let AnswerFrame::Answer(bytes) = AnswerFrame::to::<SignedJoin>(&Ok(accepted(1000))) else { panic!("the response is too long") };
-    let read: Result<JoinAccepted, JoinRefusal> = codec::decode(&bytes, Topic::Join.answer_limit()).unwrap();
+    let request = codec::encode(&RpcRequest::encode(&signed()).unwrap(), MAX_NON_MEMBER_REQUEST_BYTES).unwrap();
+    let frame = codec::decode::<RpcRequest>(&request, MAX_NON_MEMBER_REQUEST_BYTES).unwrap();
+    assert!(frame.decode::<SignedJoin>().is_ok_and(|read| read.verify().is_ok()));
+    let RpcResponse::Success(bytes) = RpcResponse::encode::<SignedJoin>(&Ok(accepted(1000))) else { panic!("the response is too long") };
+    let read: Result<JoinAccepted, JoinRefusal> = codec::decode(&bytes, Method::Join.response_limit()).unwrap();
     assert_eq!(read.unwrap(), accepted(1000));
-    let refusal = Welcome::No(HelloRefusal::NotYou { says: NodeId(u64::MAX), certificate: "x".repeat(100) });
+    let refusal = Accepted::Refused(HelloRefusal::IdentityMismatch { says: NodeId(u64::MAX), certificate: "x".repeat(100) });
     assert!(codec::encode(&refusal, MAX_HELLO_BYTES).is_ok());
 }
 
@@ -65,26 +65,26 @@ proptest! {
     #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         let _ = codec::decode::<Hello>(&bytes, MAX_HELLO_BYTES);
-        let _ = codec::decode::<Welcome>(&bytes, MAX_HELLO_BYTES);
-        let _ = codec::decode::<QuestionFrame>(&bytes, MAX_STRANGERS_QUESTION_BYTES);
-        let _ = codec::decode::<AnswerFrame>(&bytes, MAX_HELLO_BYTES);
-        let _ = codec::decode::<JoinRequest>(&bytes, MAX_REQUEST_BYTES);
+        let _ = codec::decode::<Accepted>(&bytes, MAX_HELLO_BYTES);
+        let _ = codec::decode::<RpcRequest>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES);
+        let _ = codec::decode::<RpcResponse>(&bytes, MAX_HELLO_BYTES);
+        let _ = codec::decode::<JoinRequest>(&bytes, MAX_JOIN_REQUEST_BYTES);
         let unsigned = SignedJoin { request: bytes, by_node: Signature(Vec::new()), by_token: None };
         prop_assert!(unsigned.verify().is_err());
     }
 
     #[test]
     fn corrupted_request_never_panics(at in 0..400_usize, to: u8, cut in 0..400_usize) {
-        let mut bytes = codec::encode(&signed(), MAX_STRANGERS_QUESTION_BYTES).unwrap();
+        let mut bytes = codec::encode(&signed(), MAX_NON_MEMBER_REQUEST_BYTES).unwrap();
         let length = bytes.len();
         bytes[at % length] = to;
-        let _ = codec::decode::<SignedJoin>(&bytes, MAX_STRANGERS_QUESTION_BYTES);
+        let _ = codec::decode::<SignedJoin>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES);
         bytes.truncate(cut);
-        prop_assert!(codec::decode::<SignedJoin>(&bytes, MAX_STRANGERS_QUESTION_BYTES).is_err() || cut >= length);
-        let answer: Result<JoinAccepted, JoinRefusal> = Ok(accepted(3));
-        let mut answer = codec::encode(&answer, Topic::Join.answer_limit()).unwrap();
-        let length = answer.len();
-        answer[at % length] = to;
-        let _ = codec::decode::<Result<JoinAccepted, JoinRefusal>>(&answer, Topic::Join.answer_limit());
+        prop_assert!(codec::decode::<SignedJoin>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES).is_err() || cut >= length);
+        let response: Result<JoinAccepted, JoinRefusal> = Ok(accepted(3));
+        let mut response = codec::encode(&response, Method::Join.response_limit()).unwrap();
+        let length = response.len();
+        response[at % length] = to;
+        let _ = codec::decode::<Result<JoinAccepted, JoinRefusal>>(&response, Method::Join.response_limit());
     }
 }

@@ -39,9 +39,9 @@ fn every_refusal_names_a_next_step() {
         JoinRefusal::Refused(SecurityRefusal::TokenRoles { id: token, allowed: text(), asked: text() }.into()),
     ];
     for refusal in refusals {
-        let words = refusal.to_string();
+        let message = refusal.to_string();
         let verbs = ["run", "set", "make", "give", "stop", "wait", "copy", "install", "remove", "have"];
-        let next = words.split_once([':', ';']).map_or("", |(_, next)| next);
-        assert!(next.split([' ', ',']).any(|word| verbs.contains(&word)), "{refusal:?} says: {words}");
+        let next = message.split_once([':', ';']).map_or("", |(_, next)| next);
+        assert!(next.split([' ', ',']).any(|word| verbs.contains(&word)), "{refusal:?} says: {message}");
     }
 }

@@ -8,7 +8,7 @@ pub mod migration;
 
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;
-use lvs_base::io::durable::{if_there, sync_parent};
+use lvs_base::io::durable::{ignore_not_found, sync_parent};
 use lvs_model::{codec::CodecError, Level};
 use crate::raft::{message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES}, record::{self, BadRecord}, types::{Entry, LogId, Vote}, wire::{Wire, Wired}};
 use openraft::entry::RaftEntry;
@@ -27,7 +27,7 @@ use std::{
 pub const FORMAT: u32 = 15;
 /// Size limit of a log ID, vote or stamp.
 const MAX_SMALL_BYTES: usize = 1 << 10;
-const PRIVATE: u32 = 0o600;
+const OWNER_ONLY_MODE: u32 = 0o600;
 /// The log is kept in memory, so redb's cache only needs to hold one commit.
 const CACHE_BYTES: usize = 4 << 20;
 
@@ -49,7 +49,7 @@ impl LogOwner {
     }
 
     fn level(&self) -> Option<Level> {
-        Level::of_format(u16::try_from(self.format).ok()?, u16::try_from(FORMAT).ok()?)
+        Level::from_format(u16::try_from(self.format).ok()?, u16::try_from(FORMAT).ok()?)
     }
 
     fn at(&self, level: Level) -> Self {
@@ -122,7 +122,7 @@ impl Disk {
 
     /// Atomically replaces the log at `path`. The old one remains as `kept`.
     pub fn replace(path: &Path, kept: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
-        let linked = if_there(fs::remove_file(kept)).and_then(|()| if_there(fs::hard_link(path, kept)));
+        let linked = ignore_not_found(fs::remove_file(kept)).and_then(|()| ignore_not_found(fs::hard_link(path, kept)));
         linked.map_err(|source| StoreError::Io { path: path.to_owned(), doing: "replace", source })?;
         Self::build(path, stamp, content)
     }
@@ -130,8 +130,8 @@ impl Disk {
     fn build(path: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
         let io = |doing| move |source| StoreError::Io { path: path.to_owned(), doing, source };
         let unfinished = path.with_extension("new");
-        if_there(fs::remove_file(&unfinished)).map_err(io("create"))?;
-        let failed = |error: redb::Error| failure(path, "create", error);
+        ignore_not_found(fs::remove_file(&unfinished)).map_err(io("create"))?;
+        let failed = |error: redb::Error| store_error(path, "create", error);
         let file = create_private(&unfinished).map_err(io("create"))?;
         let backend = FileBackend::new(file).map_err(|e| failed(e.into()))?;
         let mut builder = redb::Builder::new();
@@ -149,7 +149,7 @@ impl Disk {
     /// Removes a log that belongs to no member.
     pub fn discard(path: &Path) -> Result<(), StoreError> {
         let io = |source| StoreError::Io { path: path.to_owned(), doing: "remove", source };
-        if_there(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(io)
+        ignore_not_found(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(io)
     }
 
     fn initialise(&self, stamp: &LogOwner) -> Result<(), redb::Error> {
@@ -176,7 +176,7 @@ impl Disk {
             return Err(damaged(path, "it is empty"));
         }
         // The log contains the gossip keys.
-        fs::set_permissions(path, fs::Permissions::from_mode(PRIVATE)).map_err(|source| StoreError::Io {
+        fs::set_permissions(path, fs::Permissions::from_mode(OWNER_ONLY_MODE)).map_err(|source| StoreError::Io {
             path: path.to_owned(),
             doing: "open",
             source,
@@ -189,7 +189,7 @@ impl Disk {
     }
 
     fn read(&self, expected: &LogOwner) -> Result<Contents, StoreError> {
-        let failed = |error: redb::Error| failure(&self.path, "read", error);
+        let failed = |error: redb::Error| store_error(&self.path, "read", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;
         let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
         let stamp: LogOwner =
@@ -206,7 +206,7 @@ impl Disk {
         for row in log.iter().map_err(|e| failed(e.into()))? {
             let (index, sealed) = row.map_err(|e| failed(e.into()))?;
             let (index, sealed) = (index.value(), sealed.value());
-            let Wired(entry) = record::open(&entry_place(index), sealed, MAX_ENTRY_BYTES).map_err(|e| self.bad(e))?;
+            let Wired(entry) = record::open(&entry_key(index), sealed, MAX_ENTRY_BYTES).map_err(|e| self.corrupt_record(e))?;
             contents.entries.insert(index, (entry, sealed.len()));
         }
         Ok(contents)
@@ -237,11 +237,11 @@ impl Disk {
         key: &str,
         limit: usize,
     ) -> Result<Option<T>, StoreError> {
-        let sealed = table.get(key).map_err(|e| failure(&self.path, "read", e.into()))?;
-        sealed.map(|sealed| record::open(key, sealed.value(), limit)).transpose().map_err(|e| self.bad(e))
+        let sealed = table.get(key).map_err(|e| store_error(&self.path, "read", e.into()))?;
+        sealed.map(|sealed| record::open(key, sealed.value(), limit)).transpose().map_err(|e| self.corrupt_record(e))
     }
 
-    fn bad(&self, error: BadRecord) -> StoreError {
+    fn corrupt_record(&self, error: BadRecord) -> StoreError {
         damaged(&self.path, error.to_string())
     }
 
@@ -252,7 +252,7 @@ impl Disk {
     pub fn write(&self, changes: &[DiskChange]) -> Result<(), StoreError> {
         let written = catch_unwind(AssertUnwindSafe(|| self.try_write(changes)));
         let written = written.unwrap_or_else(|_| Err(redb::Error::Corrupted("redb panicked while writing".to_owned())));
-        written.map_err(|error| failure(&self.path, "write", error))
+        written.map_err(|error| store_error(&self.path, "write", error))
     }
 
     fn try_write(&self, changes: &[DiskChange]) -> Result<(), redb::Error> {
@@ -311,7 +311,7 @@ impl Contents {
 
 /// Encodes an entry with its checksum.
 pub fn seal_entry(entry: &Entry) -> Result<Vec<u8>, CodecError> {
-    record::seal(&entry_place(entry.log_id().index), &entry.to_wire(), MAX_ENTRY_BYTES)
+    record::seal(&entry_key(entry.log_id().index), &entry.to_wire(), MAX_ENTRY_BYTES)
 }
 
 /// Encodes a snapshot with its checksum.
@@ -319,15 +319,15 @@ pub fn seal_snapshot(snapshot: &StoredSnapshot) -> Result<Vec<u8>, CodecError> {
     record::seal("snapshot", snapshot, MAX_SNAPSHOT_BYTES)
 }
 
-fn seal_small<T: Wire>(place: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
-    record::seal(place, &value.to_wire(), MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
+fn seal_small<T: Wire>(key: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
+    record::seal(key, &value.to_wire(), MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
 fn seal_stamp(stamp: &LogOwner) -> Result<Vec<u8>, redb::Error> {
     record::seal("stamp", stamp, MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
-fn entry_place(index: u64) -> String {
+fn entry_key(index: u64) -> String {
     format!("entry {index}")
 }
 
@@ -337,13 +337,13 @@ fn open_database(path: &Path) -> Result<Database, StoreError> {
     match catch_unwind(AssertUnwindSafe(|| builder.open(path))) {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(DatabaseError::DatabaseAlreadyOpen)) => Err(StoreError::InUse { path: path.to_owned() }),
-        Ok(Err(error)) => Err(failure(path, "open", error.into())),
+        Ok(Err(error)) => Err(store_error(path, "open", error.into())),
         Err(_) => Err(damaged(path, "redb panicked while opening it")),
     }
 }
 
 /// Distinguishes corruption from I/O errors.
-fn failure(path: &Path, doing: &'static str, error: redb::Error) -> StoreError {
+fn store_error(path: &Path, doing: &'static str, error: redb::Error) -> StoreError {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error {
         redb::Error::Io(source) if !matches!(source.kind(), InvalidData | UnexpectedEof) => {
@@ -360,7 +360,7 @@ fn damaged(path: &Path, what: impl Into<String>) -> StoreError {
 
 /// Creates a file that only its owner can read from the start.
 fn create_private(path: &Path) -> io::Result<fs::File> {
-    fs::OpenOptions::new().read(true).write(true).create_new(true).mode(PRIVATE).open(path)
+    fs::OpenOptions::new().read(true).write(true).create_new(true).mode(OWNER_ONLY_MODE).open(path)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use std::{
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for the guard's acknowledgement, which normally takes well under a millisecond.
-const SINK_DEADLINE: Duration = Duration::from_secs(5);
+const GUARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 struct LogInMemory {
@@ -70,7 +70,7 @@ impl LogStore {
     ) -> Result<(Self, Option<StoredSnapshot>), StoreError> {
         let path = data_dir.join(FILE);
         let (disk, contents) = migration::open(&path, stamp)?;
-        Self::start(disk, contents, path, membership_observer, SINK_DEADLINE).await
+        Self::start(disk, contents, path, membership_observer, GUARD_TIMEOUT).await
     }
 
     /// Starts the writer thread on an open file.
@@ -79,7 +79,7 @@ impl LogStore {
         contents: Contents,
         path: PathBuf,
         membership_observer: Arc<dyn MembershipObserver>,
-        sink_deadline: Duration,
+        guard_timeout: Duration,
     ) -> Result<(Self, Option<StoredSnapshot>), StoreError> {
         let (commands, receiver) = mpsc::channel(QUEUE);
         let (failure_sender, failure) = watch::channel(None);
@@ -89,7 +89,7 @@ impl LogStore {
             path: path.clone(),
             memberships: memberships(&contents),
             membership_observer,
-            sink_deadline,
+            guard_timeout,
             snapshot_end: contents.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id),
             commands: receiver,
             failure: failure_sender,
@@ -99,10 +99,10 @@ impl LogStore {
             slow_commits: slow_sender,
             recheck_due: None,
         };
-        let (told, was_told) = oneshot::channel();
-        writer.spawn(told).map_err(|source| StoreError::Io { path: path.clone(), doing: "write", source })?;
+        let (ready, is_ready) = oneshot::channel();
+        writer.spawn(ready).map_err(|source| StoreError::Io { path: path.clone(), doing: "write", source })?;
         let stopped = || StoreError::Stopped { path: path.clone() };
-        was_told.await.map_err(|_| stopped())?.map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
+        is_ready.await.map_err(|_| stopped())?.map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
         let Contents { level, vote, committed, purged, snapshot, entries } = contents;
         let memory = Arc::new(Mutex::new(LogInMemory { level, vote, committed, purged, entries }));
         Ok((Self { memory, commands, failure, slow_commits, path: Arc::new(path) }, snapshot))
@@ -156,18 +156,18 @@ impl LogStore {
         let sealed = seal_snapshot(snapshot).map_err(|error| self.too_long("a snapshot", &error))?;
         let (end, membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
         self.raise_level(packed::level_of(&snapshot.data)).await?;
-        self.ask(|done| LogCommand::Snapshot { end, membership, sealed, done }).await
+        self.send_and_wait(|done| LogCommand::Snapshot { end, membership, sealed, done }).await
     }
 
     /// Flushes and closes the file. All later calls fail.
     pub async fn close(&self) -> io::Result<()> {
-        self.ask(LogCommand::Close).await
+        self.send_and_wait(LogCommand::Close).await
     }
 
-    async fn ask(&self, command: impl FnOnce(DurabilitySender) -> LogCommand) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+    async fn send_and_wait(&self, command: impl FnOnce(DurabilitySender) -> LogCommand) -> io::Result<()> {
+        let (done, reply) = oneshot::channel();
         self.commands.send(command(done)).await.map_err(|_| self.stopped())?;
-        answer.await.map_err(|_| self.stopped())?.map_err(io::Error::other)
+        reply.await.map_err(|_| self.stopped())?.map_err(io::Error::other)
     }
 
     fn stopped(&self) -> io::Error {
@@ -243,7 +243,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.ask(|done| LogCommand::Vote(*vote, done)).await?;
+        self.send_and_wait(|done| LogCommand::Vote(*vote, done)).await?;
         self.memory().vote = Some(*vote);
         Ok(())
     }
@@ -280,7 +280,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let first = last.map_or(0, |id| id.index + 1);
         self.memory().entries.split_off(&first);
-        self.ask(|done| LogCommand::TruncateFrom(first, done)).await
+        self.send_and_wait(|done| LogCommand::TruncateFrom(first, done)).await
     }
 
     async fn purge(&mut self, last: LogId) -> Result<(), io::Error> {
@@ -289,7 +289,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             memory.entries = memory.entries.split_off(&(last.index + 1));
             memory.purged = Some(last);
         }
-        self.ask(|done| LogCommand::Purge(last, done)).await
+        self.send_and_wait(|done| LogCommand::Purge(last, done)).await
     }
 }
 

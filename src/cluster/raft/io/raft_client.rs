@@ -2,7 +2,7 @@
 
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{packed, NodeId};
-use crate::{rpc::{CallError, Directory, Peers}, raft::{backing::Backing, later_votes::LaterVotes, message::{RaftAnswer, RaftRequest}, recipients::Recipients, timing::RaftTiming, types::{RaftMember, TypeConfig, Vote, level_of}}};
+use crate::{rpc::{CallError, Directory, Peers}, raft::{quorum_flag::QuorumFlag, higher_term::HigherTermLimiter, message::{RaftResponse, RaftRequest}, recipients::Recipients, timing::RaftTiming, types::{RaftMember, TypeConfig, Vote, level_of}}};
 use openraft::{
     OptionalSend,
     alias::SnapshotOf,
@@ -31,18 +31,18 @@ pub struct RaftNetwork {
     /// Bounds how long a follower may take to store entries.
     timing: RaftTiming,
     recipients: Recipients,
-    backing: Backing,
-    later_votes: Arc<Mutex<LaterVotes>>,
+    quorum_flag: QuorumFlag,
+    higher_terms: Arc<Mutex<HigherTermLimiter>>,
 }
 
 impl RaftNetwork {
     pub fn new(peers: Peers, directory: Option<Directory>, timing: RaftTiming, recipients: Recipients) -> Self {
-        Self { peers, directory, timing, recipients, backing: Backing::default(), later_votes: Arc::default() }
+        Self { peers, directory, timing, recipients, quorum_flag: QuorumFlag::default(), higher_terms: Arc::default() }
     }
 
     /// The quorum flag that its messages carry.
-    pub fn backing(&self) -> Backing {
-        self.backing.clone()
+    pub fn quorum_flag(&self) -> QuorumFlag {
+        self.quorum_flag.clone()
     }
 }
 
@@ -52,11 +52,11 @@ pub struct RaftClient {
     directory: Option<Directory>,
     to: NodeId,
     addr: SocketAddr,
-    append_within: Duration,
+    append_timeout: Duration,
     /// Set only for heartbeat clients.
     recipients: Option<Recipients>,
-    backing: Backing,
-    later_votes: Arc<Mutex<LaterVotes>>,
+    quorum_flag: QuorumFlag,
+    higher_terms: Arc<Mutex<HigherTermLimiter>>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for RaftNetwork {
@@ -68,10 +68,10 @@ impl RaftNetworkFactory<TypeConfig> for RaftNetwork {
             directory: self.directory.clone(),
             to: NodeId(target),
             addr: node.addr,
-            append_within: self.timing.election_min,
+            append_timeout: self.timing.election_min,
             recipients: None,
-            backing: self.backing.clone(),
-            later_votes: self.later_votes.clone(),
+            quorum_flag: self.quorum_flag.clone(),
+            higher_terms: self.higher_terms.clone(),
         }
     }
 
@@ -81,18 +81,18 @@ impl RaftNetworkFactory<TypeConfig> for RaftNetwork {
 }
 
 impl RaftClient {
-    async fn call(&self, request: RaftRequest, within: Duration) -> Result<RaftAnswer, Unreachable<TypeConfig>> {
+    async fn call(&self, request: RaftRequest, within: Duration) -> Result<RaftResponse, Unreachable<TypeConfig>> {
         // openraft keeps this client when the node's address in the membership changes.
         let addr = self.peers.address_of(self.to).unwrap_or(self.addr);
         match self.peers.call(Some(self.to), addr, &request, within).await {
-            Ok(answer) => Ok(answer),
-            Err(CallError::Failed { why, .. }) => Err(Unreachable::from_string(why)),
+            Ok(response) => Ok(response),
+            Err(CallError::Failed { reason: why, .. }) => Err(Unreachable::from_string(why)),
             Err(error) => Err(Unreachable::new(&error)),
         }
     }
 
     /// Filters a higher vote in a response: always accepted from a voter, rate limited from others.
-    fn later_vote(&self, theirs: Vote, ours: &Vote) -> Result<Vote, Unreachable<TypeConfig>> {
+    fn filter_higher_vote(&self, theirs: Vote, ours: &Vote) -> Result<Vote, Unreachable<TypeConfig>> {
         // After a disk restore, the higher vote may be this node's own. openraft would not step
         // down for that.
         let is_own = theirs.leader_id.node_id == ours.leader_id.node_id;
@@ -100,8 +100,8 @@ impl RaftClient {
         if self.directory.as_ref().is_none_or(|directory| directory.is_voter(self.to)) {
             return Ok(theirs);
         }
-        let mut later_votes = self.later_votes.lock().expect("the lock is not poisoned");
-        let believed = later_votes.believed(&theirs, ours, BootClock.now());
+        let mut higher_terms = self.higher_terms.lock().expect("the lock is not poisoned");
+        let believed = higher_terms.accept(&theirs, ours, BootClock.now());
         tracing::warn!(node = %self.to, term = theirs.leader_id.term, believed = believed.is_some(), "a non-voter responded with a higher term");
         believed.ok_or_else(|| Unreachable::from_string(format!("{} is not a voter and responded with a higher term", self.to)))
     }
@@ -110,9 +110,9 @@ impl RaftClient {
         Unreachable::from_string(format!("{} sent the wrong kind of response", self.addr))
     }
 
-    async fn ask_vote(&self, request: RaftRequest, option: &RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
+    async fn request_vote(&self, request: RaftRequest, option: &RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
         match self.call(request, option.hard_ttl()).await? {
-            RaftAnswer::Vote(response) => Ok(response),
+            RaftResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected().into()),
         }
     }
@@ -126,26 +126,26 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Failed> {
-        if self.recipients.as_ref().is_some_and(|recipients| !recipients.has(self.to)) {
+        if self.recipients.as_ref().is_some_and(|recipients| !recipients.contains(self.to)) {
             // Return an error, because openraft would count success as an acknowledgement.
             return Err(Unreachable::from_string("this heartbeat is only for voters").into());
         }
         // openraft allows one heartbeat interval, which a slow disk exceeds for every entry. It
         // enforces the timeout of heartbeats itself.
-        let within = option.hard_ttl().max(self.append_within);
+        let within = option.hard_ttl().max(self.append_timeout);
         let ours = request.vote;
         self.peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
-        match self.call(RaftRequest::Append { request, is_backed: self.backing.is_backed() }, within).await? {
-            RaftAnswer::Append(AppendEntriesResponse::HigherVote(theirs)) => {
-                Ok(AppendEntriesResponse::HigherVote(self.later_vote(theirs, &ours)?))
+        match self.call(RaftRequest::Append { request, is_backed: self.quorum_flag.get() }, within).await? {
+            RaftResponse::Append(AppendEntriesResponse::HigherVote(theirs)) => {
+                Ok(AppendEntriesResponse::HigherVote(self.filter_higher_vote(theirs, &ours)?))
             }
-            RaftAnswer::Append(response) => Ok(response),
+            RaftResponse::Append(response) => Ok(response),
             _ => Err(self.unexpected().into()),
         }
     }
 
     async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.ask_vote(RaftRequest::Vote(request), &option).await
+        self.request_vote(RaftRequest::Vote(request), &option).await
     }
 
     async fn pre_vote(
@@ -153,7 +153,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.ask_vote(RaftRequest::PreVote(request), &option).await
+        self.request_vote(RaftRequest::PreVote(request), &option).await
     }
 
     async fn full_snapshot(
@@ -163,17 +163,17 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let is_backed = self.backing.is_backed();
+        let is_backed = self.quorum_flag.get();
         self.peers.require_level(packed::level_of(&snapshot.snapshot));
         let request = RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             // Cancel-safe: dropping a call drops its connection.
             answer = self.call(request, option.hard_ttl()) => match answer.map_err(StreamingError::Unreachable)? {
-                RaftAnswer::Snapshot(response) if response.vote > vote => {
-                    let later = self.later_vote(response.vote, &vote).map_err(StreamingError::Unreachable)?;
+                RaftResponse::Snapshot(response) if response.vote > vote => {
+                    let later = self.filter_higher_vote(response.vote, &vote).map_err(StreamingError::Unreachable)?;
                     Ok(SnapshotResponse::new(later))
                 }
-                RaftAnswer::Snapshot(response) => Ok(response),
+                RaftResponse::Snapshot(response) => Ok(response),
                 _ => Err(StreamingError::Unreachable(self.unexpected())),
             },
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -186,7 +186,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failed> {
         match self.call(RaftRequest::Transfer(request), option.hard_ttl()).await? {
-            RaftAnswer::Transfer(response) => Ok(response),
+            RaftResponse::Transfer(response) => Ok(response),
             _ => Err(self.unexpected().into()),
         }
     }

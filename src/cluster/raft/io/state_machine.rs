@@ -3,8 +3,8 @@
 
 use super::{disk::StoredSnapshot, log_store::LogStore};
 use lvs_base::clock::thread_cpu_us;
-use lvs_model::{codec::{self, CodecError}, packed, Event, NodeId, state::{Before, ClusterState, Command}};
-use crate::{rpc::Published, raft::{message::MAX_SNAPSHOT_BYTES, types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig}}};
+use lvs_model::{codec::{self, CodecError}, packed, Event, NodeId, state::{EventBaseline, ClusterState, Command}};
+use crate::{rpc::PublishedState, raft::{message::MAX_SNAPSHOT_BYTES, types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig}}};
 use futures_util::{Stream, TryStreamExt};
 use openraft::{
     EntryPayload, OptionalSend,
@@ -23,7 +23,7 @@ use tokio::sync::{broadcast, watch};
 pub const VERSION: u16 = 14;
 /// Capacity of the event channel, in chunks. Many are applied at once at startup; the oldest are
 /// dropped.
-const EVENTS: usize = 64;
+const EVENT_CAPACITY: usize = 64;
 /// Entries applied per publication. Each publication copies the state if a reader still holds the
 /// last one.
 const CHUNK: usize = 64;
@@ -97,9 +97,9 @@ pub struct StateMachine {
     last_change: Option<LogId>,
     membership: StoredMembership,
     state: Arc<ClusterState>,
-    first: watch::Sender<Arc<ClusterState>>,
-    publish: watch::Sender<Published>,
-    whole: watch::Sender<Arc<AppliedState>>,
+    priority: watch::Sender<Arc<ClusterState>>,
+    publish: watch::Sender<PublishedState>,
+    positioned: watch::Sender<Arc<AppliedState>>,
     events: broadcast::Sender<Arc<Vec<Event>>>,
     snapshots: Snapshots,
 }
@@ -126,9 +126,9 @@ impl Snapshots {
 impl StateMachine {
     /// Starts with an empty state. openraft then installs the stored snapshot and applies the
     /// committed entries.
-    pub fn new(log: LogStore, stored: Option<StoredSnapshot>) -> (Self, watch::Receiver<Published>) {
-        let (publish, published) = watch::channel(Published::default());
-        let (events, _) = broadcast::channel(EVENTS);
+    pub fn new(log: LogStore, stored: Option<StoredSnapshot>) -> (Self, watch::Receiver<PublishedState>) {
+        let (publish, published) = watch::channel(PublishedState::default());
+        let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
         let membership = StoredMembership::default();
         let (first, whole) = Default::default();
@@ -138,9 +138,9 @@ impl StateMachine {
                 last_change: None,
                 membership,
                 state: Arc::default(),
-                first,
+                priority: first,
                 publish,
-                whole,
+                positioned: whole,
                 events,
                 snapshots,
             },
@@ -150,13 +150,13 @@ impl StateMachine {
 
     /// A separate channel for the one task that must run first after a change. Tasks run in the
     /// order in which they are woken, and a shared `watch` wakes its receivers in any order.
-    pub fn first_state(&self) -> watch::Receiver<Arc<ClusterState>> {
-        self.first.subscribe()
+    pub fn priority_state(&self) -> watch::Receiver<Arc<ClusterState>> {
+        self.priority.subscribe()
     }
 
     /// The state with its log position.
-    pub fn whole_state(&self) -> watch::Receiver<Arc<AppliedState>> {
-        self.whole.subscribe()
+    pub fn positioned_state(&self) -> watch::Receiver<Arc<AppliedState>> {
+        self.positioned.subscribe()
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -183,7 +183,7 @@ impl StateMachine {
                 ) {
                     self.last_change = Some(id);
                 }
-                let before = Before::of(&self.state, &change);
+                let before = EventBaseline::capture(&self.state, &change);
                 let unix_s = packed.origin().map_or(0, |origin| origin.unix_ms / 1000);
                 let result = Arc::make_mut(&mut self.state).apply_at(&change, unix_s);
                 if let (Ok(_), Some(origin)) = (&result, packed.origin()) {
@@ -202,15 +202,15 @@ impl StateMachine {
     }
 
     fn publish(&self) {
-        self.first.send_if_modified(|first| {
-            let is_news = !Arc::ptr_eq(first, &self.state);
+        self.priority.send_if_modified(|first| {
+            let changed = !Arc::ptr_eq(first, &self.state);
             *first = self.state.clone();
-            is_news
+            changed
         });
         let applied = self.applied.as_ref().map_or(0, |id| id.index);
         let voters = self.membership.membership().voter_ids().map(NodeId).collect();
-        self.publish.send_replace(Published { state: self.state.clone(), applied, voters });
-        self.whole.send_replace(Arc::new(AppliedState {
+        self.publish.send_replace(PublishedState { state: self.state.clone(), applied, voters });
+        self.positioned.send_replace(Arc::new(AppliedState {
             meta: self.meta(),
             last_change: self.last_change,
             state: self.state.clone(),
@@ -261,7 +261,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.snapshots.save(StoredSnapshot { meta: meta.clone(), data }).await?;
         (self.applied, self.last_change) = (meta.last_log_id, None);
         self.membership = meta.last_membership.clone();
-        self.state = Arc::new(state.restored());
+        self.state = Arc::new(state.deduplicated());
         self.publish();
         Ok(())
     }

@@ -66,7 +66,7 @@ pub enum StoreError {
     },
     /// The guard did not acknowledge a membership.
     #[error("the Raft log {} has stopped accepting writes: {why}", path.display())]
-    Untold {
+    GuardUnavailable {
         path: PathBuf,
         why: String,
     },

@@ -114,7 +114,7 @@ pub struct LogWriter {
     pub memberships: StoredMemberships,
     pub membership_observer: Arc<dyn MembershipObserver>,
     /// Timeout for the membership observer.
-    pub sink_deadline: Duration,
+    pub guard_timeout: Duration,
     pub snapshot_end: Option<LogId>,
     pub commands: mpsc::Receiver<LogCommand>,
     /// The first failure, after which nothing is written.
@@ -132,18 +132,18 @@ pub struct LogWriter {
 impl LogWriter {
     /// Starts the thread. The sender fires once the observer has the stored membership. The thread
     /// ends on [`LogCommand::Close`] or when all command senders are dropped.
-    pub fn spawn(self, told: DurabilitySender) -> std::io::Result<std::thread::JoinHandle<()>> {
+    pub fn spawn(self, ready: DurabilitySender) -> std::io::Result<std::thread::JoinHandle<()>> {
         // A separate runtime, so that commits block nothing else.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || runtime.block_on(self.run(told)))
+        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || runtime.block_on(self.run(ready)))
     }
 
-    async fn run(mut self, told: DurabilitySender) {
-        let first = self.tell().await;
-        let works = first.is_ok();
+    async fn run(mut self, ready: DurabilitySender) {
+        let first = self.report_membership().await;
+        let succeeded = first.is_ok();
         // If startup was cancelled, there is no receiver and no commands will come.
-        let _ = told.send(first.map_err(Arc::new));
-        if !works {
+        let _ = ready.send(first.map_err(Arc::new));
+        if !succeeded {
             return;
         }
         while let Some(batch) = self.next_batch().await {
@@ -246,7 +246,7 @@ impl LogWriter {
         if changes.is_empty() {
             return Ok(());
         }
-        let result = match self.tell().await {
+        let result = match self.report_membership().await {
             Ok(()) => self.write(&changes, measure),
             Err(error) => Err(error),
         };
@@ -272,18 +272,18 @@ impl LogWriter {
         error
     }
 
-    async fn tell(&mut self) -> Result<(), StoreError> {
-        let Some(membership) = self.memberships.untold() else { return Ok(()) };
-        let deadline = self.sink_deadline;
-        let answer = timeout(deadline, self.membership_observer.effective(lease_membership(&membership))).await;
-        let untold = |why| StoreError::Untold { path: self.path.clone(), why };
-        match answer {
+    async fn report_membership(&mut self) -> Result<(), StoreError> {
+        let Some(membership) = self.memberships.unreported() else { return Ok(()) };
+        let deadline = self.guard_timeout;
+        let reply = timeout(deadline, self.membership_observer.effective(lease_membership(&membership))).await;
+        let unavailable = |why| StoreError::GuardUnavailable { path: self.path.clone(), why };
+        match reply {
             Ok(Ok(())) => {
-                self.memberships.told(membership);
+                self.memberships.mark_reported(membership);
                 Ok(())
             }
-            Ok(Err(error)) => Err(untold(error.to_string())),
-            Err(_) => Err(untold(format!("the guard did not respond within {deadline:?}"))),
+            Ok(Err(error)) => Err(unavailable(error.to_string())),
+            Err(_) => Err(unavailable(format!("the guard did not respond within {deadline:?}"))),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     next_change::{DEAD_AFTER, MembershipInput, precedence, record, wanted_move, wanted_voters},
-    selection::{Move, Precedence, most_voters},
+    selection::{Move, Precedence, max_voters_for},
 };
 use lvs_model::{NodeId, NodeName, NodeRecord, Role};
 use std::{
@@ -15,53 +15,53 @@ pub fn reasons(input: &MembershipInput) -> BTreeMap<NodeName, String> {
     let voters: BTreeSet<NodeId> = input.members.voters.iter().flatten().copied().collect();
     let plan = wanted_move(input, &voters, true).unwrap_or_default();
     let why = |node: &NodeRecord| {
-        if voters.contains(&node.id) { votes(input, &voters, node, &plan) } else { does_not_vote(input, &voters, node, &plan) }
+        if voters.contains(&node.id) { describe_voter(input, &voters, node, &plan) } else { describe_learner(input, &voters, node, &plan) }
     };
     input.nodes.values().map(|node| (node.name.clone(), why(node))).collect()
 }
 
-fn votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
-    let Some(silent) = silent_for(input, node) else {
-        return format!("votes: {}", why_it_votes(input, voters, node, plan));
+fn describe_voter(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+    let Some(unreachable) = unreachable_for(input, node) else {
+        return format!("votes: {}", voter_reason(input, voters, node, plan));
     };
-    let text = format!("votes: unreachable for {}", words(silent));
-    match (silent < DEAD_AFTER, plan.out.contains(&node.id)) {
+    let text = format!("votes: unreachable for {}", format_duration(unreachable));
+    match (unreachable < DEAD_AFTER, plan.demote.contains(&node.id)) {
         (true, _) => {
-            let left = words(DEAD_AFTER.saturating_sub(silent));
+            let left = format_duration(DEAD_AFTER.saturating_sub(unreachable));
             match fate_when_dead(input, voters, node) {
-                SilentVoter::Replaced => format!("{text}, will be replaced in {left}"),
-                SilentVoter::Dropped => format!("{text}, will lose its vote in {left}"),
-                SilentVoter::Stays => text,
+                Fate::Replaced => format!("{text}, will be replaced in {left}"),
+                Fate::Dropped => format!("{text}, will lose its vote in {left}"),
+                Fate::Stays => text,
             }
         }
-        (false, true) if plan.into.is_empty() => format!("{text}, is losing its vote"),
+        (false, true) if plan.promote.is_empty() => format!("{text}, is losing its vote"),
         (false, true) => format!("{text}, is being replaced"),
         (false, false) => format!("{text}, and no replacement is available"),
     }
 }
 
-enum SilentVoter {
+enum Fate {
     Replaced,
     Dropped,
     Stays,
 }
 
 /// The outcome if the voter stays unreachable until it counts as dead, and nothing else changes.
-fn fate_when_dead(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord) -> SilentVoter {
-    let mut silent_for: BTreeMap<NodeName, Duration> = input.silent_for.clone();
-    silent_for.insert(node.name.clone(), DEAD_AFTER);
-    let then = wanted_move(&MembershipInput { silent_for: &silent_for, ..*input }, voters, true);
-    match then.filter(|plan| plan.out.contains(&node.id)) {
-        None => SilentVoter::Stays,
-        Some(plan) if plan.into.is_empty() => SilentVoter::Dropped,
-        Some(_) => SilentVoter::Replaced,
+fn fate_when_dead(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord) -> Fate {
+    let mut unreachable_for: BTreeMap<NodeName, Duration> = input.unreachable_for.clone();
+    unreachable_for.insert(node.name.clone(), DEAD_AFTER);
+    let then = wanted_move(&MembershipInput { unreachable_for: &unreachable_for, ..*input }, voters, true);
+    match then.filter(|plan| plan.demote.contains(&node.id)) {
+        None => Fate::Stays,
+        Some(plan) if plan.promote.is_empty() => Fate::Dropped,
+        Some(_) => Fate::Replaced,
     }
 }
 
-fn why_it_votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+fn voter_reason(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
     let role = role(node);
-    if plan.out.contains(&node.id) {
-        return match plan.into.first().and_then(|id| record(input, *id)) {
+    if plan.demote.contains(&node.id) {
+        return match plan.promote.first().and_then(|id| record(input, *id)) {
             Some(next) => format!("{role}, until {} replaces it", next.name),
             None => format!("{role}, about to lose its vote: the voter set is shrinking"),
         };
@@ -81,12 +81,12 @@ fn why_it_votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeR
     }
 }
 
-fn does_not_vote(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
-    let why = if let Some(silent) = silent_for(input, node) {
-        format!("unreachable for {}", words(silent))
+fn describe_learner(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+    let why = if let Some(unreachable) = unreachable_for(input, node) {
+        format!("unreachable for {}", format_duration(unreachable))
     } else if !input.members.addresses.contains_key(&node.id) || !input.caught_up.contains(&node.id) {
         "its log is not up to date yet".to_owned()
-    } else if plan.into.contains(&node.id) {
+    } else if plan.promote.contains(&node.id) {
         return "does not vote yet: about to be promoted".to_owned();
     } else {
         enough_others(input, voters, node)
@@ -104,18 +104,18 @@ fn enough_others(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Node
         more => format!("{more} others do"),
     };
     let full = voters.len() >= wanted_voters(input);
-    if full && wanted_voters(input) < most_voters(input.nodes.len()) {
+    if full && wanted_voters(input) < max_voters_for(input.nodes.len()) {
         return format!("{others}, and with more voters the quorum would depend on real servers");
     }
-    match (full, input.lately_back.contains(&node.name)) {
+    match (full, input.on_probation.contains(&node.name)) {
         (false, true) => format!("{others}, and it only recently came back"),
         (true, _) if voters.len() + 1 == input.nodes.len() => format!("{others}, and one more would not tolerate more failures"),
         (true, _) | (false, false) => others,
     }
 }
 
-fn silent_for(input: &MembershipInput, node: &NodeRecord) -> Option<Duration> {
-    input.silent_for.get(&node.name).copied().filter(|_| node.id != input.me)
+fn unreachable_for(input: &MembershipInput, node: &NodeRecord) -> Option<Duration> {
+    input.unreachable_for.get(&node.name).copied().filter(|_| node.id != input.me)
 }
 
 fn role(node: &NodeRecord) -> &'static str {
@@ -126,7 +126,7 @@ fn role(node: &NodeRecord) -> &'static str {
     }
 }
 
-fn words(duration: Duration) -> String {
+fn format_duration(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7200 => format!("{} min", seconds / 60),

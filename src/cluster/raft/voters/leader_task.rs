@@ -4,11 +4,11 @@
 use super::{
     explain,
     liveness::Liveness,
-    next_change::{CALM, MembershipChange, MembershipInput, RaftMembers, next_change},
+    next_change::{STABLE_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change},
 };
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_model::{NodeId, NodeName, NodeRecord};
-use crate::raft::{task::{RaftNode, leadership}, timing::RaftTiming, types::{LogId, RaftMember, TypeConfig}};
+use crate::raft::{node::{RaftNode, leadership}, timing::RaftTiming, types::{LogId, RaftMember, TypeConfig}};
 use openraft::{ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,16 +22,16 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The leader's poll interval, in addition to waking on Raft state changes.
-const EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The leader's poll interval while the membership is stable.
-const SELDOM: Duration = Duration::from_millis(500);
+const STABLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The poll interval on other nodes, which only check the log size. Liveness changes wake them at
 /// once.
-const RARELY: Duration = Duration::from_secs(2);
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for a membership change. The next poll, or the next leader, sees its outcome.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A learner that lags by at most this many entries may be promoted.
-const NEARLY: u64 = 100;
+const MAX_PROMOTION_LAG: u64 = 100;
 /// A demoted voter stays a learner until it is removed separately.
 const KEEP_AS_LEARNER: bool = true;
 /// A log of this size triggers a snapshot, however few entries it has.
@@ -40,15 +40,15 @@ const LONG_LOG_BYTES: usize = 8 << 20;
 /// Tracks how long the term and the membership have been unchanged (see docs/internals/lease.md on
 /// voter changes).
 #[derive(Default)]
-struct Watch {
+struct Stability {
     /// The term that this node leads, and since when.
     leads: Option<(u64, BootInstant)>,
     /// The last membership entry, and when it was seen committed.
     settled: Option<(Option<LogId>, BootInstant)>,
 }
 
-impl Watch {
-    fn look(&mut self, metrics: &RaftMetrics<TypeConfig>, now: BootInstant) {
+impl Stability {
+    fn update(&mut self, metrics: &RaftMetrics<TypeConfig>, now: BootInstant) {
         let leads = (metrics.state == ServerState::Leader).then_some(metrics.current_term);
         if self.leads.map(|(term, _)| term) != leads {
             self.leads = leads.map(|term| (term, now));
@@ -69,11 +69,11 @@ impl Watch {
 
     /// Polls often until the membership has been stable for a while, because a step may be waiting
     /// for that.
-    fn until_next_look(&self, now: BootInstant) -> Duration {
+    fn poll_interval(&self, now: BootInstant) -> Duration {
         match self.leads {
-            None => RARELY,
-            Some(_) if self.quiet_for(now).is_none_or(|quiet| quiet <= CALM + SELDOM) => EVERY,
-            Some(_) => SELDOM,
+            None => FOLLOWER_POLL_INTERVAL,
+            Some(_) if self.quiet_for(now).is_none_or(|quiet| quiet <= STABLE_AFTER + STABLE_POLL_INTERVAL) => POLL_INTERVAL,
+            Some(_) => STABLE_POLL_INTERVAL,
         }
     }
 
@@ -90,9 +90,9 @@ fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
 pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdown: CancellationToken) {
     let mut server = node.raft().server_metrics();
     let (mut state, mut live) = (node.state(), node.live());
-    let mut watch = Watch::default();
+    let mut stability = Stability::default();
     loop {
-        let every = watch.until_next_look(BootClock.now());
+        let interval = stability.poll_interval(BootClock.now());
         tokio::select! {
             // All arms are cancel-safe.
             () = shutdown.cancelled() => return,
@@ -100,13 +100,13 @@ pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdow
             changed = server.changed() => if changed.is_err() { return shutdown.cancelled().await },
             Ok(()) = state.changed() => {}
             Ok(()) = live.changed() => {}
-            () = sleep(every) => {}
+            () = sleep(interval) => {}
         }
         keep_log_short(&node).await;
         tokio::select! {
             // A cancelled change may still be committed; the next leader sees it.
             () = shutdown.cancelled() => return,
-            () = lead(&node, &mut watch, &liveness) => {}
+            () = lead(&node, &mut stability, &liveness) => {}
         }
     }
 }
@@ -125,52 +125,52 @@ async fn keep_log_short(node: &RaftNode) {
     }
 }
 
-async fn lead(node: &RaftNode, watch: &mut Watch, liveness: &watch::Sender<Arc<Liveness>>) {
+async fn lead(node: &RaftNode, stability: &mut Stability, liveness: &watch::Sender<Arc<Liveness>>) {
     let metrics = node.raft().metrics().borrow_watched().clone();
     let now = BootClock.now();
-    let led = watch.leads.map(|(term, _)| term);
-    watch.look(&metrics, now);
+    let led = stability.leads.map(|(term, _)| term);
+    stability.update(&metrics, now);
     // A new leader restarts the liveness timers, because its gossip may have been partitioned
     // before.
-    let begins = watch.leads.map(|(term, _)| term).is_some_and(|term| led != Some(term));
+    let is_new_leader = stability.leads.map(|(term, _)| term).is_some_and(|term| led != Some(term));
     let state = node.state().borrow().clone();
     let live: BTreeSet<NodeName> = node.live().borrow().clone();
-    hear(liveness, begins, state.nodes.keys(), &live, now);
-    let Some(quiet_for) = watch.quiet_for(now) else { return };
-    let heard = liveness.borrow().clone();
+    update_liveness(liveness, is_new_leader, state.nodes.keys(), &live, now);
+    let Some(quiet_for) = stability.quiet_for(now) else { return };
+    let current_liveness = liveness.borrow().clone();
     let change = next_change(&MembershipInput {
         me: node.id(),
         nodes: &state.nodes,
         live: &live,
-        silent_for: &heard.silent_for(now),
-        lately_back: &heard.lately_back(now),
+        unreachable_for: &current_liveness.unreachable_for(now),
+        on_probation: &current_liveness.on_probation(now),
         caught_up: &caught_up(&metrics),
         acking: &acking(&metrics, node.timing()),
-        told: &told(&metrics),
+        has_membership: &has_membership(&metrics),
         members: &members(&metrics),
         settled: is_settled(&metrics),
         own_term_committed: own_term_committed(&metrics),
         quiet_for,
-        settled_for: watch.settled_for(now),
+        settled_for: stability.settled_for(now),
         spacing: 2 * node.ttl(),
     });
     match change {
         None => {}
         Some(MembershipChange::Demote(id)) if id == node.id() => hand_over(node, &metrics).await,
-        Some(change) => carry_out(node, &metrics, change).await,
+        Some(change) => apply_change(node, &metrics, change).await,
     }
 }
 
-fn hear<'a>(
+fn update_liveness<'a>(
     liveness: &watch::Sender<Arc<Liveness>>,
-    anew: bool,
+    reset: bool,
     members: impl Iterator<Item = &'a NodeName>,
     live: &BTreeSet<NodeName>,
     now: BootInstant,
 ) {
     liveness.send_if_modified(|liveness| {
-        let mut next = if anew { Liveness::default() } else { liveness.as_ref().clone() };
-        let differs = next.look(members, live, now);
+        let mut next = if reset { Liveness::default() } else { liveness.as_ref().clone() };
+        let differs = next.update(members, live, now);
         if differs {
             *liveness = Arc::new(next);
         }
@@ -182,17 +182,17 @@ fn hear<'a>(
 async fn hand_over(node: &RaftNode, seen: &RaftMetrics<TypeConfig>) {
     let Some(successor) = leadership::successor(seen, &node.state().borrow()) else { return };
     tracing::info!(node = %NodeId(successor), "transferring raft leadership before this node loses its vote");
-    if timeout(CHANGE_DEADLINE, node.transfer_to(successor)).await.is_err() {
+    if timeout(CHANGE_TIMEOUT, node.transfer_to(successor)).await.is_err() {
         tracing::warn!("leadership transfer timed out");
     }
 }
 
 impl RaftNode {
     /// Explains why each member is or is not a voter. Most accurate on the leader.
-    pub fn voters_why(&self) -> BTreeMap<NodeName, String> {
+    pub fn voter_reasons(&self) -> BTreeMap<NodeName, String> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let now = BootClock.now();
-        let (state, live, heard) = (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
+        let (state, live, current_liveness) = (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
         let members = members(&metrics);
         // Only the leader knows the other nodes' log positions.
         let caught_up = match &metrics.replication {
@@ -203,11 +203,11 @@ impl RaftNode {
             me: self.id(),
             nodes: &state.nodes,
             live: &live,
-            silent_for: &heard.silent_for(now),
-            lately_back: &heard.lately_back(now),
+            unreachable_for: &current_liveness.unreachable_for(now),
+            on_probation: &current_liveness.on_probation(now),
             caught_up: &caught_up,
             acking: &BTreeSet::new(),
-            told: &BTreeSet::new(),
+            has_membership: &BTreeSet::new(),
             members: &members,
             settled: true,
             own_term_committed: true,
@@ -219,8 +219,8 @@ impl RaftNode {
     }
 
     /// The unreachable members and for how long. A leader counts from its election.
-    pub fn silent_for(&self) -> BTreeMap<NodeName, Duration> {
-        self.liveness().silent_for(BootClock.now())
+    pub fn unreachable_for(&self) -> BTreeMap<NodeName, Duration> {
+        self.liveness().unreachable_for(BootClock.now())
     }
 }
 
@@ -238,7 +238,7 @@ fn members(metrics: &RaftMetrics<TypeConfig>) -> RaftMembers {
 
 fn caught_up(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
     let last = metrics.last_log_index.unwrap_or(0);
-    let near = |id: &Option<LogId>| id.is_some_and(|id| id.index + NEARLY >= last);
+    let near = |id: &Option<LogId>| id.is_some_and(|id| id.index + MAX_PROMOTION_LAG >= last);
     let replication = metrics.replication.iter().flatten();
     replication.filter(|(_, matched)| near(matched)).map(|(id, _)| NodeId(*id)).collect()
 }
@@ -248,26 +248,26 @@ fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<Nod
     use openraft::Instant;
     let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
     let heartbeats = metrics.heartbeat.iter().flatten();
-    let lately = heartbeats.filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.longest_silence(votes(id))));
-    lately.map(|(id, _)| NodeId(*id)).collect()
+    let recent = heartbeats.filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.contact_timeout(votes(id))));
+    recent.map(|(id, _)| NodeId(*id)).collect()
 }
 
 /// Nodes that have stored the effective membership.
-fn told(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
+fn has_membership(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
     let Some(entry) = metrics.membership_config.log_id() else { return BTreeSet::new() };
     let replication = metrics.replication.iter().flatten();
     let knows = |matched: &Option<LogId>| matched.is_some_and(|id| id.index >= entry.index);
     replication.filter(|(_, matched)| knows(matched)).map(|(id, _)| NodeId(*id)).collect()
 }
 
-async fn carry_out(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: MembershipChange) {
+async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: MembershipChange) {
     tracing::info!(?change, term = seen.current_term, "changing the raft membership");
     // Apply the change only under the leader and the membership for which it was planned.
     let preconditions = [
         Precondition::CommittedLeaderId { committed_leader_id: seen.vote.leader_id },
         Precondition::LastMembershipLogId { last_membership_log_id: *seen.membership_config.log_id() },
     ];
-    match timeout(CHANGE_DEADLINE, node.raft().change_membership_if(to_openraft(&change), KEEP_AS_LEARNER, preconditions)).await {
+    match timeout(CHANGE_TIMEOUT, node.raft().change_membership_if(to_openraft(&change), KEEP_AS_LEARNER, preconditions)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => tracing::warn!(?change, %error, "membership change failed"),
         Err(_) => tracing::warn!(?change, "membership change was not committed in time"),

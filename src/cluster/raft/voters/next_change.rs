@@ -15,9 +15,9 @@ use std::{
 pub const DEAD_AFTER: Duration = Duration::from_secs(60);
 /// A live voter is displaced by a better one only after the membership has been stable this long.
 /// While nodes join one by one, each changes which set is best.
-pub(super) const CALM: Duration = Duration::from_secs(10);
+pub(super) const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Time for which a departed node that does not acknowledge is still sent entries.
-const TELL: Duration = Duration::from_secs(5);
+const DEPARTED_GRACE: Duration = Duration::from_secs(5);
 
 /// One step. It becomes one membership entry, or two (joint, then uniform) if it changes the
 /// voters.
@@ -55,15 +55,15 @@ pub struct MembershipInput<'a> {
     /// Members that gossip considers reachable.
     pub live: &'a BTreeSet<NodeName>,
     /// Downtime of the other members, counted from this leader's election.
-    pub silent_for: &'a BTreeMap<NodeName, Duration>,
+    pub unreachable_for: &'a BTreeMap<NodeName, Duration>,
     /// Members that recently returned from being dead.
-    pub lately_back: &'a BTreeSet<NodeName>,
+    pub on_probation: &'a BTreeSet<NodeName>,
     /// Nodes whose log is close to the leader's.
     pub caught_up: &'a BTreeSet<NodeId>,
     /// Nodes that recently acknowledged this leader in Raft, regardless of gossip.
     pub acking: &'a BTreeSet<NodeId>,
     /// Nodes that have stored the membership entry.
-    pub told: &'a BTreeSet<NodeId>,
+    pub has_membership: &'a BTreeSet<NodeId>,
     /// The effective membership.
     pub members: &'a RaftMembers,
     /// The membership entry is committed.
@@ -97,10 +97,10 @@ pub fn next_change(input: &MembershipInput) -> Option<MembershipChange> {
 
 fn change_of_voters(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
     if voters.iter().any(|id| record(input, *id).is_none()) {
-        return remove_gone(input, voters).or_else(|| stand_in_for_gone(input, voters));
+        return remove_departed(input, voters).or_else(|| promote_replacement(input, voters));
     }
-    let calm = input.quiet_for >= CALM.max(input.spacing);
-    let wanted = wanted_move(input, voters, calm)?;
+    let is_stable = input.quiet_for >= STABLE_AFTER.max(input.spacing);
+    let wanted = wanted_move(input, voters, is_stable)?;
     wanted.first(voters.len()).map(|step| match step {
         VoterChange::Add(id) => MembershipChange::Promote(id),
         VoterChange::Remove(id) => MembershipChange::Demote(id),
@@ -108,66 +108,66 @@ fn change_of_voters(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Optio
 }
 
 /// The best move from `voters`, all of which must be members.
-pub(super) fn wanted_move(input: &MembershipInput, voters: &BTreeSet<NodeId>, calm: bool) -> Option<selection::Move> {
-    let (voting, others) = electorate(input, voters);
+pub(super) fn wanted_move(input: &MembershipInput, voters: &BTreeSet<NodeId>, is_stable: bool) -> Option<selection::Move> {
+    let (voting, others) = split_candidates(input, voters);
     let (voting, others): (Vec<_>, Vec<_>) = (voting.iter().collect(), others.iter().collect());
-    selection::next_move(&voting, &others, calm)
+    selection::next_move(&voting, &others, is_stable)
 }
 
 /// Removes a voter that has left or was replaced under a new ID, as soon as the rest have a
 /// majority. Other departed voters that still respond count towards it. Dead ones go first and the
 /// leader last, to keep as many usable votes as possible.
-fn remove_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
-    let (staying, _) = electorate(input, voters);
-    let able = staying.iter().filter(|voter| voter.able).count();
-    let mut gone: Vec<NodeId> = voters.iter().copied().filter(|id| record(input, *id).is_none()).collect();
-    gone.sort_by_key(|id| (decides_still(input, *id), *id == input.me));
-    let waiting = gone.iter().filter(|id| decides_still(input, **id)).count();
+fn remove_departed(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
+    let (staying, _) = split_candidates(input, voters);
+    let able = staying.iter().filter(|voter| voter.usable).count();
+    let mut departed: Vec<NodeId> = voters.iter().copied().filter(|id| record(input, *id).is_none()).collect();
+    departed.sort_by_key(|id| (still_participates(input, *id), *id == input.me));
+    let waiting = departed.iter().filter(|id| still_participates(input, **id)).count();
     let rest = voters.len() - 1;
-    let can_go = |id: &NodeId| (able + waiting - usize::from(decides_still(input, *id))) * 2 > rest;
-    gone.into_iter().find(can_go).map(MembershipChange::RemoveVoter)
+    let can_go = |id: &NodeId| (able + waiting - usize::from(still_participates(input, *id))) * 2 > rest;
+    departed.into_iter().find(can_go).map(MembershipChange::RemoveVoter)
 }
 
 /// Promotes a member when the rest have no majority without the departed voters.
-fn stand_in_for_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
-    let (staying, others) = electorate(input, voters);
+fn promote_replacement(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
+    let (staying, others) = split_candidates(input, voters);
     let (staying, others): (Vec<_>, Vec<_>) = (staying.iter().collect(), others.iter().collect());
     // A departing leader still counts; other departed voters may not respond.
     let me = usize::from(record(input, input.me).is_none() && voters.contains(&input.me));
-    let able = staying.iter().filter(|voter| voter.able).count() + me;
+    let able = staying.iter().filter(|voter| voter.usable).count() + me;
     let wanted = staying.len() < wanted_voters(input);
     let reachable = able * 2 > voters.len() && (able + 1) * 2 > voters.len() + 1;
     (wanted && reachable).then(|| best_addition(&staying, &others)).flatten().map(MembershipChange::Promote)
 }
 
 /// True if a departed voter still takes part in Raft.
-fn decides_still(input: &MembershipInput, id: NodeId) -> bool {
+fn still_participates(input: &MembershipInput, id: NodeId) -> bool {
     id == input.me || (input.caught_up.contains(&id) && input.acking.contains(&id))
 }
 
 /// Splits the members into voters and non-voters.
-fn electorate<'a>(input: &MembershipInput<'a>, voters: &BTreeSet<NodeId>) -> (Vec<VoterCandidate<'a>>, Vec<VoterCandidate<'a>>) {
+fn split_candidates<'a>(input: &MembershipInput<'a>, voters: &BTreeSet<NodeId>) -> (Vec<VoterCandidate<'a>>, Vec<VoterCandidate<'a>>) {
     // Members stop gossiping with a leader that has left, so it must use Raft acknowledgements
     // instead.
-    let is_deaf = record(input, input.me).is_none();
-    input.nodes.values().map(|record| elector(input, record, is_deaf)).partition(|elector| voters.contains(&elector.id))
+    let lacks_gossip = record(input, input.me).is_none();
+    input.nodes.values().map(|record| candidate(input, record, lacks_gossip)).partition(|candidate| voters.contains(&candidate.id))
 }
 
-fn elector<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, is_deaf: bool) -> VoterCandidate<'a> {
+fn candidate<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, lacks_gossip: bool) -> VoterCandidate<'a> {
     let is_me = record.id == input.me;
     let follows = input.members.addresses.contains_key(&record.id) && input.caught_up.contains(&record.id);
-    let is_heard = if is_deaf { input.acking.contains(&record.id) } else { input.live.contains(&record.name) };
+    let is_reachable = if lacks_gossip { input.acking.contains(&record.id) } else { input.live.contains(&record.name) };
     // A director or witness regains its vote as soon as it returns, so a flapping one keeps it
     // longer.
-    let is_awaited = precedence(record) > Precedence::RealServer && input.lately_back.contains(&record.name);
+    let is_awaited = precedence(record) > Precedence::RealServer && input.on_probation.contains(&record.name);
     VoterCandidate {
         id: record.id,
         is_me,
         precedence: precedence(record),
         zone: record.zone.as_ref().map_or(Zone::Own(record.id), Zone::Named),
-        present: is_me || is_deaf || is_awaited || input.silent_for.get(&record.name).is_none_or(|silent| *silent < DEAD_AFTER),
-        able: is_me || (follows && is_heard),
-        steady: !input.lately_back.contains(&record.name),
+        present: is_me || lacks_gossip || is_awaited || input.unreachable_for.get(&record.name).is_none_or(|unreachable| *unreachable < DEAD_AFTER),
+        usable: is_me || (follows && is_reachable),
+        steady: !input.on_probation.contains(&record.name),
     }
 }
 
@@ -193,13 +193,13 @@ fn change_of_learners(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Opt
     let missing = || input.nodes.values().filter(|record| !addresses.contains_key(&record.id)).min_by_key(|record| record.id);
     // A departed node learns of its demotion only while it is a learner. Learners do not affect
     // leases, so this timer runs across leader changes.
-    let has_heard =
-        |id: &NodeId| input.settled_for >= if input.told.contains(id) { input.spacing } else { TELL.max(input.spacing) };
-    let gone = || addresses.keys().find(|id| !voters.contains(id) && record(input, **id).is_none() && has_heard(id));
+    let is_informed =
+        |id: &NodeId| input.settled_for >= if input.has_membership.contains(id) { input.spacing } else { DEPARTED_GRACE.max(input.spacing) };
+    let departed = || addresses.keys().find(|id| !voters.contains(id) && record(input, **id).is_none() && is_informed(id));
     moved
         .map(|record| MembershipChange::SetAddress(record.clone()))
         .or_else(|| missing().map(|record| MembershipChange::AddLearner(record.clone())))
-        .or_else(|| gone().map(|id| MembershipChange::RemoveLearner(*id)))
+        .or_else(|| departed().map(|id| MembershipChange::RemoveLearner(*id)))
 }
 
 pub(super) fn record<'a>(input: &MembershipInput<'a>, id: NodeId) -> Option<&'a NodeRecord> {

@@ -39,14 +39,14 @@ pub struct VoterCandidate<'a> {
     /// It does not count as dead yet.
     pub present: bool,
     /// It is reachable and caught up, so its vote is usable now.
-    pub able: bool,
+    pub usable: bool,
     /// It is not on probation. No voter is displaced for a node that is.
     pub steady: bool,
 }
 
 /// The score of a voter set. Greater is better; earlier fields take priority.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Worth {
+struct Score {
     /// Real servers needed for a majority, beyond directors and witnesses; see [`Policy`].
     servers_needed: Reverse<usize>,
     /// A majority survives the loss of any zone.
@@ -56,7 +56,7 @@ struct Worth {
     /// At equal tolerance the larger set wins, because its dead voters may return.
     size: usize,
     /// The number of voters by which the largest zone exceeds what can be lost.
-    crowd: Reverse<usize>,
+    zone_excess: Reverse<usize>,
     /// Directors that are not dead.
     directors: usize,
     /// Witnesses that are not dead.
@@ -67,9 +67,9 @@ struct Worth {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Move {
     /// Demotions, in order.
-    pub out: Vec<NodeId>,
+    pub demote: Vec<NodeId>,
     /// Promotions, in order.
-    pub into: Vec<NodeId>,
+    pub promote: Vec<NodeId>,
     /// Demote first, because the larger intermediate set would depend on a real server.
     pub removes_first: bool,
 }
@@ -80,17 +80,17 @@ pub struct Move {
 /// terminate any number of real servers. This limits the voters: two of them allow three.
 #[derive(Clone, Copy, Debug)]
 struct Policy {
-    most: usize,
+    max_voters: usize,
     /// Directors and witnesses must form a majority. While one of them is dead that guarantees
     /// nothing, and the most failure-tolerant set is preferred.
     spares_servers: bool,
 }
 
 impl Policy {
-    fn of(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Self {
+    fn for_members(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Self {
         let core: Vec<_> = voters.iter().chain(others).filter(|node| node.precedence > Precedence::RealServer).collect();
         let spares_servers = core.len() >= 2 && core.iter().all(|node| node.present);
-        Self { most: voter_limit(voters.len() + others.len(), core.len()), spares_servers }
+        Self { max_voters: voter_limit(voters.len() + others.len(), core.len()), spares_servers }
     }
 
     fn servers_needed(self, voters: &[&VoterCandidate<'_>]) -> usize {
@@ -102,8 +102,8 @@ impl Policy {
 impl Move {
     /// The next single step. A swap promotes first, unless that would exceed [`MAX_VOTERS`].
     pub fn first(&self, voters: usize) -> Option<VoterChange> {
-        let add = self.into.first().map(|id| VoterChange::Add(*id));
-        let remove = self.out.first().map(|id| VoterChange::Remove(*id));
+        let add = self.promote.first().map(|id| VoterChange::Add(*id));
+        let remove = self.demote.first().map(|id| VoterChange::Remove(*id));
         if voters < MAX_VOTERS && !self.removes_first { add.or(remove) } else { remove.or(add) }
     }
 }
@@ -115,19 +115,19 @@ pub enum VoterChange {
 }
 
 /// The largest odd number of voters for this many members.
-pub fn most_voters(members: usize) -> usize {
-    let most = members.min(MAX_VOTERS);
-    if most.is_multiple_of(2) { most.saturating_sub(1) } else { most }
+pub fn max_voters_for(members: usize) -> usize {
+    let max = members.min(MAX_VOTERS);
+    if max.is_multiple_of(2) { max.saturating_sub(1) } else { max }
 }
 
 /// The target number of voters, where `core` members are directors or witnesses.
 pub fn voter_limit(members: usize, core: usize) -> usize {
-    if core >= 2 { most_voters(members).min(2 * core - 1) } else { most_voters(members) }
+    if core >= 2 { max_voters_for(members).min(2 * core - 1) } else { max_voters_for(members) }
 }
 
 /// True if a majority of these voters is usable now.
-pub fn decides(voters: &[&VoterCandidate<'_>]) -> bool {
-    voters.iter().filter(|voter| voter.able).count() * 2 > voters.len()
+pub fn has_usable_majority(voters: &[&VoterCandidate<'_>]) -> bool {
+    voters.iter().filter(|voter| voter.usable).count() * 2 > voters.len()
 }
 
 /// Picks the next move. The flag says that the membership has been stable, so live voters may be
@@ -135,42 +135,42 @@ pub fn decides(voters: &[&VoterCandidate<'_>]) -> bool {
 ///
 /// The current set and every intermediate one have a usable majority, so each joint quorum can be
 /// reached.
-pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>], calm: bool) -> Option<Move> {
-    if !decides(voters) {
+pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>], is_stable: bool) -> Option<Move> {
+    if !has_usable_majority(voters) {
         return None;
     }
-    let policy = Policy::of(voters, others);
-    let least = policy.most.min(3);
+    let policy = Policy::for_members(voters, others);
+    let min_voters = policy.max_voters.min(3);
     let candidates = representatives(others);
     let moves = if voters.len() % 2 == 1 {
-        let moves = odd_moves(voters, &candidates, least, policy);
-        let now = Worth::of(voters, policy);
+        let moves = odd_moves(voters, &candidates, min_voters, policy);
+        let now = Score::for_voters(voters, policy);
         // Urgent, because until the quorum is independent of real servers, one scale-in could lose
         // it permanently.
-        let is_urgent = |plan: &PlannedMove<'_, '_>| plan.set.worth.servers_needed > now.servers_needed;
-        moves.into_iter().filter(|plan| is_urgent(plan) || (plan.set.worth > now && is_due(plan, voters, least, calm))).collect()
+        let is_urgent = |plan: &PlannedMove<'_, '_>| plan.set.score.servers_needed > now.servers_needed;
+        moves.into_iter().filter(|plan| is_urgent(plan) || (plan.set.score > now && is_due(plan, voters, min_voters, is_stable))).collect()
     } else {
-        even_moves(voters, &candidates, least, policy)
+        even_moves(voters, &candidates, min_voters, policy)
     };
     let reachable = moves.into_iter().filter(|plan| plan.is_reachable(voters, policy));
-    reachable.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.to_move())
+    reachable.max_by_key(|plan| (plan.set.clone(), plan.tie_breaker())).map(|plan| plan.to_move())
 }
 
 /// The best of `others` to promote while departed voters cannot be removed yet.
 pub fn best_addition(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Option<NodeId> {
-    let (candidates, policy) = (representatives(others), Policy::of(voters, others));
+    let (candidates, policy) = (representatives(others), Policy::for_members(voters, others));
     let plans = candidates.iter().map(|new| PlannedMove::new(voters, &[], &[new], policy));
-    plans.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.into[0].id)
+    plans.max_by_key(|plan| (plan.set.clone(), plan.tie_breaker())).map(|plan| plan.into[0].id)
 }
 
 /// Live voters are displaced only when the membership is stable and no voter is unreachable. A node
 /// on probation neither displaces a voter nor enlarges the set.
-fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], least: usize, calm: bool) -> bool {
+fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], min_voters: usize, is_stable: bool) -> bool {
     let displaces = plan.out.iter().any(|voter| voter.present);
-    let grows = plan.into.len() > plan.out.len() && voters.len() >= least;
-    let undecided_fate = || voters.iter().any(|voter| voter.present && !voter.able);
+    let grows = plan.into.len() > plan.out.len() && voters.len() >= min_voters;
+    let undecided_fate = || voters.iter().any(|voter| voter.present && !voter.usable);
     let steady = plan.into.iter().all(|new| new.steady);
-    (!displaces || (calm && !undecided_fate())) && (steady || !(displaces || grows))
+    (!displaces || (is_stable && !undecided_fate())) && (steady || !(displaces || grows))
 }
 
 /// Orders candidate sets by score, except that a node on probation is not preferred for its role or
@@ -180,7 +180,7 @@ fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], least: usi
 struct Rank {
     survives: (Reverse<usize>, bool, isize, usize),
     unsteady: Reverse<usize>,
-    worth: Worth,
+    score: Score,
     spread: Reverse<usize>,
 }
 
@@ -200,27 +200,27 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
         policy: Policy,
     ) -> Self {
         let set = changed(voters, out, into);
-        let worth = Worth::of(&set, policy);
+        let score = Score::for_voters(&set, policy);
         let removes_first =
             policy.servers_needed(&changed(voters, &[], into)) > policy.servers_needed(&changed(voters, out, &[]));
         let set = Rank {
-            survives: (worth.servers_needed, worth.survives_a_zone, worth.spare, worth.size),
+            survives: (score.servers_needed, score.survives_a_zone, score.spare, score.size),
             unsteady: Reverse(into.iter().filter(|new| !new.steady).count()),
-            worth,
+            score,
             spread: Reverse(zones(&set).map(|count| count * count).sum()),
         };
         // Demote the dead first, for the best intermediate set, then the newest. Promote directors,
         // then witnesses, oldest first.
         let (mut out, mut into) = (out.to_vec(), into.to_vec());
-        out.sort_by_key(|voter| (voter.present, voter.able, Reverse(voter.id)));
+        out.sort_by_key(|voter| (voter.present, voter.usable, Reverse(voter.id)));
         into.sort_by_key(|new| (Reverse(new.precedence), new.id));
         Self { out, into, set, removes_first }
     }
 
     /// Tie-breaker: prefer demoting unreachable voters, not the leader, and the newest; prefer
     /// promoting the oldest.
-    fn manner(&self) -> impl Ord + use<> {
-        let silent = self.out.iter().filter(|voter| !voter.able).count();
+    fn tie_breaker(&self) -> impl Ord + use<> {
+        let silent = self.out.iter().filter(|voter| !voter.usable).count();
         let spares_me = !self.out.iter().any(|voter| voter.is_me);
         let out: Vec<NodeId> = self.out.iter().map(|voter| voter.id).collect();
         let into: Vec<NodeId> = self.into.iter().map(|new| new.id).collect();
@@ -233,7 +233,7 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
         let was_safe = policy.servers_needed(voters) == 0;
         let (mut out, mut into) = (self.out.as_slice(), self.into.as_slice());
         let mut set = voters.to_vec();
-        while let Some(step) = self.part(out, into).first(set.len()) {
+        while let Some(step) = self.to_move_of(out, into).first(set.len()) {
             set = match step {
                 VoterChange::Add(_) => changed(&set, &[], &into[..1]),
                 VoterChange::Remove(_) => changed(&set, &out[..1], &[]),
@@ -242,20 +242,20 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
                 VoterChange::Add(_) => into = &into[1..],
                 VoterChange::Remove(_) => out = &out[1..],
             }
-            if !decides(&set) || (was_safe && policy.servers_needed(&set) > 0) {
+            if !has_usable_majority(&set) || (was_safe && policy.servers_needed(&set) > 0) {
                 return false;
             }
         }
         true
     }
 
-    fn part(&self, out: &[&VoterCandidate<'_>], into: &[&VoterCandidate<'_>]) -> Move {
+    fn to_move_of(&self, out: &[&VoterCandidate<'_>], into: &[&VoterCandidate<'_>]) -> Move {
         let ids = |electors: &[&VoterCandidate<'_>]| electors.iter().map(|elector| elector.id).collect();
-        Move { out: ids(out), into: ids(into), removes_first: self.removes_first }
+        Move { demote: ids(out), promote: ids(into), removes_first: self.removes_first }
     }
 
     fn to_move(&self) -> Move {
-        self.part(&self.out, &self.into)
+        self.to_move_of(&self.out, &self.into)
     }
 }
 
@@ -263,14 +263,14 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
 fn odd_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
-    least: usize,
+    min_voters: usize,
     policy: Policy,
 ) -> Vec<PlannedMove<'p, 'a>> {
     let mut plans = Vec::new();
-    if voters.len() + 2 <= policy.most {
+    if voters.len() + 2 <= policy.max_voters {
         plans.extend(pairs(candidates).map(|pair| PlannedMove::new(voters, &[], &pair, policy)));
     }
-    if voters.len() >= least + 2 {
+    if voters.len() >= min_voters + 2 {
         plans.extend(pairs(voters).map(|pair| PlannedMove::new(voters, &pair, &[], policy)));
     }
     // A sole voter keeps its vote, because a swap passes through a set that needs both nodes.
@@ -287,14 +287,14 @@ fn odd_moves<'p, 'a>(
 fn even_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
-    least: usize,
+    min_voters: usize,
     policy: Policy,
 ) -> Vec<PlannedMove<'p, 'a>> {
     let mut plans = Vec::new();
-    if voters.len() < policy.most {
+    if voters.len() < policy.max_voters {
         plans.extend(candidates.iter().map(|new| PlannedMove::new(voters, &[], &[*new], policy)));
     }
-    if voters.len() > least {
+    if voters.len() > min_voters {
         plans.extend(voters.iter().map(|old| PlannedMove::new(voters, &[*old], &[], policy)));
     }
     plans
@@ -317,9 +317,9 @@ fn changed<'p, 'a>(
 /// a few moves.
 fn representatives<'p, 'a>(others: &[&'p VoterCandidate<'a>]) -> Vec<&'p VoterCandidate<'a>> {
     let mut kinds: BTreeMap<_, Vec<&VoterCandidate<'_>>> = BTreeMap::new();
-    let mut able: Vec<_> = others.iter().copied().filter(|other| other.able).collect();
-    able.sort_by_key(|other| other.id);
-    for candidate in able {
+    let mut usable: Vec<_> = others.iter().copied().filter(|other| other.usable).collect();
+    usable.sort_by_key(|other| other.id);
+    for candidate in usable {
         let zone = match candidate.zone {
             Zone::Named(zone) => Some(zone),
             Zone::Own(_) => None,
@@ -341,8 +341,8 @@ fn zones(voters: &[&VoterCandidate<'_>]) -> impl Iterator<Item = usize> {
     counts.into_values().collect::<Vec<_>>().into_iter()
 }
 
-impl Worth {
-    fn of(voters: &[&VoterCandidate<'_>], policy: Policy) -> Self {
+impl Score {
+    fn for_voters(voters: &[&VoterCandidate<'_>], policy: Policy) -> Self {
         let quorum = voters.len() / 2 + 1;
         let present: Vec<&VoterCandidate<'_>> = voters.iter().copied().filter(|voter| voter.present).collect();
         let spare = present.len().cast_signed() - quorum.cast_signed();
@@ -354,7 +354,7 @@ impl Worth {
             survives_a_zone: spare >= largest_present.cast_signed(),
             spare,
             size: voters.len(),
-            crowd: Reverse(largest.saturating_sub(voters.len() - quorum.min(voters.len()))),
+            zone_excess: Reverse(largest.saturating_sub(voters.len() - quorum.min(voters.len()))),
             directors: having(Precedence::Director),
             witnesses: having(Precedence::Witness),
         }

@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_transport::{authority::{Authority, NodeSubject, request}, node_key::NodeKey};
-use lvs_model::{Fingerprint, PublicKey, Roles, state::{Command, fixture::{cluster, foreign_cluster, name}}};
+use lvs_model::{Fingerprint, PublicKey, Roles, state::{Command, fixture::{cluster, external_ca_cluster, name}}};
 use std::time::Duration;
 
 fn roles(roles: &[Role]) -> Roles {
@@ -22,9 +22,9 @@ fn certificate(node: &str, id: u64, roles_: &[Role]) -> Certificate {
     }
 }
 
-fn status(state: &ClusterState, certificate: &Certificate, says: u64) -> Result<PeerStatus, HelloRefusal> {
-    let met = [BootstrapPeer { id: NodeId(1), name: name("d1"), addr: "192.0.2.11:7420".parse().unwrap() }];
-    KnownMembers { cluster_id: "test", state, bootstrap_peers: &met }.status(certificate, NodeId(says))
+fn status(state: &ClusterState, certificate: &Certificate, claimed: u64) -> Result<PeerStatus, HelloRefusal> {
+    let bootstrap_peers = [BootstrapPeer { id: NodeId(1), name: name("d1"), addr: "192.0.2.11:7420".parse().unwrap() }];
+    KnownMembers { cluster_id: "test", state, bootstrap_peers: &bootstrap_peers }.status(certificate, NodeId(claimed))
 }
 
 #[test]
@@ -32,13 +32,13 @@ fn member_needs_matching_name_id_and_key() {
     let state = cluster();
     let d1 = certificate("d1", 1, &[Role::Director]);
     assert!(matches!(status(&state, &d1, 1), Ok(PeerStatus::Member { director: true, .. })));
-    assert!(matches!(status(&state, &d1, 2), Err(HelloRefusal::NotYou { .. })));
+    assert!(matches!(status(&state, &d1, 2), Err(HelloRefusal::IdentityMismatch { .. })));
     let stolen_name = Certificate { key: Some(PublicKey([9; 32])), ..d1.clone() };
-    assert!(matches!(status(&state, &stolen_name, 1), Err(HelloRefusal::NotYou { .. })));
+    assert!(matches!(status(&state, &stolen_name, 1), Err(HelloRefusal::IdentityMismatch { .. })));
     let other = Certificate { cluster_id: Some("other".to_owned()), ..d1.clone() };
     assert!(matches!(status(&state, &other, 1), Err(HelloRefusal::WrongCluster { .. })));
     let person = Subject::Identity { name: name("d1"), access: lvs_model::Access::Admin };
-    assert!(matches!(status(&state, &Certificate { subject: person, ..d1.clone() }, 1), Err(HelloRefusal::NotYou { .. })));
+    assert!(matches!(status(&state, &Certificate { subject: person, ..d1.clone() }, 1), Err(HelloRefusal::IdentityMismatch { .. })));
     let numberless = Subject::Node { name: name("d1"), roles: roles(&[Role::Director]), id: None };
     assert!(
         status(&state, &Certificate { subject: numberless, ..d1 }, 1).is_err(),
@@ -82,7 +82,7 @@ fn bootstrap_peers_count_before_the_state() {
 }
 
 /// A certificate from an external CA: no cluster ID, no node ID, and its own key.
-fn foreign(node: &str) -> Certificate {
+fn external(node: &str) -> Certificate {
     Certificate {
         subject: Subject::Node { name: name(node), roles: roles(&[Role::Director, Role::RealServer]), id: None },
         cluster_id: None,
@@ -93,35 +93,35 @@ fn foreign(node: &str) -> Certificate {
 
 #[test]
 fn external_certificate_needs_a_members_name() {
-    let state = foreign_cluster();
-    assert!(matches!(status(&state, &foreign("d1"), 1), Ok(PeerStatus::Member { director: true, .. })));
+    let state = external_ca_cluster();
+    assert!(matches!(status(&state, &external("d1"), 1), Ok(PeerStatus::Member { director: true, .. })));
     assert_eq!(
-        status(&state, &foreign("d1"), 1_000_000_000),
+        status(&state, &external("d1"), 1_000_000_000),
         Ok(PeerStatus::Later),
         "this may be d1 with a new disk"
     );
     let unknown = HelloRefusal::Unknown { name: name("r9") };
-    assert_eq!(status(&state, &foreign("r9"), 1_000_000_000), Err(unknown.clone()));
+    assert_eq!(status(&state, &external("r9"), 1_000_000_000), Err(unknown.clone()));
     assert!(unknown.to_string().contains("restart the leader's agent"), "{unknown}");
-    assert_eq!(status(&state, &foreign("r9"), 1), Err(HelloRefusal::Removed { id: NodeId(1), barred: None }));
+    assert_eq!(status(&state, &external("r9"), 1), Err(HelloRefusal::Removed { id: NodeId(1), barred: None }));
     let empty = ClusterState::default();
-    assert_eq!(status(&empty, &foreign("d1"), 1), Ok(PeerStatus::Bootstrap));
-    assert_eq!(status(&empty, &foreign("d1"), 9), Ok(PeerStatus::Later), "it may have rejoined with a new ID");
-    assert_eq!(status(&empty, &foreign("r9"), 9), Err(unknown));
+    assert_eq!(status(&empty, &external("d1"), 1), Ok(PeerStatus::Bootstrap));
+    assert_eq!(status(&empty, &external("d1"), 9), Ok(PeerStatus::Later), "it may have rejoined with a new ID");
+    assert_eq!(status(&empty, &external("r9"), 9), Err(unknown));
 }
 
 #[test]
 fn removed_node_is_told_how_to_rejoin() {
-    let mut state = foreign_cluster();
+    let mut state = external_ca_cluster();
     state.apply(&Command::NodeRemoved(name("r1"))).unwrap();
-    let refused = status(&state, &foreign("r1"), 3).unwrap_err();
+    let refused = status(&state, &external("r1"), 3).unwrap_err();
     assert_eq!(refused, HelloRefusal::Removed { id: NodeId(3), barred: Some(name("r1")) });
     assert_eq!(
         refused.to_string(),
         "n3 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run `lvs-agent node allow r1` on a director and `lvs-agent join SEED` here"
     );
     // An unknown ID may have been readmitted since, so the refusal is not `Removed`.
-    let refused = status(&state, &foreign("r1"), 1_000_000_000).unwrap_err();
+    let refused = status(&state, &external("r1"), 1_000_000_000).unwrap_err();
     assert_eq!(refused, HelloRefusal::Barred { name: name("r1") });
     assert!(refused.to_string().contains("`lvs-agent node allow r1`"), "{refused}");
 }
@@ -129,7 +129,7 @@ fn removed_node_is_told_how_to_rejoin() {
 #[test]
 fn issued_certificate_identifies_its_member() {
     let mut state = cluster();
-    let (key, ca) = (NodeKey::generate(), Authority::make("test", Duration::from_secs(1_000_000_000)));
+    let (key, ca) = (NodeKey::generate(), Authority::generate("test", Duration::from_secs(1_000_000_000)));
     state.nodes.get_mut(&name::<NodeName>("d2")).unwrap().key = key.public();
     let subject = NodeSubject { cluster_id: "test", name: &name("d2"), id: NodeId(2), roles: &roles(&[Role::Director]) };
     let made = ca.sign_node(&request(&key), &subject, Duration::from_secs(1_000_000_000)).unwrap();

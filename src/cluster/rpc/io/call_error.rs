@@ -6,7 +6,7 @@ use crate::rpc::hello::HelloRefusal;
 use std::{error::Error, fmt, io, net::SocketAddr, time::Duration};
 
 /// A failed RPC. The message includes its causes, because it is printed in lists of attempts, and
-/// `source()` returns `None`. [`CallError::why`] omits the address.
+/// `source()` returns `None`. [`CallError::reason`] omits the address.
 #[derive(Debug)]
 pub enum CallError {
     /// The TCP connection failed.
@@ -20,7 +20,7 @@ pub enum CallError {
         source: io::Error,
     },
     /// The address now belongs to another node.
-    SomebodyElse {
+    WrongNode {
         addr: SocketAddr,
         found: String,
     },
@@ -37,17 +37,17 @@ pub enum CallError {
     Closed {
         addr: SocketAddr,
     },
-    Late {
+    Timeout {
         addr: SocketAddr,
         within: Duration,
     },
     /// The peer received the request and responded with an error.
     Failed {
         addr: SocketAddr,
-        why: String,
+        reason: String,
     },
     /// The response cannot be decoded.
-    Answer {
+    BadResponse {
         addr: SocketAddr,
         source: CodecError,
     },
@@ -64,17 +64,17 @@ pub enum CallError {
 
 impl CallError {
     /// The error message without the address.
-    pub fn why(&self) -> String {
+    pub fn reason(&self) -> String {
         match self {
             CallError::Connect { source, .. } => format!("cannot connect: {source}"),
             CallError::Tls { source, .. } => format!("TLS handshake failed: {source}"),
-            CallError::SomebodyElse { found, .. } => format!("that address belongs to another node: {found}"),
+            CallError::WrongNode { found, .. } => format!("that address belongs to another node: {found}"),
             CallError::Refused { refusal, .. } => format!("it refused the connection: {refusal}"),
-            CallError::Broken { source, .. } => format!("the connection failed: {source}{}", deeper(source)),
+            CallError::Broken { source, .. } => format!("the connection failed: {source}{}", source_suffix(source)),
             CallError::Closed { .. } => "it closed the connection".to_owned(),
-            CallError::Late { within, .. } => format!("no response within {within:?}"),
-            CallError::Failed { why, .. } => why.clone(),
-            CallError::Answer { source, .. } => format!("invalid response: {source}"),
+            CallError::Timeout { within, .. } => format!("no response within {within:?}"),
+            CallError::Failed { reason: why, .. } => why.clone(),
+            CallError::BadResponse { source, .. } => format!("invalid response: {source}"),
             CallError::TooLong { source, .. } => format!("the request cannot be sent: {source}"),
             CallError::Connecting { .. } => "still connecting".to_owned(),
         }
@@ -84,45 +84,45 @@ impl CallError {
         match self {
             CallError::Connect { addr, .. }
             | CallError::Tls { addr, .. }
-            | CallError::SomebodyElse { addr, .. }
+            | CallError::WrongNode { addr, .. }
             | CallError::Refused { addr, .. }
             | CallError::Broken { addr, .. }
             | CallError::Closed { addr }
-            | CallError::Late { addr, .. }
+            | CallError::Timeout { addr, .. }
             | CallError::Failed { addr, .. }
-            | CallError::Answer { addr, .. }
+            | CallError::BadResponse { addr, .. }
             | CallError::TooLong { addr, .. }
             | CallError::Connecting { addr } => *addr,
         }
     }
 
     /// True if the request was certainly not received.
-    pub fn is_unheard(&self) -> bool {
+    pub fn is_undelivered(&self) -> bool {
         match self {
             CallError::Connect { .. }
             | CallError::Tls { .. }
-            | CallError::SomebodyElse { .. }
+            | CallError::WrongNode { .. }
             | CallError::Refused { .. }
             | CallError::TooLong { .. }
             | CallError::Connecting { .. } => true,
             CallError::Broken { .. }
             | CallError::Closed { .. }
-            | CallError::Late { .. }
+            | CallError::Timeout { .. }
             | CallError::Failed { .. }
-            | CallError::Answer { .. } => false,
+            | CallError::BadResponse { .. } => false,
         }
     }
 }
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.addr(), self.why())
+        write!(f, "{}: {}", self.addr(), self.reason())
     }
 }
 
 impl Error for CallError {}
 
-fn deeper(error: &FrameError) -> String {
+fn source_suffix(error: &FrameError) -> String {
     error.source().map(|source| format!(": {source}")).unwrap_or_default()
 }
 
@@ -139,25 +139,25 @@ mod tests {
         let errors = [
             CallError::Connect { addr, source: cause() },
             CallError::Tls { addr, source: cause() },
-            CallError::SomebodyElse { addr, found: "the cause".to_owned() },
-            CallError::Refused { addr, refusal: HelloRefusal::SomebodyElse { theirs: NodeId(7) } },
+            CallError::WrongNode { addr, found: "the cause".to_owned() },
+            CallError::Refused { addr, refusal: HelloRefusal::WrongNode { theirs: NodeId(7) } },
             CallError::Broken { addr, source: FrameError::Stream(cause()) },
             CallError::Closed { addr },
-            CallError::Late { addr, within },
-            CallError::Failed { addr, why: "the cause".to_owned() },
-            CallError::Answer { addr, source: CodecError::LeftOver(3) },
+            CallError::Timeout { addr, within },
+            CallError::Failed { addr, reason: "the cause".to_owned() },
+            CallError::BadResponse { addr, source: CodecError::TrailingBytes(3) },
             CallError::TooLong { addr, source: CodecError::TooLong { bytes: 3, limit: 2 } },
             CallError::Connecting { addr },
         ];
         for error in errors {
-            let (mut said, mut cause) = (error.to_string(), error.source());
-            while let Some(deeper) = cause {
-                said = format!("{said}: {deeper}");
-                cause = deeper.source();
+            let (mut message, mut cause) = (error.to_string(), error.source());
+            while let Some(source_suffix) = cause {
+                message = format!("{message}: {source_suffix}");
+                cause = source_suffix.source();
             }
-            assert!(said.starts_with("10.0.0.11:7400: ") && said.matches("10.0.0.11").count() == 1, "{said}");
-            assert!(said.matches("the cause").count() <= 1, "{said}");
-            assert_eq!(said, format!("10.0.0.11:7400: {}", error.why()));
+            assert!(message.starts_with("10.0.0.11:7400: ") && message.matches("10.0.0.11").count() == 1, "{message}");
+            assert!(message.matches("the cause").count() <= 1, "{message}");
+            assert_eq!(message, format!("10.0.0.11:7400: {}", error.reason()));
         }
     }
 }

@@ -3,7 +3,7 @@
 use lvs_base::clock::{BootClock, Clock};
 use lvs_transport::certificate::Certificate;
 use lvs_model::{Level, NodeId, NodeName, state::ClusterState};
-use crate::rpc::{hello::HelloRefusal, identify::{BootstrapPeer, KnownMembers, PeerStatus}, sightings::Sightings};
+use crate::rpc::{hello::HelloRefusal, identify::{BootstrapPeer, KnownMembers, PeerStatus}, address_hints::AddressHints};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 /// The cluster state as applied on this node.
 #[derive(Clone, Debug, Default)]
-pub struct Published {
+pub struct PublishedState {
     pub state: Arc<ClusterState>,
     /// Index of the last applied log entry.
     pub applied: u64,
@@ -26,14 +26,14 @@ pub struct Published {
 #[derive(Clone)]
 pub struct Directory {
     cluster_id: Arc<str>,
-    published: watch::Receiver<Published>,
+    published: watch::Receiver<PublishedState>,
     bootstrap_peers: Arc<[BootstrapPeer]>,
-    sightings: Arc<Mutex<Sightings>>,
+    address_hints: Arc<Mutex<AddressHints>>,
 }
 
 impl Directory {
-    pub fn new(cluster_id: &str, published: watch::Receiver<Published>, bootstrap_peers: &[BootstrapPeer]) -> Self {
-        Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into(), sightings: Arc::default() }
+    pub fn new(cluster_id: &str, published: watch::Receiver<PublishedState>, bootstrap_peers: &[BootstrapPeer]) -> Self {
+        Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into(), address_hints: Arc::default() }
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -54,12 +54,12 @@ impl Directory {
     ///
     /// # Errors
     /// The reason for rejecting the peer.
-    pub fn status(&self, certificate: &Certificate, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
-        self.look(|known| known.status(certificate, says))
+    pub fn status(&self, certificate: &Certificate, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
+        self.with_members(|known| known.status(certificate, claimed))
     }
 
     pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
-        self.look(|known| known.name_of(id))
+        self.with_members(|known| known.name_of(id))
     }
 
     /// True if `id` is a voter in the committed membership.
@@ -70,23 +70,23 @@ impl Directory {
     /// A member's announced address if it has moved, otherwise its registered one.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let moved = self.moved().get(&id).copied();
-        self.look(|known| known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr)))
+        self.with_members(|known| known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr)))
     }
 
     /// Temporarily overrides a member's registered address.
     pub fn note_move(&self, id: NodeId, addr: SocketAddr) {
-        self.sightings().note_move(id, addr, BootClock.now());
+        self.address_hints().note_move(id, addr, BootClock.now());
     }
 
     /// The current overrides from [`Directory::note_move`].
     pub fn moved(&self) -> BTreeMap<NodeId, SocketAddr> {
-        self.sightings().moved(BootClock.now()).collect()
+        self.address_hints().moved(BootClock.now()).collect()
     }
 
     /// Records a connection from an address that no member has.
     pub(super) fn note_caller(&self, ip: IpAddr) {
-        if self.look(|known| known.state.node_at(ip.to_canonical()).is_none()) {
-            self.sightings().note_caller(ip.to_canonical(), BootClock.now());
+        if self.with_members(|known| known.state.node_at(ip.to_canonical()).is_none()) {
+            self.address_hints().note_caller(ip.to_canonical(), BootClock.now());
         }
     }
 
@@ -94,33 +94,33 @@ impl Directory {
     /// They may include a director that this node does not know yet.
     pub fn unknown_callers(&self, me: NodeId) -> Vec<SocketAddr> {
         let Some(own) = self.address_of(me) else { return Vec::new() };
-        self.sightings().callers(BootClock.now()).map(|ip| SocketAddr::new(ip, own.port())).collect()
+        self.address_hints().callers(BootClock.now()).map(|ip| SocketAddr::new(ip, own.port())).collect()
     }
 
-    fn sightings(&self) -> MutexGuard<'_, Sightings> {
-        self.sightings.lock().expect("the lock is not poisoned")
+    fn address_hints(&self) -> MutexGuard<'_, AddressHints> {
+        self.address_hints.lock().expect("the lock is not poisoned")
     }
 
     /// Number of members other than `me`, which may itself have been removed.
-    pub fn others(&self, me: NodeId) -> usize {
-        self.look(|known| {
+    pub fn other_member_count(&self, me: NodeId) -> usize {
+        self.with_members(|known| {
             let members = known.state.nodes.values().filter(|record| record.id != me).count();
-            members.max(known.bootstrap_peers.iter().filter(|met| met.id != me).count())
+            members.max(known.bootstrap_peers.iter().filter(|peer| peer.id != me).count())
         })
     }
 
     /// True if a member has this address.
-    pub fn is_members(&self, address: IpAddr) -> bool {
+    pub fn is_member_address(&self, address: IpAddr) -> bool {
         let has_moved_there = self.moved().values().any(|addr| addr.ip() == address);
-        self.look(|known| {
+        self.with_members(|known| {
             has_moved_there
                 || known.state.node_at(address).is_some()
-                || known.bootstrap_peers.iter().any(|met| met.addr.ip() == address)
+                || known.bootstrap_peers.iter().any(|peer| peer.addr.ip() == address)
         })
     }
 
-    fn look<T>(&self, how: impl FnOnce(&KnownMembers<'_>) -> T) -> T {
+    fn with_members<T>(&self, f: impl FnOnce(&KnownMembers<'_>) -> T) -> T {
         let state = self.published.borrow().state.clone();
-        how(&KnownMembers { cluster_id: &self.cluster_id, state: &state, bootstrap_peers: &self.bootstrap_peers })
+        f(&KnownMembers { cluster_id: &self.cluster_id, state: &state, bootstrap_peers: &self.bootstrap_peers })
     }
 }

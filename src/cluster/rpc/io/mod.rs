@@ -3,8 +3,8 @@
 pub mod call_error;
 pub mod directory;
 pub mod limits;
-pub mod parcels;
+pub mod bulk;
 pub mod pool;
 pub mod server;
 pub mod stream;
-pub mod visits;
+pub mod inbound;

@@ -9,7 +9,7 @@ use super::{
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{codec, Fingerprint, Level, NodeId};
 use lvs_transport::{frame::{FrameError, read_frame, write_frame}, io::handshake, tls::Credentials};
-use crate::rpc::{hello::HelloRefusal, question::{AnswerFrame, Ask, MAX_FRAME_BYTES, QuestionFrame, travel_time}, removal_report::RemovalReports};
+use crate::rpc::{hello::HelloRefusal, message::{RpcResponse, Rpc, MAX_FRAME_BYTES, RpcRequest, transfer_time}, removal_report::RemovalReports};
 use std::{
     collections::BTreeMap,
     io,
@@ -32,9 +32,9 @@ pub use greet::GreetingPurpose;
 const PER_PEER: usize = 4;
 /// Connecting continues after the request that started it has timed out. A heartbeat's timeout is
 /// shorter than a handshake between busy machines, so no connection would complete otherwise.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Older connections are replaced, so that certificate renewals and CA removals take effect.
-const OLD: Duration = Duration::from_secs(10 * 60);
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(10 * 60);
 
 /// The expected peer and its address.
 type PoolKey = (Option<NodeId>, SocketAddr);
@@ -47,16 +47,16 @@ struct PooledConnection {
 impl PooledConnection {
     /// True if the connection is recent and open. An idle connection carries no data, so being
     /// readable means that it was closed.
-    fn is_good(&self) -> bool {
-        let silent = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
-        self.since.elapsed() < OLD && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(silent)
+    fn is_usable(&self) -> bool {
+        let would_block = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        self.since.elapsed() < MAX_CONNECTION_AGE && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(would_block)
     }
 }
 
 /// This node's role on its connections.
 enum LocalSide {
     /// A node that only requests to join, or requests its certificate.
-    Stranger,
+    NonMember,
     Member { me: NodeId, directory: Directory },
 }
 
@@ -67,7 +67,7 @@ pub struct Peers {
 }
 
 struct Inner {
-    who: LocalSide,
+    local: LocalSide,
     /// `None` disables all calls.
     credentials: Option<Credentials>,
     idle: Mutex<BTreeMap<PoolKey, Vec<PooledConnection>>>,
@@ -81,24 +81,24 @@ struct Inner {
 }
 
 impl Peers {
-    pub fn of_member(me: NodeId, directory: Directory, credentials: Credentials) -> Self {
+    pub fn for_member(me: NodeId, directory: Directory, credentials: Credentials) -> Self {
         Self::new(LocalSide::Member { me, directory }, Some(credentials))
     }
 
     /// A client for requesting to join, or for requesting a certificate.
-    pub fn of_stranger(credentials: Credentials) -> Self {
-        Self::new(LocalSide::Stranger, Some(credentials))
+    pub fn for_non_member(credentials: Credentials) -> Self {
+        Self::new(LocalSide::NonMember, Some(credentials))
     }
 
     /// A client for the founding node, which has no peers.
-    pub fn nobody() -> Self {
-        Self::new(LocalSide::Stranger, None)
+    pub fn disabled() -> Self {
+        Self::new(LocalSide::NonMember, None)
     }
 
-    fn new(who: LocalSide, credentials: Option<Credentials>) -> Self {
+    fn new(local: LocalSide, credentials: Option<Credentials>) -> Self {
         let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
         let (removed, untrusted) = (watch::channel(None).0, watch::channel(None).0);
-        let inner = Inner { who, credentials, idle, connecting, refusals, removed, removal_reports, untrusted, required_level };
+        let inner = Inner { local, credentials, idle, connecting, refusals, removed, removal_reports, untrusted, required_level };
         Self { inner: Arc::new(inner) }
     }
 
@@ -119,8 +119,8 @@ impl Peers {
 
     /// The member's current address, if known.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        match &self.inner.who {
-            LocalSide::Stranger => None,
+        match &self.inner.local {
+            LocalSide::NonMember => None,
             LocalSide::Member { directory, .. } => directory.address_of(id),
         }
     }
@@ -129,122 +129,122 @@ impl Peers {
     ///
     /// If a pooled connection turns out to be dead, the request is repeated on a new one. Requests
     /// must therefore be idempotent.
-    pub async fn call<Q: Ask>(
+    pub async fn call<Q: Rpc>(
         &self,
         to: Option<NodeId>,
         addr: SocketAddr,
-        asked: &Q,
+        rpc: &Q,
         within: Duration,
-    ) -> Result<Q::Answer, CallError> {
-        let question = QuestionFrame::of(asked).map_err(|source| CallError::TooLong { addr, source })?;
+    ) -> Result<Q::Response, CallError> {
+        let request = RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
         // Allow extra time for large requests, such as a whole configuration or a snapshot.
-        let within = within + travel_time(question.body.len());
-        let reply = timeout(within, self.ask((to, addr), &question)).await.unwrap_or_else(|_| {
+        let within = within + transfer_time(request.body.len());
+        let reply = timeout(within, self.send((to, addr), &request)).await.unwrap_or_else(|_| {
             // The other pooled connections to this address are probably dead too.
             self.idle().remove(&(to, addr));
-            Err(CallError::Late { addr, within })
+            Err(CallError::Timeout { addr, within })
         });
-        answer_of::<Q>(addr, reply?)
+        decode_response::<Q>(addr, reply?)
     }
 
     /// Calls whichever node is at `addr`, building the request from the CAs that it presents.
-    pub async fn call_showing<Q: Ask>(
+    pub async fn call_with_authorities<Q: Rpc>(
         &self,
         addr: SocketAddr,
-        asked: impl FnOnce(&[Fingerprint]) -> Q,
+        rpc: impl FnOnce(&[Fingerprint]) -> Q,
         within: Duration,
-    ) -> Result<Q::Answer, CallError> {
+    ) -> Result<Q::Response, CallError> {
         let exchanged = async {
             let mut connected = self.connect((None, addr)).await?;
-            let question =
-                QuestionFrame::of(&asked(&connected.authorities)).map_err(|source| CallError::TooLong { addr, source })?;
-            self.check_reply(addr, exchange(&mut connected.stream, addr, &question).await?)
+            let request =
+                RpcRequest::encode(&rpc(&connected.authorities)).map_err(|source| CallError::TooLong { addr, source })?;
+            self.check_reply(addr, exchange(&mut connected.stream, addr, &request).await?)
         };
-        let reply = timeout(within, exchanged).await.unwrap_or(Err(CallError::Late { addr, within }));
-        answer_of::<Q>(addr, reply?)
+        let reply = timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }));
+        decode_response::<Q>(addr, reply?)
     }
 
-    async fn ask(&self, place: PoolKey, question: &QuestionFrame) -> Result<AnswerFrame, CallError> {
-        if let Some(mut kept) = self.take(place) {
-            match exchange(&mut kept.stream, place.1, question).await {
-                Ok(AnswerFrame::Refused(HelloRefusal::Stale)) | Err(_) => drop(self.idle().remove(&place)),
-                Ok(reply) => return self.answered(place, kept, reply),
+    async fn send(&self, key: PoolKey, request: &RpcRequest) -> Result<RpcResponse, CallError> {
+        if let Some(mut pooled) = self.take_idle(key) {
+            match exchange(&mut pooled.stream, key.1, request).await {
+                Ok(RpcResponse::Refused(HelloRefusal::Stale)) | Err(_) => drop(self.idle().remove(&key)),
+                Ok(reply) => return self.finish_call(key, pooled, reply),
             }
         }
-        let OpenConnection { stream, .. } = self.connect_apart(place).await?;
-        let mut kept = PooledConnection { stream, since: Instant::now() };
-        let reply = exchange(&mut kept.stream, place.1, question).await?;
-        self.answered(place, kept, reply)
+        let OpenConnection { stream, .. } = self.connect_detached(key).await?;
+        let mut pooled = PooledConnection { stream, since: Instant::now() };
+        let reply = exchange(&mut pooled.stream, key.1, request).await?;
+        self.finish_call(key, pooled, reply)
     }
 
-    fn answered(&self, place: PoolKey, kept: PooledConnection, reply: AnswerFrame) -> Result<AnswerFrame, CallError> {
-        let reply = self.check_reply(place.1, reply)?;
-        self.keep(place, kept);
+    fn finish_call(&self, key: PoolKey, pooled: PooledConnection, reply: RpcResponse) -> Result<RpcResponse, CallError> {
+        let reply = self.check_reply(key.1, reply)?;
+        self.put_idle(key, pooled);
         Ok(reply)
     }
 
-    fn check_reply(&self, addr: SocketAddr, reply: AnswerFrame) -> Result<AnswerFrame, CallError> {
+    fn check_reply(&self, addr: SocketAddr, reply: RpcResponse) -> Result<RpcResponse, CallError> {
         match reply {
-            AnswerFrame::Refused(refusal) => Err(self.refused(addr, refusal)),
+            RpcResponse::Refused(refusal) => Err(self.refused(addr, refusal)),
             reply => Ok(reply),
         }
     }
 
-    fn take(&self, place: PoolKey) -> Option<PooledConnection> {
+    fn take_idle(&self, key: PoolKey) -> Option<PooledConnection> {
         let mut idle = self.idle();
-        let kept = idle.get_mut(&place)?;
-        kept.retain(PooledConnection::is_good);
-        kept.pop()
+        let pooled = idle.get_mut(&key)?;
+        pooled.retain(PooledConnection::is_usable);
+        pooled.pop()
     }
 
-    fn keep(&self, place: PoolKey, kept: PooledConnection) {
+    fn put_idle(&self, key: PoolKey, pooled: PooledConnection) {
         let mut idle = self.idle();
-        let places = idle.entry(place).or_default();
-        if places.len() < PER_PEER {
-            places.push(kept);
+        let connections = idle.entry(key).or_default();
+        if connections.len() < PER_PEER {
+            connections.push(pooled);
         }
     }
 
     /// Connects in a separate task. If the caller gives up, the connection goes into the pool.
-    async fn connect_apart(&self, place: PoolKey) -> Result<OpenConnection, CallError> {
-        let addr = place.1;
-        self.check_silence(addr)?;
-        let Some(turn) = ConnectPermit::take(self, place) else { return Err(CallError::Connecting { addr }) };
+    async fn connect_detached(&self, key: PoolKey) -> Result<OpenConnection, CallError> {
+        let addr = key.1;
+        self.check_removal_backoff(addr)?;
+        let Some(permit) = ConnectPermit::acquire(self, key) else { return Err(CallError::Connecting { addr }) };
         let (done, connected) = oneshot::channel();
         let peers = self.clone();
         tokio::spawn(async move {
-            let connected = timeout(CONNECT_DEADLINE, peers.connect(place)).await;
-            drop(turn);
-            let connected = connected.unwrap_or(Err(CallError::Late { addr, within: CONNECT_DEADLINE }));
+            let connected = timeout(CONNECT_TIMEOUT, peers.connect(key)).await;
+            drop(permit);
+            let connected = connected.unwrap_or(Err(CallError::Timeout { addr, within: CONNECT_TIMEOUT }));
             if let Err(Ok(OpenConnection { stream, .. })) = done.send(connected) {
-                peers.keep(place, PooledConnection { stream, since: Instant::now() });
+                peers.put_idle(key, PooledConnection { stream, since: Instant::now() });
             }
         });
         connected.await.unwrap_or(Err(CallError::Closed { addr }))
     }
 
     fn refused(&self, addr: SocketAddr, refusal: HelloRefusal) -> CallError {
-        self.idle().retain(|(_, kept), _| *kept != addr);
-        self.note_refusal(addr, &refusal.to_string());
-        if let (HelloRefusal::Removed { .. }, LocalSide::Member { me, directory }) = (&refusal, &self.inner.who)
-            && self.removal_reports().said_by(addr, refusal.clone(), directory.others(*me), BootClock.now())
+        self.idle().retain(|(_, pooled), _| *pooled != addr);
+        self.log_refusal(addr, &refusal.to_string());
+        if let (HelloRefusal::Removed { .. }, LocalSide::Member { me, directory }) = (&refusal, &self.inner.local)
+            && self.removal_reports().record(addr, refusal.clone(), directory.other_member_count(*me), BootClock.now())
         {
             self.inner.removed.send_if_modified(|removed| removed.replace(refusal.clone()).is_none());
         }
         CallError::Refused { addr, refusal }
     }
 
-    fn check_silence(&self, addr: SocketAddr) -> Result<(), CallError> {
+    fn check_removal_backoff(&self, addr: SocketAddr) -> Result<(), CallError> {
         // Do not keep reconnecting to a peer that reported this node's removal.
-        match self.removal_reports().quiet(addr, BootClock.now()).cloned() {
+        match self.removal_reports().backoff(addr, BootClock.now()).cloned() {
             Some(refusal) => Err(CallError::Refused { addr, refusal }),
             None => Ok(()),
         }
     }
 
     /// Logs a peer's refusal once, although it is called many times a second.
-    fn note_refusal(&self, addr: SocketAddr, why: &str) {
-        if matches!(self.inner.who, LocalSide::Stranger) {
+    fn log_refusal(&self, addr: SocketAddr, why: &str) {
+        if matches!(self.inner.local, LocalSide::NonMember) {
             // The caller reports the refusal.
             return;
         }
@@ -270,48 +270,48 @@ impl Peers {
 /// A permit for one concurrent connection attempt to a peer.
 struct ConnectPermit {
     peers: Peers,
-    place: PoolKey,
+    key: PoolKey,
 }
 
 impl ConnectPermit {
-    fn take(peers: &Peers, place: PoolKey) -> Option<Self> {
+    fn acquire(peers: &Peers, key: PoolKey) -> Option<Self> {
         let mut connecting = peers.inner.connecting.lock().expect("the lock is not poisoned");
-        let count = connecting.entry(place).or_default();
+        let count = connecting.entry(key).or_default();
         if *count >= PER_PEER {
             return None;
         }
         *count += 1;
-        Some(Self { peers: peers.clone(), place })
+        Some(Self { peers: peers.clone(), key })
     }
 }
 
 impl Drop for ConnectPermit {
     fn drop(&mut self) {
         let mut connecting = self.peers.inner.connecting.lock().expect("the lock is not poisoned");
-        if let Some(count) = connecting.get_mut(&self.place) {
+        if let Some(count) = connecting.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
-                connecting.remove(&self.place);
+                connecting.remove(&self.key);
             }
         }
     }
 }
 
-async fn exchange(stream: &mut Stream, addr: SocketAddr, question: &QuestionFrame) -> Result<AnswerFrame, CallError> {
+async fn exchange(stream: &mut Stream, addr: SocketAddr, request: &RpcRequest) -> Result<RpcResponse, CallError> {
     // Allow for the response frame's overhead.
-    let limit = question.topic.answer_limit() + 64;
-    write_frame(stream, question, MAX_FRAME_BYTES).await.map_err(|error| broken(addr, error))?;
+    let limit = request.method.response_limit() + 64;
+    write_frame(stream, request, MAX_FRAME_BYTES).await.map_err(|error| broken(addr, error))?;
     let reply = read_frame(stream, limit).await.map_err(|error| broken(addr, error))?;
     reply.ok_or(CallError::Closed { addr })
 }
 
-fn answer_of<Q: Ask>(addr: SocketAddr, reply: AnswerFrame) -> Result<Q::Answer, CallError> {
+fn decode_response<Q: Rpc>(addr: SocketAddr, reply: RpcResponse) -> Result<Q::Response, CallError> {
     match reply {
-        AnswerFrame::Answer(bytes) => {
-            codec::decode(&bytes, Q::TOPIC.answer_limit()).map_err(|source| CallError::Answer { addr, source })
+        RpcResponse::Success(bytes) => {
+            codec::decode(&bytes, Q::TOPIC.response_limit()).map_err(|source| CallError::BadResponse { addr, source })
         }
-        AnswerFrame::Refused(refusal) => Err(CallError::Refused { addr, refusal }),
-        AnswerFrame::Failed(why) => Err(CallError::Failed { addr, why }),
+        RpcResponse::Refused(refusal) => Err(CallError::Refused { addr, refusal }),
+        RpcResponse::Failed(why) => Err(CallError::Failed { addr, reason: why }),
     }
 }
 

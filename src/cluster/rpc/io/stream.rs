@@ -11,9 +11,9 @@ use std::{
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// TCP keepalive idle time. A machine that loses power never closes its connections.
-const ASKED_AFTER: Duration = Duration::from_secs(10);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 /// TCP keepalive probe count and interval.
-const ASKED_AGAIN: (u32, Duration) = (3, Duration::from_secs(5));
+const KEEPALIVE_PROBES: (u32, Duration) = (3, Duration::from_secs(5));
 
 /// A connection to another node. Boxed because the TLS state is large.
 pub type Stream = Box<TlsStream>;
@@ -27,16 +27,16 @@ pub struct OpenConnection {
     pub authorities: Vec<Fingerprint>,
 }
 
-pub enum NotConnected {
+pub enum ConnectError {
     Tcp(io::Error),
     Tls(io::Error),
 }
 
 /// Connects to `addr`; members connect from their `own` address. Cancel-safe. The caller sets the
 /// timeout.
-pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Credentials) -> Result<OpenConnection, NotConnected> {
-    let stream = reach(addr, own).await.and_then(prepared).map_err(NotConnected::Tcp)?;
-    let (stream, certificate) = handshake::connect(stream, credentials).await.map_err(NotConnected::Tls)?;
+pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Credentials) -> Result<OpenConnection, ConnectError> {
+    let stream = connect_tcp(addr, own).await.and_then(set_socket_options).map_err(ConnectError::Tcp)?;
+    let (stream, certificate) = handshake::connect(stream, credentials).await.map_err(ConnectError::Tls)?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let authorities = chain.iter().skip(1).map(|der| fingerprint(der)).collect();
     Ok(OpenConnection { stream: Box::new(stream), certificate, authorities })
@@ -44,7 +44,7 @@ pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Creden
 
 /// An IPv6 host usually has several addresses. Bind to the registered one, or the peer would treat
 /// this node as a non-member.
-async fn reach(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
+async fn connect_tcp(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
     let Some(own) = own.filter(|own| own.is_ipv6() && addr.is_ipv6()) else { return TcpStream::connect(addr).await };
     let socket = TcpSocket::new_v6()?;
     if let Err(error) = socket.bind(SocketAddr::new(own, 0)) {
@@ -58,22 +58,22 @@ async fn reach(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
 /// error.
 pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (stream, from) = listener.accept().await?;
-    Ok((prepared(stream)?, from))
+    Ok((set_socket_options(stream)?, from))
 }
 
 /// Runs the server side of the TLS handshake and returns the client's certificate, if any. The
 /// caller sets the timeout.
-pub async fn secure(stream: TcpStream, credentials: &Credentials) -> io::Result<(Stream, Option<Certificate>)> {
+pub async fn accept_tls(stream: TcpStream, credentials: &Credentials) -> io::Result<(Stream, Option<Certificate>)> {
     let (stream, certificate) = handshake::accept(stream, credentials).await?;
     Ok((Box::new(stream), certificate))
 }
 
 /// Sets `TCP_NODELAY`, because each frame is a whole message, and `SO_KEEPALIVE`, because slots are
 /// limited and a machine that keeps rebooting would fill them with dead connections.
-fn prepared(stream: TcpStream) -> io::Result<TcpStream> {
+fn set_socket_options(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
-    let (times, apart) = ASKED_AGAIN;
-    let keepalive = TcpKeepalive::new().with_time(ASKED_AFTER).with_interval(apart).with_retries(times);
+    let (retries, interval) = KEEPALIVE_PROBES;
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(interval).with_retries(retries);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     Ok(stream)
 }

@@ -73,8 +73,8 @@ impl Timeouts {
 
     /// The longest step that ends within `remaining` even if the kernel applies it at the last
     /// moment of its ticket. `remaining` must be measured after the kernel has issued the ticket.
-    pub fn step_within(self, stops: Stops, rest: Duration) -> Option<Duration> {
-        self.steps(stops).take_while(|step| *step + TICKET_LIFETIME <= rest).last()
+    pub fn step_within(self, stops: Stops, remaining: Duration) -> Option<Duration> {
+        self.steps(stops).take_while(|step| *step + TICKET_LIFETIME <= remaining).last()
     }
 }
 
@@ -96,10 +96,10 @@ mod tests {
     fn steps_end_before_the_lease_and_lose_little() {
         for lease in [98, 294, 1960, 765_000] {
             let timeouts = covering(lease);
-            for rest in (30..=lease).step_by(7).map(ms) {
-                for (stops, rest) in [(Stops::Claims, rest), (Stops::Packets, rest + LINGER)] {
-                    let (step, usable) = (timeouts.step_within(stops, rest).unwrap(), rest - TICKET_LIFETIME);
-                    assert!(step <= usable && usable - step < TICK.max(step / 8), "{step:?} for {rest:?}");
+            for remaining in (30..=lease).step_by(7).map(ms) {
+                for (stops, remaining) in [(Stops::Claims, remaining), (Stops::Packets, remaining + LINGER)] {
+                    let (step, usable) = (timeouts.step_within(stops, remaining).unwrap(), remaining - TICKET_LIFETIME);
+                    assert!(step <= usable && usable - step < TICK.max(step / 8), "{step:?} for {remaining:?}");
                 }
             }
         }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn no_step_at_the_end_of_a_lease() {
-        assert_eq!([0, 29, 30].map(|rest| covering(294).step_within(Stops::Claims, ms(rest))), [None, None, Some(ms(10))]);
+        assert_eq!([0, 29, 30].map(|remaining| covering(294).step_within(Stops::Claims, ms(remaining))), [None, None, Some(ms(10))]);
     }
 
     #[test]

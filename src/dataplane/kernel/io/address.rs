@@ -1,7 +1,7 @@
 //! Adds, removes and lists interface addresses over rtnetlink, optionally with a kernel lifetime.
 
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_model::{host_prefix, is_one_network};
+use lvs_model::{host_prefix, is_same_network};
 use futures_util::StreamExt as _;
 use rtnetlink::{
     Handle,
@@ -23,7 +23,7 @@ use std::{
 };
 
 mod error;
-mod several;
+mod batch;
 mod vrf;
 
 pub use error::AddressError;
@@ -36,18 +36,18 @@ pub const LOOPBACK: &str = "lo";
 
 /// The kernel responds within microseconds. After this long the response is considered lost to a
 /// receive buffer overrun.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Extra time to read a response after a timeout. The send call blocks while another process holds
 /// `rtnl_lock`, which can use up the timeout. The response is ready once the call returns.
-const READ_LIMIT: Duration = Duration::from_millis(20);
+const READ_GRACE: Duration = Duration::from_millis(20);
 /// An IPv4 address can be on an interface once per prefix length, so at most 33 times.
-const MOST_PREFIXES: usize = 33;
+const MAX_PREFIXES: usize = 33;
 /// The kernel's value for an infinite lifetime.
 const FOREVER: u32 = u32::MAX;
 
 /// The lifetime of a leased address, and the deadline for configuring it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ForLease {
+pub struct LeaseLifetime {
     pub valid_lft: Duration,
     /// The end of the lease. No request is sent, retried or awaited after it.
     pub until: BootInstant,
@@ -77,7 +77,7 @@ impl InstalledAddress {
 
     /// Returns true if `other` is in this address's subnet.
     pub fn is_in_network(&self, other: IpAddr) -> bool {
-        is_one_network(self.address, other, self.prefix)
+        is_same_network(self.address, other, self.prefix)
     }
 }
 
@@ -100,30 +100,30 @@ impl Addresses {
     ///
     /// A host address is its own subnet, so it is independent of the interface's other addresses.
     pub async fn install(&self, interface: &str, address: IpAddr, valid_lft: Option<Duration>) -> Result<(), AddressError> {
-        self.put((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE).await
+        self.add((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE).await
     }
 
     /// Like `install`, but bounded by a lease.
-    pub async fn install_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<(), AddressError> {
-        self.put((interface, interface_index(interface)?), address, Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
+    pub async fn install_for(&self, interface: &str, address: IpAddr, lease: LeaseLifetime) -> Result<(), AddressError> {
+        self.add((interface, interface_index(interface)?), address, Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
     }
 
     /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
-    pub async fn refresh_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<bool, AddressError> {
+    pub async fn refresh_for(&self, interface: &str, address: IpAddr, lease: LeaseLifetime) -> Result<bool, AddressError> {
         // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
         // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
         let on = (interface, interface_index(interface)?);
-        let put = |flag| self.put(on, address, Some(lease.valid_lft), Some(lease.until), flag);
-        match put(NLM_F_EXCL).await {
+        let add = |flag| self.add(on, address, Some(lease.valid_lft), Some(lease.until), flag);
+        match add(NLM_F_EXCL).await {
             Ok(()) => Ok(false),
             Err(AddressError::Kernel { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => {
-                put(NLM_F_REPLACE).await.map(|()| true)
+                add(NLM_F_REPLACE).await.map(|()| true)
             }
             Err(other) => Err(other),
         }
     }
 
-    async fn put(
+    async fn add(
         &self,
         (interface, index): (&str, u32),
         address: IpAddr,
@@ -162,7 +162,7 @@ impl Addresses {
             Err(AddressError::NoInterface { .. }) => return Ok(()),
             Err(other) => return Err(other),
         };
-        for _ in 0..MOST_PREFIXES {
+        for _ in 0..MAX_PREFIXES {
             let mut message = host_address(index, address);
             if address.is_ipv6() {
                 message.attributes.push(AddressAttribute::Address(address));
@@ -181,11 +181,11 @@ impl Addresses {
 
     /// Lists the addresses of all interfaces.
     pub async fn list(&self) -> Result<Vec<InstalledAddress>, AddressError> {
-        let socket = any_socket().map_err(AddressError::List)?;
+        let socket = ioctl_socket().map_err(AddressError::List)?;
         let dump = RouteNetlinkMessage::GetAddress(AddressMessage::default());
         let messages = self.request(dump, NLM_F_DUMP).await.map_err(AddressError::List)?;
         let found = messages.iter().filter_map(|message| match message {
-            RouteNetlinkMessage::NewAddress(address) => installed(&socket, address),
+            RouteNetlinkMessage::NewAddress(address) => parse_address(&socket, address),
             _ => None,
         });
         Ok(found.collect())
@@ -217,9 +217,9 @@ impl Addresses {
         until: Option<BootInstant>,
     ) -> io::Result<Vec<RouteNetlinkMessage>> {
         let handle = self.handle.lock().expect("lock is not poisoned").clone();
-        match exchange(handle, request.clone(), flags, answer_limit(until)?).await {
+        match exchange(handle, request.clone(), flags, response_timeout(until)?).await {
             Err(lost) if matches!(lost.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut) => {
-                let limit = answer_limit(until)?;
+                let limit = response_timeout(until)?;
                 tracing::warn!(error = %lost, "netlink socket failed, reopening it");
                 let handle = connect()?;
                 *self.handle.lock().expect("lock is not poisoned") = handle.clone();
@@ -241,8 +241,8 @@ fn connect() -> io::Result<Handle> {
 }
 
 /// Returns the response timeout, or an error if the lease has expired.
-fn answer_limit(until: Option<BootInstant>) -> io::Result<Duration> {
-    let left = until.map_or(ANSWER_LIMIT, |until| (until - BootClock.now()).min(ANSWER_LIMIT));
+fn response_timeout(until: Option<BootInstant>) -> io::Result<Duration> {
+    let left = until.map_or(RESPONSE_TIMEOUT, |until| (until - BootClock.now()).min(RESPONSE_TIMEOUT));
     if left.is_zero() { Err(io::Error::new(io::ErrorKind::Interrupted, "the lease has expired")) } else { Ok(left) }
 }
 
@@ -255,14 +255,14 @@ async fn exchange(
     let mut message = NetlinkMessage::from(request);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     // Fails only if the socket's task has ended.
-    let mut answers = handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
+    let mut responses = handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
     let mut found = Vec::new();
     loop {
-        let answer = match tokio::time::timeout(limit, answers.next()).await {
-            Err(_) => tokio::time::timeout(READ_LIMIT, answers.next()).await.map_err(|_| io::ErrorKind::TimedOut)?,
-            Ok(answer) => answer,
+        let response = match tokio::time::timeout(limit, responses.next()).await {
+            Err(_) => tokio::time::timeout(READ_GRACE, responses.next()).await.map_err(|_| io::ErrorKind::TimedOut)?,
+            Ok(response) => response,
         };
-        match answer.ok_or(io::ErrorKind::ConnectionAborted)?.payload {
+        match response.ok_or(io::ErrorKind::ConnectionAborted)?.payload {
             NetlinkPayload::Error(ErrorMessage { code: Some(code), .. }) => {
                 return Err(io::Error::from_raw_os_error(-code.get()));
             }
@@ -297,7 +297,7 @@ fn whole_seconds(lifetime: Duration) -> u32 {
     u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, FOREVER - 1)
 }
 
-pub(super) fn installed(socket: &UnixDatagram, message: &AddressMessage) -> Option<InstalledAddress> {
+pub(super) fn parse_address(socket: &UnixDatagram, message: &AddressMessage) -> Option<InstalledAddress> {
     let mut address = None;
     let (mut proto, mut valid_lft) = (None, None);
     for attribute in &message.attributes {
@@ -317,12 +317,12 @@ pub(super) fn installed(socket: &UnixDatagram, message: &AddressMessage) -> Opti
 }
 
 /// Returns true if `address` is configured on this host and can be bound.
-pub fn is_here(address: IpAddr) -> bool {
+pub fn is_local_address(address: IpAddr) -> bool {
     !UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
 pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
-    let index = any_socket().and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
+    let index = ioctl_socket().and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
     index.map_err(|source| match source.raw_os_error() {
         Some(libc::ENODEV) => AddressError::NoInterface { interface: interface.to_owned(), source },
         _ => AddressError::Kernel { what: format!("find {interface}"), interface: interface.to_owned(), source },
@@ -330,7 +330,7 @@ pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
 }
 
 /// A socket for the ioctls that map interface names and indexes. Any kind works.
-pub(super) fn any_socket() -> io::Result<UnixDatagram> {
+pub(super) fn ioctl_socket() -> io::Result<UnixDatagram> {
     UnixDatagram::unbound()
 }
 
@@ -356,8 +356,8 @@ mod tests {
 
     #[test]
     fn address_is_local_if_it_can_be_bound() {
-        assert!(is_here(IpAddr::from([127, 0, 0, 1])));
-        assert!(!is_here(IpAddr::from([192, 0, 2, 10])));
+        assert!(is_local_address(IpAddr::from([127, 0, 0, 1])));
+        assert!(!is_local_address(IpAddr::from([192, 0, 2, 10])));
     }
 
     #[tokio::test]

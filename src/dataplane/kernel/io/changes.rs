@@ -16,11 +16,11 @@ const DATAGRAM_BYTES: usize = 64 * 1024;
 /// An address or interface event takes about 1 KiB. An overflow forces a new listing.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// Datagrams read per call, so that a host starting a thousand containers cannot starve the caller.
-const AT_ONCE: usize = 64;
+const MAX_DATAGRAMS_PER_READ: usize = 64;
 /// Datagrams per listing. At 32 KiB each, this allows about 100,000 interfaces or addresses.
-const MOST_LISTED: usize = 4096;
+const MAX_DUMP_DATAGRAMS: usize = 4096;
 /// Attempts at a listing that keeps changing while it is read.
-const LIST_TRIES: usize = 5;
+const LIST_ATTEMPTS: usize = 5;
 
 /// Whether an interface can carry traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ pub enum Change {
         index: u32,
         name: String,
         /// Alternative names (`ip link property`), which the kernel accepts like names.
-        other_names: BTreeSet<String>,
+        alt_names: BTreeSet<String>,
         state: LinkState,
         /// False for interfaces without neighbour resolution, such as dummies and tunnels.
         has_arp: bool,
@@ -64,25 +64,25 @@ pub enum Change {
 
 /// The result of draining the socket.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Taken {
+pub enum Drained {
     /// All pending events.
     All(Vec<Change>),
     /// Some of the pending events. [`LinkEvents::readable`] returns immediately.
-    Part(Vec<Change>),
+    Partial(Vec<Change>),
     /// Events were lost or could not be parsed. The caller must list again.
     Lost,
 }
 
 /// A subscription to interface and address events.
 #[derive(Debug)]
-pub struct Changes {
+pub struct LinkEvents {
     socket: AsyncFd<Socket>,
     buffer: Vec<u8>,
     /// The last read left events in the socket.
-    rest: bool,
+    pending: bool,
 }
 
-impl Changes {
+impl LinkEvents {
     /// Subscribes in the calling thread's network namespace, on the current runtime.
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
@@ -94,13 +94,13 @@ impl Changes {
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER_BYTES).ok();
         // SAFETY: a `Socket` keeps its descriptor open, and the same, for as long as it lives.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
-        Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM_BYTES), rest: false })
+        Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM_BYTES), pending: false })
     }
 
     /// Waits for events. Cancel-safe. The caller must then drain the socket: readiness is not
     /// signalled again until more events arrive.
     pub async fn readable(&self) -> io::Result<()> {
-        if !self.rest {
+        if !self.pending {
             // Clear before draining, so that an event after the last read signals readiness again.
             self.socket.readable().await?.clear_ready();
         }
@@ -108,31 +108,31 @@ impl Changes {
     }
 
     /// Returns true if the last read left events in the socket.
-    pub fn has_rest(&self) -> bool {
-        self.rest
+    pub fn has_pending(&self) -> bool {
+        self.pending
     }
 
     /// Reads pending events without blocking.
     ///
     /// The kernel sends an event before it acknowledges the request that caused it, so the caller's
     /// own changes are included.
-    pub fn take(&mut self) -> Taken {
-        self.rest = false;
+    pub fn take(&mut self) -> Drained {
+        self.pending = false;
         let mut changes = Vec::new();
-        for _ in 0..AT_ONCE {
+        for _ in 0..MAX_DATAGRAMS_PER_READ {
             match receive(self.socket.get_ref(), &mut self.buffer) {
                 Ok(()) => match read(&self.buffer, &mut changes) {
                     Ok(_) => (),
-                    Err(_) => return Taken::Lost,
+                    Err(_) => return Drained::Lost,
                 },
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Taken::All(changes),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Drained::All(changes),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
                 // ENOBUFS, mostly.
-                Err(_) => return Taken::Lost,
+                Err(_) => return Drained::Lost,
             }
         }
-        self.rest = true;
-        Taken::Part(changes)
+        self.pending = true;
+        Drained::Partial(changes)
     }
 }
 
@@ -140,7 +140,7 @@ impl Changes {
 /// events that [`LinkEvents`] received meanwhile on top of the result.
 pub fn list() -> Result<Vec<Change>, DataPlaneError> {
     let mut buffer = Vec::with_capacity(DATAGRAM_BYTES);
-    for _ in 0..LIST_TRIES {
+    for _ in 0..LIST_ATTEMPTS {
         if let Some(changes) = list_once(&mut buffer)? {
             return Ok(changes);
         }
@@ -150,7 +150,7 @@ pub fn list() -> Result<Vec<Change>, DataPlaneError> {
 
 /// Returns `None` if the list changed during the dump.
 fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError> {
-    let failed = |source| DataPlaneError::Netlink { doing: "list interfaces and addresses", source };
+    let failed = |source| DataPlaneError::Netlink { action: "list interfaces and addresses", source };
     let mut changes = Vec::new();
     for kind in [wire::RTM_GETLINK, wire::RTM_GETADDR] {
         // One socket per dump, so responses cannot mix. The kernel produces each part during the
@@ -159,7 +159,7 @@ fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError
         socket.bind_auto().map_err(failed)?;
         socket.send_to(&wire::list(kind), &SocketAddr::new(0, 0), 0).map_err(failed)?;
         let mut ended = None;
-        for _ in 0..MOST_LISTED {
+        for _ in 0..MAX_DUMP_DATAGRAMS {
             receive(&socket, buffer).map_err(failed)?;
             ended = read(buffer, &mut changes)?;
             if ended.is_some() {
@@ -167,8 +167,8 @@ fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError
             }
         }
         match ended {
-            Some(End::Whole) => (),
-            Some(End::Interrupted) => return Ok(None),
+            Some(DumpEnd::Complete) => (),
+            Some(DumpEnd::Interrupted) => return Ok(None),
             None => return Err(DataPlaneError::Malformed("the list of interfaces or addresses does not end")),
         }
     }
@@ -177,8 +177,8 @@ fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError
 
 /// How a list ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum End {
-    Whole,
+enum DumpEnd {
+    Complete,
     /// It changed while it was read (`NLM_F_DUMP_INTR`).
     Interrupted,
 }
@@ -190,22 +190,22 @@ fn receive(socket: &Socket, buffer: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Reads the messages of one datagram.
-fn read(datagram: &[u8], into: &mut Vec<Change>) -> Result<Option<End>, DataPlaneError> {
+fn read(datagram: &[u8], into: &mut Vec<Change>) -> Result<Option<DumpEnd>, DataPlaneError> {
     let mut interrupted = false;
     for frame in frames(datagram) {
         let frame = frame?;
         interrupted |= frame.flags & NLM_F_DUMP_INTR != 0;
         if frame.kind == NLMSG_DONE {
-            return Ok(Some(if interrupted { End::Interrupted } else { End::Whole }));
+            return Ok(Some(if interrupted { DumpEnd::Interrupted } else { DumpEnd::Complete }));
         }
         if let Some(Err(refused)) = frame.acknowledgement().transpose()? {
             let source = io::Error::from_raw_os_error(refused.errno);
-            return Err(DataPlaneError::Netlink { doing: "list interfaces and addresses", source });
+            return Err(DataPlaneError::Netlink { action: "list interfaces and addresses", source });
         }
         into.extend(wire::change(&frame)?);
     }
     // One interrupted part invalidates the whole dump.
-    Ok(interrupted.then_some(End::Interrupted))
+    Ok(interrupted.then_some(DumpEnd::Interrupted))
 }
 
 #[cfg(test)]
@@ -224,11 +224,11 @@ mod tests {
 
     #[tokio::test]
     async fn readable_waits_for_an_event() {
-        let mut changes = Changes::open().unwrap();
-        assert!(matches!(changes.take(), Taken::All(_)));
+        let mut changes = LinkEvents::open().unwrap();
+        assert!(matches!(changes.take(), Drained::All(_)));
         // Another process may be changing an interface right now.
         while tokio::time::timeout(std::time::Duration::from_millis(20), changes.readable()).await.is_ok() {
-            assert!(matches!(changes.take(), Taken::All(_) | Taken::Part(_)));
+            assert!(matches!(changes.take(), Drained::All(_) | Drained::Partial(_)));
         }
     }
 }

@@ -11,12 +11,12 @@ use std::{
 const ADDRESSES: &str = "/proc/self/net/if_inet6";
 const ROUTES: &str = "/proc/self/net/ipv6_route";
 /// Read limit: about 7,000 routes. A router may have more.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 /// `IFA_F_TENTATIVE | IFA_F_DADFAILED` (linux/if_addr.h): duplicate address detection is pending or
 /// has failed.
-const UNSURE: u8 = 0x40 | 0x08;
+const DAD_INCOMPLETE: u8 = 0x40 | 0x08;
 /// `RTF_GATEWAY` (linux/route.h).
-const BY_GATEWAY: u32 = 0x2;
+const RTF_GATEWAY: u32 = 0x2;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ipv6Route {
@@ -31,10 +31,10 @@ pub struct Ipv6Route {
 impl Ipv6Route {
     /// Returns true for an on-link prefix that comes from an address or a router advertisement. The
     /// link-local and multicast routes, which every interface has, do not count.
-    pub fn is_of_lan(&self) -> bool {
+    pub fn is_on_link(&self) -> bool {
         let IpAddr::V6(first) = self.to.address else { return false };
-        let is_everywhere = first.is_unicast_link_local() || first.is_multicast();
-        self.gateway.is_none() && (1..128).contains(&self.to.length) && !is_everywhere
+        let is_on_every_link = first.is_unicast_link_local() || first.is_multicast();
+        self.gateway.is_none() && (1..128).contains(&self.to.length) && !is_on_every_link
     }
 }
 
@@ -52,7 +52,7 @@ pub fn own_ipv6_addresses(interface: &str) -> io::Result<BTreeSet<Ipv6Addr>> {
 fn read(list: &str) -> io::Result<String> {
     let mut text = String::new();
     match File::open(list) {
-        Ok(file) => file.take(MOST_BYTES).read_to_string(&mut text)?,
+        Ok(file) => file.take(MAX_BYTES).read_to_string(&mut text)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(error) => return Err(error),
     };
@@ -63,21 +63,21 @@ fn read(list: &str) -> io::Result<String> {
 
 /// Parses the format of `ipv6_route_native_seq_show` in net/ipv6/ip6_fib.c.
 fn route(line: &str) -> Option<Ipv6Route> {
-    let words: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [to, length, _source, _its_length, gateway, _metric, _users, _uses, flags, interface] = words[..] else { return None };
-    let to = IpPrefix::of(address(to)?.into(), u8::from_str_radix(length, 16).ok()?)?;
-    let has_gateway = u32::from_str_radix(flags, 16).ok()? & BY_GATEWAY != 0;
+    let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+    let [to, length, _source, _its_length, gateway, _metric, _users, _uses, flags, interface] = fields[..] else { return None };
+    let to = IpPrefix::new(address(to)?.into(), u8::from_str_radix(length, 16).ok()?)?;
+    let has_gateway = u32::from_str_radix(flags, 16).ok()? & RTF_GATEWAY != 0;
     let gateway = if has_gateway { Some(address(gateway)?) } else { None };
     Some(Ipv6Route { interface: interface.to_owned(), to, gateway })
 }
 
 /// Parses the format of `if6_seq_show` in net/ipv6/addrconf.c.
 fn own_address(line: &str, interface: &str) -> Option<Ipv6Addr> {
-    let words: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [own, _index, length, _scope, flags, name] = words[..] else { return None };
+    let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+    let [own, _index, length, _scope, flags, name] = fields[..] else { return None };
     let is_host = u8::from_str_radix(length, 16).ok()? == 128;
-    let is_sure = u8::from_str_radix(flags, 16).ok()? & UNSURE == 0;
-    if name == interface && !is_host && is_sure { address(own) } else { None }
+    let passed_dad = u8::from_str_radix(flags, 16).ok()? & DAD_INCOMPLETE == 0;
+    if name == interface && !is_host && passed_dad { address(own) } else { None }
 }
 
 fn address(digits: &str) -> Option<Ipv6Addr> {
@@ -96,7 +96,7 @@ mod tests {
             let line = format!("{to} {length} {NONE} 00 {gateway} 00000100 00000001 00000000 {flags}     eth0");
             let route = route(&line).unwrap();
             assert_eq!(route.interface, "eth0");
-            (route.to.to_string(), route.gateway.map(|gateway| gateway.to_string()), route.is_of_lan())
+            (route.to.to_string(), route.gateway.map(|gateway| gateway.to_string()), route.is_on_link())
         };
         let (global, local, all) =
             ("20010db8000000000000000000000000", "fe800000000000000000000000000000", "ff000000000000000000000000000000");

@@ -20,16 +20,16 @@ pub fn lans() -> io::Result<BTreeMap<String, Lan>> {
             lans.insert(interface.to_owned(), Lan { mac, networks: BTreeSet::new() });
         }
         Address::Ipv4(address, prefix) if prefix < 32 => {
-            networks.entry(interface.to_owned()).or_default().extend(IpPrefix::of(address.into(), prefix));
+            networks.entry(interface.to_owned()).or_default().extend(IpPrefix::new(address.into(), prefix));
         }
         Address::Ethernet(_) | Address::Ipv4(..) => {}
     })?;
-    for route in ipv6_routes()?.into_iter().filter(Ipv6Route::is_of_lan) {
+    for route in ipv6_routes()?.into_iter().filter(Ipv6Route::is_on_link) {
         networks.entry(route.interface).or_default().insert(route.to);
     }
-    for (interface, of) in networks {
+    for (interface, value) in networks {
         if let Some(lan) = lans.get_mut(&interface) {
-            lan.networks = of;
+            lan.networks = value;
         }
     }
     Ok(lans)
@@ -43,7 +43,7 @@ pub fn has_carrier(interface: &str) -> bool {
 /// The member interfaces of a bond, which may send ARP replies with their own MAC addresses
 /// (`balance-alb` in Documentation/networking/bonding.rst). `interface` is the bond itself or sits
 /// on it, like a VLAN.
-pub fn below_bond(interface: &str) -> Vec<String> {
+pub fn bond_members(interface: &str) -> Vec<String> {
     let listed = fs::read_dir(format!("/sys/class/net/{interface}")).into_iter().flatten();
     let lower = listed.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_prefix("lower_")?.to_owned()));
     let slaves = |bond: String| fs::read_to_string(format!("/sys/class/net/{bond}/bonding/slaves")).unwrap_or_default();
@@ -56,7 +56,7 @@ enum Address {
     Ipv4(Ipv4Addr, u8),
 }
 
-fn each_address(mut take: impl FnMut(&str, Address)) -> io::Result<()> {
+fn each_address(mut visit: impl FnMut(&str, Address)) -> io::Result<()> {
     let mut list: *mut libc::ifaddrs = ptr::null_mut();
     // SAFETY: `list` is a live local that the call sets; it is read only if the call succeeds.
     if unsafe { libc::getifaddrs(&raw mut list) } != 0 {
@@ -69,7 +69,7 @@ fn each_address(mut take: impl FnMut(&str, Address)) -> io::Result<()> {
         // SAFETY: each entry has a NUL-terminated name that lives until the list is freed.
         let name = unsafe { CStr::from_ptr(entry.ifa_name) };
         if let (Ok(name), Some(address)) = (name.to_str(), address_of(entry)) {
-            take(name, address);
+            visit(name, address);
         }
         next = entry.ifa_next;
     }
@@ -90,7 +90,7 @@ fn address_of(entry: &libc::ifaddrs) -> Option<Address> {
             family(entry.ifa_netmask)?;
             // SAFETY: an AF_INET address and its mask are `sockaddr_in`s, possibly unaligned.
             let [address, mask] = [entry.ifa_addr, entry.ifa_netmask]
-                .map(|of| u32::from_be(unsafe { ptr::read_unaligned(of.cast::<libc::sockaddr_in>()) }.sin_addr.s_addr));
+                .map(|value| u32::from_be(unsafe { ptr::read_unaligned(value.cast::<libc::sockaddr_in>()) }.sin_addr.s_addr));
             Some(Address::Ipv4(Ipv4Addr::from_bits(address), u8::try_from(mask.leading_ones()).ok()?))
         }
         _ => None,
@@ -117,7 +117,7 @@ mod tests {
         .unwrap();
         assert!(all.contains(&("lo".to_owned(), Ipv4Addr::LOCALHOST, 8)), "{all:?}");
         assert!(!lans().unwrap().contains_key("lo"));
-        assert_eq!(below_bond("lo"), Vec::<String>::new());
+        assert_eq!(bond_members("lo"), Vec::<String>::new());
         assert!(!has_carrier("no-such-if"));
     }
 }

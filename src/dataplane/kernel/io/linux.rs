@@ -3,7 +3,7 @@
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{HashTables, Ipvs, LEAST_SLICE, Slices, Summary, size},
+    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
     reply_routes::ReplyFilters,
     settings::Settings,
     table_size::PROC_FILE,
@@ -11,8 +11,8 @@ use super::{
 use lvs_base::errors::with_sources;
 use lvs_model::shared::Shared;
 use crate::kernel::{
-    AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, QuickLook, ReplyRoute, ReturnPathState,
-    RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided, hash_order::HashedServices,
+    AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, DriftCheck, ReplyRoute, ReturnPathState,
+    RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::skipped_after, hash_order::HashedServices,
 };
 use lvs_model::tables::fill;
 use std::{
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 /// How long the cached `HostState` is reused during a run of changes. When idle, drift checks
 /// refresh it sooner.
-const AROUND_STANDS: Duration = Duration::from_secs(2);
+const HOST_STATE_TTL: Duration = Duration::from_secs(2);
 
 /// A [`DataPlane`] on Linux.
 pub struct Linux {
@@ -35,13 +35,13 @@ pub struct Linux {
     reply_filters: ReplyFilters,
     /// The tables as last read, plus our changes since. `None` after a failure with an unknown
     /// outcome.
-    known: Option<Tables>,
+    cached: Option<Tables>,
     /// The expected summary of /proc/net/ip_vs.
     summary: Summary,
     /// The cached host state and when it was read. `None` after steps have changed it.
-    around: Option<(Instant, Surroundings)>,
+    host: Option<(Instant, HostState)>,
     /// The host state at the last drift check. `None` after steps have changed it.
-    looked_around: Option<Surroundings>,
+    last_checked_host: Option<HostState>,
     /// Selects the services that the next drift check reads in full.
     slices: Slices,
     hash_tables: HashTables,
@@ -52,7 +52,7 @@ type Tables = Shared<BTreeMap<ServiceKey, IpvsService>>;
 
 /// Everything except the IPVS tables.
 #[derive(Clone, PartialEq)]
-struct Surroundings {
+struct HostState {
     lo_addresses: BTreeSet<IpAddr>,
     lo_networks: BTreeSet<IpAddr>,
     networks: BTreeMap<(IpAddr, u8), String>,
@@ -73,10 +73,10 @@ impl Linux {
             addresses,
             settings,
             reply_filters: ReplyFilters::open(data_dir),
-            known: None,
+            cached: None,
             summary: Summary::default(),
-            around: None,
-            looked_around: None,
+            host: None,
+            last_checked_host: None,
             slices: Slices::default(),
             hash_tables: HashTables::default(),
         })
@@ -84,66 +84,66 @@ impl Linux {
 
     /// Compares the kernel with the cache. Returns `None` if the tables are small or not cached, or
     /// if reading failed.
-    async fn compare(&mut self) -> Option<QuickLook> {
+    async fn compare(&mut self) -> Option<DriftCheck> {
         // Small tables are read in full every time.
-        let known = self.known.clone().filter(|known| size(known) > LEAST_SLICE)?;
+        let cached = self.cached.clone().filter(|cached| size(cached) > MIN_SLICE)?;
         let summary = Summary::read(Path::new(PROC_FILE)).await.ok()?;
-        let around = self.surroundings().await.ok()?;
+        let host = self.read_host_state().await.ok()?;
         let differing = self.summary.differences(&summary);
-        let is_alike = differing.is_empty() && self.looked_around.as_ref() == Some(&around);
+        let summary_matches = differing.is_empty() && self.last_checked_host.as_ref() == Some(&host);
         // The /proc file omits thresholds and rarer options, so also read a rotating slice of
         // services.
         let (mut slices, mut changed) = (self.slices, Vec::new());
-        for key in slices.next(&known).into_iter().chain(differing) {
+        for key in slices.next(&cached).into_iter().chain(differing) {
             let service = self.ipvs.read_one(&key).await.ok()?;
-            if service.as_ref() != known.get(&key) {
+            if service.as_ref() != cached.get(&key) {
                 changed.push((key, service));
             }
         }
-        drop(known);
-        let is_same = is_alike && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
+        drop(cached);
+        let is_same = summary_matches && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
         // No awaits from here on, so a cancelled check leaves the cache unchanged. Keep the summary
         // as it was read even if netlink did not confirm it, or the same services would be suspect
         // at every check.
         (self.summary, self.slices) = (summary, slices);
-        (self.around, self.looked_around) = (Some((Instant::now(), around.clone())), Some(around));
-        let tables = self.known.as_mut()?;
+        (self.host, self.last_checked_host) = (Some((Instant::now(), host.clone())), Some(host));
+        let tables = self.cached.as_mut()?;
         for (key, service) in changed {
             match service {
                 Some(service) => tables.insert(key, service),
                 None => tables.remove(&key),
             };
         }
-        Some(if is_same { QuickLook::Same } else { QuickLook::Changed })
+        Some(if is_same { DriftCheck::Unchanged } else { DriftCheck::Changed })
     }
 
     /// Combines these tables with the host state, which is reread unless it is fresh.
-    async fn remembered(&mut self, services: Tables) -> Result<KernelState, DataPlaneError> {
-        let around = match self.around.take().filter(|(read, _)| read.elapsed() < AROUND_STANDS) {
-            Some(around) => around,
-            None => (Instant::now(), self.surroundings().await?),
+    async fn with_host_state(&mut self, services: Tables) -> Result<KernelState, DataPlaneError> {
+        let host = match self.host.take().filter(|(read, _)| read.elapsed() < HOST_STATE_TTL) {
+            Some(host) => host,
+            None => (Instant::now(), self.read_host_state().await?),
         };
-        let (_, around) = self.around.insert(around).clone();
-        let Surroundings { lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings } = around;
-        Ok(KernelState { services, lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings })
+        let (_, host) = self.host.insert(host).clone();
+        let HostState { lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings } = host;
+        Ok(KernelState { services, lo_addresses, lo_networks, networks, reply_routes, return_path, settings, original_settings: former_settings })
     }
 
-    async fn surroundings(&self) -> Result<Surroundings, DataPlaneError> {
+    async fn read_host_state(&self) -> Result<HostState, DataPlaneError> {
         let listed = self.addresses.list().await.map_err(DataPlaneError::Addresses)?;
         let reply_routes = self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?;
         let return_path = self.reply_filters.observe(!reply_routes.is_empty(), &listed);
         let (hosts, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(InstalledAddress::is_host);
         let on_lo = hosts.into_iter().filter(|installed| installed.interface == LOOPBACK && !installed.address.is_loopback());
-        let (within, outside): (Vec<_>, Vec<_>) = others.into_iter().partition(|installed| installed.interface == LOOPBACK);
-        let within = within.into_iter().map(|installed| installed.address);
-        let former_settings = self.settings.former()?;
-        let of_ipv4 = outside.iter().filter(|installed| installed.address.is_ipv4());
-        let mut settings = self.settings.rp_filters(of_ipv4.map(|installed| installed.interface.as_str()).collect())?;
-        settings.extend(self.settings.present(&former_settings).await?);
-        Ok(Surroundings {
+        let (on_loopback, on_other_links): (Vec<_>, Vec<_>) = others.into_iter().partition(|installed| installed.interface == LOOPBACK);
+        let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
+        let former_settings = self.settings.original_values()?;
+        let ipv4 = on_other_links.iter().filter(|installed| installed.address.is_ipv4());
+        let mut settings = self.settings.rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
+        settings.extend(self.settings.current_values(&former_settings).await?);
+        Ok(HostState {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
-            lo_networks: within.filter(|address| address.is_ipv4() && !address.is_loopback()).collect(),
-            networks: outside.into_iter().map(|installed| ((installed.address, installed.prefix), installed.interface)).collect(),
+            lo_networks: on_loopback.filter(|address| address.is_ipv4() && !address.is_loopback()).collect(),
+            networks: on_other_links.into_iter().map(|installed| ((installed.address, installed.prefix), installed.interface)).collect(),
             reply_routes,
             return_path,
             settings,
@@ -184,39 +184,39 @@ impl DataPlane for Linux {
     async fn observe(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
         let services = Tables::from(self.ipvs.read(ipvs).await?);
         // Cache only when IPVS is required: otherwise empty tables do not prove that it is loaded.
-        let known = (ipvs == IpvsUse::Required).then(|| services.clone());
-        let summary = match &known {
-            Some(known) => Summary::of(known).await,
+        let cached = (ipvs == IpvsUse::Required).then(|| services.clone());
+        let summary = match &cached {
+            Some(cached) => Summary::of(cached).await,
             None => Summary::default(),
         };
-        self.around = None;
-        let state = self.remembered(services).await?;
+        self.host = None;
+        let state = self.with_host_state(services).await?;
         // Update the cache only after the last await. If the call is cancelled, the next one must
         // find the same drift.
-        (self.known, self.summary) = (known, summary);
-        self.looked_around = self.around.as_ref().map(|(_, around)| around.clone());
+        (self.cached, self.summary) = (cached, summary);
+        self.last_checked_host = self.host.as_ref().map(|(_, host)| host.clone());
         Ok(state)
     }
 
-    async fn recall(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
-        match self.known.clone() {
-            Some(services) => self.remembered(services).await,
+    async fn observe_cached(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
+        match self.cached.clone() {
+            Some(services) => self.with_host_state(services).await,
             None => self.observe(ipvs).await,
         }
     }
 
-    async fn look_quickly(&mut self) -> QuickLook {
-        self.compare().await.unwrap_or(QuickLook::Unknown)
+    async fn check_drift(&mut self) -> DriftCheck {
+        self.compare().await.unwrap_or(DriftCheck::Unknown)
     }
 
-    async fn settle_hashing(&mut self, hashed: &HashedServices) -> Result<(), StepError> {
-        let tables = self.known.clone().unwrap_or_default();
-        let failures = self.hash_tables.settle(&mut self.ipvs, hashed, &tables).await;
+    async fn normalize_hash_order(&mut self, hashed: &HashedServices) -> Result<(), StepError> {
+        let tables = self.cached.clone().unwrap_or_default();
+        let failures = self.hash_tables.normalize(&mut self.ipvs, hashed, &tables).await;
         let failures = failures.map_err(|error| StepError::Failed(with_sources(&error)))?;
         if failures.is_empty() {
             return Ok(());
         }
-        self.known = None;
+        self.cached = None;
         Err(StepError::Failed(StepFailure::summary(&failures)))
     }
 
@@ -225,12 +225,12 @@ impl DataPlane for Linux {
         let mut rest = steps;
         while let Some((step, after)) = rest.split_first() {
             rest = after;
-            if let Some(failure) = voided(step, &failures) {
+            if let Some(failure) = skipped_after(step, &failures) {
                 failures.push(failure);
                 continue;
             }
             if step.ipvs().is_none() {
-                (self.around, self.looked_around) = (None, None);
+                (self.host, self.last_checked_host) = (None, None);
             }
             let done = match step {
                 Step::Ipvs(first) => {
@@ -238,10 +238,10 @@ impl DataPlane for Linux {
                     let run: Vec<&IpvsStep> = std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
                     let failed = self.ipvs.change(&run).await;
-                    self.hash_tables.note(&run);
-                    self.known = self.known.take().and_then(|known| changed(known, &run, &failed));
-                    if let Some(known) = &self.known {
-                        self.summary.follow(known, run.iter().map(|step| *step.service()).collect()).await;
+                    self.hash_tables.record(&run);
+                    self.cached = self.cached.take().and_then(|cached| changed(cached, &run, &failed));
+                    if let Some(cached) = &self.cached {
+                        self.summary.update(cached, run.iter().map(|step| *step.service()).collect()).await;
                     }
                     failures.extend(failed);
                     continue;
@@ -260,19 +260,19 @@ impl DataPlane for Linux {
 /// cache.
 fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> Option<Tables> {
     // Failures are in step order.
-    let mut undone = failed.iter().peekable();
+    let mut pending_failures = failed.iter().peekable();
     for step in steps {
-        if undone.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
+        if pending_failures.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
             step.apply_to(&mut tables);
         }
     }
     // A mostly new map was filled in key order, which leaves its nodes half empty. Repack it.
-    for of_one in steps.chunk_by(|one, next| one.service() == next.service()) {
-        if let Some(service) = tables.get_mut(of_one[0].service()).filter(|service| of_one.len() > service.dests.len() / 2) {
+    for service_steps in steps.chunk_by(|one, next| one.service() == next.service()) {
+        if let Some(service) = tables.get_mut(service_steps[0].service()).filter(|service| service_steps.len() > service.dests.len() / 2) {
             fill(&mut service.dests);
         }
     }
-    (!failed.iter().any(|failure| failure.casts_doubt_on(&tables))).then_some(tables)
+    (!failed.iter().any(|failure| failure.invalidates_cache(&tables))).then_some(tables)
 }
 
 /// Describes IPVS as in `ip_vs 1.2.1 4096` (version and connection table buckets). Empty if IPVS is

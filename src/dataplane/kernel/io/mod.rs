@@ -24,10 +24,10 @@ pub mod table_size;
 #[cfg(test)]
 pub mod tests;
 mod tunnels;
-mod vip_ways;
+mod routing_entries;
 pub mod virtual_links;
 
-pub use ipvs::{Filled, connections_to, load_modules, sample_connections};
+pub use ipvs::{ImportResult, connections_to, load_modules, sample_connections};
 pub use ipvs::{Ipvs, connections};
 pub use linux::{Linux, capabilities};
 pub use nft::handover::{HandoverRules, HandoverTable};

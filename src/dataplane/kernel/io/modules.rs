@@ -5,12 +5,12 @@ use lvs_model::{PersistenceEngine, Scheduler, Tunnel};
 use std::{collections::BTreeSet, fs, path::PathBuf, time::SystemTime};
 
 /// The systemd unit hides `/lib/modules`, and mounts the running kernel's directory here.
-const UNDER_UNIT: &str = "/run/lvs-agent-modules";
+const UNIT_MODULES_DIR: &str = "/run/lvs-agent-modules";
 
 /// Caches the missing modules until `modules.dep` changes, for example after a package install.
 #[derive(Debug, Default)]
 pub struct Modules {
-    listed: Option<SystemTime>,
+    modified: Option<SystemTime>,
     missing: BTreeSet<String>,
 }
 
@@ -19,11 +19,11 @@ impl Modules {
     /// (depmod(8)), since nothing can be said about a kernel without modules.
     pub fn missing(&mut self) -> &BTreeSet<String> {
         let folder = PathBuf::from("/lib/modules").join(&*rustix::system::uname().release().to_string_lossy());
-        let folder = if folder.is_dir() { folder } else { UNDER_UNIT.into() };
+        let folder = if folder.is_dir() { folder } else { UNIT_MODULES_DIR.into() };
         let list = folder.join("modules.dep");
-        let listed = fs::metadata(&list).and_then(|found| found.modified()).ok();
-        if listed != self.listed {
-            self.listed = listed;
+        let modified = fs::metadata(&list).and_then(|found| found.modified()).ok();
+        if modified != self.modified {
+            self.modified = modified;
             let (loadable, builtin) = (fs::read_to_string(list), fs::read_to_string(folder.join("modules.builtin")));
             self.missing = loadable.map(|loadable| absent(&loadable, &builtin.unwrap_or_default())).unwrap_or_default();
         }

@@ -25,8 +25,8 @@ impl Addresses {
         if mac.is_none() {
             let mut wanted = message(index, address);
             wanted.header.flags = NeighbourFlags::Use;
-            let asked = self.request(RouteNetlinkMessage::NewNeighbour(wanted), NLM_F_CREATE | NLM_F_REPLACE).await;
-            asked.map_err(AddressError::Neighbour)?;
+            let requested = self.request(RouteNetlinkMessage::NewNeighbour(wanted), NLM_F_CREATE | NLM_F_REPLACE).await;
+            requested.map_err(AddressError::Neighbour)?;
         }
         Ok(mac)
     }

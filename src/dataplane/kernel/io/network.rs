@@ -3,7 +3,7 @@
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
     tunnels::is_without_arp,
-    virtual_links::below,
+    virtual_links::parent_index,
 };
 use crate::kernel::own_address::is_link_local;
 use lvs_model::NodeNetwork;
@@ -25,17 +25,17 @@ impl Addresses {
         let text = std::fs::read_to_string(INTERFACES).map_err(AddressError::Interfaces)?;
         let mut interfaces = names(&text);
         interfaces.extend(self.alternative_names().await?);
-        let lasting = self.list().await?.into_iter().filter(is_lasting);
-        let (told, others): (Vec<_>, Vec<_>) = lasting.partition(|found| is_own(found) && !is_unheard(found));
-        let addresses = told.into_iter().map(|found| found.address).collect();
+        let permanent = self.list().await?.into_iter().filter(is_permanent);
+        let (published, others): (Vec<_>, Vec<_>) = permanent.partition(|found| is_own(found) && !is_unresolvable(found));
+        let addresses = published.into_iter().map(|found| found.address).collect();
         let in_vrf = self.vrf_tables().await?.into_keys().collect();
         Ok(NodeNetwork { interfaces, in_vrf, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
     }
 
     /// Returns true if an interface other than `lo` has this address as part of a subnet.
     pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
-        let stands = |found: &InstalledAddress| found.address == address && found.interface != LOOPBACK && !found.is_host();
-        Ok(self.list().await?.iter().any(stands))
+        let matches = |found: &InstalledAddress| found.address == address && found.interface != LOOPBACK && !found.is_host();
+        Ok(self.list().await?.iter().any(matches))
     }
 
     /// The MTU of the interface that has this address, if any.
@@ -83,25 +83,25 @@ impl Addresses {
 /// the macvlan links that the agent creates for VIPs.
 pub(super) fn names(text: &str) -> BTreeSet<String> {
     let names = text.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim_start()));
-    names.filter(|name| below(name).is_none()).map(str::to_owned).collect()
+    names.filter(|name| parent_index(name).is_none()).map(str::to_owned).collect()
 }
 
 /// Returns true for a permanent address of this host. Addresses on `lo` are excluded, since an
 /// operator may have put a VIP there.
 pub fn is_own(found: &InstalledAddress) -> bool {
-    found.interface != LOOPBACK && is_lasting(found)
+    found.interface != LOOPBACK && is_permanent(found)
 }
 
 /// Returns true for a global address that is not one of the agent's VIPs. A VIP on a director has
 /// the agent's mark or, on kernels without marks, is a host address with a lifetime.
-fn is_lasting(found: &InstalledAddress) -> bool {
+fn is_permanent(found: &InstalledAddress) -> bool {
     let leased = found.is_host() && found.valid_lft.is_some();
     found.proto != Some(MARK) && !leased && is_global(found.address)
 }
 
 /// Returns true for a host address on an interface without ARP, which no neighbour can resolve. A
 /// real server may have a VIP there in addition to `lo`.
-pub fn is_unheard(found: &InstalledAddress) -> bool {
+pub fn is_unresolvable(found: &InstalledAddress) -> bool {
     found.is_host() && is_without_arp(&found.interface)
 }
 
@@ -144,7 +144,7 @@ mod tests {
         }
         let on_lo = [("10.255.0.11", 32, None), ("10.0.0.100", 32, Some(MARK)), ("127.0.0.1", 8, None)];
         let on_lo = on_lo.map(|(address, prefix, proto)| found("lo", address, prefix, proto, None));
-        assert_eq!(on_lo.each_ref().map(is_lasting), [true, false, false], "the first can be a source address");
+        assert_eq!(on_lo.each_ref().map(is_permanent), [true, false, false], "the first can be a source address");
     }
 
     #[tokio::test]

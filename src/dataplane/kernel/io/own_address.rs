@@ -1,9 +1,9 @@
 //! Reads the interfaces, addresses and default routes from which the node's address is chosen.
 
-use super::address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, any_socket, installed};
+use super::address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, ioctl_socket, parse_address};
 use crate::kernel::{
     Family,
-    own_address::{AddressUse, DefaultRoute, HostAddress, HostNetwork, is_link_local},
+    own_address::{AddressKind, DefaultRoute, HostAddress, HostNetwork, is_link_local},
 };
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
@@ -17,7 +17,7 @@ use std::{net::IpAddr, os::unix::net::UnixDatagram};
 
 impl Addresses {
     pub async fn host_network(&self) -> Result<HostNetwork, AddressError> {
-        let socket = any_socket().map_err(AddressError::List)?;
+        let socket = ioctl_socket().map_err(AddressError::List)?;
         let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
         let addresses = self.request(all, NLM_F_DUMP).await.map_err(AddressError::List)?;
         let mut routes = Vec::new();
@@ -30,21 +30,21 @@ impl Addresses {
         Ok(HostNetwork {
             interfaces: self.network().await?.interfaces,
             addresses: addresses.iter().filter_map(|message| host_address(&socket, message)).collect(),
-            default_routes: routes.iter().flat_map(|message| ways_out(&socket, message)).collect(),
+            default_routes: routes.iter().flat_map(|message| default_routes_of(&socket, message)).collect(),
         })
     }
 }
 
 /// Resolves an alternative interface name to the primary one. `None` if there is no such interface.
-pub fn listed_name(interface: &str) -> Option<String> {
-    let socket = any_socket().ok()?;
+pub fn primary_name(interface: &str) -> Option<String> {
+    let socket = ioctl_socket().ok()?;
     let index = rustix::net::netdevice::name_to_index(&socket, interface).ok()?;
     rustix::net::netdevice::index_to_name(&socket, index).ok()
 }
 
 fn host_address(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Option<HostAddress> {
     let RouteNetlinkMessage::NewAddress(message) = message else { return None };
-    let found = installed(socket, message)?;
+    let found = parse_address(socket, message)?;
     let peer = message.attributes.iter().any(|attribute| match attribute {
         AddressAttribute::Address(peer) => *peer != found.address,
         _ => false,
@@ -52,7 +52,7 @@ fn host_address(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Option<
     let flags = message.header.flags;
     let is_deprecated = flags.contains(AddressHeaderFlags::Deprecated);
     Some(HostAddress {
-        good_for: good_for(&found, message.header.scope, peer, is_deprecated),
+        address_kind: classify(&found, message.header.scope, peer, is_deprecated),
         interface: found.interface,
         address: found.address,
         prefix: found.prefix,
@@ -63,25 +63,25 @@ fn host_address(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Option<
 }
 
 /// Classifies an address. Every IPv6 VIP is deprecated, while a fresh DHCP address is not.
-fn good_for(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprecated: bool) -> AddressUse {
-    let far = matches!(scope, AddressScope::Universe | AddressScope::Site | AddressScope::Other(_));
+fn classify(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprecated: bool) -> AddressKind {
+    let global = matches!(scope, AddressScope::Universe | AddressScope::Site | AddressScope::Other(_));
     if found.proto == Some(MARK) {
-        AddressUse::Vip
+        AddressKind::Vip
     } else if found.interface == LOOPBACK || found.address.is_loopback() {
-        AddressUse::Loopback
-    } else if is_link_local(found.address) || !far {
-        AddressUse::OneLink
+        AddressKind::Loopback
+    } else if is_link_local(found.address) || !global {
+        AddressKind::LinkScope
     } else if found.is_host() && found.valid_lft.is_some() && (found.address.is_ipv4() || is_deprecated) {
-        AddressUse::HostWithLifetime
+        AddressKind::HostWithLifetime
     } else if peer {
-        AddressUse::PointToPoint
+        AddressKind::PointToPoint
     } else {
-        AddressUse::Own
+        AddressKind::Own
     }
 }
 
 /// The live next hops of a default route in the main table. Empty for other routes.
-fn ways_out(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Vec<DefaultRoute> {
+fn default_routes_of(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Vec<DefaultRoute> {
     let RouteNetlinkMessage::NewRoute(RouteMessage { header, attributes, .. }) = message else { return Vec::new() };
     let table = attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::Table(table) => Some(*table),
@@ -144,9 +144,9 @@ mod tests {
     async fn host_network_classifies_loopback() {
         let network = Addresses::open().unwrap().host_network().await.unwrap();
         let loopback = network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));
-        assert_eq!(loopback.map(|found| (found.good_for, found.prefix)), Some((AddressUse::Loopback, 8)), "{network:?}");
+        assert_eq!(loopback.map(|found| (found.address_kind, found.prefix)), Some((AddressKind::Loopback, 8)), "{network:?}");
         assert!(network.interfaces.contains(LOOPBACK));
-        assert_eq!((listed_name(LOOPBACK).as_deref(), listed_name("no-such-if")), (Some(LOOPBACK), None));
+        assert_eq!((primary_name(LOOPBACK).as_deref(), primary_name("no-such-if")), (Some(LOOPBACK), None));
     }
 
     #[test]
@@ -155,23 +155,23 @@ mod tests {
             let address = address.parse().unwrap();
             InstalledAddress { interface: interface.to_owned(), index: 2, address, prefix, proto, valid_lft }
         };
-        let judged = |interface: &str, address: &str, prefix, proto, valid_lft, scope, peer| {
-            good_for(&installed(interface, address, prefix, proto, valid_lft), scope, peer, false)
+        let classified = |interface: &str, address: &str, prefix, proto, valid_lft, scope, peer| {
+            classify(&installed(interface, address, prefix, proto, valid_lft), scope, peer, false)
         };
-        let far = AddressScope::Universe;
-        assert_eq!(judged("eth0", "10.0.0.11", 24, None, None, far, false), AddressUse::Own);
-        assert_eq!(judged("eth0", "10.0.0.11", 24, None, Some(3600), far, false), AddressUse::Own);
-        assert_eq!(judged("eth0", "10.0.0.100", 32, Some(MARK), Some(1), far, false), AddressUse::Vip);
-        assert_eq!(judged("lo", "10.0.0.100", 32, Some(MARK), None, far, false), AddressUse::Vip);
-        assert_eq!(judged("lo", "10.0.0.100", 32, None, None, far, false), AddressUse::Loopback);
-        assert_eq!(judged("eth0", "10.0.0.100", 32, None, Some(1), far, false), AddressUse::HostWithLifetime);
-        assert_eq!(judged("tun0", "10.8.0.1", 32, None, None, far, true), AddressUse::PointToPoint);
-        assert_eq!(judged("eth0", "169.254.1.1", 16, None, None, AddressScope::Link, false), AddressUse::OneLink);
-        assert_eq!(judged("eth0", "10.0.0.11", 24, None, None, AddressScope::Link, false), AddressUse::OneLink);
-        assert_eq!(judged("eth0", "fe80::11", 64, None, None, far, false), AddressUse::OneLink);
+        let global = AddressScope::Universe;
+        assert_eq!(classified("eth0", "10.0.0.11", 24, None, None, global, false), AddressKind::Own);
+        assert_eq!(classified("eth0", "10.0.0.11", 24, None, Some(3600), global, false), AddressKind::Own);
+        assert_eq!(classified("eth0", "10.0.0.100", 32, Some(MARK), Some(1), global, false), AddressKind::Vip);
+        assert_eq!(classified("lo", "10.0.0.100", 32, Some(MARK), None, global, false), AddressKind::Vip);
+        assert_eq!(classified("lo", "10.0.0.100", 32, None, None, global, false), AddressKind::Loopback);
+        assert_eq!(classified("eth0", "10.0.0.100", 32, None, Some(1), global, false), AddressKind::HostWithLifetime);
+        assert_eq!(classified("tun0", "10.8.0.1", 32, None, None, global, true), AddressKind::PointToPoint);
+        assert_eq!(classified("eth0", "169.254.1.1", 16, None, None, AddressScope::Link, false), AddressKind::LinkScope);
+        assert_eq!(classified("eth0", "10.0.0.11", 24, None, None, AddressScope::Link, false), AddressKind::LinkScope);
+        assert_eq!(classified("eth0", "fe80::11", 64, None, None, global, false), AddressKind::LinkScope);
         // DHCPv6 assigns host addresses too, but a VIP is deprecated from the start.
-        assert_eq!(judged("eth0", "2001:db8::11", 128, None, Some(3600), far, false), AddressUse::Own);
+        assert_eq!(classified("eth0", "2001:db8::11", 128, None, Some(3600), global, false), AddressKind::Own);
         let unmarked_vip = installed("eth0", "2001:db8::100", 128, None, Some(1));
-        assert_eq!(good_for(&unmarked_vip, far, false, true), AddressUse::HostWithLifetime);
+        assert_eq!(classify(&unmarked_vip, global, false, true), AddressKind::HostWithLifetime);
     }
 }

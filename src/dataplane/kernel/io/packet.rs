@@ -68,7 +68,7 @@ pub fn arp_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> 
 pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> {
     let index = interface_index(interface).map_err(io::Error::other)?;
     let socket = PacketSocket::open()?;
-    socket.attach_filter(&only(&[(20, 58), (21, 255)]))?;
+    socket.attach_filter(&byte_filter(&[(20, 58), (21, 255)]))?;
     let ipv6 = link_address(index, ETH_P_IPV6)?;
     socket.bind(&ipv6)?;
     let mac = hardware_address(&socket)?;
@@ -76,7 +76,7 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
 }
 
 /// A BPF filter that accepts frames with these bytes at these offsets (networking/filter.rst).
-fn only(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
+fn byte_filter(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
     let (load, equals, end) = (0x30, 0x15, 0x06); // BPF_LD | BPF_B | BPF_ABS, BPF_JMP | BPF_JEQ, BPF_RET
     let test = |(at, byte): &(u32, u8)| {
         [SockFilter::new(load, 0, 0, *at), SockFilter::new(equals, 1, 0, u32::from(*byte)), SockFilter::new(end, 0, 0, 0)]

@@ -6,7 +6,7 @@ pub use filters::ReplyFilters;
 
 use super::{
     address::{AddressError, Addresses, MARK},
-    vip_ways::address,
+    routing_entries::address,
 };
 use crate::kernel::{Endpoint, Family, ReplyMark, ReplyRoute, Selector};
 use lvs_model::{PortRange, Protocol, verdict::stable_hash};
@@ -31,7 +31,7 @@ const LAST_RESORT: u32 = 47400;
 /// with [`MARK`] and no ports when it starts, because it takes them for those of a VIP group.
 const RULE_PROTOCOL: u8 = MARK + 1;
 /// The agent's table IDs have `L` as their top byte and a hash of the gateway below.
-const TABLES: u32 = 0x4c00_0000;
+const TABLE_BASE: u32 = 0x4c00_0000;
 /// `FIB_RULE_FIND_SADDR` (linux/fib_rules.h): a lookup without a source address matches if the
 /// kernel would then choose the rule's source.
 const FINDS_SOURCE: u32 = 0x1_0000;
@@ -43,8 +43,8 @@ impl Addresses {
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut all = RuleMessage::default();
             all.header.family = family;
-            let answer = self.request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
-            rules.extend(answer.into_iter().filter_map(|message| match message {
+            let response = self.request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
+            rules.extend(response.into_iter().filter_map(|message| match message {
                 RouteNetlinkMessage::NewRule(rule) => read_rule(&rule),
                 _ => None,
             }));
@@ -66,8 +66,8 @@ impl Addresses {
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut all = RouteMessage::default();
             all.header.address_family = family;
-            let answer = self.request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
-            for message in answer {
+            let response = self.request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
+            for message in response {
                 let RouteNetlinkMessage::NewRoute(route) = message else { continue };
                 if route.header.protocol != RouteProtocol::from(MARK) {
                     continue;
@@ -104,9 +104,9 @@ impl Addresses {
     }
 
     /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
-    async fn change(&self, message: RouteNetlinkMessage, flags: u16, fine: &[i32]) -> Result<(), AddressError> {
+    async fn change(&self, message: RouteNetlinkMessage, flags: u16, ignored: &[i32]) -> Result<(), AddressError> {
         match self.request(message, flags).await {
-            Err(error) if !error.raw_os_error().is_some_and(|number| fine.contains(&number)) => {
+            Err(error) if !error.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
                 Err(AddressError::ChangeRoute(error))
             }
             Ok(_) | Err(_) => Ok(()),
@@ -116,7 +116,7 @@ impl Addresses {
 
 fn table_of(gateway: IpAddr) -> u32 {
     let hash = stable_hash(gateway.to_string().as_bytes());
-    TABLES | u32::try_from(hash & 0xff_ffff).unwrap_or_default()
+    TABLE_BASE | u32::try_from(hash & 0xff_ffff).unwrap_or_default()
 }
 
 fn family(address: IpAddr) -> (AddressFamily, u8) {

@@ -9,13 +9,13 @@ use std::{fs, io, path::PathBuf};
 
 /// Keeps `promote_secondaries` enabled on an interface until dropped.
 #[derive(Debug)]
-pub struct Secondaries {
+pub struct PromoteSecondaries {
     /// The sysctl to restore.
     changed: Option<PathBuf>,
 }
 
-impl Secondaries {
-    pub fn keep(interface: &str) -> Result<Self, AddressError> {
+impl PromoteSecondaries {
+    pub fn enable(interface: &str) -> Result<Self, AddressError> {
         // An interface name cannot contain a slash.
         let path = PathBuf::from(format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries"));
         let changed = match turn_on(&path) {
@@ -40,7 +40,7 @@ fn turn_on(path: &PathBuf) -> io::Result<bool> {
     Ok(is_off)
 }
 
-impl Drop for Secondaries {
+impl Drop for PromoteSecondaries {
     fn drop(&mut self) {
         if let Some(path) = &self.changed {
             // Fails only if the interface is gone.
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn missing_interface_is_not_an_error() {
-        assert!(Secondaries::keep("no-such-if").unwrap().changed.is_none());
+        assert!(PromoteSecondaries::enable("no-such-if").unwrap().changed.is_none());
     }
 
     #[test]
@@ -63,7 +63,7 @@ mod tests {
         let path = std::env::temp_dir().join(format!("lvs-agent-promote-{}", std::process::id()));
         for (before, meanwhile, after) in [("0\n", "1", "0"), ("1\n", "1\n", "1\n")] {
             fs::write(&path, before).unwrap();
-            let kept = Secondaries { changed: turn_on(&path).unwrap().then(|| path.clone()) };
+            let kept = PromoteSecondaries { changed: turn_on(&path).unwrap().then(|| path.clone()) };
             assert_eq!(fs::read_to_string(&path).unwrap(), meanwhile);
             drop(kept);
             assert_eq!(fs::read_to_string(&path).unwrap(), after);

@@ -48,28 +48,28 @@ impl SyncBindings<'_> {
     pub async fn is_outdated(&self, daemon: &SyncDaemon) -> Result<bool, DataPlaneError> {
         let recorded = durable::read(&self.record(daemon.is_master), RECORD_BYTES)?;
         let recorded: Option<Binding> = recorded.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        Ok(recorded.is_none() || recorded != self.present(daemon).await?)
+        Ok(recorded.is_none() || recorded != self.current_binding(daemon).await?)
     }
 
     /// Runs `wanted` as master or backup; `None` stops that daemon.
     pub async fn run(&self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
         let (mut ipvs, record) = (Ipvs::default(), self.record(is_master));
         let Some(daemon) = wanted else {
-            ipvs.run_daemon(is_master, None).await?;
+            ipvs.set_daemon(is_master, None).await?;
             return Ok(durable::remove(&record)?);
         };
         // Read before the start, so that a change in between causes another restart.
-        let binding = self.present(daemon).await?;
+        let binding = self.current_binding(daemon).await?;
         // The kernel reads `sync_ports` only while neither daemon runs. An outdated sibling is due
         // for its own restart anyway.
         let sibling = ipvs.daemons().await?.into_iter().find(|other| other.is_master != is_master && !other.is_private());
         if let Some(sibling) = sibling
             && self.is_outdated(&sibling).await?
         {
-            ipvs.run_daemon(sibling.is_master, None).await?;
+            ipvs.set_daemon(sibling.is_master, None).await?;
         }
-        ipvs.run_daemon(is_master, None).await?;
-        ipvs.run_daemon(is_master, Some(daemon)).await?;
+        ipvs.set_daemon(is_master, None).await?;
+        ipvs.set_daemon(is_master, Some(daemon)).await?;
         Ok(durable::write(&record, &serde_json::to_vec(&binding).expect("strings and numbers are JSON"))?)
     }
 
@@ -78,7 +78,7 @@ impl SyncBindings<'_> {
     }
 
     /// `None` if the interface does not exist.
-    async fn present(&self, daemon: &SyncDaemon) -> Result<Option<Binding>, DataPlaneError> {
+    async fn current_binding(&self, daemon: &SyncDaemon) -> Result<Option<Binding>, DataPlaneError> {
         let Ok(interface_index) = interface_index(&daemon.interface) else { return Ok(None) };
         let read = |path: String| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
         let listed = if daemon.is_master { self.addresses.list().await.map_err(DataPlaneError::Addresses)? } else { Vec::new() };

@@ -17,7 +17,7 @@ const MODPROBE_FOLDERS: [&str; 5] =
 const COMMAND_LINE: &str = "/proc/cmdline";
 const MODULE: &str = "/sys/module/ip_vs";
 /// Lines read before yielding to other tasks.
-const LINES_AT_ONCE: usize = 1000;
+const LINES_PER_YIELD: usize = 1000;
 
 /// The value of `conn_tab_bits` for this machine's memory.
 pub fn machine_bits() -> u32 {
@@ -27,12 +27,12 @@ pub fn machine_bits() -> u32 {
 
 /// The file that already sets the size: the kernel's command line, or one of modprobe.d.
 pub fn set_by() -> Option<PathBuf> {
-    let says = |path: &Path, sets: fn(&str) -> bool| fs::read(path).is_ok_and(|text| sets(&String::from_utf8_lossy(&text)));
-    if says(Path::new(COMMAND_LINE), is_set_at_boot) {
+    let file_sets = |path: &Path, sets: fn(&str) -> bool| fs::read(path).is_ok_and(|text| sets(&String::from_utf8_lossy(&text)));
+    if file_sets(Path::new(COMMAND_LINE), is_set_at_boot) {
         return Some(COMMAND_LINE.into());
     }
     let files = MODPROBE_FOLDERS.into_iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
-    files.filter(|path| path.extension().is_some_and(|end| end == "conf")).find(|path| says(path, is_set_by_modprobe))
+    files.filter(|path| path.extension().is_some_and(|end| end == "conf")).find(|path| file_sets(path, is_set_by_modprobe))
 }
 
 /// The argument for `modprobe ip_vs`, unless the size is set already.
@@ -52,7 +52,7 @@ pub async fn ipvs_connections() -> Option<u64> {
     let mut sum = 0;
     for (number, line) in (1..).zip(BufReader::new(File::open(PROC_FILE).ok()?).lines()) {
         sum += connections_in(&line.ok()?);
-        if number % LINES_AT_ONCE == 0 {
+        if number % LINES_PER_YIELD == 0 {
             yield_now().await;
         }
     }

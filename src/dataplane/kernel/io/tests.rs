@@ -2,14 +2,14 @@
 
 use super::{
     Linux,
-    address::{AddressError, Addresses, ForLease},
+    address::{AddressError, Addresses, LeaseLifetime},
     capabilities,
-    contract::{dest, done, holds, look, options, service, vip, weight},
+    contract::{dest, execute_ok, run_suite, observe, options, service, vip, weight},
 };
-use lvs_base::{clock::{BootClock, Clock as _}, tasks::with_cost};
-use crate::kernel::{AddressStep, DataPlane as _, Dest, DestKey, Family, IpvsStep, IpvsUse, QuickLook, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, Setting}};
+use lvs_base::{clock::{BootClock, Clock as _}, tasks::with_cpu_time};
+use crate::kernel::{AddressStep, DataPlane as _, Dest, DestKey, Family, IpvsStep, IpvsUse, DriftCheck, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, Setting}};
 use lvs_model::{ForwardMethod, Persistence, Protocol, Scheduler, SchedulerFlags, Weight};
-use lab::{ipvs_sysctls, lab, run, say, sysctls};
+use lab::{ipvs_sysctls, lab, run, print_figure, sysctls};
 use std::{fs, net::IpAddr, path::Path, time::Duration};
 
 mod changes;
@@ -31,14 +31,14 @@ fn restore(settings: &[Setting]) -> Vec<Step> {
 async fn linux_passes_the_contract() {
     let Some(dir) = lab("contract") else { return };
     let before = sysctls();
-    holds(&mut Linux::open(&dir).unwrap()).await;
+    run_suite(&mut Linux::open(&dir).unwrap()).await;
     assert_eq!(sysctls(), before);
     assert_eq!(run("ipvsadm -Sn"), "");
     // The connection table has a fixed size up to Linux 7.0 and resizes from 7.1 on, so compare
     // with ipvsadm.
     let header = run("ipvsadm -Ln");
-    let said = header.lines().next().and_then(|line| line.strip_prefix("IP Virtual Server version ")).unwrap();
-    let (version, size) = said.strip_suffix(')').and_then(|said| said.split_once(" (size=")).unwrap();
+    let banner = header.lines().next().and_then(|line| line.strip_prefix("IP Virtual Server version ")).unwrap();
+    let (version, size) = banner.strip_suffix(')').and_then(|banner| banner.split_once(" (size=")).unwrap();
     assert_eq!(capabilities().await, [format!("ip_vs {version} {size}")]);
 }
 
@@ -53,7 +53,7 @@ async fn tables_match_ipvsadm() {
         Step::Ipvs(IpvsStep::AddDest(service(80), dest(22), weight(0))),
         Step::Ipvs(IpvsStep::AddService(udp, options(Scheduler::Sh))),
     ];
-    done(&mut linux, &steps).await;
+    execute_ok(&mut linux, &steps).await;
     let mut saved: Vec<String> = run("ipvsadm -Sn").lines().map(|line| line.trim_end().to_owned()).collect();
     saved.sort();
     let expected = [
@@ -66,25 +66,25 @@ async fn tables_match_ipvsadm() {
 
     // The same rules made by ipvsadm must read the same, so that adopting such a node needs no
     // step.
-    let ours = look(&mut linux).await;
+    let ours = observe(&mut linux).await;
     run("ipvsadm -C");
-    assert_eq!(*look(&mut linux).await.services, [].into());
+    assert_eq!(*observe(&mut linux).await.services, [].into());
     for line in expected {
         run(&format!("ipvsadm {line}"));
     }
-    assert_eq!(look(&mut linux).await, ours);
+    assert_eq!(observe(&mut linux).await, ours);
 
     // Foreign services are read unchanged.
     run("ipvsadm -A -f 77 -s rr");
     run("ipvsadm -A -t 192.0.2.200:443 -s mh -b mh-port -p 600 -M 255.255.0.0");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.31:443 -m");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.32:443 -i --tun-type gue --tun-port 6080");
-    let all = look(&mut linux).await;
+    let all = observe(&mut linux).await;
     assert!(all.services.len() == 4 && all.services.contains_key(&ServiceKey::Mark { mark: 77, family: Family::V4 }));
-    let strange = ServiceKey::Address { protocol: Protocol::Tcp, address: [192, 0, 2, 200].into(), port: 443 };
-    let strange = &all.services[&strange];
-    assert_eq!(strange.options.to_string(), "scheduler mh, flags 0x11, persistent 600 s, netmask 0xffff0000");
-    let dests: Vec<String> = strange.dests.values().map(ToString::to_string).collect();
+    let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: [192, 0, 2, 200].into(), port: 443 };
+    let foreign = &all.services[&foreign];
+    assert_eq!(foreign.options.to_string(), "scheduler mh, flags 0x11, persistent 600 s, netmask 0xffff0000");
+    let dests: Vec<String> = foreign.dests.values().map(ToString::to_string).collect();
     assert_eq!(dests, ["nat weight 1", "tun gue to port 6080 weight 1"]);
 }
 
@@ -92,12 +92,12 @@ async fn tables_match_ipvsadm() {
 async fn ipvs_sysctls_are_set_and_restored() {
     let Some(dir) = lab("tuned") else { return };
     let mut linux = Linux::open(&dir).unwrap();
-    look(&mut linux).await; // loads the module
+    observe(&mut linux).await; // loads the module
     fs::write("/proc/sys/net/ipv4/vs/conn_reuse_mode", "0").unwrap();
-    done(&mut linux, &set(&RESCHEDULING)).await;
+    execute_ok(&mut linux, &set(&RESCHEDULING)).await;
     assert_eq!(ipvs_sysctls(), ["1", "3"]);
-    assert_eq!(look(&mut Linux::open(&dir).unwrap()).await.former_settings.len(), 2);
-    done(&mut linux, &restore(&RESCHEDULING)).await;
+    assert_eq!(observe(&mut Linux::open(&dir).unwrap()).await.original_settings.len(), 2);
+    execute_ok(&mut linux, &restore(&RESCHEDULING)).await;
     assert_eq!(ipvs_sysctls(), ["0", "0"]);
 }
 
@@ -111,22 +111,22 @@ async fn pipelines_a_thousand_services() {
     let fill = keys.iter().flat_map(|key| dests.iter().map(|dest| Step::Ipvs(IpvsStep::AddDest(*key, *dest, weight(1)))));
     let steps: Vec<Step> = add.chain(fill).collect();
     let begun = BootClock.now();
-    done(&mut linux, &steps).await;
+    execute_ok(&mut linux, &steps).await;
     let added = BootClock.now() - begun;
     let begun = BootClock.now();
-    let seen = look(&mut linux).await;
+    let seen = observe(&mut linux).await;
     let read = BootClock.now() - begun;
-    let (found, quick_look) = with_cost(linux.look_quickly()).await;
-    assert_eq!(found, QuickLook::Same);
+    let (found, drift_check) = with_cpu_time(linux.check_drift()).await;
+    assert_eq!(found, DriftCheck::Unchanged);
     assert_eq!(seen.services.len(), 1000);
     assert!(seen.services.values().all(|service| service.dests.len() == 10));
     assert_eq!(run("ipvsadm -Sn").lines().count(), 11_000);
     let begun = BootClock.now();
-    done(&mut linux, &keys.iter().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>()).await;
+    execute_ok(&mut linux, &keys.iter().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>()).await;
     let removed = BootClock.now() - begun;
-    assert_eq!(*look(&mut linux).await.services, [].into());
-    say(&format!(
-        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, drift check {quick_look:?}, removed in {removed:?}",
+    assert_eq!(*observe(&mut linux).await.services, [].into());
+    print_figure(&format!(
+        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, drift check {drift_check:?}, removed in {removed:?}",
         steps.len()
     ));
 }
@@ -134,11 +134,11 @@ async fn pipelines_a_thousand_services() {
 /// 200 services of three servers each, from port 10000 on.
 async fn with_large_tables(dir: &Path) -> Linux {
     let mut linux = Linux::open(dir).unwrap();
-    look(&mut linux).await;
+    observe(&mut linux).await;
     // ipvsadm can edit a directly routed server only at the service's own port.
     let fill = |port| (21..=23).map(move |host| IpvsStep::AddDest(service(port), DestKey { port, ..dest(host) }, weight(1)));
     let add = |port| std::iter::once(IpvsStep::AddService(service(port), options(Scheduler::Sh))).chain(fill(port));
-    done(&mut linux, &(10_000..10_200).flat_map(add).map(Step::Ipvs).collect::<Vec<_>>()).await;
+    execute_ok(&mut linux, &(10_000..10_200).flat_map(add).map(Step::Ipvs).collect::<Vec<_>>()).await;
     linux
 }
 
@@ -147,15 +147,15 @@ async fn drift_missing_from_proc_is_found_in_ten_checks() {
     let Some(dir) = lab("slices") else { return };
     let mut linux = with_large_tables(&dir).await;
     for edit in ["-e -t 192.0.2.100:10150 -r 192.0.2.22:80 -g -w 1 -x 7", "-E -t 192.0.2.100:10199 -s sh -b sh-port"] {
-        look(&mut linux).await;
+        observe(&mut linux).await;
         let mut same = 0;
         for _ in 0..10 {
-            same += u32::from(linux.look_quickly().await == QuickLook::Same);
+            same += u32::from(linux.check_drift().await == DriftCheck::Unchanged);
         }
         assert_eq!(same, 10, "nothing has changed");
         run(&format!("ipvsadm {edit}"));
         for _ in 0..10 {
-            same -= u32::from(linux.look_quickly().await == QuickLook::Same);
+            same -= u32::from(linux.check_drift().await == DriftCheck::Unchanged);
         }
         assert_ne!(same, 0, "{edit} is not found");
     }
@@ -178,8 +178,8 @@ async fn drift_check_ignores_own_changes_and_finds_others() {
         IpvsStep::EditDest(service(10_000), DestKey { port: 10_000, ..dest(21) }, weight(7)),
         IpvsStep::RemoveService(service(10_001)),
     ];
-    done(&mut linux, &own.map(Step::Ipvs)).await;
-    assert_eq!(linux.look_quickly().await, QuickLook::Same);
+    execute_ok(&mut linux, &own.map(Step::Ipvs)).await;
+    assert_eq!(linux.check_drift().await, DriftCheck::Unchanged);
     for edit in [
         "-e -t 192.0.2.100:10150 -r 192.0.2.22 -g -w 9",
         "-d -t 192.0.2.100:10150 -r 192.0.2.21",
@@ -189,10 +189,10 @@ async fn drift_check_ignores_own_changes_and_finds_others() {
         "-D -f 5",
     ] {
         run(&format!("ipvsadm {edit}"));
-        assert_eq!(linux.look_quickly().await, QuickLook::Changed, "{edit}");
-        let known = linux.recall(IpvsUse::Required).await.unwrap();
-        assert!(known == look(&mut Linux::open(&dir).unwrap()).await, "{edit}");
-        assert_eq!(linux.look_quickly().await, QuickLook::Same, "after {edit}");
+        assert_eq!(linux.check_drift().await, DriftCheck::Changed, "{edit}");
+        let known = linux.observe_cached(IpvsUse::Required).await.unwrap();
+        assert!(known == observe(&mut Linux::open(&dir).unwrap()).await, "{edit}");
+        assert_eq!(linux.check_drift().await, DriftCheck::Unchanged, "after {edit}");
     }
 }
 
@@ -205,13 +205,13 @@ async fn manual_vip_on_lo_is_observed_and_removed() {
     let mut linux = Linux::open(&dir).unwrap();
     let seen = linux.observe(IpvsUse::IfLoaded).await.unwrap();
     assert_eq!(seen.lo_addresses, [vip()].into());
-    assert!(!seen.has(&ARP_SILENCE));
-    done(&mut linux, &set(&ARP_SILENCE)).await;
-    done(&mut linux, &[Step::Address(AddressStep::Add(vip()))]).await;
+    assert!(!seen.satisfies(&ARP_SILENCE));
+    execute_ok(&mut linux, &set(&ARP_SILENCE)).await;
+    execute_ok(&mut linux, &[Step::Address(AddressStep::Add(vip()))]).await;
     assert_eq!(sysctls(), ["1", "1", "2", "2"]);
     assert_eq!(run("ip -o address show dev lo to 192.0.2.100/32").lines().count(), 1);
-    done(&mut linux, &[Step::Address(AddressStep::Remove(vip()))]).await;
-    done(&mut linux, &restore(&ARP_SILENCE)).await;
+    execute_ok(&mut linux, &[Step::Address(AddressStep::Remove(vip()))]).await;
+    execute_ok(&mut linux, &restore(&ARP_SILENCE)).await;
     assert_eq!(sysctls(), ["1", "0", "0", "0"], "the operator's value is restored");
     let left: Vec<IpAddr> = linux.observe(IpvsUse::IfLoaded).await.unwrap().lo_addresses.into_iter().collect();
     assert!(left.is_empty() && run("ip -o address show dev lo").contains("192.0.2.77/24"));
@@ -224,24 +224,24 @@ async fn refresh_reports_a_removed_address() {
     }
     let addresses = Addresses::open().unwrap();
     let lifetime = Duration::from_secs(60);
-    let lease = ForLease { valid_lft: lifetime, until: BootClock.now() + lifetime };
+    let lease = LeaseLifetime { valid_lft: lifetime, until: BootClock.now() + lifetime };
     addresses.install("lo", vip(), Some(lifetime)).await.unwrap();
     assert!(addresses.refresh_for("lo", vip(), lease).await.unwrap());
     run("ip address del 192.0.2.100/32 dev lo");
     assert!(!addresses.refresh_for("lo", vip(), lease).await.unwrap());
-    let longer = ForLease { valid_lft: 2 * lifetime, ..lease };
+    let longer = LeaseLifetime { valid_lft: 2 * lifetime, ..lease };
     assert!(addresses.refresh_for("lo", vip(), longer).await.unwrap());
     let listed = run("ip -o address show dev lo to 192.0.2.100/32");
     assert!(listed.contains("valid_lft 120sec"), "{listed}");
     let other: IpAddr = "192.0.2.101".parse().unwrap();
-    let (missing, put) = addresses.put_all_for([("lo", vip()), ("lo", other)], [], lease).await;
+    let (missing, put) = addresses.install_all_for([("lo", vip()), ("lo", other)], [], lease).await;
     assert!(put.is_ok() && missing == [("lo", other)], "{missing:?} {put:?}");
-    let (missing, put) = addresses.put_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], lease).await;
+    let (missing, put) = addresses.install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], lease).await;
     assert!(matches!(put, Err(AddressError::NoInterface { .. })) && missing.is_empty(), "{missing:?} {put:?}");
     assert_ne!(run("ip -o address show dev lo to 192.0.2.101/32"), "");
     addresses.remove("lo", other).await.unwrap();
     addresses.remove("lo", vip()).await.unwrap();
-    let over = ForLease { until: BootClock.now(), ..lease };
+    let over = LeaseLifetime { until: BootClock.now(), ..lease };
     assert!(addresses.install_for("lo", vip(), over).await.is_err());
     assert_eq!(run("nothing is added after the lease has expired"), "", "nothing is put on when the lease is over");
 }

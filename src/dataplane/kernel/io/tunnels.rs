@@ -60,17 +60,17 @@ impl Addresses {
         {
             self.add_link(name, vec![LinkInfo::Kind(kind.clone())]).await?;
         }
-        self.raise_link(name, up).await
+        self.set_link_flag(name, up).await
     }
 
     /// Creates or removes one of the agent's tunnel devices, with `at` as its local address.
-    pub async fn set_own_tunnel(&self, tunnel: OwnTunnel, at: IpAddr, is_there: bool) -> Result<(), AddressError> {
+    pub async fn set_own_tunnel(&self, tunnel: OwnTunnel, at: IpAddr, present: bool) -> Result<(), AddressError> {
         let name = tunnel.device(&at);
-        if is_there {
+        if present {
             if link_state(&name) == ABSENT {
-                self.add_link(&name, own_device(tunnel, at)).await?;
+                self.add_link(&name, own_device_info(tunnel, at)).await?;
             }
-            return self.raise_link(&name, true).await;
+            return self.set_link_flag(&name, true).await;
         }
         let mut message = LinkMessage::default();
         message.attributes = vec![LinkAttribute::IfName(name.clone())];
@@ -84,28 +84,28 @@ impl Addresses {
         let module = module_of(&info);
         let mut message = LinkMessage::default();
         message.attributes = vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
-        let asked = self.request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL).await;
-        asked.map(|_| ()).or_else(|source| match source.raw_os_error() {
+        let result = self.request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL).await;
+        result.map(|_| ()).or_else(|source| match source.raw_os_error() {
             // Loading the module created the device.
             Some(libc::EEXIST) if link_state(name) != ABSENT => Ok(()),
             errno => Err(refused(name, module.filter(|_| errno == Some(libc::EOPNOTSUPP)), source)),
         })
     }
 
-    async fn raise_link(&self, name: &str, up: bool) -> Result<(), AddressError> {
+    async fn set_link_flag(&self, name: &str, up: bool) -> Result<(), AddressError> {
         let mut message = LinkMessage::default();
         message.header.index = interface_index(name)?;
         message.header.change_mask = LinkFlags::Up;
         message.header.flags = if up { LinkFlags::Up } else { LinkFlags::empty() };
-        let asked = self.request(RouteNetlinkMessage::SetLink(message), NLM_F_ACK).await;
-        asked.map(|_| ()).map_err(|source| AddressError::Link { interface: name.to_owned(), source })
+        let result = self.request(RouteNetlinkMessage::SetLink(message), NLM_F_ACK).await;
+        result.map(|_| ()).map_err(|source| AddressError::Link { interface: name.to_owned(), source })
     }
 }
 
 /// The kernel module for this kind of device.
 fn module_of(info: &[LinkInfo]) -> Option<&'static str> {
-    let is_of = |kind: &InfoKind| info.iter().any(|info| matches!(info, LinkInfo::Kind(wanted) if wanted == kind));
-    DEVICES.iter().find(|(_, kind, _)| is_of(kind)).map(|(.., module)| *module)
+    let matches_kind = |kind: &InfoKind| info.iter().any(|info| matches!(info, LinkInfo::Kind(wanted) if wanted == kind));
+    DEVICES.iter().find(|(_, kind, _)| matches_kind(kind)).map(|(.., module)| *module)
 }
 
 /// The error for a device that could not be created. `missing` is the module that the kernel failed
@@ -119,16 +119,16 @@ fn refused(name: &str, missing: Option<&'static str>, source: io::Error) -> Addr
 }
 
 /// The link attributes of a tunnel device that accepts packets from any remote address.
-fn own_device(tunnel: OwnTunnel, at: IpAddr) -> Vec<LinkInfo> {
+fn own_device_info(tunnel: OwnTunnel, at: IpAddr) -> Vec<LinkInfo> {
     let (kind, data) = match (tunnel, at) {
         // Protocol 0 accepts both IPv4 and IPv6 payloads.
         (OwnTunnel::InIpv6, _) => {
             (InfoKind::Ip6Tnl, InfoData::IpTunnel(vec![InfoIpTunnel::Local(at), InfoIpTunnel::Protocol(IpProtocol::from(0_u8))]))
         }
-        (OwnTunnel::CheckedGre, IpAddr::V4(at)) => {
+        (OwnTunnel::ChecksummedGre, IpAddr::V4(at)) => {
             (InfoKind::GreTun, InfoData::GreTun(vec![InfoGre::IFlags(GreIOFlags::Checksum), InfoGre::Local(at)]))
         }
-        (OwnTunnel::CheckedGre, IpAddr::V6(at)) => {
+        (OwnTunnel::ChecksummedGre, IpAddr::V6(at)) => {
             (InfoKind::GreTun6, InfoData::GreTun6(vec![InfoGre6::IFlags(GreIOFlags::Checksum), InfoGre6::Local(at)]))
         }
     };
@@ -158,7 +158,7 @@ pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
         for attribute in attributes_of(body(payload)?) {
             match attribute? {
                 (fou::PORT, [high, low, ..]) => port = Some(u16::from_be_bytes([*high, *low])),
-                (fou::ADDRESS_FAMILY, [number, ..]) if *number == number_of(Family::V6) => family = Family::V6,
+                (fou::ADDRESS_FAMILY, [number, ..]) if *number == family_number(Family::V6) => family = Family::V6,
                 _ => {}
             }
         }
@@ -170,24 +170,24 @@ pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
 }
 
 /// Starts or stops GUE decapsulation on a UDP port.
-pub async fn set_gue_port(address_family: Family, port: u16, taken: bool) -> Result<(), DataPlaneError> {
+pub async fn set_gue_port(address_family: Family, port: u16, enabled: bool) -> Result<(), DataPlaneError> {
     let mut socket = Socket::open()?;
     let family = find_fou(&mut socket).await?.ok_or(DataPlaneError::NoFou)?;
     let attributes =
-        Attributes::default().put(fou::PORT, &port.to_be_bytes()).put(fou::ADDRESS_FAMILY, &[number_of(address_family)]);
-    let request = match taken {
+        Attributes::default().put(fou::PORT, &port.to_be_bytes()).put(fou::ADDRESS_FAMILY, &[family_number(address_family)]);
+    let request = match enabled {
         true => Request::new(family, fou::ADD, &attributes.put(fou::TYPE, &[fou::GUE])),
         false => Request::new(family, fou::DELETE, &attributes),
     };
-    let answer = socket.ask(&request, |_| Ok(())).await?;
-    answer.map(|_| ()).map_err(|refusal| DataPlaneError::Netlink {
-        doing: "change a GUE port",
+    let response = socket.request(&request, |_| Ok(())).await?;
+    response.map(|_| ()).map_err(|refusal| DataPlaneError::Netlink {
+        action: "change a GUE port",
         source: io::Error::from_raw_os_error(refusal.errno),
     })
 }
 
 /// `AF_INET` or `AF_INET6`.
-fn number_of(family: Family) -> u8 {
+fn family_number(family: Family) -> u8 {
     let number = match family {
         Family::V4 => libc::AF_INET,
         Family::V6 => libc::AF_INET6,
@@ -196,7 +196,7 @@ fn number_of(family: Family) -> u8 {
 }
 
 async fn find_fou(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
-    Ok(socket.ask(&family_request(fou::FAMILY), read_family).await?.ok().flatten())
+    Ok(socket.request(&family_request(fou::FAMILY), read_family).await?.ok().flatten())
 }
 
 #[cfg(test)]
@@ -209,10 +209,10 @@ mod tests {
     fn missing_module_error_names_the_package() {
         let source = || io::Error::from_raw_os_error(libc::EOPNOTSUPP);
         let module = module_of(&[LinkInfo::Kind(InfoKind::IpIp)]);
-        let said = with_sources(&DataPlaneError::Interface(refused("tunl0", module, source())));
-        assert!(said.starts_with("cannot create interface tunl0: kernel module `ipip`"), "{said}");
-        assert!(said.contains("RHEL: kernel-modules-$(uname -r)"), "{said}");
-        let own = own_device(OwnTunnel::InIpv6, "2001:db8::21".parse().unwrap());
+        let message = with_sources(&DataPlaneError::Interface(refused("tunl0", module, source())));
+        assert!(message.starts_with("cannot create interface tunl0: kernel module `ipip`"), "{message}");
+        assert!(message.contains("RHEL: kernel-modules-$(uname -r)"), "{message}");
+        let own = own_device_info(OwnTunnel::InIpv6, "2001:db8::21".parse().unwrap());
         assert_eq!(module_of(&own), Some("ip6_tunnel"));
         assert!(DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)), "`plan` must be able to warn about each module");
         assert!(matches!(refused("tunl0", None, source()), AddressError::Link { .. }));

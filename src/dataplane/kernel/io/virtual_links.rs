@@ -16,30 +16,30 @@ use std::{fs, io};
 const PREFIXES: [&str; 2] = ["vip4-", "vip6-"];
 const LINKS: &str = "/sys/class/net";
 /// The prefix of virtual router MAC addresses, as sysfs prints it.
-const ROUTERS: &str = "00:00:5e:00:0";
+const VIRTUAL_MAC_PREFIX: &str = "00:00:5e:00:0";
 
 /// Sysctls for every link, under `/proc/sys/net`. A link replies to ARP only for its own addresses,
 /// and ignores the return route, which goes through the parent interface.
-const NEEDS: [(&str, &str, &str); 3] = [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
+const SYSCTLS: [(&str, &str, &str); 3] = [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
 /// An IPv4 link must not send any IPv6.
-const NEEDS_OF_IPV4: &[(&str, &str, &str)] = &[("ipv6", "disable_ipv6", "1")];
+const IPV4_SYSCTLS: &[(&str, &str, &str)] = &[("ipv6", "disable_ipv6", "1")];
 /// An IPv6 link has no address besides the VIPs (RFC 9568 §7.4), and ignores router advertisements.
-const NEEDS_OF_IPV6: &[(&str, &str, &str)] =
+const IPV6_SYSCTLS: &[(&str, &str, &str)] =
     &[("ipv6", "disable_ipv6", "0"), ("ipv6", "addr_gen_mode", "1"), ("ipv6", "accept_ra", "0")];
 
 /// Returns true for the MAC address of an IPv4 virtual router.
-fn is_of_ipv4(mac: Mac) -> bool {
+fn is_ipv4_router(mac: Mac) -> bool {
     mac.0[4] == 1
 }
 
 /// The name of the link for `mac` on parent interface `index`. The index is hexadecimal to fit the
 /// limit of 15 bytes.
-fn name_of(mac: Mac, index: u32) -> String {
-    format!("{}{}-{index:x}", PREFIXES[usize::from(!is_of_ipv4(mac))], mac.0[5])
+fn link_name(mac: Mac, index: u32) -> String {
+    format!("{}{}-{index:x}", PREFIXES[usize::from(!is_ipv4_router(mac))], mac.0[5])
 }
 
 /// The parent interface's index, or `None` if `name` is not one of these links.
-pub fn below(name: &str) -> Option<u32> {
+pub fn parent_index(name: &str) -> Option<u32> {
     let (vrid, index) = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?.split_once('-')?;
     vrid.parse::<u8>().ok()?;
     u32::from_str_radix(index, 16).ok()
@@ -47,7 +47,7 @@ pub fn below(name: &str) -> Option<u32> {
 
 /// The name of the link on `interface`, whether or not the link exists.
 pub fn virtual_link(interface: &str, mac: Mac) -> Result<String, AddressError> {
-    interface_index(interface).map(|index| name_of(mac, index))
+    interface_index(interface).map(|index| link_name(mac, index))
 }
 
 impl Addresses {
@@ -57,10 +57,10 @@ impl Addresses {
     /// The link is in bridge mode. In private mode it would consume all multicast that other hosts
     /// send from the same MAC address, so the parent would miss the advertisements of a keepalived
     /// with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
-    pub async fn make_virtual_link(&self, interface: &str, mac: Mac) -> Result<String, AddressError> {
+    pub async fn create_virtual_link(&self, interface: &str, mac: Mac) -> Result<String, AddressError> {
         let refused = |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
         let index = interface_index(interface)?;
-        let name = name_of(mac, index);
+        let name = link_name(mac, index);
         let bridged = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
         let mut message = LinkMessage::default();
         message.attributes = vec![
@@ -106,12 +106,12 @@ impl Addresses {
     }
 
     /// Deletes the links left by a previous run.
-    pub async fn delete_left_virtual_links(&self) -> Result<(), AddressError> {
+    pub async fn delete_stale_virtual_links(&self) -> Result<(), AddressError> {
         let links = fs::read_dir(LINKS).into_iter().flatten().flatten().filter_map(|link| link.file_name().into_string().ok());
-        let has_its_mac =
-            |name: &String| fs::read_to_string(format!("{LINKS}/{name}/address")).is_ok_and(|mac| mac.starts_with(ROUTERS));
-        let left: Vec<String> = links.filter(|name| below(name).is_some() && has_its_mac(name)).collect();
-        for name in left {
+        let has_virtual_mac =
+            |name: &String| fs::read_to_string(format!("{LINKS}/{name}/address")).is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX));
+        let stale: Vec<String> = links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
+        for name in stale {
             self.delete_virtual_link(&name).await?;
         }
         Ok(())
@@ -119,8 +119,8 @@ impl Addresses {
 }
 
 fn prepare(name: &str, mac: Mac) -> io::Result<()> {
-    let of_family = if is_of_ipv4(mac) { NEEDS_OF_IPV4 } else { NEEDS_OF_IPV6 };
-    for (family, setting, value) in NEEDS.iter().chain(of_family) {
+    let family_sysctls = if is_ipv4_router(mac) { IPV4_SYSCTLS } else { IPV6_SYSCTLS };
+    for (family, setting, value) in SYSCTLS.iter().chain(family_sysctls) {
         match fs::write(format!("/proc/sys/net/{family}/conf/{name}/{setting}"), value) {
             // A kernel without IPv6.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -136,11 +136,11 @@ mod tests {
 
     #[test]
     fn link_name_encodes_the_parent_index() {
-        let names = [1, 2].map(|family| name_of(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
+        let names = [1, 2].map(|family| link_name(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
         assert_eq!(names, ["vip4-255-ffffff", "vip6-255-ffffff"]);
-        assert!(names.iter().all(|name| name.len() <= 15 && below(name) == Some(0x00ff_ffff)));
+        assert!(names.iter().all(|name| name.len() <= 15 && parent_index(name) == Some(0x00ff_ffff)));
         for other in ["eth0", "vip4", "vip4-51", "vip4-256-2", "vip5-51-2", "vip4-51-eth0", "vrrp.51"] {
-            assert_eq!(below(other), None, "{other}");
+            assert_eq!(parent_index(other), None, "{other}");
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
         addresses.delete_virtual_link("vip4-51-ffffff").await.unwrap();
-        let refused = addresses.make_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51])).await.unwrap_err();
+        let refused = addresses.create_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51])).await.unwrap_err();
         assert!(refused.to_string().contains("`no-such-if`"), "{refused}");
     }
 }

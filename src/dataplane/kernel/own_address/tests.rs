@@ -7,7 +7,7 @@ fn ip(text: &str) -> IpAddr {
 }
 
 /// Parses an address such as `eth0 10.0.0.11/24`.
-fn has(text: &str, good_for: AddressUse) -> HostAddress {
+fn host_address(text: &str, good_for: AddressKind) -> HostAddress {
     let (interface, address) = text.split_once(' ').unwrap();
     let (address, prefix) = address.split_once('/').unwrap();
     HostAddress {
@@ -16,12 +16,12 @@ fn has(text: &str, good_for: AddressUse) -> HostAddress {
         prefix: prefix.parse().unwrap(),
         secondary: false,
         is_leased: false,
-        good_for,
+        address_kind: good_for,
     }
 }
 
 fn own(text: &str) -> HostAddress {
-    has(text, AddressUse::Own)
+    host_address(text, AddressKind::Own)
 }
 
 fn route(interface: &str, metric: u32, gateway: Option<&str>) -> DefaultRoute {
@@ -42,10 +42,10 @@ fn chosen(network: &HostNetwork, wanted: &WantedAddress) -> Result<String, Strin
     choose(network, wanted)
         .map(|chosen| {
             let interface = chosen.interface.unwrap_or_else(|| "none".to_owned());
-            let from = serde_json::to_value(chosen.taken_from).unwrap();
+            let from = serde_json::to_value(chosen.origin).unwrap();
             format!("{} {interface} {} {}", chosen.address, from.as_str().unwrap(), chosen.warnings.len())
         })
-        .map_err(|none| none.why)
+        .map_err(|none| none.reason)
 }
 
 fn plain(network: &HostNetwork) -> Result<String, String> {
@@ -61,7 +61,7 @@ fn default_route_with_lowest_metric_wins() {
     assert_eq!(plain(&machine(addresses(), vec![preferred])), Ok("192.168.1.5 eth1 default-route 0".to_owned()));
     let equal = machine(addresses(), vec![route("eth1", 100, None), route("eth0", 100, None)]);
     let refused = choose(&equal, &WantedAddress::default()).unwrap_err();
-    assert_eq!((refused.why.as_str(), refused.candidates.len()), ("the default route uses several interfaces: eth0 and eth1", 2));
+    assert_eq!((refused.reason.as_str(), refused.candidates.len()), ("the default route uses several interfaces: eth0 and eth1", 2));
 }
 
 #[test]
@@ -78,9 +78,9 @@ fn prefers_primary_address_in_the_gateway_subnet() {
 
 #[test]
 fn a_vip_is_never_chosen() {
-    let vip = || has("eth0 10.0.0.100/32", AddressUse::Vip);
-    let leased = || has("eth0 10.0.0.101/32", AddressUse::HostWithLifetime);
-    let silent = || has("lo 10.0.0.102/32", AddressUse::Loopback);
+    let vip = || host_address("eth0 10.0.0.100/32", AddressKind::Vip);
+    let leased = || host_address("eth0 10.0.0.101/32", AddressKind::HostWithLifetime);
+    let silent = || host_address("lo 10.0.0.102/32", AddressKind::Loopback);
     let own_too = machine(vec![vip(), leased(), silent(), own("eth0 10.0.0.11/24")], vec![route("eth0", 0, None)]);
     assert_eq!(plain(&own_too), Ok("10.0.0.11 eth0 default-route 0".to_owned()));
     assert_eq!(chosen(&own_too, &wanted(None, Some("eth0"))), Ok("10.0.0.11 eth0 interface 0".to_owned()));
@@ -96,19 +96,19 @@ fn a_vip_is_never_chosen() {
 
 #[test]
 fn only_address_is_used_without_a_default_route() {
-    let one = machine(vec![has("lo 127.0.0.1/8", AddressUse::Loopback), own("eth1 10.0.0.11/24")], Vec::new());
+    let one = machine(vec![host_address("lo 127.0.0.1/8", AddressKind::Loopback), own("eth1 10.0.0.11/24")], Vec::new());
     assert_eq!(plain(&one), Ok("10.0.0.11 eth1 only-address 0".to_owned()));
     let refused =
         choose(&machine(vec![own("eth0 10.0.0.11/24"), own("eth1 10.1.0.11/24")], Vec::new()), &WantedAddress::default());
     let refused = refused.unwrap_err();
-    assert!(refused.why.contains("several addresses and no default route"), "{refused}");
+    assert!(refused.reason.contains("several addresses and no default route"), "{refused}");
     let candidates: Vec<String> = refused.candidates.iter().map(|found| found.address.to_string()).collect();
     assert_eq!(candidates, ["10.0.0.11", "10.1.0.11"]);
 }
 
 #[test]
 fn given_address_finds_its_interface_or_warns() {
-    let network = machine(vec![own("eth0 10.0.0.11/24"), has("eth1 10.8.0.1/32", AddressUse::PointToPoint)], Vec::new());
+    let network = machine(vec![own("eth0 10.0.0.11/24"), host_address("eth1 10.8.0.1/32", AddressKind::PointToPoint)], Vec::new());
     assert_eq!(chosen(&network, &wanted(Some("10.0.0.11"), None)), Ok("10.0.0.11 eth0 given 0".to_owned()));
     assert_eq!(chosen(&network, &wanted(Some("10.0.0.99"), None)), Ok("10.0.0.99 none given 1".to_owned()));
     assert_eq!(chosen(&network, &wanted(Some("10.8.0.1"), None)), Ok("10.8.0.1 eth1 given 1".to_owned()));
@@ -126,9 +126,9 @@ fn given_interface_must_match_unless_it_is_for_vips() {
     assert_eq!(missing, "interface ens3 does not exist on this machine; it has eth0, eth1");
     let elsewhere = wanted(Some("10.0.0.11"), Some("eth1"));
     assert!(chosen(&network, &elsewhere).unwrap_err().contains("is on eth0, not on eth1"));
-    let of_vips = WantedAddress { interface_of_vips: true, ..elsewhere };
-    assert_eq!(chosen(&network, &of_vips), Ok("10.0.0.11 eth0 given 0".to_owned()));
-    let late = WantedAddress { interface: Some("ens3".to_owned()), ..of_vips };
+    let for_vips = WantedAddress { is_vip_interface: true, ..elsewhere };
+    assert_eq!(chosen(&network, &for_vips), Ok("10.0.0.11 eth0 given 0".to_owned()));
+    let late = WantedAddress { interface: Some("ens3".to_owned()), ..for_vips };
     assert_eq!(chosen(&network, &late), Ok("10.0.0.11 eth0 given 1".to_owned()));
 }
 
@@ -137,29 +137,29 @@ fn ipv6_is_used_without_an_ipv4_route_or_on_request() {
     let from_router = HostAddress { is_leased: true, ..own("eth0 2001:db8::5054:ff:fe00:11/64") };
     let temporary = HostAddress { secondary: true, ..own("eth0 2001:db8::beef/64") };
     let six = || {
-        vec![has("eth0 fe80::11/64", AddressUse::OneLink), temporary.clone(), from_router.clone(), own("eth0 2001:db8::11/64")]
+        vec![host_address("eth0 fe80::11/64", AddressKind::LinkScope), temporary.clone(), from_router.clone(), own("eth0 2001:db8::11/64")]
     };
-    let way_out = DefaultRoute { family: Family::V6, ..route("eth0", 1024, Some("fe80::1")) };
-    let of_containers = own("eth1 172.17.0.1/16");
-    let only_six = machine([six(), vec![of_containers]].concat(), vec![way_out.clone()]);
+    let v6_route = DefaultRoute { family: Family::V6, ..route("eth0", 1024, Some("fe80::1")) };
+    let docker_bridge = own("eth1 172.17.0.1/16");
+    let only_six = machine([six(), vec![docker_bridge]].concat(), vec![v6_route.clone()]);
     assert_eq!(plain(&only_six), Ok("2001:db8::11 eth0 default-route 0".to_owned()), "the static address wins");
     assert_eq!(chosen(&only_six, &wanted(None, Some("eth0"))), Ok("2001:db8::11 eth0 interface 0".to_owned()));
-    let by_global = machine(six(), vec![DefaultRoute { gateway: Some(ip("2001:db8::1")), ..way_out.clone() }]);
+    let by_global = machine(six(), vec![DefaultRoute { gateway: Some(ip("2001:db8::1")), ..v6_route.clone() }]);
     assert_eq!(
         plain(&by_global),
         Ok("2001:db8::11 eth0 default-route 0".to_owned()),
         "also when the gateway is in that subnet"
     );
-    let advertised = machine(vec![from_router.clone()], vec![way_out.clone()]);
+    let advertised = machine(vec![from_router.clone()], vec![v6_route.clone()]);
     assert_eq!(plain(&advertised), Ok("2001:db8::5054:ff:fe00:11 eth0 default-route 0".to_owned()));
     assert_eq!(plain(&machine(vec![own("eth0 fd00::11/64")], Vec::new())), Ok("fd00::11 eth0 only-address 0".to_owned()));
 
-    let both = machine([six(), vec![own("eth0 10.0.0.11/24")]].concat(), vec![way_out, route("eth0", 100, Some("10.0.0.1"))]);
+    let both = machine([six(), vec![own("eth0 10.0.0.11/24")]].concat(), vec![v6_route, route("eth0", 100, Some("10.0.0.1"))]);
     assert_eq!(plain(&both), Ok("10.0.0.11 eth0 default-route 0".to_owned()));
-    let of_seeds = WantedAddress { family: Some(Family::V6), ..WantedAddress::default() };
-    assert_eq!(chosen(&both, &of_seeds), Ok("2001:db8::11 eth0 default-route 0".to_owned()));
+    let want_v6 = WantedAddress { family: Some(Family::V6), ..WantedAddress::default() };
+    assert_eq!(chosen(&both, &want_v6), Ok("2001:db8::11 eth0 default-route 0".to_owned()));
     let only_four = machine(vec![own("eth0 10.0.0.11/24")], vec![route("eth0", 100, None)]);
-    assert!(chosen(&only_four, &of_seeds).unwrap_err().contains("no usable IPv6 address"));
+    assert!(chosen(&only_four, &want_v6).unwrap_err().contains("no usable IPv6 address"));
     assert!(chosen(&both, &wanted(Some("fe80::11"), None)).unwrap_err().contains("is not reachable from other machines"));
 }
 
@@ -169,11 +169,11 @@ proptest::proptest! {
         kinds in proptest::collection::vec((0u8..6, 0u8..2, 8u8..=32), 0..6),
         routes in proptest::collection::vec((0u8..2, 0u32..3), 0..4),
     ) {
-        use AddressUse::{HostWithLifetime, Loopback, OneLink, Own, PointToPoint, Vip};
-        let kind = |number: u8| [Own, PointToPoint, HostWithLifetime, Vip, Loopback, OneLink][usize::from(number)];
+        use AddressKind::{HostWithLifetime, Loopback, LinkScope, Own, PointToPoint, Vip};
+        let kind = |number: u8| [Own, PointToPoint, HostWithLifetime, Vip, Loopback, LinkScope][usize::from(number)];
         let addresses: Vec<HostAddress> = (0u8..)
             .zip(kinds)
-            .map(|(number, (good_for, interface, prefix))| has(&format!("eth{interface} 10.0.{number}.11/{prefix}"), kind(good_for)))
+            .map(|(number, (good_for, interface, prefix))| host_address(&format!("eth{interface} 10.0.{number}.11/{prefix}"), kind(good_for)))
             .collect();
         let routes = routes.into_iter().map(|(interface, metric)| route(&format!("eth{interface}"), metric, None)).collect();
         let network = machine(addresses, routes);
@@ -181,9 +181,9 @@ proptest::proptest! {
             match choose(&network, &wanted) {
                 Ok(chosen) => {
                     let found = network.addresses.iter().find(|found| found.address == chosen.address).unwrap();
-                    proptest::prop_assert_eq!((found.good_for, Some(&found.interface)), (Own, chosen.interface.as_ref()));
+                    proptest::prop_assert_eq!((found.address_kind, Some(&found.interface)), (Own, chosen.interface.as_ref()));
                 }
-                Err(none) => proptest::prop_assert!(none.candidates.iter().all(|found| found.good_for == Own)),
+                Err(none) => proptest::prop_assert!(none.candidates.iter().all(|found| found.address_kind == Own)),
             }
         }
     }

@@ -28,7 +28,7 @@ pub const VRF_NETWORKS: [(Family, &str); 2] = [(Family::V4, "vrf-networks/ipv4")
 pub fn local_clients(own: IpAddr, relay: Option<IpAddr>, services: &[(Protocol, SocketAddr)]) -> Setting {
     let services = services.iter().map(|(protocol, vip)| format!("services={},{protocol},{}", vip.ip(), vip.port()));
     let elements: BTreeSet<String> = services.chain(relay.map(|relay| format!("relay={relay}"))).collect();
-    Setting { value: Cow::Owned(Vec::from_iter(elements).join(" ")), ..Setting::needed(format!("{LOCAL_CLIENTS}{own}"), "") }
+    Setting { value: Cow::Owned(Vec::from_iter(elements).join(" ")), ..Setting::on_demand(format!("{LOCAL_CLIENTS}{own}"), "") }
 }
 
 /// A network with servers that is reached through a VRF.
@@ -60,7 +60,7 @@ pub fn vrf_networks(networks: &BTreeSet<VrfNetwork>) -> Vec<Setting> {
     let setting = |(family, name): (Family, &str)| {
         let of_family = networks.iter().filter(|found| Family::of(&found.network.address) == family);
         let value = of_family.map(ToString::to_string).collect::<Vec<_>>().join(" ");
-        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::needed(name.to_owned(), "") })
+        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::on_demand(name.to_owned(), "") })
     };
     VRF_NETWORKS.into_iter().filter_map(setting).collect()
 }

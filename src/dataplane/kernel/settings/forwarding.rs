@@ -9,17 +9,17 @@ pub const FORWARDING: [(Family, &str); 2] = [(Family::V4, "net/ipv4/ip_forward")
 
 /// A NAT director forwards responses. It must not redirect servers on `interfaces` to a shorter
 /// path, which would bypass the translation.
-pub fn translating(families: &BTreeSet<Family>, interfaces: &BTreeSet<&str>) -> Vec<Setting> {
+pub fn nat_forwarding(families: &BTreeSet<Family>, interfaces: &BTreeSet<&str>) -> Vec<Setting> {
     let switches = FORWARDING.into_iter().filter(|(family, _)| families.contains(family));
-    let mut settings: Vec<Setting> = switches.map(|(_, name)| Setting::needed(name.to_owned(), "1")).collect();
+    let mut settings: Vec<Setting> = switches.map(|(_, name)| Setting::on_demand(name.to_owned(), "1")).collect();
     if families.contains(&Family::V4) {
         let all = ["all"].iter().chain(interfaces);
-        settings.extend(all.map(|interface| Setting::needed(format!("net/ipv4/conf/{interface}/send_redirects"), "0")));
+        settings.extend(all.map(|interface| Setting::on_demand(format!("net/ipv4/conf/{interface}/send_redirects"), "0")));
     }
     settings
 }
 
 /// The interface accepts packets from any source that is reachable by some interface (RFC 3704 §2.4).
 pub fn loose_rp_filter(interface: &str) -> Setting {
-    Setting::needed(format!("net/ipv4/conf/{interface}/rp_filter"), "2")
+    Setting::on_demand(format!("net/ipv4/conf/{interface}/rp_filter"), "2")
 }

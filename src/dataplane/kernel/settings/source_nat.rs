@@ -56,12 +56,12 @@ pub fn tables(elements: &[Element]) -> Vec<Setting> {
     let table = |(family, name): (Family, &str)| {
         let texts: BTreeSet<String> = elements.iter().filter(|element| element.family() == family).map(Element::text).collect();
         let value = Vec::from_iter(texts).join(" ");
-        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::needed(name.to_owned(), "") })
+        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::on_demand(name.to_owned(), "") })
     };
     SOURCE_NAT.into_iter().filter_map(table).collect()
 }
 
 /// Turns [`CONNTRACK`] on.
 pub fn track_all_services() -> Setting {
-    Setting::needed(CONNTRACK.to_owned(), "1")
+    Setting::on_demand(CONNTRACK.to_owned(), "1")
 }

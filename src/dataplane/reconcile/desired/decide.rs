@@ -5,8 +5,8 @@ use super::{
     decision::{Decision, OutReason, Presence},
     dest_key, pool, target,
 };
-use crate::{kernel::ServiceKey, reconcile::{slow_start::{percent_of_kernel, weight_of_kernel}, weight}};
-use lvs_model::{DurationText, RealServer, Service, Weight, state::Verdict, verdict::Finding};
+use crate::{kernel::ServiceKey, reconcile::{slow_start::{percent_from_kernel, weight_from_kernel}, weight}};
+use lvs_model::{DurationText, RealServer, Service, Weight, state::Verdict, verdict::HealthState};
 use arcstr::ArcStr;
 
 /// Marks all servers out, for a service that this director does not forward.
@@ -20,25 +20,25 @@ pub(super) fn decide<'a>(
     service: &'a Service,
     keys: &[ServiceKey],
 ) -> (Vec<Decision>, Option<&'a RealServer>) {
-    let gives_way = input.state.why_gives_way(service, &input.heard_verdicts);
-    let mut decisions = decisions(service, |server| judge(input, service, server, keys));
+    let quorum_loss = input.state.sorry_server_reason(service, &input.local_verdicts);
+    let mut decisions = decisions(service, |server| evaluate(input, service, server, keys));
     let was_serving = decisions.iter().any(pool::takes_new);
-    leave_out_path_faults(input, service, &mut decisions);
-    if let Some(how) = &gives_way {
-        pool::give_way(how, &mut decisions);
+    exclude_path_faults(input, service, &mut decisions);
+    if let Some(how) = &quorum_loss {
+        pool::yield_to_sorry_server(how, &mut decisions);
     }
     // Path faults may empty a pool only in favour of a server that this director can reach.
-    let least = usize::from(was_serving && gives_way.is_none());
-    pool::keep_floor(input, service, least, |server| takes_new_in_kernel(input, server, keys), &mut decisions);
+    let minimum = usize::from(was_serving && quorum_loss.is_none());
+    pool::keep_floor(input, service, minimum, |server| takes_new_in_kernel(input, server, keys), &mut decisions);
     for decision in decisions.iter_mut().filter(|decision| pool::is_inhibited(service, decision)) {
-        decision.add_reason("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
+        decision.add_remark("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
     }
     // Skip slow start while a down server is kept in: a recovered server should take all it can.
-    if !decisions.iter().any(|decision| matches!(decision.presence, Presence::Spared { .. })) {
+    if !decisions.iter().any(|decision| matches!(decision.presence, Presence::FailOpen { .. })) {
         let percents = slow_starts(input, service, keys, &decisions);
         decisions.iter_mut().zip(percents).for_each(|(decision, percent)| decision.slow_start = percent);
     }
-    let sorry = pool::sorry_server(service, gives_way.is_some(), &mut decisions);
+    let sorry = pool::sorry_server(service, quorum_loss.is_some(), &mut decisions);
     (decisions, sorry)
 }
 
@@ -48,7 +48,7 @@ fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey],
         let in_kernel = |decision: &Decision| {
             let server = &service.servers[&decision.target.server];
             let dest = keys.iter().find_map(|key| input.in_kernel(key)?.dests.get(&dest_key(server, key)))?;
-            percent_of_kernel(service, decision.presence.weight()?, dest.weight)
+            percent_from_kernel(service, decision.presence.weight()?, dest.weight)
         };
         let percents: Vec<Option<u8>> = decisions.iter().map(in_kernel).collect();
         // If no server has its full weight, the kernel's weights come from another configuration.
@@ -56,14 +56,14 @@ fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey],
             return percents;
         }
     }
-    let was_asked_for = |Decision { target, .. }: &Decision| {
-        let asked = input.weights.get(target)?.by_own_agent?;
-        let whole = weight::share(&input.state, target, &service.servers[&target.server])?.weight;
-        Some(input.slow_start.was_asked_for(service, target, asked, whole))
+    let was_requested = |Decision { target, .. }: &Decision| {
+        let requested = input.weights.get(target)?.by_own_agent?;
+        let full = weight::share(&input.state, target, &service.servers[&target.server])?.weight;
+        Some(input.slow_start.matches_override(service, target, requested, full))
     };
     let percent = |decision: &Decision| {
         let percent = input.slow_start.percent(service, decision, input.now)?;
-        (was_asked_for(decision) != Some(true)).then_some(percent)
+        (was_requested(decision) != Some(true)).then_some(percent)
     };
     decisions.iter().map(percent).collect()
 }
@@ -80,87 +80,87 @@ fn takes_new_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[Se
 }
 
 fn weight_in_kernel(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> Option<Weight> {
-    if input.slow_start.is_under_way(&target(service, server)) {
+    if input.slow_start.is_ramping(&target(service, server)) {
         return None; // the kernel has only part of the weight
     }
     let dest = |key: &ServiceKey| input.in_kernel(key)?.dests.get(&dest_key(server, key));
-    keys.iter().find_map(dest).map(|dest| weight_of_kernel(service, dest.weight))
+    keys.iter().find_map(dest).map(|dest| weight_from_kernel(service, dest.weight))
 }
 
 /// Decides from the administrative state, the verdict and the server's VIP readiness.
-fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> (Presence, String) {
+fn evaluate(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> (Presence, String) {
     let target = target(service, server);
     let Some(share) = weight::share(&input.state, &target, server) else {
         return (Presence::Out(OutReason::Disabled), String::new());
     };
-    let is_weighed = service.checks_of(server).any(|check| check.kind.tells_weight());
-    let present = if is_weighed { weight_in_kernel(input, service, server, keys) } else { None };
-    let share = weight::with_told(share, input.weights.get(&target).copied().unwrap_or_default(), present);
-    let (weight, by_hand) = (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
+    let has_dynamic_weight = service.checks_of(server).any(|check| check.kind.reports_weight());
+    let present = if has_dynamic_weight { weight_in_kernel(input, service, server, keys) } else { None };
+    let share = weight::with_dynamic(share, input.weights.get(&target).copied().unwrap_or_default(), present);
+    let (weight, weight_note) = (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
     let keep = |out: OutReason| {
-        let reason = format!("{out}; previous state kept{by_hand}");
+        let reason = format!("{out}; previous state kept{weight_note}");
         // A server that was inhibited stays at weight 0.
         let was_inhibited = service.when_down.inhibit && !takes_new_in_kernel(input, server, keys);
         let weight = if was_inhibited { Weight(0) } else { weight };
         if is_in_kernel(input, server, keys) { (Presence::Kept { weight }, reason) } else { (Presence::Out(out), String::new()) }
     };
-    let heard = input.heard_verdicts.get(&target);
-    let health = match (service.is_checked(server), heard.or_else(|| input.state.verdicts.get(&target))) {
+    let local_verdict = input.local_verdicts.get(&target);
+    let health = match (service.is_checked(server), local_verdict.or_else(|| input.state.verdicts.get(&target))) {
         (false, _) => "no check",
-        (true, Some((Verdict::Up, _))) if heard.is_some() => "up according to the reachable checkers (no leader)",
+        (true, Some((Verdict::Up, _))) if local_verdict.is_some() => "up according to the reachable checkers (no leader)",
         (true, Some((Verdict::Up, _))) => "up",
         (true, Some((Verdict::Down, votes))) => return (Presence::Out(OutReason::Down(votes.text.clone())), String::new()),
-        (true, None) => return keep(OutReason::NotJudged),
+        (true, None) => return keep(OutReason::NoVerdict),
     };
-    let place = if server.agentless {
+    let readiness = if server.agentless {
         "agentless"
     } else {
         let Some(node) = input.state.node_of(server) else { return (Presence::Out(OutReason::NoAgent), String::new()) };
-        match input.in_place.get(&node.name).and_then(|word| word.get(&service.vip)) {
+        match input.vips_ready.get(&node.name).and_then(|groups| groups.get(&service.vip)) {
             Some(Ok(())) => "VIP ready",
-            Some(Err(why)) => return (Presence::Out(OutReason::VipNotInPlace(why.clone())), String::new()),
-            None => return keep(OutReason::NoWord(node.name.clone())),
+            Some(Err(why)) => return (Presence::Out(OutReason::VipNotReady(why.clone())), String::new()),
+            None => return keep(OutReason::NoReport(node.name.clone())),
         }
     };
-    (Presence::In { weight }, format!("{health}, {place}{by_hand}"))
+    (Presence::In { weight }, format!("{health}, {readiness}{weight_note}"))
 }
 
 /// Takes out servers that this director cannot reach, regardless of the verdict, once
 /// `path_fault_grace` has passed. Never empties the pool: if it reaches no server at all, the fault
 /// is probably its own. If only this director cannot reach most of a pool, it keeps all servers.
-fn leave_out_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &mut [Decision]) {
-    let fault = |decision: &Decision| pool::own_result(input, service, decision, Finding::Down).map(|own| own.reason.to_string());
+fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &mut [Decision]) {
+    let fault = |decision: &Decision| pool::own_result(input, service, decision, HealthState::Down).map(|own| own.reason.to_string());
     let keeps_all = input.kept_whole.contains(&service.name);
     let some_remain = decisions.iter().any(|decision| pool::takes_new(decision) && fault(decision).is_none())
         || decisions.iter().any(|decision| pool::can_stand_in(input, service, decision));
     for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {
-            decision.add_reason(format_args!(
+            decision.add_remark(format_args!(
                 "only this director cannot reach it ({reason}) or most of the pool: keeping it in and failing the VIP over"
             ));
         } else if input.in_grace.contains(&decision.target) {
             let grace = DurationText(service.when_down.path_faults.grace);
-            decision.add_reason(format_args!(
+            decision.add_remark(format_args!(
                 "only this director cannot reach it ({reason}): it will be taken out after {grace} (`path_fault_grace`)"
             ));
         } else if some_remain {
             decision.take_out(OutReason::PathFault(reason));
         } else {
-            decision.add_reason(format_args!("unreachable from this director ({reason}), but kept in because no other server is reachable"));
+            decision.add_remark(format_args!("unreachable from this director ({reason}), but kept in because no other server is reachable"));
         }
     }
 }
 
 /// Builds a decision for each server. `evaluate` gives the reason for a server that is in, and
 /// `OutReason` for one that is out.
-fn decisions(service: &Service, judge: impl Fn(&RealServer) -> (Presence, String)) -> Vec<Decision> {
+fn decisions(service: &Service, evaluate: impl Fn(&RealServer) -> (Presence, String)) -> Vec<Decision> {
     let mut reason = ArcStr::new();
     let decide = |server: &RealServer| {
-        let (presence, why_in) = judge(server);
+        let (presence, why_in) = evaluate(server);
         let why = match &presence {
             Presence::Out(out) => out.to_string(),
-            Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. } => why_in,
+            Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. } => why_in,
         };
         if reason != why {
             reason = why.into();

@@ -17,7 +17,7 @@ pub enum Presence {
         weight: Weight,
     },
     /// Down, but kept in rotation because too few servers would remain.
-    Spared {
+    FailOpen {
         weight: Weight,
     },
     /// Out of rotation.
@@ -30,11 +30,11 @@ pub enum OutReason {
     /// The verdict is down. Holds the votes behind that verdict.
     Down(String),
     /// There is no verdict yet.
-    NotJudged,
+    NoVerdict,
     /// Its agent reports that the VIP is not ready.
-    VipNotInPlace(String),
+    VipNotReady(String),
     /// Its agent has not reported VIP readiness yet.
-    NoWord(NodeName),
+    NoReport(NodeName),
     /// No node has its address, and it is not agentless.
     NoAgent,
     /// This director cannot reach it, regardless of the verdict.
@@ -51,9 +51,9 @@ impl fmt::Display for OutReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OutReason::Down(votes) => f.pad(votes),
-            OutReason::NotJudged => f.pad("waiting for the first health check results"),
-            OutReason::VipNotInPlace(why) => write!(f, "VIP not ready on the server: {why}"),
-            OutReason::NoWord(node) => write!(f, "waiting for {node} to report that the VIP is ready"),
+            OutReason::NoVerdict => f.pad("waiting for the first health check results"),
+            OutReason::VipNotReady(why) => write!(f, "VIP not ready on the server: {why}"),
+            OutReason::NoReport(node) => write!(f, "waiting for {node} to report that the VIP is ready"),
             OutReason::NoAgent => f.pad("no node has this address: run `lvs-agent join` on the server, or mark it agentless"),
             OutReason::PathFault(why) => write!(f, "path fault, unreachable from this director: {why}"),
             OutReason::QuorumLost(how) => write!(f, "the service is below its quorum: {how}"),
@@ -83,7 +83,7 @@ impl Decision {
     }
 
     /// Appends a remark.
-    pub(super) fn add_reason(&mut self, more: impl fmt::Display) {
+    pub(super) fn add_remark(&mut self, more: impl fmt::Display) {
         self.remarks = arcstr::format!("{}; {more}", self.remarks);
     }
 
@@ -106,19 +106,19 @@ impl Decisions {
         self.services.iter().flat_map(|decisions| decisions.iter())
     }
 
-    pub fn of(&self, service: &ServiceName) -> &[Decision] {
+    pub fn for_service(&self, service: &ServiceName) -> &[Decision] {
         let found = self.services.binary_search_by_key(&service, |decisions| &decisions[0].target.service);
         found.map_or(&[], |at| &self.services[at])
     }
 
     pub fn find(&self, target: &Target) -> Option<&Decision> {
-        let decisions = self.of(&target.service);
+        let decisions = self.for_service(&target.service);
         decisions.binary_search_by(|decision| decision.target.cmp(target)).ok().map(|at| &decisions[at])
     }
 
     /// Returns true unless every server is still waiting for its first verdict or readiness report.
-    pub fn are_informed(&self) -> bool {
-        let waits = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotJudged | OutReason::NoWord(_)));
+    pub fn any_known(&self) -> bool {
+        let waits = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)));
         self.services.is_empty() || !self.iter().all(waits)
     }
 
@@ -144,7 +144,7 @@ impl Presence {
     /// The weight, or `None` if the server is out.
     pub fn weight(&self) -> Option<Weight> {
         match self {
-            Presence::In { weight } | Presence::Kept { weight } | Presence::Spared { weight } => Some(*weight),
+            Presence::In { weight } | Presence::Kept { weight } | Presence::FailOpen { weight } => Some(*weight),
             Presence::Out(_) => None,
         }
     }

@@ -2,7 +2,7 @@
 //! right director. Pure.
 
 use super::{Desired, DesiredInput};
-use crate::{kernel::{Endpoint, Family, FilterLimit, FilteredDirector, FilteredService, KernelState, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, Selector, settings::{Also, Setting}}, reconcile::DirectorLink};
+use crate::{kernel::{Endpoint, Family, FilterLimit, FilteredDirector, FilteredService, KernelState, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, Selector, settings::{AlsoAccepts, Setting}}, reconcile::DirectorLink};
 use lvs_model::{IpPrefix, NodeName, PortRange, Protocol, VipName};
 use std::{
     borrow::Cow,
@@ -22,14 +22,14 @@ const LAST_RULE_PORT: u16 = 65534;
 static REFLECT_MARKS: Setting = Setting {
     name: Cow::Borrowed("net/ipv6/fwmark_reflect"),
     value: Cow::Borrowed("1"),
-    also: Also::Nothing,
+    also: AlsoAccepts::Nothing,
     unless: None,
-    must_be: true,
+    required: true,
 };
 
 /// A requirement that an endpoint's responses return through the holder of a VIP group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Return {
+pub struct ReturnRule {
     /// The source of the responses.
     pub endpoint: Endpoint,
     /// The group's address on this server's network.
@@ -37,9 +37,9 @@ pub struct Return {
     pub group: VipName,
 }
 
-impl Return {
+impl ReturnRule {
     /// Returns true if the kernel routes these responses, by mark or by source port.
-    pub fn is_in_place(&self, kernel: &KernelState) -> bool {
+    pub fn is_installed(&self, kernel: &KernelState) -> bool {
         let filter = kernel.return_path.filters.get(&Family::of(&self.gateway));
         let service = filter.and_then(|filter| service_of(filter, &self.endpoint));
         let is_routed = |mark| marked_routes(kernel, Family::of(&self.gateway)).any(|(_, routed)| routed == mark);
@@ -49,13 +49,13 @@ impl Return {
 }
 
 /// Adds the filters, routes and settings for `returns`.
-pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<Return>, desired: &mut Desired) {
+pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<ReturnRule>, desired: &mut Desired) {
     if let Some(FilterLimit::NoNftables(_)) = input.observed.return_path.limit {
         desired.reply_routes.extend(returns.iter().flat_map(by_source_port));
         return;
     }
     for family in [Family::V4, Family::V6] {
-        let returns: Vec<&Return> = returns.iter().filter(|one| Family::of(&one.gateway) == family).collect();
+        let returns: Vec<&ReturnRule> = returns.iter().filter(|one| Family::of(&one.gateway) == family).collect();
         if returns.is_empty() {
             continue;
         }
@@ -76,7 +76,7 @@ struct Planner<'a> {
     input: &'a DesiredInput<'a>,
     family: Family,
     /// Sorted and not empty.
-    returns: &'a [&'a Return],
+    returns: &'a [&'a ReturnRule],
     installed: Option<&'a ReplyFilter>,
     marks: Marks,
 }
@@ -127,9 +127,9 @@ impl Planner<'_> {
             let endpoint = same[0].endpoint;
             // Flows that began before a second group was added are not tracked, so keep the default
             // gateway.
-            let former = self.installed.and_then(|filter| service_of(filter, &endpoint)?.default);
-            let is_former = |one: &&&Return| former.is_some() && self.marks.installed.get(&one.gateway) == former.as_ref();
-            let gateway = same.iter().find(is_former).unwrap_or(&same[0]).gateway;
+            let previous = self.installed.and_then(|filter| service_of(filter, &endpoint)?.default);
+            let is_previous = |one: &&&ReturnRule| previous.is_some() && self.marks.installed.get(&one.gateway) == previous.as_ref();
+            let gateway = same.iter().find(is_previous).unwrap_or(&same[0]).gateway;
             let default = self.marks.take(gateway, reserved);
             services.push(FilteredService { endpoint, default, is_tracked: default.is_none() || shared.contains(&endpoint) });
         }
@@ -153,9 +153,9 @@ impl Planner<'_> {
             Some(link) => (link.macs(), self.next_hop(name, link)),
             None => {
                 let installed = self.installed?.directors.get(name)?;
-                let former = self.marks.installed.iter().find(|(_, mark)| Some(**mark) == installed.mark);
+                let previous = self.marks.installed.iter().find(|(_, mark)| Some(**mark) == installed.mark);
                 let is_replaced = self.returns.iter().all(|one| self.is_held_by_other(name, &one.group));
-                (installed.macs.clone(), former.filter(|_| !is_replaced).map_or(self.returns[0].gateway, |(gateway, _)| *gateway))
+                (installed.macs.clone(), previous.filter(|_| !is_replaced).map_or(self.returns[0].gateway, |(gateway, _)| *gateway))
             }
         };
         Some(FilteredDirector { macs, mark: if tracks { self.marks.take(next_hop, 0) } else { None } })
@@ -168,7 +168,7 @@ impl Planner<'_> {
     /// the new holder knows the flows through connection sync.
     fn next_hop(&self, name: &NodeName, link: &DirectorLink) -> IpAddr {
         let held = self.returns.iter().filter(|one| link.holds.contains(&one.group));
-        let (lost, kept): (Vec<&&Return>, Vec<&&Return>) = held.partition(|one| self.is_held_by_other(name, &one.group));
+        let (lost, kept): (Vec<&&ReturnRule>, Vec<&&ReturnRule>) = held.partition(|one| self.is_held_by_other(name, &one.group));
         let vip = kept.first().or(lost.first()).map_or(self.returns[0].gateway, |one| one.gateway);
         let observed = self.input.observed;
         let is_beside_vip = |address: &&IpAddr| {
@@ -185,7 +185,7 @@ impl Planner<'_> {
     /// This machine's networks, those of the gateways first.
     fn networks(&self) -> BTreeSet<IpPrefix> {
         let own = self.input.observed.networks.keys().filter(|(address, _)| Family::of(address) == self.family);
-        let own: BTreeSet<IpPrefix> = own.filter_map(|(address, length)| IpPrefix::of(*address, *length)).collect();
+        let own: BTreeSet<IpPrefix> = own.filter_map(|(address, length)| IpPrefix::new(*address, *length)).collect();
         let mut own: Vec<IpPrefix> = own.into_iter().collect();
         own.sort_by_key(|network| !self.returns.iter().any(|one| network.contains(one.gateway)));
         own.into_iter().take(MAX_OWN).collect()
@@ -209,8 +209,8 @@ struct Marks {
 
 impl Marks {
     /// Avoids `service_marks`, because on a director IPVS would capture responses with those marks.
-    fn new(observed: &KernelState, family: Family, of_services: &BTreeSet<u32>) -> Self {
-        let is_usable = |mark: &ReplyMark| !of_services.contains(&mark.0);
+    fn new(observed: &KernelState, family: Family, service_marks: &BTreeSet<u32>) -> Self {
+        let is_usable = |mark: &ReplyMark| !service_marks.contains(&mark.0);
         let routed: Vec<(IpAddr, ReplyMark)> = marked_routes(observed, family).collect();
         let mut free: Vec<ReplyMark> = ReplyMark::all().filter(|mark| routed.iter().all(|(_, used)| used != mark)).collect();
         free.retain(is_usable);
@@ -251,11 +251,11 @@ fn service_of<'a>(filter: &'a ReplyFilter, endpoint: &Endpoint) -> Option<&'a Fi
 }
 
 /// The endpoints whose ports overlap with an endpoint of another gateway. `returns` must be sorted.
-fn shared_endpoints(returns: &[&Return]) -> BTreeSet<Endpoint> {
+fn shared_endpoints(returns: &[&ReturnRule]) -> BTreeSet<Endpoint> {
     let mut shared = BTreeSet::new();
     for (index, one) in returns.iter().enumerate() {
         let Endpoint { address, protocol, ports } = one.endpoint;
-        let overlaps = |other: &&&Return| {
+        let overlaps = |other: &&&ReturnRule| {
             (other.endpoint.address, other.endpoint.protocol) == (address, protocol) && other.endpoint.ports.overlaps(ports)
         };
         for other in returns[index + 1..].iter().take_while(overlaps).filter(|other| other.gateway != one.gateway) {
@@ -266,9 +266,9 @@ fn shared_endpoints(returns: &[&Return]) -> BTreeSet<Endpoint> {
 }
 
 /// Routes for a server that has none to its clients. The mark corrects their gateway afterwards.
-fn last_resorts(returns: &[&Return]) -> impl Iterator<Item = ReplyRoute> {
+fn last_resorts(returns: &[&ReturnRule]) -> impl Iterator<Item = ReplyRoute> {
     let mut gateways = BTreeMap::new();
-    for Return { endpoint, gateway, .. } in returns {
+    for ReturnRule { endpoint, gateway, .. } in returns {
         let unbound = for_rule(endpoint.ports).filter(|_| endpoint.protocol != Protocol::Tcp);
         let by_port = unbound.map(|ports| Selector::UnroutedPorts(endpoint.protocol, ports));
         for selector in by_port.into_iter().chain([Selector::UnroutedFrom(endpoint.address)]) {
@@ -279,7 +279,7 @@ fn last_resorts(returns: &[&Return]) -> impl Iterator<Item = ReplyRoute> {
 }
 
 /// The fallback without nftables.
-fn by_source_port(Return { endpoint, gateway, .. }: &Return) -> impl Iterator<Item = ReplyRoute> {
+fn by_source_port(ReturnRule { endpoint, gateway, .. }: &ReturnRule) -> impl Iterator<Item = ReplyRoute> {
     // SCTP over IPv4 looks for a route before it has a source (`sctp_v4_get_dst`).
     let from_any = (endpoint.protocol == Protocol::Sctp && gateway.is_ipv4()).then_some(Family::V4.unspecified());
     [endpoint.address].into_iter().chain(from_any).filter_map(|address| {

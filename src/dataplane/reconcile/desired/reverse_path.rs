@@ -3,13 +3,13 @@
 
 mod vrf;
 
-use super::{DesiredInput, served_here};
+use super::{DesiredInput, local_servers};
 use crate::kernel::settings::{ALL_RP_FILTER, Setting, forwarding::loose_rp_filter};
 use lvs_model::{ForwardMethod, Role};
 use std::collections::BTreeSet;
 
 /// The settings for both roles.
-pub(super) fn loosened(input: &DesiredInput<'_>) -> Vec<Setting> {
+pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     [vrf::settings(input), rp_filters(input)].concat()
 }
 
@@ -19,7 +19,7 @@ pub(super) fn loosened(input: &DesiredInput<'_>) -> Vec<Setting> {
 /// own value, so other interfaces stay strict.
 fn rp_filters(input: &DesiredInput<'_>) -> Vec<Setting> {
     let services = input.state.rules.services.values().filter(|_| input.roles.has(Role::RealServer));
-    let own = services.flat_map(|service| served_here(input, service));
+    let own = services.flat_map(|service| local_servers(input, service));
     let own = own.filter(|own| own.address.is_ipv4() && matches!(own.forward, ForwardMethod::Dr | ForwardMethod::Nat));
     let interfaces: BTreeSet<&str> = own.filter_map(|own| input.observed.interface_with(own.address)).collect();
     let mode = |name: &str| input.observed.original_setting(name).unwrap_or("0");

@@ -16,20 +16,20 @@ use std::{
 };
 
 /// Whether the destination needs the conntrack flag.
-pub(super) fn is_flagged(server: &RealServer) -> bool {
+pub(super) fn needs_conntrack_flag(server: &RealServer) -> bool {
     server.forward == ForwardMethod::SourceNat && server.address.is_ipv4()
 }
 
 /// Adds the tables and sysctls. `configured` holds the settings from the cluster file.
-pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &mut Desired) {
+pub(super) fn add_settings(input: &DesiredInput<'_>, configured: &[Setting], desired: &mut Desired) {
     desired.settings.extend(local_clients::settings(input, desired));
-    let is_ours = !operator_tracks(input, chosen);
-    if is_ours && input.observed.former_settings.contains_key(CONNTRACK) {
+    let is_ours = !operator_tracks(input, configured);
+    if is_ours && input.observed.original_settings.contains_key(CONNTRACK) {
         // If the agent itself enabled conntrack, that must not block `conn_reuse_mode`.
         desired.settings.iter_mut().filter(|setting| setting.unless == Some(CONNTRACK)).for_each(|setting| setting.unless = None);
     }
     let mut servers = BTreeSet::new();
-    for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
+    for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat)) {
         let keys = service_keys(&input.state, service);
         servers.extend(keys.iter().flat_map(|key| dests(service, key, ForwardMethod::SourceNat)));
     }
@@ -40,7 +40,7 @@ pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &
     elements.extend(servers.iter().copied().map(Element::Server));
     let needs_sysctl = servers.iter().any(SocketAddr::is_ipv6) && is_ours;
     if needs_sysctl {
-        elements.extend(shields(input, desired));
+        elements.extend(conntrack_exemptions(input, desired));
     }
     desired.settings.extend(tables(&elements));
     if needs_sysctl {
@@ -55,7 +55,7 @@ pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &
 /// The plain NAT services that share a server and port with source NAT.
 fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<Element> {
     let mut elements = Vec::new();
-    for service in services(input).filter(|service| has(service, ForwardMethod::Nat)) {
+    for service in services(input).filter(|service| uses_method(service, ForwardMethod::Nat)) {
         for key in service_keys(&input.state, service) {
             // Port 0 stands for the port that the client asked for.
             let shared = dests(service, &key, ForwardMethod::Nat).flat_map(|dest| {
@@ -65,7 +65,7 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
         }
     }
     if !elements.is_empty() {
-        for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
+        for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat)) {
             let keys = service_keys(&input.state, service).into_iter().filter(|key| !is_on_all_ports(key));
             let keys = keys.filter(|key| dests(service, key, ForwardMethod::SourceNat).next().is_some());
             elements.extend(keys.map(Element::Translated));
@@ -78,15 +78,15 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
 ///
 /// Marks are set after conntrack has run, and servers are chosen later still. A service that can
 /// only be told from a translated one in these ways stays tracked, as [`Element::OneWay`].
-fn shields(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
-    let translates = |service: &Service| with_sorry_server(service).any(|server| server.forward.translates());
+fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
+    let translates = |service: &Service| with_sorry_server(service).any(|server| server.forward.is_nat());
     let (mut translated, mut marked) = (BTreeSet::<IpAddr>::new(), BTreeSet::<IpAddr>::new());
     for service in services(input).filter(|service| translates(service)) {
         let vips = if matches!(service.listener, Listener::Mark(_)) { &mut marked } else { &mut translated };
         vips.extend(input.state.rules.addresses_of(service));
     }
     let mut elements = Vec::new();
-    for service in services(input).filter(|service| with_sorry_server(service).any(|server| !server.forward.translates())) {
+    for service in services(input).filter(|service| with_sorry_server(service).any(|server| !server.forward.is_nat())) {
         for key in service_keys(&input.state, service).into_iter().filter(|key| desired.services.contains_key(key)) {
             let overlaps = |vip: IpAddr| marked.contains(&vip) || is_on_all_ports(&key) && translated.contains(&vip);
             let stays_tracked = translates(service) || key.address().is_none_or(overlaps);
@@ -97,16 +97,16 @@ fn shields(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
 }
 
 /// Returns true if the sysctl would be on even without source NAT.
-fn operator_tracks(input: &DesiredInput<'_>, chosen: &[Setting]) -> bool {
-    let chosen = chosen.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
-    chosen.or_else(|| input.observed.original_setting(CONNTRACK)).is_some_and(|value| value != "0")
+fn operator_tracks(input: &DesiredInput<'_>, configured: &[Setting]) -> bool {
+    let configured = configured.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
+    configured.or_else(|| input.observed.original_setting(CONNTRACK)).is_some_and(|value| value != "0")
 }
 
 fn services<'a>(input: &'a DesiredInput<'_>) -> impl Iterator<Item = &'a Service> {
     input.state.rules.services.values().map(|service| -> &Service { service })
 }
 
-fn has(service: &Service, method: ForwardMethod) -> bool {
+fn uses_method(service: &Service, method: ForwardMethod) -> bool {
     with_sorry_server(service).any(|server| server.forward == method)
 }
 

@@ -4,22 +4,22 @@ use super::*;
 use lvs_model::{Floor, ServiceName, Weight, WhenDown};
 use crate::reconcile::{
     ReconcileInputs,
-    fixture::{all_in_place, cluster, dest, director, down, host, http, name, own, roles, target, up, vip, vip_name},
+    fixture::{all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up, vip, vip_name},
 };
-use lvs_model::{state::Verdict, verdict::{Finding, ToldWeight}};
+use lvs_model::{state::Verdict, verdict::{HealthState, DynamicWeight}};
 use std::sync::Arc;
 
 mod connection_sync;
 mod director;
 mod histories;
-mod ipvs_alone;
+mod ipvs_only;
 mod maintenance;
 mod pool;
 mod real_servers;
 mod source_nat;
 
 fn decide_with(inputs: &ReconcileInputs, observed: &KernelState) -> Desired {
-    KnownServices::default().desired(inputs, observed, &SlowStart::default(), BootInstant::default())
+    ServiceCache::default().desired(inputs, observed, &SlowStart::default(), BootInstant::default())
 }
 
 fn decide(inputs: &ReconcileInputs) -> Desired {
@@ -77,9 +77,9 @@ fn forwards_to_servers_that_are_up_and_ready() {
 fn local_verdicts_apply_without_a_leader() {
     let inputs = with_state(director(), |state| drop(state.verdicts.insert(target("r1"), down())));
     assert_eq!(servers(&decide(&inputs)), [22, 23]);
-    let heard = [("r1", Verdict::Up, "d1 200"), ("r2", Verdict::Down, "d1 refused")];
-    let heard = heard.map(|(server, verdict, why)| (target(server), (verdict, why.to_owned().into())));
-    let wanted = decide(&ReconcileInputs { heard_verdicts: Arc::new(heard.into()), ..inputs });
+    let verdicts = [("r1", Verdict::Up, "d1 200"), ("r2", Verdict::Down, "d1 refused")];
+    let verdicts = verdicts.map(|(server, verdict, why)| (target(server), (verdict, why.to_owned().into())));
+    let wanted = decide(&ReconcileInputs { local_verdicts: Arc::new(verdicts.into()), ..inputs });
     assert_eq!(servers(&wanted), [21, 23]);
     assert_eq!(reason(&wanted, "r1"), "up according to the reachable checkers (no leader), VIP ready");
     assert_eq!(reason(&wanted, "r2"), "d1 refused");
@@ -92,7 +92,7 @@ fn virtual_mac_parent_suppresses_arp() {
         let of_eth0 = settings.iter().filter(|setting| setting.name.contains("/eth0/arp_"));
         of_eth0.map(|setting| format!("{} {}", setting.name, setting.value)).collect()
     };
-    let inputs = ReconcileInputs { below_virtual_macs: ["eth0".to_owned()].into(), ..director() };
+    let inputs = ReconcileInputs { virtual_mac_parents: ["eth0".to_owned()].into(), ..director() };
     assert_eq!(silent(&inputs), ["net/ipv4/conf/eth0/arp_ignore 1", "net/ipv4/conf/eth0/arp_announce 2"]);
     assert_eq!(silent(&director()), [""; 0]);
     assert_eq!(silent(&ReconcileInputs { roles: roles(&[Role::RealServer]), ..inputs }), [""; 0]);
@@ -127,7 +127,7 @@ fn kernel_state_is_kept_until_the_first_verdict() {
     let wanted = decide_with(&inputs, &kernel_with(&[21]));
     assert_eq!(servers(&wanted), [21]);
     assert_eq!(presence(&wanted, "r1"), Presence::Kept { weight: Weight(21) });
-    assert_eq!(presence(&wanted, "r2"), Presence::Out(OutReason::NotJudged));
+    assert_eq!(presence(&wanted, "r2"), Presence::Out(OutReason::NoVerdict));
 }
 
 #[test]
@@ -141,23 +141,23 @@ fn unchecked_servers_need_no_verdict() {
 
 #[test]
 fn server_with_unready_vip_is_out() {
-    let mut in_place = all_in_place();
-    in_place.insert(name("r1"), [(vip_name(), Err("no permission".to_owned()))].into());
-    let wanted = decide_with(&ReconcileInputs { in_place: Arc::new(in_place), ..director() }, &kernel_with(&[21, 22, 23]));
+    let mut vips_ready = all_vips_ready();
+    vips_ready.insert(name("r1"), [(vip_name(), Err("no permission".to_owned()))].into());
+    let wanted = decide_with(&ReconcileInputs { vips_ready: Arc::new(vips_ready), ..director() }, &kernel_with(&[21, 22, 23]));
     assert_eq!(servers(&wanted), [22, 23]);
     assert_eq!(reason(&wanted, "r1"), "VIP not ready on the server: no permission");
 }
 
 #[test]
 fn missing_readiness_keeps_the_kernel_state() {
-    let silent = ReconcileInputs { in_place: Arc::default(), ..director() };
+    let silent = ReconcileInputs { vips_ready: Arc::default(), ..director() };
     assert_eq!(servers(&decide_with(&silent, &kernel_with(&[21, 23]))), [21, 23]);
     let fresh = decide(&silent);
     assert_eq!(servers(&fresh), [0_u8; 0]);
-    assert_eq!(presence(&fresh, "r1"), Presence::Out(OutReason::NoWord(name("r1"))));
+    assert_eq!(presence(&fresh, "r1"), Presence::Out(OutReason::NoReport(name("r1"))));
     // A report for another group does not count.
     let other = [(name("r1"), VipsReady::from([(name("mail"), Ok(()))]))].into();
-    assert_eq!(servers(&decide(&ReconcileInputs { in_place: Arc::new(other), ..director() })), [0_u8; 0]);
+    assert_eq!(servers(&decide(&ReconcileInputs { vips_ready: Arc::new(other), ..director() })), [0_u8; 0]);
 }
 
 #[test]
@@ -175,19 +175,19 @@ fn non_member_server_must_be_agentless() {
 
 #[test]
 fn unreachable_server_is_a_path_fault() {
-    let mut seen: BTreeMap<_, _> = [own("r1", Finding::Down), own("r2", Finding::Suspect), own("r3", Finding::Up)].into();
-    let wanted = decide(&ReconcileInputs { own: Arc::new(seen.clone()), ..director() });
+    let mut results: BTreeMap<_, _> = [own("r1", HealthState::Down), own("r2", HealthState::Suspect), own("r3", HealthState::Up)].into();
+    let wanted = decide(&ReconcileInputs { own: Arc::new(results.clone()), ..director() });
     assert_eq!(servers(&wanted), [22, 23]);
     assert_eq!(reason(&wanted, "r1"), "path fault, unreachable from this director: connection refused");
 
     // A result for the server's previous address or check is ignored.
-    seen.get_mut(&target("r1")).unwrap().fingerprint += 1;
-    assert_eq!(servers(&decide(&ReconcileInputs { own: Arc::new(seen), ..director() })), [21, 22, 23]);
+    results.get_mut(&target("r1")).unwrap().fingerprint += 1;
+    assert_eq!(servers(&decide(&ReconcileInputs { own: Arc::new(results), ..director() })), [21, 22, 23]);
 }
 
 #[test]
 fn path_faults_alone_never_empty_a_pool() {
-    let own: BTreeMap<_, _> = ["r1", "r2", "r3"].map(|server| own(server, Finding::Down)).into();
+    let own: BTreeMap<_, _> = ["r1", "r2", "r3"].map(|server| own(server, HealthState::Down)).into();
     let wanted = decide(&ReconcileInputs { own: Arc::new(own.clone()), ..director() });
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert!(reason(&wanted, "r1").ends_with("no other server is reachable"));
@@ -209,10 +209,10 @@ fn path_faults_alone_never_empty_a_pool() {
 
 #[test]
 fn mostly_unreachable_pool_is_kept_whole() {
-    let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, Finding::Down)).into();
-    let blind = ReconcileInputs { own: Arc::new(own), ..director() };
-    assert_eq!(servers(&decide(&blind)), [23]);
-    let keeps = ReconcileInputs { kept_whole: [name("http")].into(), ..blind.clone() };
+    let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, HealthState::Down)).into();
+    let faulty = ReconcileInputs { own: Arc::new(own), ..director() };
+    assert_eq!(servers(&decide(&faulty)), [23]);
+    let keeps = ReconcileInputs { kept_whole: [name("http")].into(), ..faulty.clone() };
     let wanted = decide(&keeps);
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert_eq!(
@@ -223,12 +223,12 @@ fn mostly_unreachable_pool_is_kept_whole() {
     // A server that is down by verdict is still taken out.
     let wanted = decide(&with_state(keeps, |state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(servers(&wanted), [21, 23]);
-    assert_eq!(servers(&decide(&ReconcileInputs { kept_whole: [name("mail")].into(), ..blind })), [23]);
+    assert_eq!(servers(&decide(&ReconcileInputs { kept_whole: [name("mail")].into(), ..faulty })), [23]);
 }
 
 #[test]
 fn path_fault_waits_for_the_grace_period() {
-    let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, Finding::Down)).into();
+    let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, HealthState::Down)).into();
     let inputs = ReconcileInputs { own: Arc::new(own), in_grace: [target("r1")].into(), ..director() };
     let wanted = decide(&with_state(inputs, |state| {
         let grace = std::time::Duration::from_secs(5);
@@ -243,7 +243,7 @@ fn path_fault_waits_for_the_grace_period() {
 
 #[test]
 fn own_check_applies_before_the_first_verdict() {
-    let own = [own("r1", Finding::Down)].into();
+    let own = [own("r1", HealthState::Down)].into();
     let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| state.verdicts.clear());
     assert_eq!(servers(&decide_with(&inputs, &kernel_with(&[21, 22, 23]))), [22, 23]);
 }
@@ -289,7 +289,7 @@ fn floor_keeps_a_server_that_has_connections() {
     let wanted = decide_with(&inputs, &kernel_with(&[22, 23]));
     assert_eq!((servers(&wanted), reason(&wanted, "r1")), (vec![22], "2 of 3 say down".to_owned()));
     assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; still receiving traffic"), "{}", reason(&wanted, "r2"));
-    let unready = ReconcileInputs { in_place: Arc::default(), ..inputs };
+    let unready = ReconcileInputs { vips_ready: Arc::default(), ..inputs };
     assert_eq!(servers(&decide(&unready)), [0_u8; 0], "no server has the VIP");
 }
 
@@ -358,16 +358,16 @@ fn local_weight_override_is_not_slow_start_after_restart() {
         let over = Some(std::time::Duration::from_secs(20));
         state.rules.services.values_mut().for_each(|service| service.when_down.slow_start = over);
     });
-    let told = ToldWeight { by_own_agent: Some(Weight(7)), by_checks: None };
-    let informed = ReconcileInputs { weights: Arc::new([(target("r1"), told)].into()), ..slow.clone() };
+    let dynamic = DynamicWeight { by_own_agent: Some(Weight(7)), by_checks: None };
+    let informed = ReconcileInputs { weights: Arc::new([(target("r1"), dynamic)].into()), ..slow.clone() };
     let mut service = kernel_with(&[21, 22, 23]).services[&http()].clone();
     service.dests.values_mut().zip([70, 220, 230]).for_each(|(dest, weight)| dest.weight = weight);
     let observed = KernelState { services: BTreeMap::from([(http(), service)]).into(), ..KernelState::default() };
     let mut slow_start = SlowStart::default();
     let mut weigh = |inputs: &ReconcileInputs, second| {
         let now = BootInstant::from_boot(std::time::Duration::from_secs(second));
-        let wanted = KnownServices::default().desired(inputs, &observed, &slow_start, now);
-        slow_start.note(&inputs.state.rules, &wanted.decisions, now);
+        let wanted = ServiceCache::default().desired(inputs, &observed, &slow_start, now);
+        slow_start.record(&inputs.state.rules, &wanted.decisions, now);
         wanted.services[&http()].dests[&dest(21)].weight
     };
     assert_eq!(weigh(&slow, 100), 69, "a part of 210, as it was");

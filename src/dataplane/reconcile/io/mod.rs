@@ -1,9 +1,9 @@
 //! The reconciler's on-disk state.
 
 mod owned;
-mod put_back;
+mod restore;
 #[cfg(test)]
 mod tests;
 
 pub use owned::Owned;
-pub use put_back::{PutBackError, put_back};
+pub use restore::{RestoreError, restore_kernel};

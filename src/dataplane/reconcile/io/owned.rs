@@ -35,7 +35,7 @@ impl Owned {
         let path = data_dir.join(RECORD);
         let claims = match durable::read(&path, RECORD_BYTES)? {
             None => Claims::default(),
-            Some(content) => understand(&path, &content)?,
+            Some(content) => parse(&path, &content)?,
         };
         Ok(Self { path, claims })
     }
@@ -55,8 +55,8 @@ impl Owned {
     }
 }
 
-fn understand(path: &Path, content: &[u8]) -> Result<Claims, DataPlaneError> {
-    let broken = |source: std::io::Error| DataPlaneError::File { doing: "parse", path: path.to_owned(), source };
+fn parse(path: &Path, content: &[u8]) -> Result<Claims, DataPlaneError> {
+    let broken = |source: std::io::Error| DataPlaneError::File { action: "parse", path: path.to_owned(), source };
     let content: Content = serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
     if content.version != VERSION {
         return Err(broken(std::io::Error::other(format!("unsupported version {}", content.version))));

@@ -2,13 +2,13 @@
 
 use super::Owned;
 use lvs_base::clock::{BootClock, Clock as _};
-use crate::{kernel::io::{Linux, tests::lab::{ipvs_sysctls, lab, run, say, sysctls}}, reconcile::{self, ReconcileInputs, ReconcileNews, ReconcileReport, fixture::{director, real_server, vip_name}}};
+use crate::{kernel::io::{Linux, tests::lab::{ipvs_sysctls, lab, run, print_figure, sysctls}}, reconcile::{self, ReconcileInputs, InputSource, ReconcileReport, fixture::{director, real_server, vip_name}}};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Manual edits must be reverted within this time.
-const PUT_BACK: Duration = Duration::from_secs(1);
+const REVERT_DEADLINE: Duration = Duration::from_secs(1);
 
 fn start(
     dir: &Path,
@@ -16,11 +16,11 @@ fn start(
 ) -> (watch::Sender<ReconcileInputs>, watch::Receiver<ReconcileReport>, CancellationToken, JoinHandle<()>) {
     let state = watch::channel(inputs.state.clone()).1;
     let (inputs, inputs_rx) = watch::channel(inputs);
-    let news = ReconcileNews::new(inputs_rx, state);
+    let source = InputSource::new(inputs_rx, state);
     let (report_tx, reports) = watch::channel(ReconcileReport::default());
     let cancel = CancellationToken::new();
     let (linux, owned) = (Linux::open(dir).unwrap(), Owned::open(dir).unwrap());
-    let task = tokio::spawn(reconcile::run(linux, owned, news, report_tx, BootClock, cancel.clone()));
+    let task = tokio::spawn(reconcile::run(linux, owned, source, report_tx, BootClock, cancel.clone()));
     (inputs, reports, cancel, task)
 }
 
@@ -69,24 +69,24 @@ async fn manual_edits_are_reverted_within_a_second() {
         assert_ne!(rules(), settled, "{edit} changed nothing");
         let begun = BootClock.now();
         while rules() != settled {
-            assert!(BootClock.now() - begun < PUT_BACK, "{edit} not reverted after {:?}: {:?}", BootClock.now() - begun, rules());
+            assert!(BootClock.now() - begun < REVERT_DEADLINE, "{edit} not reverted after {:?}: {:?}", BootClock.now() - begun, rules());
             sleep(Duration::from_millis(20)).await;
         }
         slowest = slowest.max(BootClock.now() - begun);
     }
-    assert_eq!(reports.borrow().drifts, 6);
+    assert_eq!(reports.borrow().drift_count, 6);
     run("sysctl -qw net.ipv4.vs.expire_nodest_conn=0");
-    until(&mut reports, |report| report.drifts == 7).await;
+    until(&mut reports, |report| report.drift_count == 7).await;
     assert_eq!(ipvs_sysctls(), ["1", "3"]);
-    say(&format!("six manual edits reverted, the slowest after {slowest:?}"));
+    print_figure(&format!("six manual edits reverted, the slowest after {slowest:?}"));
 
     // A restart without any readiness reports changes nothing.
     cancel.cancel();
     task.await.unwrap();
-    let unknowing = ReconcileInputs { in_place: Arc::default(), ..inputs.borrow().clone() };
-    let (_inputs, mut reports, cancel, task) = start(&dir, unknowing);
+    let unreported = ReconcileInputs { vips_ready: Arc::default(), ..inputs.borrow().clone() };
+    let (_inputs, mut reports, cancel, task) = start(&dir, unreported);
     let report = until(&mut reports, |report| report.ready).await;
-    assert_eq!((report.steps_last, rules()), (0, settled));
+    assert_eq!((report.last_step_count, rules()), (0, settled));
     cancel.cancel();
     task.await.unwrap();
 
@@ -100,14 +100,14 @@ async fn vip_survives_agent_stop_and_goes_with_the_config() {
     let before = sysctls();
     let on_lo = || run("ip -o address show dev lo").contains("192.0.2.100/32");
     let (_inputs, mut reports, cancel, task) = start(&dir, real_server());
-    let report = until(&mut reports, |report| report.in_place.get(&vip_name()) == Some(&Ok(()))).await;
+    let report = until(&mut reports, |report| report.vips_ready.get(&vip_name()) == Some(&Ok(()))).await;
     assert_eq!((report.error, report.ready), (None, false));
     assert_eq!((sysctls(), on_lo()), (["1", "1", "2", "2"].map(str::to_owned).to_vec(), true));
 
     run("ip address del 192.0.2.100/32 dev lo");
     let begun = BootClock.now();
     while !on_lo() {
-        assert!(BootClock.now() - begun < PUT_BACK, "the VIP was gone for {:?}", BootClock.now() - begun);
+        assert!(BootClock.now() - begun < REVERT_DEADLINE, "the VIP was gone for {:?}", BootClock.now() - begun);
         sleep(Duration::from_millis(20)).await;
     }
     cancel.cancel();
@@ -116,7 +116,7 @@ async fn vip_survives_agent_stop_and_goes_with_the_config() {
 
     // The next agent finds our values and still knows the originals.
     let (inputs, mut reports, cancel, task) = start(&dir, real_server());
-    until(&mut reports, |report| report.in_place.get(&vip_name()) == Some(&Ok(()))).await;
+    until(&mut reports, |report| report.vips_ready.get(&vip_name()) == Some(&Ok(()))).await;
     inputs.send_modify(|inputs| {
         let state = Arc::make_mut(&mut inputs.state);
         state.rules.services.clear();

@@ -1,7 +1,7 @@
 //! Property tests of `plan` against the fake kernel, for arbitrary observed and desired states.
 
-use super::{Claims, Desired, foreign, found, plan};
-use crate::kernel::{AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep, KernelState, ReplyRoute, STOPPED, Selector, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting, silences, synchronising}};
+use super::{Claims, Desired, foreign_services, describe_observed, plan};
+use crate::kernel::{AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep, KernelState, ReplyRoute, STOPPED, Selector, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting, is_arp_silence, connection_sync}};
 use lvs_model::{ConnectionSync, PortRange, Protocol, Scheduler};
 use proptest::{collection::btree_map, collection::btree_set, prelude::*};
 use std::{
@@ -66,7 +66,7 @@ fn kernel() -> impl Strategy<Value = KernelState> {
                     kernel.settings.insert(setting.name.to_string(), setting.value.to_string());
                 }
                 if is_former_kept {
-                    kernel.former_settings.insert(setting.name.to_string(), FORMER.to_owned());
+                    kernel.original_settings.insert(setting.name.to_string(), ORIGINAL.to_owned());
                 }
             }
         }
@@ -84,7 +84,7 @@ fn reply_routes() -> impl Strategy<Value = BTreeSet<ReplyRoute>> {
 
 /// The settings for both sync daemons.
 fn sync_daemons() -> Vec<Setting> {
-    let mut settings = synchronising(&ConnectionSync::default(), "eth0");
+    let mut settings = connection_sync(&ConnectionSync::default(), "eth0");
     settings.retain(|setting| is_sync_daemon(&setting.name));
     settings
 }
@@ -94,15 +94,15 @@ fn is_sync_daemon(name: &str) -> bool {
 }
 
 /// The recorded original value of a sysctl.
-const FORMER: &str = "9";
+const ORIGINAL: &str = "9";
 
-fn wish() -> impl Strategy<Value = Desired> {
+fn desired_state() -> impl Strategy<Value = Desired> {
     let our_key = (1_u8..=2).prop_flat_map(key);
     let lo_vips = btree_set((1_u8..=2).prop_map(address), 0..2);
     (btree_map(our_key, service(), 0..6), lo_vips, reply_routes(), any::<bool>(), any::<bool>()).prop_map(
-        |(services, lo_vips, reply_routes, directs, synchronises)| {
+        |(services, lo_vips, reply_routes, is_director, synchronises)| {
             let daemons = sync_daemons();
-            let groups = [(synchronises, &daemons[..]), (directs, &RESCHEDULING[..]), (!lo_vips.is_empty(), &ARP_SILENCE[..])];
+            let groups = [(synchronises, &daemons[..]), (is_director, &RESCHEDULING[..]), (!lo_vips.is_empty(), &ARP_SILENCE[..])];
             let settings = groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned().collect();
             let claims = Claims { vips: [address(1), address(2)].into(), marks: [1, 2].into() };
             let services = services.into_iter().map(|(key, service)| (key, service.into())).collect();
@@ -125,17 +125,17 @@ fn expected(desired: &Desired, observed: &KernelState) -> KernelState {
         match desired.settings.iter().find(|setting| setting.name == *name) {
             Some(setting) if !setting.is_in_force(&observed.settings) => {
                 let before = std::mem::replace(present, setting.value.to_string());
-                state.former_settings.entry(name.to_string()).or_insert(before);
+                state.original_settings.entry(name.to_string()).or_insert(before);
             }
             Some(_) => {}
-            None => *present = state.former_settings.remove(&**name).unwrap_or_else(|| present.clone()),
+            None => *present = state.original_settings.remove(&**name).unwrap_or_else(|| present.clone()),
         }
     }
     state
 }
 
 fn execute(kernel: &KernelState, steps: &[Step]) -> KernelState {
-    let mut fake = FakeDataPlane::holding(kernel.clone());
+    let mut fake = FakeDataPlane::with_state(kernel.clone());
     let failures = futures_util::FutureExt::now_or_never(fake.execute(steps)).expect("the fake never waits");
     assert_eq!(failures, []);
     fake.state()
@@ -143,28 +143,28 @@ fn execute(kernel: &KernelState, steps: &[Step]) -> KernelState {
 
 proptest! {
     #[test]
-    fn plan_reaches_the_desired_state(desired in wish(), observed in kernel()) {
+    fn plan_reaches_the_desired_state(desired in desired_state(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         let after = execute(&observed, &steps);
         prop_assert_eq!(&after, &expected(&desired, &observed));
         prop_assert_eq!(plan(&desired, &after, &owned()), vec![]);
-        prop_assert_eq!(foreign(&desired, &observed, &owned()), foreign(&desired, &after, &owned()));
+        prop_assert_eq!(foreign_services(&desired, &observed, &owned()), foreign_services(&desired, &after, &owned()));
     }
 
     #[test]
-    fn every_step_is_necessary(desired in wish(), observed in kernel()) {
+    fn every_step_is_necessary(desired in desired_state(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         for left_out in 0..steps.len() {
             let mut fewer = steps.clone();
             let step = fewer.remove(left_out);
-            let mut fake = FakeDataPlane::holding(observed.clone());
+            let mut fake = FakeDataPlane::with_state(observed.clone());
             let _ = futures_util::FutureExt::now_or_never(fake.execute(&fewer));
             prop_assert!(fake.state() != expected(&desired, &observed), "{} was not needed", step);
         }
     }
 
     #[test]
-    fn foreign_state_is_never_touched(desired in wish(), observed in kernel()) {
+    fn foreign_state_is_never_touched(desired in desired_state(), observed in kernel()) {
         for step in plan(&desired, &observed, &owned()) {
             let is_foreign = match &step {
                 Step::Ipvs(step) => is_foreign(step.service()),
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn remaining_services_never_vanish_or_run_empty(desired in wish(), observed in kernel()) {
+    fn remaining_services_never_vanish_or_run_empty(desired in desired_state(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
             let now = execute(&observed, &steps[..done]);
@@ -190,8 +190,8 @@ proptest! {
     }
 
     #[test]
-    fn vip_is_never_on_lo_without_arp_suppression(desired in wish(), observed in kernel()) {
-        let leaks = |state: &KernelState| state.lo_addresses.iter().any(|lo| *lo != address(4)) && !state.has(&ARP_SILENCE);
+    fn vip_is_never_on_lo_without_arp_suppression(desired in desired_state(), observed in kernel()) {
+        let leaks = |state: &KernelState| state.lo_addresses.iter().any(|lo| *lo != address(4)) && !state.satisfies(&ARP_SILENCE);
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
             let now = execute(&observed, &steps[..done]);
@@ -200,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn sync_daemons_start_after_the_services(desired in wish(), observed in kernel()) {
+    fn sync_daemons_start_after_the_services(desired in desired_state(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         let starts = |step: &Step| matches!(step, Step::Setting(SettingStep::Set(name, _)) if is_sync_daemon(name));
         if let Some(before) = steps.iter().position(starts) {
@@ -214,7 +214,7 @@ proptest! {
 
 #[test]
 fn steps_are_in_the_documented_order() {
-    let is_late = |name: &str| silences(name) || is_sync_daemon(name);
+    let is_late = |name: &str| is_arp_silence(name) || is_sync_daemon(name);
     let rank = |step: &Step| match step {
         Step::Address(AddressStep::Remove(_)) => 0,
         Step::Route(_) => 1,
@@ -227,7 +227,7 @@ fn steps_are_in_the_documented_order() {
         Step::Setting(SettingStep::Set(..)) => 9,
         Step::Address(AddressStep::Add(_)) => 10,
     };
-    proptest!(|(desired in wish(), observed in kernel())| {
+    proptest!(|(desired in desired_state(), observed in kernel())| {
         let steps = plan(&desired, &observed, &owned());
         prop_assert!(steps.is_sorted_by_key(rank), "{:?}", steps);
     });
@@ -241,7 +241,7 @@ fn drift_is_reported_with_what_was_found() {
     let options = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
     let service = IpvsService { options: options.clone(), dests: [(dest, nat)].into() };
     let observed = KernelState { services: BTreeMap::from([(key, service)]).into(), ..KernelState::default() };
-    assert_eq!(found(&Step::Ipvs(IpvsStep::EditDest(key, dest, nat)), &observed), "nat weight 5, thresholds 0..9");
-    assert_eq!(found(&Step::Ipvs(IpvsStep::EditService(key, options)), &observed), "scheduler rr with 1 destinations");
-    assert_eq!(found(&Step::Address(AddressStep::Add(address(1))), &observed), "nothing");
+    assert_eq!(describe_observed(&Step::Ipvs(IpvsStep::EditDest(key, dest, nat)), &observed), "nat weight 5, thresholds 0..9");
+    assert_eq!(describe_observed(&Step::Ipvs(IpvsStep::EditService(key, options)), &observed), "scheduler rr with 1 destinations");
+    assert_eq!(describe_observed(&Step::Address(AddressStep::Add(address(1))), &observed), "nothing");
 }

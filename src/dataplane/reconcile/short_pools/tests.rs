@@ -3,8 +3,8 @@
 
 use super::*;
 use lvs_base::clock::BootInstant;
-use crate::{kernel::{IpvsService, KernelState}, reconcile::{KnownServices, ReconcileInputs, SlowStart, fixture::{all_in_place, cluster, dest, director, host, http, name, own}}};
-use lvs_model::{Floor, RealServer, verdict::{Finding, LostObservers, ObserverReport, ObserverReports, Witnesses, observers_of_targets, verdict_changes}};
+use crate::{kernel::{IpvsService, KernelState}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, fixture::{all_vips_ready, cluster, dest, director, host, http, name, own}}};
+use lvs_model::{Floor, RealServer, verdict::{HealthState, LostObservers, ObserverReport, ObserverReports, ObserverPool, observers_of_targets, verdict_changes}};
 use proptest::prelude::*;
 use std::{sync::Arc, time::Duration};
 
@@ -37,24 +37,24 @@ impl World {
     fn step(&mut self, healthy: [bool; 3], reachable: [bool; 4]) -> Vec<u8> {
         self.second += 1;
         let now = BootInstant::from_boot(Duration::from_secs(self.second));
-        let finding = |is_healthy| if is_healthy { Finding::Up } else { Finding::Down };
+        let finding = |is_healthy| if is_healthy { HealthState::Up } else { HealthState::Down };
         let results: BTreeMap<_, _> = SERVERS.iter().zip(healthy).map(|((server, _), up)| own(server, finding(up))).collect();
         let nodes: Vec<(NodeName, bool)> = OTHERS.map(name).into_iter().zip(reachable).chain([(name("d1"), true)]).collect();
         let reports: ObserverReports<'_> = nodes
             .iter()
-            .map(|(node, live)| (node, ObserverReport { live: *live, observations: &results, found_up: None }))
+            .map(|(node, live)| (node, ObserverReport { live: *live, observations: &results, up_bitmap: None }))
             .collect();
 
         self.lost.update(&self.state, &reports, true, now);
-        self.damping.note(&self.state, now);
-        let observers = observers_of_targets(&self.state, &Witnesses::heard(&self.state, &reports));
+        self.damping.record(&self.state, now);
+        let observers = observers_of_targets(&self.state, &ObserverPool::from_reports(&self.state, &reports));
         let due = verdict_changes(&self.state, &reports, &observers, self.lost.names());
-        let short = short_pools(&self.state, &due, &self.damping, all_in_place(), &ToldWeights::default());
+        let short = short_pools(&self.state, &due, &self.damping, all_vips_ready(), &DynamicWeights::default());
         let (admitted, _) = self.damping.admit(due, &self.state.verdicts, &short, now);
         self.state.apply(&Command::Verdicts(admitted)).unwrap();
 
         let inputs = ReconcileInputs { state: Arc::new(self.state.clone()), own: Arc::new(results), ..director() };
-        let desired = KnownServices::default().desired(&inputs, &self.kernel, &SlowStart::default(), now);
+        let desired = ServiceCache::default().desired(&inputs, &self.kernel, &SlowStart::default(), now);
         self.kernel.services =
             desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service))).collect::<BTreeMap<_, _>>().into();
         let dests = &self.kernel.services[&http()].dests;

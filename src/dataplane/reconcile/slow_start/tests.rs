@@ -16,9 +16,9 @@ fn down() -> Presence {
 }
 
 /// r1's weight percentages for these decisions, one per second.
-fn percents(over: u64, decided: &[Presence]) -> Vec<u8> {
+fn percents(duration: u64, decided: &[Presence]) -> Vec<u8> {
     let mut rules = cluster().rules.clone();
-    rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(over)));
+    rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(duration)));
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
     let at = |second: usize| BootInstant::from_boot(Duration::from_secs(100 + second as u64));
     let percents = decided.iter().enumerate().map(|(second, presence)| {
@@ -30,7 +30,7 @@ fn percents(over: u64, decided: &[Presence]) -> Vec<u8> {
             slow_start: None,
         };
         let percent = slow_start.percent(&service, &decision, at(second));
-        slow_start.note(&rules, &[decision].into_iter().collect(), at(second));
+        slow_start.record(&rules, &[decision].into_iter().collect(), at(second));
         assert!(!slow_start.is_due(at(second)));
         percent.unwrap_or(100)
     });
@@ -54,8 +54,8 @@ fn every_kind_of_outage_triggers_slow_start() {
         DRAINED,
         out(OutReason::Disabled),
         out(OutReason::PathFault(String::new())),
-        out(OutReason::VipNotInPlace(String::new())),
-        Presence::Spared { weight: Weight(1) },
+        out(OutReason::VipNotReady(String::new())),
+        Presence::FailOpen { weight: Weight(1) },
     ] {
         assert_eq!(percents(9, &[IN, reason.clone(), IN]), [100, 100, 10], "{reason:?}");
     }
@@ -63,7 +63,7 @@ fn every_kind_of_outage_triggers_slow_start() {
 
 #[test]
 fn service_start_and_takeover_use_full_weights() {
-    let starting = [out(OutReason::NotJudged), out(OutReason::NoWord(name("r1"))), out(OutReason::VipNotInPlace(String::new()))];
+    let starting = [out(OutReason::NoVerdict), out(OutReason::NoReport(name("r1"))), out(OutReason::VipNotReady(String::new()))];
     assert_eq!(percents(9, &[starting.to_vec(), vec![IN]].concat()), [100; 4]);
     assert_eq!(percents(9, &[IN, out(OutReason::NotHolder), IN]), [100; 3]);
     assert_eq!(percents(9, &[down(), out(OutReason::NotHolder), IN]), [100; 3]);
@@ -78,12 +78,12 @@ fn restart_resumes_from_the_kernel_weight() {
     rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
     let in_kernel = [(3, 9), (1, 10), (1, 0), (1, 99), (0, 5)];
-    let percents = in_kernel.map(|(weight, in_kernel)| percent_of_kernel(&service, Weight(weight), in_kernel));
+    let percents = in_kernel.map(|(weight, in_kernel)| percent_from_kernel(&service, Weight(weight), in_kernel));
     assert_eq!(percents, [Some(30), None, None, None, None]);
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
     let decision = Decision { target: target("r1"), presence: IN, reason: "".into(), remarks: "".into(), slow_start: Some(30) };
     assert!(slow_start.is_new());
-    slow_start.note(&rules, &[decision.clone()].into_iter().collect(), at(0));
+    slow_start.record(&rules, &[decision.clone()].into_iter().collect(), at(0));
     assert!(!slow_start.is_new());
     let percents = [0, 1, 2, 13, 14].map(|second| slow_start.percent(&service, &decision, at(second)));
     assert_eq!(percents, [Some(30), Some(30), Some(40), Some(90), None]);
@@ -97,27 +97,27 @@ fn fast_path_outage_triggers_slow_start() {
     let decided =
         |presence| [Decision { target: target("r1"), presence, reason: "".into(), remarks: "".into(), slow_start: None }];
     let mut slow_start = SlowStart::default();
-    slow_start.note(&rules, &decided(IN).into_iter().collect(), at(0));
-    slow_start.note_few(&rules, &decided(down()), at(1));
-    assert!(!slow_start.is_any_under_way());
-    slow_start.note_few(&rules, &decided(IN), at(2));
-    assert!(slow_start.is_any_under_way());
-    slow_start.note(&rules, &decided(IN).into_iter().collect(), at(2));
+    slow_start.record(&rules, &decided(IN).into_iter().collect(), at(0));
+    slow_start.record_few(&rules, &decided(down()), at(1));
+    assert!(!slow_start.any_ramping());
+    slow_start.record_few(&rules, &decided(IN), at(2));
+    assert!(slow_start.any_ramping());
+    slow_start.record(&rules, &decided(IN).into_iter().collect(), at(2));
     let percents = [2, 6].map(|second| slow_start.percent(&rules.services[&name("http")], &decided(IN)[0], at(second)));
     assert_eq!(percents, [Some(10), Some(20)]);
 }
 
 fn some_presence() -> impl Strategy<Value = Presence> {
-    prop::sample::select(vec![IN, IN, IN, DRAINED, down(), out(OutReason::NotJudged), out(OutReason::NotHolder)])
+    prop::sample::select(vec![IN, IN, IN, DRAINED, down(), out(OutReason::NoVerdict), out(OutReason::NotHolder)])
 }
 
 proptest! {
     #[test]
     fn weight_rises_monotonically_and_finishes_in_time(
-        before in prop::collection::vec(some_presence(), 0..9), over in 1_u64..40
+        before in prop::collection::vec(some_presence(), 0..9), duration in 1_u64..40
     ) {
-        let stays = vec![IN; usize::try_from(over).unwrap() + 1];
-        let percents = percents(over, &[before.clone(), stays].concat());
+        let stays = vec![IN; usize::try_from(duration).unwrap() + 1];
+        let percents = percents(duration, &[before.clone(), stays].concat());
         let rising = &percents[before.len()..];
         prop_assert!(rising.is_sorted());
         prop_assert!(percents.iter().all(|percent| (10..=100).contains(percent)));
@@ -125,9 +125,9 @@ proptest! {
     }
 
     #[test]
-    fn weight_changes_at_most_once_a_second(over in 1_u64..4000, ms in 0_u64..4_000_000, less in 0_u64..1000) {
-        let past = Past::Back { since: BootInstant::default(), over: Duration::from_secs(over), found: None };
-        let at = |ms| past.percent(BootInstant::from_boot(Duration::from_millis(ms)));
+    fn weight_changes_at_most_once_a_second(duration in 1_u64..4000, ms in 0_u64..4_000_000, less in 0_u64..1000) {
+        let phase = Phase::Ramping { since: BootInstant::default(), duration: Duration::from_secs(duration), resumed_at: None };
+        let at = |ms| phase.percent(BootInstant::from_boot(Duration::from_millis(ms)));
         let whole = ms / 1000 * 1000;
         prop_assert_eq!(at(whole + less), at(whole));
     }

@@ -7,11 +7,11 @@ use lvs_model::{ConnectionSync, ForwardMethod, Protocol, state::ClusterState};
 use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
 
-mod news;
+mod input_changes;
 mod refusals;
 
 /// Only a hang reaches this timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn set(setting: &Setting) -> Step {
     Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()))
@@ -32,31 +32,31 @@ impl Rig {
     fn new(test: &str, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
         let dir = std::env::temp_dir().join(format!("lvs-agent-task-{test}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
-        Self::again(dir, fake, inputs)
+        Self::restart(dir, fake, inputs)
     }
 
     /// Starts a reconciler on an existing data directory.
-    fn again(dir: PathBuf, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
+    fn restart(dir: PathBuf, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
         let (state, state_rx) = watch::channel(inputs.state.clone());
         let (inputs, inputs_rx) = watch::channel(inputs);
-        let news = ReconcileNews::new(inputs_rx, state_rx);
+        let source = InputSource::new(inputs_rx, state_rx);
         let (report_tx, reports) = watch::channel(ReconcileReport::default());
         let cancel = CancellationToken::new();
         let owned = Owned::open(&dir).unwrap();
-        let task = tokio::spawn(run(fake.clone(), owned, news, report_tx, BootClock, cancel.clone()));
+        let task = tokio::spawn(run(fake.clone(), owned, source, report_tx, BootClock, cancel.clone()));
         Self { fake: fake.clone(), inputs, state, reports, cancel, task, dir }
     }
 
     async fn until(&mut self, wanted: impl FnMut(&ReconcileReport) -> bool) -> ReconcileReport {
-        let found = tokio::time::timeout(PATIENCE, self.reports.wait_for(wanted)).await;
+        let found = tokio::time::timeout(TIMEOUT, self.reports.wait_for(wanted)).await;
         found.unwrap_or_else(|_| panic!("timed out waiting for a report")).unwrap().clone()
     }
 
     /// Waits for `times` more full reads or drift checks.
-    async fn looks(&self, times: u64) {
-        let looks = || self.fake.looks() + self.fake.quick_looks();
-        let enough = looks() + times;
-        while looks() < enough {
+    async fn reads(&self, times: u64) {
+        let reads = || self.fake.full_reads() + self.fake.drift_checks();
+        let enough = reads() + times;
+        while reads() < enough {
             sleep(Duration::from_millis(10)).await;
         }
     }
@@ -94,7 +94,7 @@ async fn does_nothing_until_the_state_is_loaded() {
         Arc::make_mut(&mut inputs.state).cluster_id.clear();
     });
     sleep(Duration::from_millis(50)).await;
-    assert_eq!((fake.looks(), fake.take_done()), (0, vec![]));
+    assert_eq!((fake.full_reads(), fake.take_executed()), (0, vec![]));
     rig.stop().await;
 }
 
@@ -103,13 +103,13 @@ async fn configuration_and_changes_reach_the_kernel() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("rules", &fake, director());
     let report = rig.until(|report| report.ready).await;
-    assert_eq!((report.applied_revision, report.error, report.steps_last, report.decisions.iter().count()), (4, None, 6, 3));
-    fake.take_done();
+    assert_eq!((report.applied_revision, report.error, report.last_step_count, report.decisions.iter().count()), (4, None, 6, 3));
+    fake.take_executed();
     let was = fake.state().services.remove(&http()).unwrap().dests;
     rig.change_state(empty_pool);
-    rig.until(|report| report.steps_last == 3).await;
+    rig.until(|report| report.last_step_count == 3).await;
     assert_eq!(
-        fake.take_done(),
+        fake.take_executed(),
         [21, 22, 23].map(|number| Step::Ipvs(IpvsStep::RemoveDest(http(), dest(number), was[&dest(number)])))
     );
     rig.stop().await;
@@ -122,11 +122,11 @@ async fn matching_kernel_is_adopted_without_steps() {
     let mut first = Rig::new("adopt", &fake, director());
     first.until(|report| report.ready).await;
     let dir = first.stop().await;
-    fake.take_done();
-    let unknowing = ReconcileInputs { in_place: Arc::default(), ..director() };
-    let mut second = Rig::again(dir, &fake, unknowing);
+    fake.take_executed();
+    let unreported = ReconcileInputs { vips_ready: Arc::default(), ..director() };
+    let mut second = Rig::restart(dir, &fake, unreported);
     let report = second.until(|report| report.ready).await;
-    assert_eq!((fake.take_done(), report.drifts), (vec![], 0));
+    assert_eq!((fake.take_executed(), report.drift_count), (vec![], 0));
     second.stop().await;
 }
 
@@ -147,8 +147,8 @@ async fn drift_is_reverted_and_foreign_services_stay() {
         kernel.services.insert(foreign, copy);
         kernel.settings.insert(RESCHEDULING[0].name.to_string(), "0".to_owned());
     });
-    let report = rig.until(|report| report.drifts == 1).await;
-    assert_eq!((report.steps_last, report.foreign, report.error), (5, vec![foreign], None));
+    let report = rig.until(|report| report.drift_count == 1).await;
+    assert_eq!((report.last_step_count, report.foreign, report.error), (5, vec![foreign], None));
     let mut now = fake.state();
     assert!(now.services.remove(&foreign).is_some());
     assert_eq!(now, settled);
@@ -158,29 +158,29 @@ async fn drift_is_reverted_and_foreign_services_stay() {
 #[tokio::test]
 async fn slow_kernel_uses_drift_checks() {
     let fake = FakeDataPlane::default();
-    fake.set_slowness(Duration::from_millis(100));
+    fake.set_read_delay(Duration::from_millis(100));
     let mut rig = Rig::new("slow", &fake, director());
     rig.until(|report| report.ready).await;
-    let quick_looks = |wanted: u64| {
+    let wait_for_checks = |wanted: u64| {
         let fake = fake.clone();
         async move {
-            while fake.quick_looks() < wanted {
+            while fake.drift_checks() < wanted {
                 sleep(Duration::from_millis(10)).await;
             }
         }
     };
-    quick_looks(1).await;
-    let looks = fake.looks();
-    quick_looks(3).await;
-    assert_eq!(fake.looks(), looks, "nothing had changed");
+    wait_for_checks(1).await;
+    let reads = fake.full_reads();
+    wait_for_checks(3).await;
+    assert_eq!(fake.full_reads(), reads, "nothing had changed");
     fake.edit(|kernel| {
         kernel.services.get_mut(&http()).unwrap().dests.remove(&dest(21)).unwrap();
     });
-    rig.until(|report| report.drifts == 1).await;
-    assert_eq!((pool(&fake), fake.looks()), (3, looks), "only the changed entries are read");
+    rig.until(|report| report.drift_count == 1).await;
+    assert_eq!((pool(&fake), fake.full_reads()), (3, reads), "only the changed entries are read");
     // Input changes never wait for the next full read.
     rig.change_state(empty_pool);
-    rig.until(|report| report.steps_last == 3).await;
+    rig.until(|report| report.last_step_count == 3).await;
     assert_eq!(pool(&fake), 0);
     rig.stop().await;
 }
@@ -194,7 +194,7 @@ async fn vip_removed_while_stopped_is_cleaned_up() {
     let mut state = cluster();
     state.rules = lvs_model::state::RuleSet::default().into();
     state.revision += 1;
-    let mut rig = Rig::again(dir.clone(), &fake, ReconcileInputs { state: Arc::new(state), ..director() });
+    let mut rig = Rig::restart(dir.clone(), &fake, ReconcileInputs { state: Arc::new(state), ..director() });
     rig.until(|report| report.applied_revision == 5).await;
     assert_eq!(fake.state().services.len(), 0);
     // The address is no longer claimed.
@@ -207,7 +207,7 @@ async fn former_director_restores_ipvs_settings() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("demoted", &fake, director());
     rig.until(|report| report.ready).await;
-    assert!(fake.state().has(&RESCHEDULING) && !FakeDataPlane::default().state().has(&RESCHEDULING));
+    assert!(fake.state().satisfies(&RESCHEDULING) && !FakeDataPlane::default().state().satisfies(&RESCHEDULING));
     rig.inputs.send_modify(|inputs| inputs.roles = crate::reconcile::fixture::roles(&[Role::RealServer]));
     rig.until(|report| !report.ready).await;
     assert_eq!(fake.state(), FakeDataPlane::default().state());
@@ -241,7 +241,7 @@ async fn ip_forward_is_on_only_for_nat() {
 #[tokio::test]
 async fn read_only_sysctls_are_reported_but_not_fatal() {
     let fake = FakeDataPlane::default();
-    fake.break_steps(vec![set(&RESCHEDULING[0])]);
+    fake.fail_steps(vec![set(&RESCHEDULING[0])]);
     let mut rig = Rig::new("read-only", &fake, director());
     let report = rig.until(|report| report.error.is_some()).await;
     assert!(report.ready && pool(&fake) == 3, "{report:?}");
@@ -251,22 +251,22 @@ async fn read_only_sysctls_are_reported_but_not_fatal() {
 #[tokio::test]
 async fn real_server_reports_ready_only_when_it_is() {
     let fake = FakeDataPlane::default();
-    fake.break_steps(vec![set(&ARP_SILENCE[0])]);
+    fake.fail_steps(vec![set(&ARP_SILENCE[0])]);
     let mut rig = Rig::new("in-place", &fake, real_server());
     let report = rig.until(|report| report.error.is_some()).await;
-    let word = report.in_place[&vip_name()].clone().unwrap_err();
-    assert!(word.contains("arp_ignore"), "{word}");
+    let reason = report.vips_ready[&vip_name()].clone().unwrap_err();
+    assert!(reason.contains("arp_ignore"), "{reason}");
     assert!(fake.state().lo_addresses.is_empty(), "the server would have answered ARP for the VIP");
-    fake.break_steps(vec![]);
+    fake.fail_steps(vec![]);
     let report = rig.until(|report| report.error.is_none()).await;
-    assert_eq!((report.in_place, report.ready), ([(vip_name(), Ok(()))].into(), false));
+    assert_eq!((report.vips_ready, report.ready), ([(vip_name(), Ok(()))].into(), false));
     assert_eq!(fake.state().lo_addresses, [vip()].into());
     rig.change_state(|state| {
         state.rules.services.clear();
         state.revision += 1;
     });
     let report = rig.until(|report| report.applied_revision == 5).await;
-    assert_eq!((report.in_place.len(), fake.state()), (0, FakeDataPlane::default().state()));
+    assert_eq!((report.vips_ready.len(), fake.state()), (0, FakeDataPlane::default().state()));
     rig.stop().await;
 }
 
@@ -276,7 +276,7 @@ async fn only_persistent_failures_end_readiness() {
     let mut rig = Rig::new("failing", &fake, director());
     rig.until(|report| report.ready).await;
     let options = fake.state().services[&http()].options.clone();
-    fake.break_steps(vec![Step::Ipvs(IpvsStep::EditService(http(), options))]);
+    fake.fail_steps(vec![Step::Ipvs(IpvsStep::EditService(http(), options))]);
     fake.edit(|kernel| {
         let ours = kernel.services.get_mut(&http()).unwrap();
         ours.options.flags = 1;
@@ -287,9 +287,9 @@ async fn only_persistent_failures_end_readiness() {
     assert_eq!(pool(&fake), 3);
     assert!(report.unprogrammed.is_empty(), "losing one race with a manual edit is not a fault");
     let report = rig.until(|report| !report.ready).await;
-    let of_group = &report.unprogrammed[&vip_name()];
-    assert_eq!((of_group.failed, of_group.services), (1, 1));
-    fake.break_steps(vec![]);
+    let group = &report.unprogrammed[&vip_name()];
+    assert_eq!((group.failed, group.services), (1, 1));
+    fake.fail_steps(vec![]);
     let report = rig.until(|report| report.ready).await;
     assert_eq!((report.error, report.unprogrammed.len()), (None, 0));
     rig.stop().await;
@@ -298,12 +298,12 @@ async fn only_persistent_failures_end_readiness() {
 #[tokio::test]
 async fn read_errors_are_reported_and_keep_readiness() {
     let fake = FakeDataPlane::default();
-    fake.set_blind(true);
+    fake.set_fail_reads(true);
     let mut rig = Rig::new("blind", &fake, director());
     assert!(!rig.until(|report| report.error.is_some()).await.ready);
-    fake.set_blind(false);
+    fake.set_fail_reads(false);
     assert!(rig.until(|report| report.error.is_none()).await.ready);
-    fake.set_blind(true);
+    fake.set_fail_reads(true);
     assert!(rig.until(|report| report.error.is_some()).await.ready);
     rig.stop().await;
 }
@@ -337,10 +337,10 @@ async fn withdraw_removes_only_our_state() {
         kernel.lo_addresses.insert(host(200));
     });
     let mut owned = Owned::open(&dir).unwrap();
-    fake.break_steps(vec![Step::Ipvs(IpvsStep::RemoveService(http()))]);
+    fake.fail_steps(vec![Step::Ipvs(IpvsStep::RemoveService(http()))]);
     let error = withdraw(&mut fake.clone(), &mut owned).await.unwrap_err();
     assert!(error.to_string().starts_with("could not remove 1 of the agent's kernel entries: cannot remove service"), "{error}");
-    fake.break_steps(vec![]);
+    fake.fail_steps(vec![]);
     withdraw(&mut fake.clone(), &mut owned).await.unwrap();
     let left = fake.state();
     assert_eq!(left.services.keys().copied().collect::<Vec<_>>(), [foreign]);
@@ -358,15 +358,15 @@ async fn sync_daemon_starts_are_last_and_counted() {
     });
     let mut rig = Rig::new("sync", &fake, director());
     rig.until(|report| report.ready).await;
-    fake.take_done();
+    fake.take_executed();
     rig.change_state(|state| {
         state.revision += 1;
         state.rules.ipvs.sync = Some(ConnectionSync::default());
     });
-    assert_eq!(rig.until(|report| report.applied_revision == 5).await.hearings, 1);
-    assert!(fake.take_done().last().is_some_and(Step::begins_to_hear));
+    assert_eq!(rig.until(|report| report.applied_revision == 5).await.sync_starts, 1);
+    assert!(fake.take_executed().last().is_some_and(Step::starts_backup_daemon));
     fake.edit(|kernel| drop(kernel.settings.insert(SYNC_DAEMONS[1].to_owned(), STOPPED.to_owned())));
-    let report = rig.until(|report| report.hearings == 2).await;
-    assert_eq!((report.drifts, report.drifted.len()), (1, 1), "a stopped daemon is drift");
+    let report = rig.until(|report| report.sync_starts == 2).await;
+    assert_eq!((report.drift_count, report.recent_drift.len()), (1, 1), "a stopped daemon is drift");
     rig.stop().await;
 }

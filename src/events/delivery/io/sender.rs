@@ -2,7 +2,7 @@
 
 use super::{smtp::Mailer, webhook::WebhookClient};
 use crate::delivery::{alert::AlertUpdate, error::SendError, format};
-use lvs_health::io::script::ScriptRunner;
+use lvs_health::io::script_client::ScriptRunner;
 use lvs_model::{Event, EventReceiver, ScriptName, notify::{AlertFormat, EventFormat, WebhookFormat}};
 use std::{net::IpAddr, time::Duration};
 
@@ -49,7 +49,7 @@ impl EventSender {
 
     pub(in crate::delivery) async fn send(&mut self, event: &Event, timeout: Duration) -> Result<(), SendError> {
         match self {
-            Self::Script(runner, script) => runner.tell(script, event, timeout).await.map_err(SendError::temporary),
+            Self::Script(runner, script) => runner.notify_event(script, event, timeout).await.map_err(SendError::temporary),
             Self::Webhook(client, format) => client.post(timeout, |secret, now| format::event(*format, event, secret, now)).await,
             Self::Email(mailer) => mailer.send(event, timeout).await,
         }

@@ -2,7 +2,7 @@
 
 use super::dialer::Dialer;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
-use crate::delivery::{credentials, error::SendError, format::Payload, redact::Secrets, reply::{Outcome, judge}};
+use crate::delivery::{credentials, error::SendError, format::Payload, redact::Secrets, reply::{Outcome, classify}};
 use lvs_health::io::post::{Connection, Deadline, read_file};
 use lvs_model::notify::Webhook;
 use hyper::HeaderMap;
@@ -43,7 +43,7 @@ impl WebhookClient {
             let open = |address, deadline| Connection::open(address, &url, &self.webhook.ca, deadline);
             let connection = self.dialer.connect((&url.host, url.port), deadline, open).await?;
             let response = connection.post(&url, &headers, &json, deadline).await.map_err(SendError::temporary);
-            match response.and_then(|response| judge(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())) {
+            match response.and_then(|response| classify(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())) {
                 Ok(Outcome::Accepted) => return Ok(()),
                 Ok(Outcome::Redirect(next)) => url = next,
                 Err(error) => {

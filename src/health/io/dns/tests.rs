@@ -1,6 +1,6 @@
 //! Tests against a minimal name server, over UDP and TCP.
 
-use crate::{hysteresis::Grade::{self, Failed, Passed}, io::probe::tests::ask};
+use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed}, io::probe::tests::run_probe};
 use lvs_model::{CheckKind, check::{dns::DnsCheck, steps::Transport}};
 use std::net::SocketAddr;
 use tokio::{
@@ -31,7 +31,7 @@ fn answer(question: &[u8]) -> Vec<u8> {
 }
 
 /// Serves UDP. Each response is preceded by a stray one with another ID.
-async fn by_udp() -> SocketAddr {
+async fn serve_udp() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(async move {
@@ -49,7 +49,7 @@ async fn by_udp() -> SocketAddr {
 }
 
 /// Serves TCP, omitting the last `cut` bytes of each response.
-async fn by_tcp(cut: usize) -> SocketAddr {
+async fn serve_tcp(cut: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -64,15 +64,15 @@ async fn by_tcp(cut: usize) -> SocketAddr {
     address
 }
 
-async fn result(address: SocketAddr, transport: Transport, name: &str, wanted: Option<&str>) -> (Grade, String) {
+async fn result(address: SocketAddr, transport: Transport, name: &str, wanted: Option<&str>) -> (ProbeOutcome, String) {
     let (name, record, wanted) = (name.to_owned(), "A".to_owned(), wanted.map(str::to_owned));
-    let answer = ask(address, CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }), 10_000).await;
-    (answer.grade, answer.what.to_string())
+    let answer = run_probe(address, CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }), 10_000).await;
+    (answer.outcome, answer.reason.to_string())
 }
 
 #[tokio::test]
 async fn responses_are_evaluated_over_udp_and_tcp() {
-    for (transport, address) in [(Transport::Udp, by_udp().await), (Transport::Tcp, by_tcp(0).await)] {
+    for (transport, address) in [(Transport::Udp, serve_udp().await), (Transport::Tcp, serve_tcp(0).await)] {
         for (name, wanted, expected) in [
             ("example.org", None, (Passed, "responded")),
             ("example.org", Some("10.0.0.1"), (Passed, "response matched")),
@@ -88,7 +88,7 @@ async fn responses_are_evaluated_over_udp_and_tcp() {
 
 #[tokio::test]
 async fn truncated_response_is_retried_over_tcp() {
-    let address = by_tcp(0).await;
+    let address = serve_tcp(0).await;
     let socket = UdpSocket::bind(address).await.unwrap();
     tokio::spawn(async move {
         let mut question = [0; 512];
@@ -101,6 +101,6 @@ async fn truncated_response_is_retried_over_tcp() {
 
 #[tokio::test]
 async fn incomplete_response_fails() {
-    let (grade, what) = result(by_tcp(1).await, Transport::Tcp, "example.org", None).await;
-    assert_eq!((grade, &*what), (Failed, "connection closed before the end of the response"));
+    let (outcome, reason) = result(serve_tcp(1).await, Transport::Tcp, "example.org", None).await;
+    assert_eq!((outcome, &*reason), (Failed, "connection closed before the end of the response"));
 }

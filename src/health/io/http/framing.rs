@@ -32,7 +32,7 @@ impl Framing {
     /// The start of a chunked body.
     pub const CHUNKED: Self = Self::ChunkSize(None);
 
-    pub fn is_whole(self) -> bool {
+    pub fn is_complete(self) -> bool {
         self == Self::Length(0)
     }
 
@@ -45,7 +45,7 @@ impl Framing {
     ///
     /// # Errors
     /// [`BadChunk`]; do not call it again then.
-    pub fn take(&mut self, mut bytes: &[u8], mut content: impl FnMut(&[u8])) -> Result<(), BadChunk> {
+    pub fn feed(&mut self, mut bytes: &[u8], mut content: impl FnMut(&[u8])) -> Result<(), BadChunk> {
         while let [byte, rest @ ..] = bytes {
             let mut part = |left: u64| {
                 let (part, rest) = bytes.split_at(bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
@@ -90,8 +90,8 @@ mod tests {
 
     fn read(mut framing: Framing, bytes: &str, piece: usize) -> Result<(String, bool), BadChunk> {
         let mut body = Vec::new();
-        bytes.as_bytes().chunks(piece).try_for_each(|piece| framing.take(piece, |part| body.extend_from_slice(part)))?;
-        Ok((String::from_utf8(body).unwrap(), framing.is_whole()))
+        bytes.as_bytes().chunks(piece).try_for_each(|piece| framing.feed(piece, |part| body.extend_from_slice(part)))?;
+        Ok((String::from_utf8(body).unwrap(), framing.is_complete()))
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub struct Head {
 
 /// An invalid response head.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum HeadFault {
+pub enum HeadError {
     #[error("response headers exceed {MAX_HEAD_BYTES} bytes")]
     TooLong,
     /// The server speaks another protocol. Contains its first line.
@@ -35,33 +35,33 @@ pub enum HeadFault {
 
 /// Incremental parser for the heads of one response.
 #[derive(Debug, Default)]
-pub struct Heads {
+pub struct HeadParser {
     /// The current head so far, and any bytes after it.
     buffer: Vec<u8>,
     /// The head is known not to end before this offset.
-    looked: usize,
+    scanned: usize,
     /// Bytes consumed before the current head.
-    passed: usize,
+    consumed: usize,
 }
 
-impl Heads {
+impl HeadParser {
     /// Feeds received bytes. Once the final head is complete, returns it with the bytes that
     /// follow.
     ///
     /// # Errors
     /// [`HeadError`]. Do not call it again afterwards.
-    pub fn take(&mut self, bytes: &[u8]) -> Result<Option<(Head, Vec<u8>)>, HeadFault> {
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<Option<(Head, Vec<u8>)>, HeadError> {
         self.buffer.extend_from_slice(bytes);
         loop {
             let blank = self.buffer.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
             self.drop_first(blank);
             let status = status(&self.buffer)?;
-            let end = end_of_head(&self.buffer, self.looked);
-            if self.passed + end.unwrap_or(self.buffer.len()) > MAX_HEAD_BYTES {
-                return Err(HeadFault::TooLong);
+            let end = end_of_head(&self.buffer, self.scanned);
+            if self.consumed + end.unwrap_or(self.buffer.len()) > MAX_HEAD_BYTES {
+                return Err(HeadError::TooLong);
             }
             let (Some(status), Some(end)) = (status, end) else {
-                self.looked = self.buffer.len().saturating_sub(2);
+                self.scanned = self.buffer.len().saturating_sub(2);
                 return Ok(None);
             };
             // After 101 another protocol follows, so 101 counts as final.
@@ -75,16 +75,16 @@ impl Heads {
     fn drop_first(&mut self, bytes: usize) {
         if bytes > 0 {
             self.buffer.drain(..bytes);
-            (self.looked, self.passed) = (0, self.passed + bytes);
+            (self.scanned, self.consumed) = (0, self.consumed + bytes);
         }
     }
 }
 
 /// Parses the status code, once the first line is complete.
-fn status(head: &[u8]) -> Result<Option<u16>, HeadFault> {
+fn status(head: &[u8]) -> Result<Option<u16>, HeadError> {
     let mut lines = head.split(|byte| *byte == b'\n');
     let line = lines.next().unwrap_or_default().trim_ascii_end();
-    let not_http = || HeadFault::NotHttp(line[..line.len().min(MAX_KEPT_BYTES)].to_vec());
+    let not_http = || HeadError::NotHttp(line[..line.len().min(MAX_KEPT_BYTES)].to_vec());
     let begins = &head[..head.len().min(HTTP.len())];
     if !begins.eq_ignore_ascii_case(&HTTP[..begins.len()]) {
         return Err(not_http());
@@ -110,7 +110,7 @@ fn end_of_head(head: &[u8], from: usize) -> Option<usize> {
     })
 }
 
-fn parse(status: u16, head: &[u8]) -> Result<Head, HeadFault> {
+fn parse(status: u16, head: &[u8]) -> Result<Head, HeadError> {
     let is_listed =
         |value: &[u8], word: &[u8]| value.split(|byte| *byte == b',').any(|item| item.trim_ascii().eq_ignore_ascii_case(word));
     let framing = if matches!(status, 101 | 204 | 304) {
@@ -119,7 +119,7 @@ fn parse(status: u16, head: &[u8]) -> Result<Head, HeadFault> {
         Framing::CHUNKED
     } else if let Some(length) = values(head, "content-length").last() {
         let digits: String = length.iter().take_while(|byte| byte.is_ascii_digit()).map(|byte| char::from(*byte)).collect();
-        Framing::Length(digits.parse().map_err(|_| HeadFault::BadLength)?)
+        Framing::Length(digits.parse().map_err(|_| HeadError::BadLength)?)
     } else {
         Framing::UntilClose
     };
@@ -145,47 +145,47 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn whole(bytes: &[u8]) -> Result<Option<(Head, Vec<u8>)>, HeadFault> {
-        Heads::default().take(bytes)
+    fn parse_all(bytes: &[u8]) -> Result<Option<(Head, Vec<u8>)>, HeadError> {
+        HeadParser::default().feed(bytes)
     }
 
     #[test]
     fn a_sloppy_head_is_read() {
         let bytes = b"http/1.0  302\x01\nServer : a\n location: b\nContent-Length :\n 2\r\nLOCATION: /c \n\nbody\n\n";
         let head = Head { status: 302, location: Some(b"/c".to_vec()), framing: Framing::Length(2) };
-        assert_eq!(whole(bytes), Ok(Some((head, b"body\n\n".to_vec()))));
-        assert_eq!(whole(b"HTTP/1.1 200\nContent-Length: -1\n\n"), Err(HeadFault::BadLength));
+        assert_eq!(parse_all(bytes), Ok(Some((head, b"body\n\n".to_vec()))));
+        assert_eq!(parse_all(b"HTTP/1.1 200\nContent-Length: -1\n\n"), Err(HeadError::BadLength));
     }
 
     #[test]
     fn size_limit_is_exact_and_includes_interim_heads() {
         let head = |length: usize| format!("HTTP/1.1 200\r\nX: {}\r\n\r\n", "y".repeat(length - 21)).into_bytes();
         let interim: &[u8] = b"HTTP/1.1 103\r\n\r\n";
-        assert!(whole(&[&head(MAX_HEAD_BYTES)[..], b"body"].concat()).unwrap().is_some());
-        assert_eq!(whole(&head(MAX_HEAD_BYTES + 1)), Err(HeadFault::TooLong));
-        assert!(whole(&[interim, &head(MAX_HEAD_BYTES - interim.len())].concat()).unwrap().is_some());
-        assert_eq!(whole(&[interim, &head(MAX_HEAD_BYTES)].concat()), Err(HeadFault::TooLong));
-        assert_eq!(whole(&[b'\n'; MAX_HEAD_BYTES]), Ok(None));
-        assert_eq!(whole(&[b'\n'; MAX_HEAD_BYTES + 1]), Err(HeadFault::TooLong));
+        assert!(parse_all(&[&head(MAX_HEAD_BYTES)[..], b"body"].concat()).unwrap().is_some());
+        assert_eq!(parse_all(&head(MAX_HEAD_BYTES + 1)), Err(HeadError::TooLong));
+        assert!(parse_all(&[interim, &head(MAX_HEAD_BYTES - interim.len())].concat()).unwrap().is_some());
+        assert_eq!(parse_all(&[interim, &head(MAX_HEAD_BYTES)].concat()), Err(HeadError::TooLong));
+        assert_eq!(parse_all(&[b'\n'; MAX_HEAD_BYTES]), Ok(None));
+        assert_eq!(parse_all(&[b'\n'; MAX_HEAD_BYTES + 1]), Err(HeadError::TooLong));
     }
 
     #[test]
     fn endless_head_uses_bounded_memory() {
         for piece in ["X: y\r\n", "HTTP/1.1 103\r\n\r\n"].map(|piece| piece.repeat(100)) {
-            let mut heads = Heads::default();
-            assert_eq!(heads.take(b"HTTP/1.1 103\r\n"), Ok(None));
-            let taken = (0..1_000).take_while(|_| heads.take(piece.as_bytes()) == Ok(None)).count();
+            let mut parser = HeadParser::default();
+            assert_eq!(parser.feed(b"HTTP/1.1 103\r\n"), Ok(None));
+            let taken = (0..1_000).take_while(|_| parser.feed(piece.as_bytes()) == Ok(None)).count();
             // A growing vector has at most twice the capacity that it needs.
-            let held = heads.buffer.capacity();
+            let held = parser.buffer.capacity();
             assert!(held <= 2 * (MAX_HEAD_BYTES + piece.len()), "{held} bytes after {taken} pieces");
         }
     }
 
     #[test]
     fn non_http_is_rejected_early() {
-        assert_eq!(whole(b"220 mail"), Err(HeadFault::NotHttp(b"220 mail".to_vec())));
-        assert_eq!(whole(b"HTT"), Ok(None));
-        assert_eq!(whole(b"HTTP/1.1 20"), Ok(None));
+        assert_eq!(parse_all(b"220 mail"), Err(HeadError::NotHttp(b"220 mail".to_vec())));
+        assert_eq!(parse_all(b"HTT"), Ok(None));
+        assert_eq!(parse_all(b"HTTP/1.1 20"), Ok(None));
     }
 
     proptest! {
@@ -199,16 +199,16 @@ mod tests {
         ) {
             let text: String = lines.iter().zip(ends).flat_map(|(line, end)| [line.as_str(), end]).collect();
             let bytes = [b"HTTP/1.1 200 OK\r\n", text.as_bytes()].concat();
-            let (mut heads, mut rest, mut cuts) = (Heads::default(), &bytes[..], cuts.into_iter().cycle());
+            let (mut parser, mut rest, mut cuts) = (HeadParser::default(), &bytes[..], cuts.into_iter().cycle());
             let mut in_pieces = Ok(None);
             while !rest.is_empty() && in_pieces == Ok(None) {
                 let (piece, after) = rest.split_at(cuts.next().unwrap().min(rest.len()));
-                (in_pieces, rest) = (heads.take(piece), after);
+                (in_pieces, rest) = (parser.feed(piece), after);
             }
             let in_pieces = in_pieces.map(|read| read.map(|(head, body)| (head, [&body, rest].concat())));
-            prop_assert_eq!(in_pieces.is_ok(), whole(&bytes).is_ok());
+            prop_assert_eq!(in_pieces.is_ok(), parse_all(&bytes).is_ok());
             if in_pieces.is_ok() {
-                prop_assert_eq!(in_pieces, whole(&bytes));
+                prop_assert_eq!(in_pieces, parse_all(&bytes));
             }
         }
     }

@@ -34,7 +34,7 @@ impl<'a> Hop<'a> {
     pub(super) fn first(address: SocketAddr, check: &'a HttpCheck, request: &'a HttpRequest) -> Self {
         let host = match request.host.as_deref().or(authority(&request.path)) {
             Some(host) => host.to_owned(),
-            None if address.port() == usual_port(check.tls.is_some()) && address.is_ipv4() => address.ip().to_string(),
+            None if address.port() == default_port(check.tls.is_some()) && address.is_ipv4() => address.ip().to_string(),
             None => address.to_string(),
         };
         let settings = check.tls.as_ref();
@@ -66,7 +66,7 @@ impl<'a> Hop<'a> {
         let url = url.and_then(|location| base.join(&String::from_utf8_lossy(location)).ok());
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(BAD_LOCATION)?;
         let (was_tls, is_tls) = (base.scheme() == "https", url.scheme() == "https");
-        let port = url.port().unwrap_or(usual_port(is_tls));
+        let port = url.port().unwrap_or(default_port(is_tls));
         let (host, path) =
             (url[Position::BeforeHost..Position::AfterPort].to_owned(), &url[Position::BeforePath..Position::AfterQuery]);
         let is_same_name = url.host() == base.host();
@@ -104,7 +104,7 @@ impl<'a> Hop<'a> {
     }
 }
 
-const fn usual_port(is_tls: bool) -> u16 {
+const fn default_port(is_tls: bool) -> u16 {
     if is_tls { 443 } else { 80 }
 }
 

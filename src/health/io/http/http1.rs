@@ -2,13 +2,13 @@
 
 use super::{
     super::{
-        deadline::{ProbeDeadline, ProbeFault},
+        deadline::{ProbeDeadline, ProbeError},
         tls,
     },
     Outcome,
-    client::CUT_SHORT,
+    client::TRUNCATED,
     framing::Framing,
-    head::{Head, HeadFault, Heads},
+    head::{Head, HeadError, HeadParser},
     headers,
     hop::Hop,
     outcome,
@@ -27,39 +27,39 @@ pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     version: HttpVersion,
     hop: &Hop<'_>,
-) -> Result<Outcome, ProbeFault> {
+) -> Result<Outcome, ProbeError> {
     let (request, mut buffer) = (&*hop.request, Vec::with_capacity(READ_BYTES));
-    let asking = async {
+    let requesting = async {
         stream.write_all(&message(version, hop)).await.and(stream.flush().await).map_err(|error| fault(&error))?;
-        let mut heads = Heads::default();
+        let mut parser = HeadParser::default();
         loop {
             if !read(stream, &mut buffer).await? {
-                return Err(ProbeFault::failed(CUT_SHORT));
+                return Err(ProbeError::failed(TRUNCATED));
             }
-            if let Some(whole) = heads.take(&buffer).map_err(|fault| refused(&fault, hop))? {
+            if let Some(whole) = parser.feed(&buffer).map_err(|fault| head_error(&fault, hop))? {
                 return Ok(whole);
             }
         }
     };
-    let (Head { status, location, framing }, first) = deadline.with("request", asking).await?;
+    let (Head { status, location, framing }, first) = deadline.run("request", requesting).await?;
     let outcome = outcome(status, location.as_deref(), request)?;
     let mut framing = if request.method == "HEAD" { Framing::Length(0) } else { framing };
     let mut check = outcome.body_check(request);
     let reading = async {
         let mut bytes = &first;
         loop {
-            framing.take(bytes, |part| check.take(part)).map_err(|bad| ProbeFault::failed(bad.to_string()))?;
-            if framing.is_whole() || !check.wants_more() {
+            framing.feed(bytes, |part| check.feed(part)).map_err(|bad| ProbeError::failed(bad.to_string()))?;
+            if framing.is_complete() || !check.wants_more() {
                 return Ok(());
             }
             if !read(stream, &mut buffer).await? {
-                return if framing.may_end() { Ok(()) } else { Err(ProbeFault::failed(CUT_SHORT)) };
+                return if framing.may_end() { Ok(()) } else { Err(ProbeError::failed(TRUNCATED)) };
             }
             bytes = &buffer;
         }
     };
-    deadline.with("response", reading).await?;
-    check.judge().map(|()| outcome)
+    deadline.run("response", reading).await?;
+    check.finish().map(|()| outcome)
 }
 
 fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
@@ -77,7 +77,7 @@ fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
 }
 
 /// Replaces the contents of `buffer` with the next bytes. Returns false at the end of the stream.
-async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Result<bool, ProbeFault> {
+async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Result<bool, ProbeError> {
     buffer.clear();
     match stream.read_buf(buffer).await {
         Ok(count) => Ok(count > 0),
@@ -88,13 +88,13 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Re
     }
 }
 
-fn fault(error: &io::Error) -> ProbeFault {
-    tls::late_alert(error).unwrap_or_else(|| ProbeFault::of_system(error))
+fn fault(error: &io::Error) -> ProbeError {
+    tls::late_alert(error).unwrap_or_else(|| ProbeError::from_io_error(error))
 }
 
-fn refused(fault: &HeadFault, hop: &Hop<'_>) -> ProbeFault {
-    let HeadFault::NotHttp(line) = fault else { return ProbeFault::failed(fault.to_string()) };
+fn head_error(fault: &HeadError, hop: &Hop<'_>) -> ProbeError {
+    let HeadError::NotHttp(line) = fault else { return ProbeError::failed(fault.to_string()) };
     // The server may have echoed the request.
     let shown: String = String::from_utf8_lossy(&masked(line, &hop.secrets())).chars().take(MAX_SHOWN_CHARS).collect();
-    ProbeFault::failed(format!("{fault}: received {shown:?}"))
+    ProbeError::failed(format!("{fault}: received {shown:?}"))
 }

@@ -1,8 +1,8 @@
 //! Tests against raw responses from a local listener.
 
-mod wanted;
+mod options;
 
-use crate::{hysteresis::Grade, io::probe::tests};
+use crate::{hysteresis::ProbeOutcome, io::probe::tests};
 use lvs_model::{CheckKind, StatusRange, check::http::HttpRequest};
 use std::net::SocketAddr;
 use tokio::{
@@ -20,7 +20,7 @@ async fn read_request(stream: &mut TcpStream) -> String {
 }
 
 /// Serves one request: sends `head`, then repeats `more` until the client disconnects.
-async fn serve_without_end(head: &'static str, more: String) -> SocketAddr {
+async fn serve_endless(head: &'static str, more: String) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -50,68 +50,68 @@ async fn serve(response: impl AsRef<[u8]> + Send + 'static, open: bool) -> (Sock
     (address, server)
 }
 
-async fn ask(address: SocketAddr, host: Option<&str>, timeout_ms: u64) -> (Grade, String) {
+async fn run_check(address: SocketAddr, host: Option<&str>, timeout_ms: u64) -> (ProbeOutcome, String) {
     let status = vec![StatusRange { first: 200, last: 299 }, StatusRange { first: 301, last: 301 }];
     let request = HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get("/up?x=1") };
-    let answer = tests::ask(address, CheckKind::Http(request.into()), timeout_ms).await;
-    (answer.grade, answer.what.to_string())
+    let answer = tests::run_probe(address, CheckKind::Http(request.into()), timeout_ms).await;
+    (answer.outcome, answer.reason.to_string())
 }
 
 #[tokio::test]
 async fn status_decides_and_reason_names_expected_codes() {
     for (response, open, expected) in [
-        ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", true, (Grade::Passed, "200")),
-        ("HTTP/1.0 301 Moved\r\n\r\nto the end", false, (Grade::Passed, "301")),
-        ("HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n", true, (Grade::Failed, "status 503, expected 200-299 or 301")),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", true, (ProbeOutcome::Passed, "200")),
+        ("HTTP/1.0 301 Moved\r\n\r\nto the end", false, (ProbeOutcome::Passed, "301")),
+        ("HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n", true, (ProbeOutcome::Failed, "status 503, expected 200-299 or 301")),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort",
             false,
-            (Grade::Failed, "connection closed before the end of the response"),
+            (ProbeOutcome::Failed, "connection closed before the end of the response"),
         ),
-        ("", false, (Grade::Failed, "connection closed before the end of the response")),
+        ("", false, (ProbeOutcome::Failed, "connection closed before the end of the response")),
     ] {
         let (address, _server) = serve(response, open).await;
-        assert_eq!(ask(address, None, 10_000).await, (expected.0, expected.1.to_owned()), "{response}");
+        assert_eq!(run_check(address, None, 10_000).await, (expected.0, expected.1.to_owned()), "{response}");
     }
 }
 
 #[tokio::test]
 async fn non_http_response_fails() {
     let (address, _server) = serve("220 mail.example.org ESMTP\r\n", true).await;
-    let (grade, what) = ask(address, None, 10_000).await;
-    assert_eq!((grade, &*what), (Grade::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\""));
+    let (grade, what) = run_check(address, None, 10_000).await;
+    assert_eq!((grade, &*what), (ProbeOutcome::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\""));
 }
 
 #[tokio::test]
 async fn timeout_names_the_step() {
     for (response, step) in [("", "request"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "response")] {
         let (address, _server) = serve(response, true).await;
-        assert_eq!(ask(address, None, 200).await, (Grade::Failed, format!("timeout after 200 ms in {step}")));
+        assert_eq!(run_check(address, None, 200).await, (ProbeOutcome::Failed, format!("timeout after 200 ms in {step}")));
     }
 }
 
 #[tokio::test]
 async fn endless_head_is_bounded() {
-    let address = serve_without_end("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
-    let (grade, what) = ask(address, None, 10_000).await;
-    assert!(grade == Grade::Failed && what == "response headers exceed 307200 bytes", "{what}");
+    let address = serve_endless("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
+    let (grade, what) = run_check(address, None, 10_000).await;
+    assert!(grade == ProbeOutcome::Failed && what == "response headers exceed 307200 bytes", "{what}");
 }
 
 #[tokio::test]
 async fn endless_body_is_not_awaited() {
-    let address = serve_without_end("HTTP/1.1 200 OK\r\n\r\n", "x".repeat(1000)).await;
-    assert_eq!(ask(address, None, 10_000).await, (Grade::Passed, "200".to_owned()));
+    let address = serve_endless("HTTP/1.1 200 OK\r\n\r\n", "x".repeat(1000)).await;
+    assert_eq!(run_check(address, None, 10_000).await, (ProbeOutcome::Passed, "200".to_owned()));
 }
 
 #[tokio::test]
 async fn request_has_host_user_agent_and_close() {
     for host in [Some("www.example.org"), None] {
         let (address, server) = serve("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", true).await;
-        ask(address, host, 10_000).await;
+        run_check(address, host, 10_000).await;
         let request = server.await.unwrap();
         let expected = host.map_or(address.to_string(), str::to_owned);
         assert!(request.starts_with("GET /up?x=1 HTTP/1.1\r\n"), "{request}");
-        for header in [format!("Host: {expected}"), format!("User-Agent: {}", *super::AGENT), "Connection: close".to_owned()] {
+        for header in [format!("Host: {expected}"), format!("User-Agent: {}", *super::DEFAULT_USER_AGENT), "Connection: close".to_owned()] {
             assert!(request.contains(&format!("{header}\r\n")), "{header} in {request}");
         }
     }
@@ -193,17 +193,17 @@ async fn leniency_matches_curl() {
         ("another encoding", 61, b"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\nok".to_vec(), None),
         ("204 with a body", 0, b"HTTP/1.1 204 No\r\nContent-Length: 2\r\n\r\nok".to_vec(), None),
     ];
-    let mut otherwise = Vec::new();
+    let mut mismatches = Vec::new();
     for (what, curl, answer, why) in rows {
         let (address, _server) = serve(answer, false).await;
-        let said = ask(address, None, 10_000).await;
-        let as_wanted = match &why {
-            None => said.0 == Grade::Passed,
-            Some(why) => said.0 == Grade::Failed && said.1 == *why,
+        let result = run_check(address, None, 10_000).await;
+        let as_expected = match &why {
+            None => result.0 == ProbeOutcome::Passed,
+            Some(why) => result.0 == ProbeOutcome::Failed && result.1 == *why,
         };
-        if !as_wanted {
-            otherwise.push(format!("{what} (curl {curl}): {said:?}, not {why:?}"));
+        if !as_expected {
+            mismatches.push(format!("{what} (curl {curl}): {result:?}, not {why:?}"));
         }
     }
-    assert!(otherwise.is_empty(), "{otherwise:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }

@@ -20,9 +20,9 @@ use std::{
 #[derive(Clone, Debug)]
 pub struct ScriptDirectory {
     /// The topmost directory that is checked.
-    from: PathBuf,
+    root: PathBuf,
     /// The script directory, relative to `root`.
-    way: PathBuf,
+    relative: PathBuf,
     /// The required owner of every path component.
     owner: Uid,
 }
@@ -30,8 +30,8 @@ pub struct ScriptDirectory {
 impl ScriptDirectory {
     /// Takes an absolute path. Every component must belong to root.
     pub fn new(directory: &Path) -> Self {
-        let way = directory.strip_prefix("/").unwrap_or(directory).to_owned();
-        Self { from: "/".into(), way, owner: Uid::ROOT }
+        let relative = directory.strip_prefix("/").unwrap_or(directory).to_owned();
+        Self { root: "/".into(), relative, owner: Uid::ROOT }
     }
 
     /// Returns the path of a script that `user` may safely run.
@@ -39,14 +39,14 @@ impl ScriptDirectory {
     /// # Errors
     /// A message with the offending path and the remedy.
     pub fn find(&self, script: &ScriptName, user: &Account) -> Result<PathBuf, String> {
-        let mut path = self.from.clone();
-        let mut folder = self.look(CWD, &path, &path, FileType::Directory)?.0;
-        for part in &self.way {
+        let mut path = self.root.clone();
+        let mut folder = self.open_checked(CWD, &path, &path, FileType::Directory)?.0;
+        for part in &self.relative {
             path.push(part);
-            folder = self.look(&folder, Path::new(part), &path, FileType::Directory)?.0;
+            folder = self.open_checked(&folder, Path::new(part), &path, FileType::Directory)?.0;
         }
         path.push(script.as_str());
-        let (_, stat) = self.look(&folder, Path::new(script.as_str()), &path, FileType::RegularFile)?;
+        let (_, stat) = self.open_checked(&folder, Path::new(script.as_str()), &path, FileType::RegularFile)?;
         if !may_execute(stat.st_mode, stat.st_gid, user) {
             return Err(format!("{} may not be executed by {}: chmod a+rx it", path.display(), user.name));
         }
@@ -55,11 +55,11 @@ impl ScriptDirectory {
 
     /// Opens `name` in `folder` without following symlinks, and checks that only the owner can
     /// modify it.
-    fn look(&self, folder: impl AsFd, name: &Path, path: &Path, wanted: FileType) -> Result<(OwnedFd, Stat), String> {
+    fn open_checked(&self, folder: impl AsFd, name: &Path, path: &Path, wanted: FileType) -> Result<(OwnedFd, Stat), String> {
         let shown = path.display();
         let opened = openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
-        let seen = opened.and_then(|fd| fstat(&fd).map(|stat| (fd, stat)));
-        let (fd, stat) = seen.map_err(|errno| match errno {
+        let opened_with_stat = opened.and_then(|fd| fstat(&fd).map(|stat| (fd, stat)));
+        let (fd, stat) = opened_with_stat.map_err(|errno| match errno {
             Errno::NOENT => format!("{shown} does not exist on this node: put the script there"),
             errno => format!("cannot access {shown}: {}", std::io::Error::from(errno)),
         })?;
@@ -83,7 +83,7 @@ impl ScriptDirectory {
 
 impl fmt::Display for ScriptDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.from.join(&self.way).display())
+        write!(f, "{}", self.root.join(&self.relative).display())
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) mod tests {
         }
 
         pub(in super::super) fn directory(&self) -> ScriptDirectory {
-            ScriptDirectory { from: self.base.clone(), way: "etc/checks".into(), owner: geteuid() }
+            ScriptDirectory { root: self.base.clone(), relative: "etc/checks".into(), owner: geteuid() }
         }
 
         fn find(&self, script: &str) -> Result<PathBuf, String> {
@@ -163,16 +163,16 @@ pub(super) mod tests {
     #[test]
     fn missing_or_wrong_file_is_reported_with_its_path() {
         let scratch = Scratch::new();
-        let said = |script: &str, what: &str| {
+        let assert_error = |script: &str, what: &str| {
             let why = scratch.find(script).unwrap_err();
             assert!(why.contains(&format!("etc/checks/{script}")) && why.contains(what), "{why}");
         };
-        said("gone", "put the script there");
+        assert_error("gone", "put the script there");
         scratch.write("up", "");
         symlink("up", scratch.path("etc/checks/link")).unwrap();
-        said("link", "is a symbolic link");
+        assert_error("link", "is a symbolic link");
         fs::create_dir(scratch.path("etc/checks/folder")).unwrap();
-        said("folder", "is not a regular file");
+        assert_error("folder", "is not a regular file");
         for (mode, what) in [
             (0o775, "chmod go-w"),
             (0o757, "chmod go-w"),
@@ -180,7 +180,7 @@ pub(super) mod tests {
             (0o750, "chmod a+rx"),
         ] {
             scratch.mode("etc/checks/up", mode);
-            said("up", what);
+            assert_error("up", what);
         }
         scratch.mode("etc/checks/up", 0o755);
         assert!(scratch.find("up").is_ok());

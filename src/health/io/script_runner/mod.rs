@@ -12,9 +12,9 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use lvs_base::{errors::with_sources, io::{memory, privilege::{PrivilegeError, SCRIPT_RUNNER, give_up, missing, take_back_limits}, runner_channel::{is_packet_socket, MAX_REPORT_BYTES, RunnerReady}}};
+use lvs_base::{errors::with_sources, io::{memory, privilege::{PrivilegeError, SCRIPT_RUNNER, drop_privileges, missing, lower_limits}, runner_channel::{is_packet_socket, MAX_REPORT_BYTES, RunnerReady}}};
 use lvs_model::config::ScriptsConfig;
-use crate::{io::packets::{PacketError, Packets}, script::{MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject}};
+use crate::{io::packets::{PacketError, PacketSocket}, script::{MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject}};
 use account::{Account, AccountError};
 use child::Script;
 use directory::ScriptDirectory;
@@ -29,7 +29,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// A report that is not read within this time is dropped, since the worker is gone or hangs.
-const REPORT_LIMIT: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerError {
@@ -65,12 +65,12 @@ pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
     if !is_packet_socket(&socket) {
         return Err(RunnerError::NoGuard);
     }
-    memory::forget_program();
+    memory::drop_program_pages();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RunnerError::Runtime)?;
     let prepared = prepare(config);
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
-        let packets = Packets::new(socket).map_err(RunnerError::Runtime)?;
+        let packets = PacketSocket::new(socket).map_err(RunnerError::Runtime)?;
         let greeting: RunnerReady = prepared.as_ref().map(drop).map_err(|error| with_sources(error));
         // The first packet never blocks.
         packets.send(&greeting, MAX_REPORT_BYTES).await.map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
@@ -94,17 +94,17 @@ fn prepare(config: Option<&ScriptsConfig>) -> Result<(Account, ScriptDirectory),
     if let Some((capability, without)) = missing(&SCRIPT_RUNNER)? {
         return Err(RunnerError::Missing { capability, without });
     }
-    take_back_limits();
-    give_up(&SCRIPT_RUNNER, &[])?;
+    lower_limits();
+    drop_privileges(&SCRIPT_RUNNER, &[])?;
     Ok((user, ScriptDirectory::new(&config.directory)))
 }
 
 struct Runner {
-    packets: Arc<Packets>,
+    packets: Arc<PacketSocket>,
     user: Arc<Account>,
     directory: Arc<ScriptDirectory>,
     /// Each task ends within its timeout, unless the script is stuck in the kernel.
-    under_way: JoinSet<Owner>,
+    running: JoinSet<Owner>,
     slots: Slots,
     /// Owners whose slot exhaustion has been logged since they were last idle.
     full: BTreeSet<Owner>,
@@ -113,12 +113,12 @@ struct Runner {
 }
 
 impl Runner {
-    fn new(packets: Packets, user: Account, directory: ScriptDirectory) -> Self {
+    fn new(packets: PacketSocket, user: Account, directory: ScriptDirectory) -> Self {
         Self {
             packets: packets.into(),
             user: user.into(),
             directory: directory.into(),
-            under_way: JoinSet::new(),
+            running: JoinSet::new(),
             slots: Slots::default(),
             full: BTreeSet::new(),
             worker: (0, CancellationToken::new()),
@@ -130,28 +130,28 @@ impl Runner {
         loop {
             // Both arms are cancel-safe.
             tokio::select! {
-                order = self.packets.receive::<ScriptRun>(MAX_RUN_BYTES) => match order {
-                    Ok(Some(order)) => self.take(order),
+                request = self.packets.receive::<ScriptRequest>(MAX_RUN_BYTES) => match request {
+                    Ok(Some(request)) => self.dispatch(request),
                     Err(error @ PacketError::Codec(_)) => tracing::warn!(error = %with_sources(&error), "invalid request from the worker"),
                     Ok(None) => return,
                     Err(error @ PacketError::Socket(_)) => return tracing::error!(error = %with_sources(&error), "cannot read from the worker"),
                 },
-                Some(ended) = self.under_way.join_next() => self.release(ended),
+                Some(ended) = self.running.join_next() => self.release(ended),
             }
         }
     }
 
-    fn take(&mut self, order: ScriptRun) {
-        let (packets, id) = (self.packets.clone(), order.id);
+    fn dispatch(&mut self, request: ScriptRequest) {
+        let (packets, id) = (self.packets.clone(), request.id);
         if self.worker.0 != id.life {
             self.worker.1.cancel();
             self.worker = (id.life, CancellationToken::new());
         }
-        while let Some(ended) = self.under_way.try_join_next() {
+        while let Some(ended) = self.running.try_join_next() {
             self.release(ended);
         }
-        let owner = Owner::from(&order.subject);
-        if !self.slots.take(&owner) {
+        let owner = Owner::from(&request.subject);
+        if !self.slots.try_acquire(&owner) {
             if self.full.insert(owner.clone()) {
                 tracing::warn!(
                     ?owner,
@@ -164,8 +164,8 @@ impl Runner {
             return;
         }
         let (user, directory, replaced) = (self.user.clone(), self.directory.clone(), self.worker.1.clone());
-        self.under_way.spawn(async move {
-            run_one(&packets, &user, &directory, order, &replaced).await;
+        self.running.spawn(async move {
+            run_one(&packets, &user, &directory, request, &replaced).await;
             owner
         });
     }
@@ -181,36 +181,36 @@ impl Runner {
 }
 
 /// Runs one script. `replaced` is cancelled when a new worker sends its first request.
-async fn run_one(packets: &Packets, user: &Account, directory: &ScriptDirectory, order: ScriptRun, replaced: &CancellationToken) {
-    let id = order.id;
+async fn run_one(packets: &PacketSocket, user: &Account, directory: &ScriptDirectory, request: ScriptRequest, replaced: &CancellationToken) {
+    let id = request.id;
     // A dead worker's VIP notify script must not finish after its successor's, since the last one
     // to run wins.
-    let is_move = matches!(order.subject, ScriptSubject::Move(_));
-    match start(user, directory, &order) {
-        Err(ended) => tell(packets, ScriptReport { id, ended, line: String::new() }).await,
+    let is_move = matches!(request.subject, ScriptSubject::Move(_));
+    match start(user, directory, &request) {
+        Err(ended) => send_report(packets, ScriptReport { id, ended, line: String::new() }).await,
         Ok(mut script) => {
             // Both arms are cancel-safe: `Script` keeps the output read so far.
             let (ended, line) = tokio::select! {
-                ended = script.end(order.timeout) => ended,
-                () = replaced.cancelled(), if is_move => script.end(Duration::ZERO).await,
+                ended = script.wait(request.timeout) => ended,
+                () = replaced.cancelled(), if is_move => script.wait(Duration::ZERO).await,
             };
-            tracing::debug!(script = %order.script, subject = ?order.subject, ?ended, "script ended");
-            tell(packets, ScriptReport { id, ended, line }).await;
-            script.gone().await;
+            tracing::debug!(script = %request.script, subject = ?request.subject, ?ended, "script ended");
+            send_report(packets, ScriptReport { id, ended, line }).await;
+            script.wait_reaped().await;
         }
     }
 }
 
-fn start(user: &Account, directory: &ScriptDirectory, order: &ScriptRun) -> Result<Script, ScriptEnd> {
-    if !order.is_proper() {
+fn start(user: &Account, directory: &ScriptDirectory, request: &ScriptRequest) -> Result<Script, ScriptEnd> {
+    if !request.is_valid() {
         return Err(ScriptEnd::Unable("invalid script request".to_owned()));
     }
-    let file = directory.find(&order.script, user).map_err(ScriptEnd::Unable)?;
-    Script::start(&file, order, user)
+    let file = directory.find(&request.script, user).map_err(ScriptEnd::Unable)?;
+    Script::start(&file, request, user)
 }
 
-async fn tell(packets: &Packets, report: ScriptReport) {
-    match timeout(REPORT_LIMIT, packets.send(&report, MAX_REPORT_BYTES)).await {
+async fn send_report(packets: &PacketSocket, report: ScriptReport) {
+    match timeout(REPORT_TIMEOUT, packets.send(&report, MAX_REPORT_BYTES)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(error = %with_sources(&error), "cannot send a report"),
         Err(_elapsed) => tracing::debug!("timeout sending a report"),
@@ -220,5 +220,5 @@ async fn tell(packets: &Packets, report: ScriptReport) {
 /// Serves requests without dropping privileges, for tests.
 #[cfg(test)]
 async fn serve(socket: std::os::fd::OwnedFd, user: Account, directory: ScriptDirectory) {
-    Runner::new(Packets::new(socket).expect("a socket"), user, directory).serve().await;
+    Runner::new(PacketSocket::new(socket).expect("a socket"), user, directory).serve().await;
 }

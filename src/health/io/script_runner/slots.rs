@@ -4,13 +4,13 @@ use crate::script::ScriptSubject;
 use lvs_model::{ServiceName, TrackName};
 use std::collections::BTreeMap;
 
-pub(super) const MAX_OF_OWNER: usize = 64;
+pub(super) const MAX_PER_OWNER: usize = 64;
 /// Beyond this many scripts on the node, an owner gets only its reserve.
 const SHARED: usize = 256;
 const RESERVED: usize = 8;
 /// Maximum scripts of all services together, so that a cluster file cannot flood a node with
 /// processes.
-const MAX_OF_SERVICES: usize = 2048;
+const MAX_SERVICE_SCRIPTS: usize = 2048;
 
 /// The unit to which slots are charged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,13 +41,13 @@ pub(super) struct Slots {
 
 impl Slots {
     /// Takes a slot if the owner has one left.
-    pub(super) fn take(&mut self, owner: &Owner) -> bool {
-        let most = match owner {
-            Owner::Service(_) if self.total >= MAX_OF_SERVICES => 0,
+    pub(super) fn try_acquire(&mut self, owner: &Owner) -> bool {
+        let limit = match owner {
+            Owner::Service(_) if self.total >= MAX_SERVICE_SCRIPTS => 0,
             Owner::Service(_) if self.total >= SHARED => RESERVED,
-            Owner::Service(_) | Owner::Track(_) | Owner::Events | Owner::Moves => MAX_OF_OWNER,
+            Owner::Service(_) | Owner::Track(_) | Owner::Events | Owner::Moves => MAX_PER_OWNER,
         };
-        let is_free = self.running.get(owner).copied().unwrap_or_default() < most;
+        let is_free = self.running.get(owner).copied().unwrap_or_default() < limit;
         if is_free {
             *self.running.entry(owner.clone()).or_default() += 1;
             self.total += 1;
@@ -76,12 +76,12 @@ mod tests {
     fn hanging_services_leave_slots_for_others() {
         let service = |number: usize| Owner::Service(format!("s{number}").parse().unwrap());
         let mut slots = Slots::default();
-        let mut fill = |owner: &Owner| (0..1000).filter(|_| slots.take(owner)).count();
+        let mut fill = |owner: &Owner| (0..1000).filter(|_| slots.try_acquire(owner)).count();
         let taken: Vec<usize> = (0..300).map(|number| fill(&service(number))).collect();
-        assert_eq!((&taken[..5], taken[200], taken.iter().sum()), (&[64, 64, 64, 64, 8][..], 8, MAX_OF_SERVICES));
-        assert_eq!(fill(&Owner::Moves), MAX_OF_OWNER);
-        (0..MAX_OF_OWNER).for_each(|_| slots.release(&Owner::Moves));
+        assert_eq!((&taken[..5], taken[200], taken.iter().sum()), (&[64, 64, 64, 64, 8][..], 8, MAX_SERVICE_SCRIPTS));
+        assert_eq!(fill(&Owner::Moves), MAX_PER_OWNER);
+        (0..MAX_PER_OWNER).for_each(|_| slots.release(&Owner::Moves));
         slots.release(&service(4));
-        assert!(slots.take(&service(299)) && !slots.take(&service(298)));
+        assert!(slots.try_acquire(&service(299)) && !slots.try_acquire(&service(298)));
     }
 }

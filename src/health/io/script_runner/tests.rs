@@ -14,16 +14,16 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-struct Bench {
+struct Harness {
     scratch: Scratch,
-    worker: Packets,
+    worker: PacketSocket,
     runner: JoinHandle<()>,
-    life: u64,
-    orders: u64,
+    worker_id: u64,
+    requests: u64,
 }
 
 /// Starts a runner with these scripts. Returns `None` unless running as root.
-fn bench(scripts: &[(&str, &str)]) -> Option<Bench> {
+fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
     if !rustix::process::geteuid().is_root() {
         eprintln!("SKIPPED: not root, so no script can be run as another user");
         return None;
@@ -32,25 +32,25 @@ fn bench(scripts: &[(&str, &str)]) -> Option<Bench> {
     scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
     let (worker, runner) = runner_channel::pair().unwrap();
     let runner = tokio::spawn(serve(runner, checker(), scratch.directory()));
-    Some(Bench { scratch, worker: Packets::new(worker).unwrap(), runner, life: 1, orders: 0 })
+    Some(Harness { scratch, worker: PacketSocket::new(worker).unwrap(), runner, worker_id: 1, requests: 0 })
 }
 
-impl Bench {
-    async fn order(&mut self, script: &str, args: &[&str], timeout: Duration) -> RunId {
+impl Harness {
+    async fn request(&mut self, script: &str, args: &[&str], timeout: Duration) -> RunId {
         let subject = ScriptSubject::Server {
             address: "10.0.0.21:3306".parse().unwrap(),
             service: "sql".parse().unwrap(),
             server: "r1".parse().unwrap(),
         };
-        self.order_for(subject, script, args, timeout).await
+        self.request_for(subject, script, args, timeout).await
     }
 
-    async fn order_for(&mut self, subject: ScriptSubject, script: &str, args: &[&str], timeout: Duration) -> RunId {
-        self.orders += 1;
-        let id = RunId { life: self.life, number: self.orders };
+    async fn request_for(&mut self, subject: ScriptSubject, script: &str, args: &[&str], timeout: Duration) -> RunId {
+        self.requests += 1;
+        let id = RunId { life: self.worker_id, number: self.requests };
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let order = ScriptRun { id, script: script.parse().unwrap(), args, timeout, subject };
-        self.worker.send(&order, MAX_RUN_BYTES).await.unwrap();
+        let request = ScriptRequest { id, script: script.parse().unwrap(), args, timeout, subject };
+        self.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
         id
     }
 
@@ -64,14 +64,14 @@ impl Bench {
     }
 
     async fn run_for(&mut self, script: &str, args: &[&str], timeout: Duration) -> (ScriptEnd, String) {
-        let id = self.order(script, args, timeout).await;
+        let id = self.request(script, args, timeout).await;
         let report = self.report().await;
         assert_eq!(report.id, id);
         (report.ended, report.line)
     }
 
     /// A directory that scripts may write to, for output longer than one line.
-    fn open_folder(&self) -> String {
+    fn output_dir(&self) -> String {
         let folder = self.scratch.path("out");
         fs::create_dir(&folder).unwrap();
         std::os::unix::fs::chown(&folder, Some(checker().uid.as_raw()), None).unwrap();
@@ -80,38 +80,38 @@ impl Bench {
 }
 
 /// Returns true if this PID exists and is not a zombie.
-fn lives(pid: &str) -> bool {
+fn is_alive(pid: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "timeout waiting for {what}");
+        assert!(start.elapsed() < Duration::from_secs(20), "timeout waiting for {what}");
         sleep(Duration::from_millis(10)).await;
     }
 }
 
 #[tokio::test]
 async fn exit_code_and_first_line_are_reported() {
-    let Some(mut bench) = bench(&[
+    let Some(mut harness) = harness(&[
         ("good", "echo fine"),
         ("bad", "echo >&2; echo \"no $1 here\" >&2; echo more; exit 3"),
         ("killed", "kill -SEGV $$"),
     ]) else {
         return;
     };
-    assert_eq!(bench.run("good", &[]).await, (ScriptEnd::Exited(0), "fine".to_owned()));
-    assert_eq!(bench.run("bad", &["a b"]).await, (ScriptEnd::Exited(3), "no a b here".to_owned()));
-    assert_eq!(bench.run("killed", &[]).await.0, ScriptEnd::Killed(11));
+    assert_eq!(harness.run("good", &[]).await, (ScriptEnd::Exited(0), "fine".to_owned()));
+    assert_eq!(harness.run("bad", &["a b"]).await, (ScriptEnd::Exited(3), "no a b here".to_owned()));
+    assert_eq!(harness.run("killed", &[]).await.0, ScriptEnd::Killed(11));
 }
 
 #[tokio::test]
 async fn script_gets_no_privileges_environment_or_descriptors() {
     let text = "exec >$1/said; env; pwd; umask; echo groups=$(id -G); grep -E '^(Uid|Gid|Groups|CapEff|CapPrm|CapAmb):' /proc/self/status; \
                 echo session=$(($(cut -d' ' -f6 /proc/$$/stat) - $$)); ls -l /proc/$$/fd; ulimit -c";
-    let Some(mut bench) = bench(&[("look", text)]) else { return };
+    let Some(mut harness) = harness(&[("look", text)]) else { return };
     // Descriptors that the runner inherited must not reach scripts.
     let (leak, _other) = rustix::net::socketpair(
         rustix::net::AddressFamily::UNIX,
@@ -120,8 +120,8 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
         None,
     )
     .unwrap();
-    let folder = bench.open_folder();
-    assert_eq!(bench.run("look", &[&folder]).await, (ScriptEnd::Exited(0), String::new()));
+    let folder = harness.output_dir();
+    assert_eq!(harness.run("look", &[&folder]).await, (ScriptEnd::Exited(0), String::new()));
     let said = fs::read_to_string(Path::new(&folder).join("said")).unwrap();
     let environment: BTreeMap<&str, &str> = said.lines().filter_map(|line| line.split_once('=')).collect();
     for (name, value) in [
@@ -154,50 +154,50 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
 
 #[tokio::test]
 async fn hung_script_is_killed_with_its_children() {
-    let Some(mut bench) =
-        bench(&[("hang", "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000")])
+    let Some(mut harness) =
+        harness(&[("hang", "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000")])
     else {
         return;
     };
-    let folder = bench.open_folder();
-    let begun = Instant::now();
-    let ended = bench.run_for("hang", &[&folder], Duration::from_millis(500)).await;
+    let folder = harness.output_dir();
+    let start = Instant::now();
+    let ended = harness.run_for("hang", &[&folder], Duration::from_millis(500)).await;
     assert_eq!(ended, (ScriptEnd::TimedOut, "hanging".to_owned()));
-    assert!(begun.elapsed() >= Duration::from_millis(500));
+    assert!(start.elapsed() >= Duration::from_millis(500));
     for who in ["child", "self"] {
         let pid = fs::read_to_string(Path::new(&folder).join(who)).unwrap();
-        until("the process to exit", || !lives(&pid)).await;
+        wait_until("the process to exit", || !is_alive(&pid)).await;
     }
 }
 
 #[tokio::test]
 async fn leftover_children_are_killed_without_delay() {
-    let Some(mut bench) = bench(&[("leave", "sleep 1000 & echo $!; exit 0")]) else { return };
-    let (ended, child) = bench.run("leave", &[]).await;
+    let Some(mut harness) = harness(&[("leave", "sleep 1000 & echo $!; exit 0")]) else { return };
+    let (ended, child) = harness.run("leave", &[]).await;
     assert_eq!(ended, ScriptEnd::Exited(0));
     assert!(child.parse::<u32>().is_ok(), "{child}");
-    until("the process to exit", || !lives(&child)).await;
+    wait_until("the process to exit", || !is_alive(&child)).await;
 }
 
 #[tokio::test]
 async fn excess_output_is_discarded() {
-    let Some(mut bench) = bench(&[("much", "echo first; head -c 5000000 /dev/zero; exit 1"), ("endless", "exec yes")]) else {
+    let Some(mut harness) = harness(&[("much", "echo first; head -c 5000000 /dev/zero; exit 1"), ("endless", "exec yes")]) else {
         return;
     };
-    assert_eq!(bench.run("much", &[]).await, (ScriptEnd::Exited(1), "first".to_owned()));
-    assert_eq!(bench.run_for("endless", &[], Duration::from_millis(300)).await, (ScriptEnd::TimedOut, "y".to_owned()));
+    assert_eq!(harness.run("much", &[]).await, (ScriptEnd::Exited(1), "first".to_owned()));
+    assert_eq!(harness.run_for("endless", &[], Duration::from_millis(300)).await, (ScriptEnd::TimedOut, "y".to_owned()));
 }
 
 #[tokio::test]
 async fn unrunnable_script_reports_why() {
-    let Some(mut bench) = bench(&[("interpreter", "")]) else { return };
-    bench.scratch.write("interpreter", "#!/no/such/program\n");
+    let Some(mut harness) = harness(&[("interpreter", "")]) else { return };
+    harness.scratch.write("interpreter", "#!/no/such/program\n");
     for (script, args, said) in [
         ("missing", &[][..], "put the script there"),
         ("interpreter", &[], "the interpreter in the #! line of"),
         ("interpreter", &["a\nb"], "invalid script request"),
     ] {
-        match bench.run(script, args).await {
+        match harness.run(script, args).await {
             (ScriptEnd::Unable(why), line) => assert!(why.contains(said) && line.is_empty(), "{why}"),
             other => panic!("{script}: {other:?}"),
         }
@@ -207,55 +207,55 @@ async fn unrunnable_script_reports_why() {
 #[tokio::test]
 async fn timeout_kills_daemons_and_other_groups() {
     let stay = "sh -c 'echo $$ >$0/$$; exec sleep 1000' $1";
-    let Some(mut bench) = bench(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))]) else {
+    let Some(mut harness) = harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))]) else {
         return;
     };
-    let folder = bench.open_folder();
-    assert_eq!(bench.run_for("escape", &[&folder], Duration::from_secs(3)).await.0, ScriptEnd::TimedOut);
+    let folder = harness.output_dir();
+    assert_eq!(harness.run_for("escape", &[&folder], Duration::from_secs(3)).await.0, ScriptEnd::TimedOut);
     let pids: Vec<String> =
         fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     assert_eq!(pids.len(), 3);
-    until("the processes to exit", || !pids.iter().any(|pid| lives(pid))).await;
+    wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
 #[tokio::test]
 async fn slots_are_limited_and_scripts_die_with_the_runner() {
-    let Some(mut bench) = bench(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")]) else { return };
-    let folder = bench.open_folder();
-    for _ in 0..slots::MAX_OF_OWNER {
-        bench.order("wait", &[&folder], Duration::from_secs(600)).await;
+    let Some(mut harness) = harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")]) else { return };
+    let folder = harness.output_dir();
+    for _ in 0..slots::MAX_PER_OWNER {
+        harness.request("wait", &[&folder], Duration::from_secs(600)).await;
     }
     let pids =
         || fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect::<Vec<_>>();
-    until("all scripts to start", || pids().len() == slots::MAX_OF_OWNER).await;
-    let (ended, _) = bench.run("good", &[]).await;
+    wait_until("all scripts to start", || pids().len() == slots::MAX_PER_OWNER).await;
+    let (ended, _) = harness.run("good", &[]).await;
     assert_eq!(ended, ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned()));
     let (address, service, server) = ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
-    bench.order_for(ScriptSubject::Server { address, service, server }, "good", &[], Duration::from_secs(20)).await;
-    assert_eq!(bench.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
+    harness.request_for(ScriptSubject::Server { address, service, server }, "good", &[], Duration::from_secs(20)).await;
+    assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
     let pids = pids();
-    assert!(pids.iter().all(|pid| lives(pid)));
-    bench.runner.abort();
-    until("the processes to exit", || !pids.iter().any(|pid| lives(pid))).await;
+    assert!(pids.iter().all(|pid| is_alive(pid)));
+    harness.runner.abort();
+    wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
 #[tokio::test]
 async fn new_worker_kills_old_vip_notify_scripts() {
-    let Some(mut bench) = bench(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")]) else { return };
-    let (folder, long) = (bench.open_folder(), Duration::from_secs(600));
+    let Some(mut harness) = harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")]) else { return };
+    let (folder, long) = (harness.output_dir(), Duration::from_secs(600));
     let (subject, state) = (MoveSubject::Vip("web".parse().unwrap()), MoveState::Master);
     let subject = ScriptSubject::Move(GroupMove { subject, state, priority: 100, epoch: Some(5), since_unix_ms: 1, rivals: 0 });
-    let told = bench.order_for(subject, "wait", &[&folder, "move"], long).await;
-    bench.order("wait", &[&folder, "check"], long).await;
-    let is_running = |who: &str| lives(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
-    until("both scripts to start", || is_running("move") && is_running("check")).await;
-    bench.order("good", &[], long).await;
-    assert_eq!(bench.report().await.ended, ScriptEnd::Exited(0));
+    let notify_id = harness.request_for(subject, "wait", &[&folder, "move"], long).await;
+    harness.request("wait", &[&folder, "check"], long).await;
+    let is_running = |who: &str| is_alive(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
+    wait_until("both scripts to start", || is_running("move") && is_running("check")).await;
+    harness.request("good", &[], long).await;
+    assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0));
     assert!(is_running("move"), "the same worker");
-    bench.life = 2;
-    bench.order("good", &[], long).await;
-    let reports = [bench.report().await, bench.report().await];
-    assert!(reports.iter().any(|report| report.id == told && report.ended == ScriptEnd::TimedOut), "{reports:?}");
-    until("the process to exit", || !is_running("move")).await;
+    harness.worker_id = 2;
+    harness.request("good", &[], long).await;
+    let reports = [harness.report().await, harness.report().await];
+    assert!(reports.iter().any(|report| report.id == notify_id && report.ended == ScriptEnd::TimedOut), "{reports:?}");
+    wait_until("the process to exit", || !is_running("move")).await;
     assert!(is_running("check"));
 }

@@ -94,7 +94,7 @@ pub(super) fn verify_chain(
 fn may_issue(certificate: &X509Certificate<'_>, below: u32) -> bool {
     let constraints = certificate.basic_constraints().ok().flatten();
     let is_ca =
-        constraints.is_some_and(|found| found.value.ca && found.value.path_len_constraint.is_none_or(|most| below <= most));
+        constraints.is_some_and(|found| found.value.ca && found.value.path_len_constraint.is_none_or(|max| below <= max));
     is_ca && certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 

@@ -1,6 +1,6 @@
 //! End-to-end HTTPS probes against servers with a private CA.
 
-use crate::{hysteresis::Grade::{self, Failed, Passed, Unable}, io::probe::tests::ask};
+use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed, Unable}, io::probe::tests::run_probe};
 use lvs_model::{CheckKind, check::{http::{HttpCheck, HttpRequest}, steps::{StepsCheck, Transport}, tls::{ClientCertificate, TlsCheck}}};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{RootCertStore, ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer, server::WebPkiClientVerifier};
@@ -101,10 +101,10 @@ impl Drop for Pki {
     }
 }
 
-async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (Grade, String) {
+async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (ProbeOutcome, String) {
     let check = HttpCheck { tls: Some(tls), ..HttpRequest::get("/").into() };
-    let answer = ask(address, CheckKind::Http(check), timeout_ms).await;
-    (answer.grade, answer.what.to_string())
+    let answer = run_probe(address, CheckKind::Http(check), timeout_ms).await;
+    (answer.outcome, answer.reason.to_string())
 }
 
 #[tokio::test]
@@ -145,8 +145,8 @@ async fn client_certificate_is_sent_on_request() {
         [(Some(ours.client()), Passed), (None, Failed), (Some(theirs.client()), Failed), (Some(broken), Unable)]
     {
         let address = ours.serve(1000, true).await;
-        let (grade, what) = result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }, 10_000).await;
-        assert_eq!(grade, expected, "{client:?}: {what}");
+        let (outcome, what) = result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }, 10_000).await;
+        assert_eq!(outcome, expected, "{client:?}: {what}");
     }
 }
 
@@ -156,13 +156,13 @@ async fn tcp_check_detects_rejection_after_handshake() {
     for (client, expected) in [(Some(pki.client()), Passed), (None, Failed)] {
         let tls = Some(TlsCheck { client, ..TlsCheck::default() });
         let kind = CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls, steps: Vec::new() });
-        assert_eq!(ask(pki.serve(1000, true).await, kind, 10_000).await.grade, expected);
+        assert_eq!(run_probe(pki.serve(1000, true).await, kind, 10_000).await.outcome, expected);
     }
 }
 
 #[tokio::test]
 async fn non_tls_fails_and_silence_times_out() {
-    for (said, stays, timeout_ms, expected) in [
+    for (response, keep_open, timeout_ms, expected) in [
         ("220 mail.example.org\r\n", true, 10_000, "TLS: received corrupt message of type InvalidContentType"),
         ("", false, 10_000, "TLS: tls handshake eof"),
         ("", true, 200, "timeout after 200 ms in TLS handshake"),
@@ -173,8 +173,8 @@ async fn non_tls_fails_and_silence_times_out() {
             let (mut stream, _) = listener.accept().await.unwrap();
             // Closing with unread data would reset the connection.
             let _ = stream.read(&mut [0; 4096]).await;
-            let _ = stream.write_all(said.as_bytes()).await;
-            while stays && stream.read(&mut [0; 4096]).await.is_ok_and(|count| count > 0) {}
+            let _ = stream.write_all(response.as_bytes()).await;
+            while keep_open && stream.read(&mut [0; 4096]).await.is_ok_and(|count| count > 0) {}
         });
         assert_eq!(result(address, TlsCheck::default(), timeout_ms).await, (Failed, expected.to_owned()));
     }

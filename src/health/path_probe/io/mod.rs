@@ -1,4 +1,4 @@
 //! Sends path probes and receives their replies.
 
-pub mod ear;
-pub mod way;
+pub mod reply_socket;
+pub mod route;

@@ -25,28 +25,28 @@ enum Target {
 pub(super) fn read(
     table: &mut Table<'_>,
     runs_scripts: bool,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> (Vec<NotifyTarget>, Vec<MoveTarget>) {
     let (mut events, mut moves) = (Vec::<NotifyTarget>::new(), Vec::<MoveTarget>::new());
-    for (number, table) in table.tables("notify", "[[notify]]", findings).into_iter().enumerate() {
+    for (number, table) in table.tables("notify", "[[notify]]", problems).into_iter().enumerate() {
         let at = table.at;
         if number == MAX_TARGETS {
-            findings.add(at, format!("[[notify]]: at most {MAX_TARGETS}"));
+            problems.add(at, format!("[[notify]]: at most {MAX_TARGETS}"));
         }
-        match one(table, number + 1, runs_scripts, findings) {
+        match read_target(table, number + 1, runs_scripts, problems) {
             None => {}
             Some(Target::Events(target)) => {
                 let is_same = |other: &NotifyTarget| {
                     (other.receiver.identity(), other.every_node) == (target.receiver.identity(), target.every_node)
                 };
                 if events.iter().any(is_same) {
-                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `kinds` into one table", target.receiver));
+                    problems.add(at, format!("[[notify]] with {} appears twice: merge the `kinds` into one table", target.receiver));
                 }
                 events.push(*target);
             }
             Some(Target::Moves(target)) => {
                 if moves.iter().any(|other| other.receiver.to_string() == target.receiver.to_string()) {
-                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `vips` into one table", target.receiver));
+                    problems.add(at, format!("[[notify]] with {} appears twice: merge the `vips` into one table", target.receiver));
                 }
                 moves.push(target);
             }
@@ -55,72 +55,72 @@ pub(super) fn read(
     (events, moves)
 }
 
-fn one(table: Table<'_>, number: usize, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<Target> {
+fn read_target(table: Table<'_>, number: usize, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<Target> {
     let destinations = ["script", "url", "smtp", "move_script", "fifo"];
     if destinations.iter().filter(|key| table.has(key)).count() != 1 {
-        findings.add(table.at, "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of them");
+        problems.add(table.at, "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of them");
         return None;
     }
     if !runs_scripts && (table.has("script") || table.has("move_script")) {
-        findings.add(table.at, "[[notify]] with a script needs [scripts], which sets the user that runs it");
+        problems.add(table.at, "[[notify]] with a script needs [scripts], which sets the user that runs it");
     }
     if table.has("fifo") || table.has("move_script") {
-        moves(table, findings).map(Target::Moves)
+        moves(table, problems).map(Target::Moves)
     } else {
-        events(table, number, findings).map(Box::new).map(Target::Events)
+        events(table, number, problems).map(Box::new).map(Target::Events)
     }
 }
 
-fn moves(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<MoveTarget> {
+fn moves(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<MoveTarget> {
     let receiver = if table.has("fifo") {
-        table.optional("fifo", text(absolute_path), findings).map(|path| MoveReceiver::Fifo(path.value))
+        table.optional("fifo", text(absolute_path), problems).map(|path| MoveReceiver::Fifo(path.value))
     } else {
-        let script = table.optional("move_script", parsed::<ScriptName>, findings);
-        let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), DEFAULT_TIMEOUT, findings);
+        let script = table.optional("move_script", parsed::<ScriptName>, problems);
+        let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), DEFAULT_TIMEOUT, problems);
         script.zip(timeout).map(|(script, timeout)| MoveReceiver::Script(script.value, timeout))
     };
-    let vips = table.list("vips", parsed::<VipName>, findings);
-    table.finish(findings);
+    let vips = table.list("vips", parsed::<VipName>, problems);
+    table.finish(problems);
     let vips = vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default();
     Some(MoveTarget { receiver: receiver?, vips })
 }
 
-fn events(mut table: Table<'_>, number: usize, findings: &mut ProblemCollector<'_>) -> Option<NotifyTarget> {
+fn events(mut table: Table<'_>, number: usize, problems: &mut ProblemCollector<'_>) -> Option<NotifyTarget> {
     let default_timeout = if table.has("smtp") { DEFAULT_SMTP_TIMEOUT } else { DEFAULT_TIMEOUT };
     let receiver = if table.has("url") {
-        webhook(&mut table, findings).map(EventReceiver::Webhook)
+        webhook(&mut table, problems).map(EventReceiver::Webhook)
     } else if table.has("smtp") {
-        let ca = ca(&mut table, findings);
-        email::read(&mut table, ca, findings).map(EventReceiver::Email)
+        let ca = ca(&mut table, problems);
+        email::read(&mut table, ca, problems).map(EventReceiver::Email)
     } else {
-        table.optional("script", parsed::<ScriptName>, findings).map(|script| EventReceiver::Script(script.value))
+        table.optional("script", parsed::<ScriptName>, problems).map(|script| EventReceiver::Script(script.value))
     };
-    let kinds = table.list("kinds", parsed::<KindSelector>, findings);
-    let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, findings);
-    let every_node = table.with_default("every_node", boolean, false, findings);
-    table.finish(findings);
+    let kinds = table.list("kinds", parsed::<KindSelector>, problems);
+    let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, problems);
+    let every_node = table.with_default("every_node", boolean, false, problems);
+    table.finish(problems);
     let kinds = kinds.map(|kinds| kinds.items.into_iter().map(inner).collect()).unwrap_or_default();
     Some(NotifyTarget { number, receiver: receiver?, kinds, timeout: timeout?, every_node: every_node? })
 }
 
-fn webhook(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Webhook> {
-    let url = table.optional("url", parsed::<WebhookUrl>, findings);
-    let format = table.with_default("format", parsed::<WebhookFormat>, WebhookFormat::Events(EventFormat::Json), findings);
-    let ca = ca(table, findings);
-    let headers_file = table.optional("headers_file", text(file), findings).map(inner);
-    let secret = table.optional("secret_file", text(file), findings);
-    let routing_key = table.optional("routing_key_file", text(file), findings);
+fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Webhook> {
+    let url = table.optional("url", parsed::<WebhookUrl>, problems);
+    let format = table.with_default("format", parsed::<WebhookFormat>, WebhookFormat::Events(EventFormat::Json), problems);
+    let ca = ca(table, problems);
+    let headers_file = table.optional("headers_file", text(file), problems).map(inner);
+    let secret = table.optional("secret_file", text(file), problems);
+    let routing_key = table.optional("routing_key_file", text(file), problems);
     let format = format?;
     let is_pagerduty = format == WebhookFormat::Alerts(AlertFormat::PagerDuty);
     let signs = matches!(format, WebhookFormat::Events(EventFormat::DingTalk | EventFormat::Feishu));
     if let Some(secret) = secret.as_ref().filter(|_| !signs) {
-        findings.add(secret.at, "`secret_file` is for the formats dingtalk and feishu");
+        problems.add(secret.at, "`secret_file` is for the formats dingtalk and feishu");
     }
     if let Some(key) = routing_key.as_ref().filter(|_| !is_pagerduty) {
-        findings.add(key.at, "`routing_key_file` is for the format pagerduty");
+        problems.add(key.at, "`routing_key_file` is for the format pagerduty");
     }
     if is_pagerduty && !table.has("routing_key_file") {
-        findings.add(table.at, "the format pagerduty needs `routing_key_file`: a file with the service's integration key");
+        problems.add(table.at, "the format pagerduty needs `routing_key_file`: a file with the service's integration key");
     }
     let mut url = url?.value;
     match format {
@@ -131,8 +131,8 @@ fn webhook(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
     Some(Webhook { url, format, ca, headers_file, secret_file: secret.or(routing_key).map(inner) })
 }
 
-fn ca(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> String {
-    table.optional("ca", text(file), findings).map_or_else(|| DEFAULT_CA.to_owned(), inner)
+fn ca(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> String {
+    table.optional("ca", text(file), problems).map_or_else(|| DEFAULT_CA.to_owned(), inner)
 }
 
 #[cfg(test)]

@@ -168,8 +168,8 @@ fn incomplete_tls_table_is_rejected() {
     let problems =
         parse("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\nlisten = \"7443\"\n");
     let problems = problems.unwrap_err().join("\n");
-    for said in ["certificate", "`node.key` is not an absolute path", "`7443` is not an address with a port"] {
-        assert!(problems.contains(said), "{said} is not in:\n{problems}");
+    for expected_messages in ["certificate", "`node.key` is not an absolute path", "`7443` is not an address with a port"] {
+        assert!(problems.contains(expected_messages), "{expected_messages} is not in:\n{problems}");
     }
 }
 
@@ -184,12 +184,12 @@ fn script_user_cannot_be_root() {
         assert!(problems[0].starts_with("agent.toml:4:8: `user`: scripts cannot run as root: "), "{problems:?}");
     }
     let problems = scripts("directory = \"checks\"\nusr = 1").unwrap_err();
-    let said = [
+    let expected_messages = [
         "3:1: [scripts] needs `user`",
         "4:13: `directory`: `checks` is not an absolute path: it must start with `/`",
         "5:1: [scripts] has no key `usr`: did you mean `user`?",
     ];
-    assert_eq!(problems, said.map(|line| format!("agent.toml:{line}")));
+    assert_eq!(problems, expected_messages.map(|line| format!("agent.toml:{line}")));
     assert!(scripts("user = \"a:b\"").unwrap_err()[0].contains("is not a valid user name"));
 }
 

@@ -1,7 +1,7 @@
 //! Parses the `[[track]]` tables.
 
 use super::{absolute_path, inner};
-use crate::{config::{document::{At, Decoded, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector, value}, DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck}};
+use crate::{config::{document::{Located, Decoded, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector, value}, DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck}};
 use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Maximum tracks per node. Each may occupy a script process or a thread.
@@ -23,51 +23,51 @@ enum TrackType {
 
 /// The keys that are specific to one track type.
 struct KindKeys {
-    script: Option<At<ScriptName>>,
+    script: Option<Located<ScriptName>>,
     args: Vec<String>,
-    path: Option<At<PathBuf>>,
-    expects: Option<At<FileExpectation>>,
-    interface: Option<At<String>>,
-    process: Option<At<String>>,
-    pidfile: Option<At<String>>,
+    path: Option<Located<PathBuf>>,
+    expects: Option<Located<FileExpectation>>,
+    interface: Option<Located<String>>,
+    process: Option<Located<String>>,
+    pidfile: Option<Located<String>>,
     /// The keys that are present, valid or not.
     given: Vec<(&'static str, TrackType)>,
 }
 
 /// `runs_scripts` is true if the file has a `[scripts]` table.
-pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Vec<Track> {
+pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Vec<Track> {
     let (mut tracks, mut names) = (Vec::new(), BTreeSet::new());
-    for (number, table) in table.tables("track", "[[track]]", findings).into_iter().enumerate() {
+    for (number, table) in table.tables("track", "[[track]]", problems).into_iter().enumerate() {
         let at = table.at;
         if number == MAX_TRACKS {
-            findings.add(at, format!("[[track]]: at most {MAX_TRACKS}"));
+            problems.add(at, format!("[[track]]: at most {MAX_TRACKS}"));
         }
-        let Some(track) = one(table, runs_scripts, findings) else { continue };
+        let Some(track) = one(table, runs_scripts, problems) else { continue };
         if !names.insert(track.name.clone()) {
-            findings.add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
+            problems.add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
         }
         tracks.push(track);
     }
     tracks
 }
 
-fn one(mut table: Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<Track> {
+fn one(mut table: Table<'_>, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<Track> {
     let at = table.at;
-    let name = table.required("name", parsed::<TrackName>, findings);
-    let kind = table.required("type", text(kind), findings);
-    let keys = KindKeys::read(&mut table, findings);
-    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, findings);
-    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), findings);
-    let fall = table.with_default("fall", integer(COUNTS), 2, findings);
-    let rise = table.with_default("rise", integer(COUNTS), 2, findings);
-    let reverse = table.with_default("reverse", boolean, false, findings);
-    let weight = weight(&mut table, findings)?;
-    let vips = table.list("vips", parsed::<VipName>, findings);
-    table.finish(findings);
-    let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, findings));
+    let name = table.required("name", parsed::<TrackName>, problems);
+    let kind = table.required("type", text(kind), problems);
+    let keys = KindKeys::read(&mut table, problems);
+    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, problems);
+    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), problems);
+    let fall = table.with_default("fall", integer(COUNTS), 2, problems);
+    let rise = table.with_default("rise", integer(COUNTS), 2, problems);
+    let reverse = table.with_default("reverse", boolean, false, problems);
+    let weight = weight(&mut table, problems)?;
+    let vips = table.list("vips", parsed::<VipName>, problems);
+    table.finish(problems);
+    let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, problems));
     if let Some(timeout) = timeout.filter(|timeout| timeout.value > interval) {
         let (long, interval) = (DurationText(timeout.value), DurationText(interval));
-        findings.add(timeout.at, format!("`timeout`: {long} is longer than the interval of {interval}"));
+        problems.add(timeout.at, format!("`timeout`: {long} is longer than the interval of {interval}"));
     }
     Some(Track {
         name: name?.value,
@@ -83,12 +83,12 @@ fn one(mut table: Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector
 }
 
 /// Returns `None` if the weight is invalid.
-fn weight(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<i16>> {
+fn weight(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Option<i16>> {
     let given = table.has("weight");
-    let weight = table.optional("weight", integer::<i16>(WEIGHTS), findings);
+    let weight = table.optional("weight", integer::<i16>(WEIGHTS), problems);
     match &weight {
-        Some(At { value: 0, at }) => {
-            findings.add(*at, "`weight`: 0 has no effect: omit it to make the director a last resort when the track fails");
+        Some(Located { value: 0, at }) => {
+            problems.add(*at, "`weight`: 0 has no effect: omit it to make the director a last resort when the track fails");
             None
         }
         None if given => None,
@@ -97,8 +97,8 @@ fn weight(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<
 }
 
 impl KindKeys {
-    fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Self {
-        const OF: [(&str, TrackType); 7] = [
+    fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Self {
+        const TYPE_OF_KEY: [(&str, TrackType); 7] = [
             ("script", TrackType::Script),
             ("args", TrackType::Script),
             ("path", TrackType::File),
@@ -107,38 +107,38 @@ impl KindKeys {
             ("process", TrackType::Process),
             ("pidfile", TrackType::Process),
         ];
-        let given = OF.into_iter().filter(|(key, _)| table.has(key)).collect();
-        let args = table.list("args", text(arg), findings);
+        let given = TYPE_OF_KEY.into_iter().filter(|(key, _)| table.has(key)).collect();
+        let args = table.list("args", text(arg), problems);
         if let Some(args) = args.as_ref().filter(|args| args.items.len() > MAX_ARGS) {
-            findings.add(args.at, format!("`args`: at most {MAX_ARGS}"));
+            problems.add(args.at, format!("`args`: at most {MAX_ARGS}"));
         }
         Self {
-            script: table.optional("script", parsed::<ScriptName>, findings),
+            script: table.optional("script", parsed::<ScriptName>, problems),
             args: args.map(|args| args.items.into_iter().map(inner).collect()).unwrap_or_default(),
-            path: table.optional("path", text(absolute_path), findings),
-            expects: table.optional("expects", text(expectation), findings),
-            interface: table.optional("interface", text(value::interface), findings),
-            process: table.optional("process", text(value::process_name), findings),
-            pidfile: table.optional("pidfile", text(pidfile), findings),
+            path: table.optional("path", text(absolute_path), problems),
+            expects: table.optional("expects", text(expectation), problems),
+            interface: table.optional("interface", text(value::interface), problems),
+            process: table.optional("process", text(value::process_name), problems),
+            pidfile: table.optional("pidfile", text(pidfile), problems),
             given,
         }
     }
 
     /// `at` is the table's position.
-    fn kind(self, of: TrackType, at: usize, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<TrackKind> {
-        for (key, other) in self.given.iter().filter(|(_, other)| *other != of) {
-            findings.add(at, format!("`{key}` is for tracks of type \"{}\"; this one is \"{}\"", other.word(), of.word()));
+    fn kind(self, track_type: TrackType, at: usize, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<TrackKind> {
+        for (key, other) in self.given.iter().filter(|(_, other)| *other != track_type) {
+            problems.add(at, format!("`{key}` is for tracks of type \"{}\"; this one is \"{}\"", other.name(), track_type.name()));
         }
-        let needs = of.needs();
-        let found = self.given.iter().filter(|(key, _)| needs.contains(key)).count();
+        let required_keys = track_type.required_keys();
+        let found = self.given.iter().filter(|(key, _)| required_keys.contains(key)).count();
         if found != 1 {
             let one = if found == 0 { "" } else { ", and only one of them" };
-            findings.add(at, format!("[[track]] of type \"{}\" needs `{}`{one}", of.word(), needs.join("` or `")));
+            problems.add(at, format!("[[track]] of type \"{}\" needs `{}`{one}", track_type.name(), required_keys.join("` or `")));
         }
-        match of {
+        match track_type {
             TrackType::Script => {
                 if !runs_scripts {
-                    findings.add(at, "[[track]] of type \"script\" needs [scripts], which sets the user that runs it");
+                    problems.add(at, "[[track]] of type \"script\" needs [scripts], which sets the user that runs it");
                 }
                 Some(TrackKind::Script { script: self.script?.value, args: self.args })
             }
@@ -156,7 +156,7 @@ impl KindKeys {
 }
 
 impl TrackType {
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             TrackType::Script => "script",
             TrackType::File => "file",
@@ -166,7 +166,7 @@ impl TrackType {
     }
 
     /// Exactly one of these keys is required.
-    fn needs(self) -> &'static [&'static str] {
+    fn required_keys(self) -> &'static [&'static str] {
         match self {
             TrackType::Script => &["script"],
             TrackType::File => &["path"],
@@ -179,7 +179,7 @@ impl TrackType {
 fn kind(text: &str) -> Decoded<TrackType> {
     [TrackType::Script, TrackType::File, TrackType::Interface, TrackType::Process]
         .into_iter()
-        .find(|of| of.word() == text)
+        .find(|track_type| track_type.name() == text)
         .ok_or_else(|| format!("`{}` is not a track type: use script, file, interface or process", clip(text)))
 }
 
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn track_errors_have_positions() {
-        for (lines, said) in [
+        for (lines, expected) in [
             ("type = \"file\"\npath = \"/x\"", "a:4:1: [[track]] needs `name`"),
             ("name = \"a\"", "a:4:1: [[track]] needs `type`"),
             (
@@ -298,7 +298,7 @@ mod tests {
                 "a:8:1: [[track]] has no key `fal`: did you mean `fall`?",
             ),
         ] {
-            assert_eq!(read(&format!("[[track]]\n{lines}\n")), Err(vec![said.to_owned()]), "{lines}");
+            assert_eq!(read(&format!("[[track]]\n{lines}\n")), Err(vec![expected.to_owned()]), "{lines}");
         }
         let twice = "[[track]]\nname = \"a\"\ntype = \"interface\"\ninterface = \"eth1\"\n".repeat(2);
         assert_eq!(read(&twice), Err(vec!["a:8:1: [[track]] `a` appears twice: names must be unique".to_owned()]));

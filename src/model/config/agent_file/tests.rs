@@ -37,17 +37,17 @@ fn parse(text: &str) -> AgentConfig {
 fn generated_file_parses_back_and_is_recognised() {
     for file in [file(), full()] {
         let text = file.text();
-        assert!(file.is_said_by(&parse(&text)), "{text}");
-        assert_eq!(FileOrigin::of(&text), FileOrigin::Configure, "{text}");
+        assert!(file.is_satisfied_by(&parse(&text)), "{text}");
+        assert_eq!(FileOrigin::detect(&text), FileOrigin::Configure, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 130), "{text}");
     }
     assert!(
         file().text().contains("\naddress = \"10.0.0.11\"\n")
             && file().text().contains("\nroles = [\"director\", \"real-server\"]\n")
     );
-    assert!(!file().is_said_by(&parse(&full().text())), "another address");
+    assert!(!file().is_satisfied_by(&parse(&full().text())), "another address");
     let longer = AgentFile { zone: Some("rack-1".parse().unwrap()), ..file() };
-    assert!(file().is_said_by(&parse(&longer.text())) && !longer.is_said_by(&parse(&file().text())));
+    assert!(file().is_satisfied_by(&parse(&longer.text())) && !longer.is_satisfied_by(&parse(&file().text())));
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn any_edit_is_detected() {
         "this is no TOML".to_owned(),
     ];
     for edit in edits {
-        assert_eq!(FileOrigin::of(&edit), FileOrigin::Edited, "{edit}");
+        assert_eq!(FileOrigin::detect(&edit), FileOrigin::Edited, "{edit}");
     }
-    assert_eq!(FileOrigin::of(""), FileOrigin::SetsNothing);
+    assert_eq!(FileOrigin::detect(""), FileOrigin::SetsNothing);
 }
 
 /// The template with every key set.
@@ -78,9 +78,9 @@ fn uncommented() -> String {
 
 #[test]
 fn unedited_template_is_rejected_with_a_hint() {
-    assert_eq!(FileOrigin::of(TEMPLATE), FileOrigin::SetsNothing);
+    assert_eq!(FileOrigin::detect(TEMPLATE), FileOrigin::SetsNothing);
     let refused = parse_agent(Path::new(agent::DEFAULT_FILE), TEMPLATE).unwrap_err();
-    assert!(matches!(refused, LoadError::SaysNothing { .. }));
+    assert!(matches!(refused, LoadError::Unconfigured { .. }));
     assert_eq!(
         refused.to_string(),
         "/etc/lvs-agent/agent.toml does not say yet what this node is: run `lvs-agent configure --roles director`, or edit it (roles, address)"

@@ -8,18 +8,18 @@ mod protocol;
 mod script;
 mod secret;
 mod steps;
-mod texts;
+mod strings;
 mod tls;
-mod way;
+mod connection;
 
-use super::places::HOMES;
-use crate::{config::{document::{At, Decoded, Table, clip, closest, integer, text}, problem::ProblemCollector, value::{self, quoted}}, Check, CheckKind, DurationText, check::{protocol::AppProtocol, steps::Transport}};
+use super::hints::MISPLACED_TABLE_HINTS;
+use crate::{config::{document::{Located, Decoded, Table, clip, closest, integer, text}, problem::ProblemCollector, value::{self, quoted}}, Check, CheckKind, DurationText, check::{protocol::AppProtocol, steps::Transport}};
 use std::{
     fmt::{self, Write},
     ops::RangeInclusive,
     time::Duration,
 };
-pub(super) use way::Asked;
+pub(super) use connection::CheckScope;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// Default `fall` and `rise`.
@@ -112,40 +112,40 @@ pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
 ];
 
 /// Parses a list of checks. An invalid check yields `None`.
-pub(super) fn read(tables: Vec<Table<'_>>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> Vec<At<Option<Check>>> {
+pub(super) fn read(tables: Vec<Table<'_>>, scope: CheckScope<'_>, problems: &mut ProblemCollector<'_>) -> Vec<Located<Option<Check>>> {
     if let Some(beyond) = tables.get(MAX_CHECKS) {
-        findings.add(beyond.at, format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()));
+        problems.add(beyond.at, format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()));
     }
-    tables.into_iter().map(|table| At { at: table.at, value: read_one(table, who, findings) }).collect()
+    tables.into_iter().map(|table| Located { at: table.at, value: read_one(table, scope, problems) }).collect()
 }
 
-fn read_one(mut table: Table<'_>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> Option<Check> {
-    let asked = table.required("type", text(check_type), findings).map(|asked| asked.value);
-    let kind = match asked {
+fn read_one(mut table: Table<'_>, scope: CheckScope<'_>, problems: &mut ProblemCollector<'_>) -> Option<Check> {
+    let declared_type = table.required("type", text(check_type), problems).map(|declared_type| declared_type.value);
+    let kind = match declared_type {
         Some(CheckType::Ping) => Some(CheckKind::Ping),
-        Some(CheckType::Steps(transport)) => steps::read(&mut table, transport, findings),
-        Some(CheckType::Http) => http::read(&mut table, findings),
-        Some(CheckType::Dns) => dns::read(&mut table, findings),
-        Some(CheckType::Script) => script::read(&mut table, findings),
-        Some(CheckType::File) => file::read(&mut table, findings),
-        Some(CheckType::Process) => process::read(&mut table, findings),
-        Some(CheckType::Protocol(protocol)) => protocol::read(&mut table, protocol, findings),
+        Some(CheckType::Steps(transport)) => steps::read(&mut table, transport, problems),
+        Some(CheckType::Http) => http::read(&mut table, problems),
+        Some(CheckType::Dns) => dns::read(&mut table, problems),
+        Some(CheckType::Script) => script::read(&mut table, problems),
+        Some(CheckType::File) => file::read(&mut table, problems),
+        Some(CheckType::Process) => process::read(&mut table, problems),
+        Some(CheckType::Protocol(protocol)) => protocol::read(&mut table, protocol, problems),
         None => None,
     };
     for (key, types) in KEYS_OF_TYPES {
         // Without a valid type, the allowed keys are unknown.
-        if let (Some(at), Some(asked)) = (table.unread(key), asked) {
-            findings.add(at, format!("`{key}` is for checks of type {types}; this one is \"{}\"", asked.name()));
+        if let (Some(at), Some(declared_type)) = (table.unread(key), declared_type) {
+            problems.add(at, format!("`{key}` is for checks of type {types}; this one is \"{}\"", declared_type.name()));
         }
     }
-    let (port, connect, source) = way::read(&mut table, who, kind.as_ref(), findings);
-    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, findings);
-    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), findings);
-    let retry = table.optional("retry", text(value::duration(TIMEOUTS)), findings);
-    let fall = table.with_default("fall", integer(COUNTS), DEFAULT_COUNT, findings);
-    let rise = table.with_default("rise", integer(COUNTS), DEFAULT_COUNT, findings);
-    let witnesses = table.with_default("witnesses", integer(WITNESSES), 0, findings);
-    table.finish_knowing(&HOMES, findings);
+    let (port, connect, source) = connection::read(&mut table, scope, kind.as_ref(), problems);
+    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, problems);
+    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), problems);
+    let retry = table.optional("retry", text(value::duration(TIMEOUTS)), problems);
+    let fall = table.with_default("fall", integer(COUNTS), DEFAULT_COUNT, problems);
+    let rise = table.with_default("rise", integer(COUNTS), DEFAULT_COUNT, problems);
+    let witnesses = table.with_default("witnesses", integer(WITNESSES), 0, problems);
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
 
     let interval = interval?;
     let timeout = timeout.map_or_else(|| default_timeout(interval), |timeout| timeout.value);
@@ -170,26 +170,26 @@ fn check_type(text: &str) -> Decoded<CheckType> {
     Err(format!("`{}` is not a check type: {hint}", clip(text)))
 }
 
-pub(super) fn write<'c>(out: &mut String, who: Asked<'_>, checks: impl IntoIterator<Item = &'c Check>) -> fmt::Result {
+pub(super) fn write<'c>(out: &mut String, scope: CheckScope<'_>, checks: impl IntoIterator<Item = &'c Check>) -> fmt::Result {
     let checks: Vec<&Check> = checks.into_iter().collect();
     let (open, close) = if checks.len() == 1 { ("[", "]") } else { ("[[", "]]") };
     for check in checks {
-        let path = match who {
-            Asked::All => "service.check",
-            Asked::One(_) => "service.server.check",
+        let path = match scope {
+            CheckScope::All => "service.check",
+            CheckScope::One(_) => "service.server.check",
         };
         writeln!(out, "\n  {open}{path}{close}")?;
-        write_keys(out, who, check)?;
+        write_keys(out, scope, check)?;
     }
     Ok(())
 }
 
-fn write_keys(out: &mut String, who: Asked<'_>, check: &Check) -> fmt::Result {
+fn write_keys(out: &mut String, scope: CheckScope<'_>, check: &Check) -> fmt::Result {
     let (kind, keys) = check.kind.keys();
     writeln!(out, "  type = \"{kind}\"")?;
-    for (key, value) in keys.iter().chain(check.way().iter()) {
-        match (key, who, check.connect.values().next()) {
-            ("connect_address", Asked::One(_), Some(address)) => writeln!(out, "  {key} = \"{address}\"")?,
+    for (key, value) in keys.iter().chain(check.connection_keys().iter()) {
+        match (key, scope, check.connect.values().next()) {
+            ("connect_address", CheckScope::One(_), Some(address)) => writeln!(out, "  {key} = \"{address}\"")?,
             _ => writeln!(out, "  {key} = {value}")?,
         }
     }

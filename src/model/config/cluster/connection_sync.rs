@@ -1,7 +1,7 @@
 //! Parses and writes `[ipvs.sync]`.
 
-use super::places::PORTS;
-use crate::{config::{document::{At, Decoded, Table, clip, integer, text}, problem::ProblemCollector, value::{self, quoted}}, ConnectionSync, IpvsValues};
+use super::hints::PORTS;
+use crate::{config::{document::{Located, Decoded, Table, clip, integer, text}, problem::ProblemCollector, value::{self, quoted}}, ConnectionSync, IpvsValues};
 use std::{
     fmt::{self, Write},
     net::IpAddr,
@@ -13,16 +13,16 @@ use std::{
 const MAX_BYTES: RangeInclusive<i64> = 1024..=65487;
 
 /// Invalid values are reported and replaced by defaults.
-pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> At<ConnectionSync> {
+pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Located<ConnectionSync> {
     let at = table.at;
-    let group = table.optional("group", text(group), findings);
+    let group = table.optional("group", text(group), problems);
     let sync = group.map_or_else(ConnectionSync::default, |group| ConnectionSync::in_group(group.value));
-    let interface = table.optional("interface", text(value::interface), findings);
-    let id = table.optional("id", integer(1..=255), findings);
-    let port = table.optional("port", integer(PORTS), findings);
-    let ttl = table.optional("ttl", integer(1..=255), findings);
-    let max_bytes = table.optional("maxlen", integer(MAX_BYTES), findings);
-    table.finish(findings);
+    let interface = table.optional("interface", text(value::interface), problems);
+    let id = table.optional("id", integer(1..=255), problems);
+    let port = table.optional("port", integer(PORTS), problems);
+    let ttl = table.optional("ttl", integer(1..=255), problems);
+    let max_bytes = table.optional("maxlen", integer(MAX_BYTES), problems);
+    table.finish(problems);
     let value = ConnectionSync {
         interface: interface.map(|found| found.value),
         id: id.map_or(sync.id, |found| found.value),
@@ -31,7 +31,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
         ttl: ttl.map_or(sync.ttl, |found| found.value),
         max_bytes: max_bytes.map_or(sync.max_bytes, |found| found.value),
     };
-    At { value, at }
+    Located { value, at }
 }
 
 fn group(text: &str) -> Decoded<IpAddr> {
@@ -42,12 +42,12 @@ fn group(text: &str) -> Decoded<IpAddr> {
 /// Every director runs the backup daemon, including the active one, so `backup_only` would stop all
 /// forwarding.
 pub(super) fn check<'v>(
-    sync: &At<ConnectionSync>,
+    sync: &Located<ConnectionSync>,
     mut sysctls: impl Iterator<Item = &'v IpvsValues>,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) {
     if sysctls.any(|values| values.get("backup_only").is_some_and(|value| value != "0")) {
-        findings.add(sync.at, "with [ipvs.sync], `backup_only` stops directors from forwarding: remove it from the sysctls");
+        problems.add(sync.at, "with [ipvs.sync], `backup_only` stops directors from forwarding: remove it from the sysctls");
     }
 }
 

@@ -1,10 +1,10 @@
 //! Parses and writes `forward`, `source_nat` and the tunnel keys of a service or server.
 
-use super::places::PORTS;
+use super::hints::PORTS;
 use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text}, problem::ProblemCollector, value::quoted}, ForwardMethod, Tunnel, TunnelChecksum};
 use std::fmt::{self, Write};
 
-const OF_TUNNELS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
+const TUNNEL_KEYS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
 /// The IANA port for GUE.
 const DEFAULT_GUE_PORT: u16 = 6080;
 
@@ -13,30 +13,30 @@ const DEFAULT_GUE_PORT: u16 = 6080;
 pub(super) fn read(
     table: &mut Table<'_>,
     inherited: Option<ForwardMethod>,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> Option<ForwardMethod> {
-    let from_director = table.optional("source_nat", boolean, findings);
-    let is_told = table.has("forward") || from_director.is_some() || OF_TUNNELS.iter().any(|key| table.has(key));
-    let method = table.with_default("forward", text(method), inherited.map_or("dr", ForwardMethod::name), findings);
-    let tunnel = table.optional("tunnel", text(tunnel), findings);
-    let port = table.optional("tunnel_port", integer::<u16>(PORTS), findings);
-    let checksum = table.optional("tunnel_checksum", text(checksum), findings);
-    if !is_told {
+    let source_nat = table.optional("source_nat", boolean, problems);
+    let is_set = table.has("forward") || source_nat.is_some() || TUNNEL_KEYS.iter().any(|key| table.has(key));
+    let method = table.with_default("forward", text(method), inherited.map_or("dr", ForwardMethod::name), problems);
+    let tunnel = table.optional("tunnel", text(tunnel), problems);
+    let port = table.optional("tunnel_port", integer::<u16>(PORTS), problems);
+    let checksum = table.optional("tunnel_checksum", text(checksum), problems);
+    if !is_set {
         return inherited;
     }
     let method = method?;
-    if let Some(from_director) = from_director.as_ref().filter(|_| method != "nat") {
-        findings.add(from_director.at, format!("`source_nat` is for forward = \"nat\"; this is \"{method}\""));
+    if let Some(source_nat) = source_nat.as_ref().filter(|_| method != "nat") {
+        problems.add(source_nat.at, format!("`source_nat` is for forward = \"nat\"; this is \"{method}\""));
     }
     match method {
         "tun" => {}
         other => {
             let given = [tunnel.as_ref().map(|key| key.at), port.as_ref().map(|key| key.at), checksum.as_ref().map(|key| key.at)];
-            for (key, at) in OF_TUNNELS.iter().zip(given).filter_map(|(key, at)| Some((key, at?))) {
-                findings.add(at, format!("`{key}` is for forward = \"tun\"; this is \"{other}\""));
+            for (key, at) in TUNNEL_KEYS.iter().zip(given).filter_map(|(key, at)| Some((key, at?))) {
+                problems.add(at, format!("`{key}` is for forward = \"tun\"; this is \"{other}\""));
             }
-            return Some(match from_director {
-                Some(from_director) if other == "nat" && from_director.value => ForwardMethod::SourceNat,
+            return Some(match source_nat {
+                Some(source_nat) if other == "nat" && source_nat.value => ForwardMethod::SourceNat,
                 _ if other == "nat" => ForwardMethod::Nat,
                 _ => ForwardMethod::Dr,
             });
@@ -44,16 +44,16 @@ pub(super) fn read(
     }
     let kind = tunnel.map_or("ipip", |tunnel| tunnel.value);
     if let Some(port) = port.as_ref().filter(|_| kind != "gue") {
-        findings.add(port.at, format!("`tunnel_port` is for tunnel = \"gue\"; {kind} has no ports"));
+        problems.add(port.at, format!("`tunnel_port` is for tunnel = \"gue\"; {kind} has no ports"));
     }
     let sum = checksum.as_ref().map_or(TunnelChecksum::None, |checksum| checksum.value);
-    let may_have = match kind {
+    let is_supported = match kind {
         "ipip" => sum == TunnelChecksum::None,
         "gre" => sum != TunnelChecksum::Remote,
         _ => true,
     };
-    if let Some(checksum) = checksum.filter(|_| !may_have) {
-        findings.add(checksum.at, format!("`tunnel_checksum`: a tunnel of type \"{kind}\" has no such checksum"));
+    if let Some(checksum) = checksum.filter(|_| !is_supported) {
+        problems.add(checksum.at, format!("`tunnel_checksum`: a tunnel of type \"{kind}\" has no such checksum"));
     }
     Some(ForwardMethod::Tun(match kind {
         "gre" => Tunnel::Gre(sum),

@@ -1,6 +1,6 @@
 //! Parses and writes `[ipvs]`.
 
-use super::{connection_sync, places::HOMES};
+use super::{connection_sync, hints::MISPLACED_TABLE_HINTS};
 use crate::{config::{document::{Decoded, Table, clip, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, DurationText, IpvsSettings, IpvsValues, NodeName, ipvs::TIMEOUTS};
 use std::{
     collections::BTreeMap,
@@ -14,32 +14,32 @@ use toml::de::DeValue;
 const SECONDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
 const MAX_VALUE_BYTES: usize = 256;
 
-pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> IpvsSettings {
-    let all = values(&mut table, "[ipvs.sysctl]", findings);
-    let nodes = table.table("node", "[ipvs.node]", findings);
-    let sync = table.table("sync", "[ipvs.sync]", findings).map(|table| connection_sync::read(table, findings));
-    table.finish_knowing(&HOMES, findings);
-    let nodes = nodes.map(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", findings)).unwrap_or_default();
+pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> IpvsSettings {
+    let all = values(&mut table, "[ipvs.sysctl]", problems);
+    let nodes = table.table("node", "[ipvs.node]", problems);
+    let sync = table.table("sync", "[ipvs.sync]", problems).map(|table| connection_sync::read(table, problems));
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
+    let nodes = nodes.map(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems)).unwrap_or_default();
     let of_node = |(name, mut table): (NodeName, Table<'_>)| {
-        let values = values(&mut table, "[ipvs.node.NAME.sysctl]", findings);
-        table.finish(findings);
+        let values = values(&mut table, "[ipvs.node.NAME.sysctl]", problems);
+        table.finish(problems);
         (name, values)
     };
     let nodes: BTreeMap<_, _> = nodes.into_iter().map(of_node).collect();
     if let Some(sync) = &sync {
-        connection_sync::check(sync, nodes.values().chain([&all]), findings);
+        connection_sync::check(sync, nodes.values().chain([&all]), problems);
     }
     IpvsSettings { all, nodes, sync: sync.map(|sync| sync.value) }
 }
 
 /// Parses the timeouts and the sysctl subtable, whose header is `title`.
-fn values(table: &mut Table<'_>, title: &'static str, findings: &mut ProblemCollector<'_>) -> IpvsValues {
-    let sysctls = table.table("sysctl", title, findings);
-    let mut values = sysctls.map_or_else(BTreeMap::new, |table| table.each(sysctl, setting, findings));
+fn values(table: &mut Table<'_>, title: &'static str, problems: &mut ProblemCollector<'_>) -> IpvsValues {
+    let sysctls = table.table("sysctl", title, problems);
+    let mut values = sysctls.map_or_else(BTreeMap::new, |table| table.each(sysctl, setting, problems));
     for name in TIMEOUTS {
-        if let Some(timeout) = table.optional(name, text(value::duration(SECONDS)), findings) {
+        if let Some(timeout) = table.optional(name, text(value::duration(SECONDS)), problems) {
             if timeout.value.subsec_nanos() != 0 {
-                findings.add(timeout.at, format!("`{name}`: use whole seconds"));
+                problems.add(timeout.at, format!("`{name}`: use whole seconds"));
             }
             values.insert(name.to_owned(), timeout.value.as_secs().to_string());
         }
@@ -63,8 +63,8 @@ fn setting(value: &DeValue<'_>) -> Decoded<String> {
         other => {
             let text: String = parsed(other)?;
             let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-            let is_shown = !words.is_empty() && words.len() <= MAX_VALUE_BYTES && !words.chars().any(char::is_control);
-            is_shown.then_some(words).ok_or_else(|| format!("`{}` is not a valid sysctl value", clip(&text)))
+            let is_printable = !words.is_empty() && words.len() <= MAX_VALUE_BYTES && !words.chars().any(char::is_control);
+            is_printable.then_some(words).ok_or_else(|| format!("`{}` is not a valid sysctl value", clip(&text)))
         }
     }
 }

@@ -46,10 +46,10 @@ impl Tally {
     }
 
     /// Adds a problem for each tally that is over its limit, and returns whether none is.
-    pub(super) fn check(tallies: &[Self], findings: &mut ProblemCollector<'_>) -> bool {
+    pub(super) fn check(tallies: &[Self], problems: &mut ProblemCollector<'_>) -> bool {
         for Self { what, max, total, first_beyond } in tallies {
             if let Some(at) = first_beyond {
-                findings.add(*at, format!("there are {total} {what}: {max} at most"));
+                problems.add(*at, format!("there are {total} {what}: {max} at most"));
             }
         }
         tallies.iter().all(Self::is_within)

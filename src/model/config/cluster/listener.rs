@@ -1,27 +1,27 @@
 //! Parses and writes a service's `protocol`, `port` and `mark`.
 
-use super::places::PORTS;
-use crate::{config::{document::{At, Decoded, Table, clip, integer, parsed, with_suspect}, problem::ProblemCollector, value::quoted}, Listener, PortRange, Ports, Protocol};
+use super::hints::PORTS;
+use crate::{config::{document::{Located, Decoded, Table, clip, integer, parsed, with_suspect}, problem::ProblemCollector, value::quoted}, Listener, PortRange, Ports, Protocol};
 use std::fmt::{self, Write};
 use toml::de::DeValue;
 
 /// Maximum entries in a port list.
 const MAX_ENTRIES: usize = 256;
 
-pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<At<Listener>> {
-    let protocol = table.optional("protocol", parsed::<Protocol>, findings);
+pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Located<Listener>> {
+    let protocol = table.optional("protocol", parsed::<Protocol>, problems);
     if !table.has("mark") {
-        let is_wrong = protocol.is_none() && table.has("protocol");
-        let port = table.required("port", ports, findings)?;
+        let is_invalid = protocol.is_none() && table.has("protocol");
+        let port = table.required("port", ports, problems)?;
         let protocol = protocol.map_or(Protocol::Tcp, |protocol| protocol.value);
-        return (!is_wrong).then_some(At { at: port.at, value: Listener::Ports(protocol, port.value) });
+        return (!is_invalid).then_some(Located { at: port.at, value: Listener::Ports(protocol, port.value) });
     }
-    let mark = table.optional("mark", integer::<u32>(1..=i64::from(u32::MAX)), findings);
-    let port = table.optional("port", ports, findings).map(|port| ("port", port.at));
+    let mark = table.optional("mark", integer::<u32>(1..=i64::from(u32::MAX)), problems);
+    let port = table.optional("port", ports, problems).map(|port| ("port", port.at));
     for (key, at) in protocol.map(|protocol| ("protocol", protocol.at)).into_iter().chain(port) {
-        findings.add(at, format!("`{key}` cannot be combined with `mark`: a service matches either by port or by mark"));
+        problems.add(at, format!("`{key}` cannot be combined with `mark`: a service matches either by port or by mark"));
     }
-    mark.map(|mark| At { at: mark.at, value: Listener::Mark(mark.value) })
+    mark.map(|mark| Located { at: mark.at, value: Listener::Mark(mark.value) })
 }
 
 fn ports(value: &DeValue<'_>) -> Decoded<Ports> {

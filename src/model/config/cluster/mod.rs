@@ -5,16 +5,16 @@
 
 mod check;
 mod connection_sync;
-mod cross;
+mod validate;
 mod forward;
 mod ipvs;
 mod limits;
 mod listener;
 mod nodes;
 mod outline;
-mod part_places;
+mod source_map;
 mod persistence;
-mod places;
+mod hints;
 mod pool;
 mod preference;
 mod server;
@@ -32,8 +32,8 @@ use lvs_base::text::Format;
 use crate::{IpvsSettings, Rebalance, Service, VipGroup, state::RuleSet};
 pub use limits::{MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES, MAX_VIPS};
 use outline::Outline;
-pub use part_places::PartPlaces;
-use places::HOMES;
+pub use source_map::SourceMap;
+use hints::MISPLACED_TABLE_HINTS;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// A partly validated cluster file. Each value has its position, and invalid ones are absent.
@@ -48,23 +48,23 @@ struct Draft {
 
 impl Draft {
     /// Parses and reads one part of the file at a time. Syntax errors stay in `parser`.
-    fn read(outline: &Outline, parser: &mut Parser<'_>, findings: &mut ProblemCollector<'_>) -> Self {
+    fn read(outline: &Outline, parser: &mut Parser<'_>, problems: &mut ProblemCollector<'_>) -> Self {
         let mut draft = Self::default();
         parser.parse(&outline.rest, |document, parser| {
             let mut root = Table::root(document, &outline.rest, "a cluster file");
-            root.refuse_both_forms("vip", outline.vips.first(), findings);
-            root.refuse_both_forms("service", outline.services.first().map(|parts| &parts.own), findings);
-            draft.read_entries(&mut root, &[], parser, findings);
-            draft.read_settings(&mut root, findings);
-            root.finish_knowing(&HOMES, findings);
+            root.refuse_both_forms("vip", outline.vips.first(), problems);
+            root.refuse_both_forms("service", outline.services.first().map(|parts| &parts.own), problems);
+            draft.read_entries(&mut root, &[], parser, problems);
+            draft.read_settings(&mut root, problems);
+            root.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
         });
         let vips = outline.vips.iter().map(|part| (part, [].as_slice()));
         for (part, servers) in vips.chain(outline.services.iter().map(|parts| (&parts.own, parts.servers.as_slice()))) {
-            if findings.has_stopped() {
+            if problems.has_stopped() {
                 break;
             }
             parser.parse(part, |document, parser| {
-                draft.read_entries(&mut Table::root(document, part, "a cluster file"), servers, parser, findings);
+                draft.read_entries(&mut Table::root(document, part, "a cluster file"), servers, parser, problems);
             });
         }
         draft.unify_case();
@@ -77,19 +77,19 @@ impl Draft {
         root: &mut Table<'_>,
         servers: &[Part],
         parser: &mut Parser<'_>,
-        findings: &mut ProblemCollector<'_>,
+        problems: &mut ProblemCollector<'_>,
     ) {
-        let vips = root.tables("vip", "[[vip]]", findings);
-        self.vips.extend(vips.into_iter().map(|table| vip::read(table, findings)));
-        let services = root.tables("service", "[[service]]", findings);
-        self.services.extend(services.into_iter().map(|table| service::read(table, servers, parser, findings)));
+        let vips = root.tables("vip", "[[vip]]", problems);
+        self.vips.extend(vips.into_iter().map(|table| vip::read(table, problems)));
+        let services = root.tables("service", "[[service]]", problems);
+        self.services.extend(services.into_iter().map(|table| service::read(table, servers, parser, problems)));
     }
 
-    fn read_settings(&mut self, root: &mut Table<'_>, findings: &mut ProblemCollector<'_>) {
-        self.ipvs = root.table("ipvs", "[ipvs]", findings).map(|table| ipvs::read(table, findings)).unwrap_or_default();
-        let placement = root.table("placement", "[placement]", findings);
-        self.rebalance = placement.map(|table| preference::read_rebalance(table, findings)).unwrap_or_default();
-        self.remove_servers_after = root.table("nodes", "[nodes]", findings).and_then(|table| nodes::read(table, findings));
+    fn read_settings(&mut self, root: &mut Table<'_>, problems: &mut ProblemCollector<'_>) {
+        self.ipvs = root.table("ipvs", "[ipvs]", problems).map(|table| ipvs::read(table, problems)).unwrap_or_default();
+        let placement = root.table("placement", "[placement]", problems);
+        self.rebalance = placement.map(|table| preference::read_rebalance(table, problems)).unwrap_or_default();
+        self.remove_servers_after = root.table("nodes", "[nodes]", problems).and_then(|table| nodes::read(table, problems));
     }
 
     /// Normalises the case of VIP group references to the group's own name, and of each `sync` to
@@ -143,21 +143,21 @@ pub fn to_toml(rules: &RuleSet) -> String {
 /// # Errors
 /// All problems, in file order.
 pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
-    let mut findings = ProblemCollector::new(file, text);
-    let Some(outline) = Outline::of(text, &mut findings) else { return findings.finish(None) };
+    let mut problems = ProblemCollector::new(file, text);
+    let Some(outline) = Outline::split(text, &mut problems) else { return problems.finish(None) };
     let mut parser = Parser::new(text);
-    let draft = Draft::read(&outline, &mut parser, &mut findings);
+    let draft = Draft::read(&outline, &mut parser, &mut problems);
     drop(outline);
     parser.errors.check(file, Format::ClusterFile)?;
-    let is_unrelated = findings.count() > 0 && draft.vips.is_empty() && draft.services.is_empty();
+    let is_unrelated = problems.count() > 0 && draft.vips.is_empty() && draft.services.is_empty();
     if is_unrelated && let Some((at, message)) = other_format(file, text, Format::ClusterFile) {
         return Err(Problems::one(file, text, at, message));
     }
-    if findings.has_stopped() {
-        return findings.finish(None);
+    if problems.has_stopped() {
+        return problems.finish(None);
     }
-    cross::check(&draft, &mut findings);
-    findings.finish(draft.into_rules())
+    validate::check(&draft, &mut problems);
+    problems.finish(draft.into_rules())
 }
 
 /// Parses a cluster file for `apply`. A file without VIP groups would delete everything, so it is

@@ -28,9 +28,9 @@ pub(super) struct ServiceParts {
 
 impl Outline {
     /// Returns `None` and adds a problem if the file is over a limit.
-    pub(super) fn of(text: &str, findings: &mut ProblemCollector<'_>) -> Option<Self> {
+    pub(super) fn split(text: &str, problems: &mut ProblemCollector<'_>) -> Option<Self> {
         if text.len() > MAX_FILE_BYTES {
-            findings.add(0, format!("the file has {} bytes: {MAX_FILE_BYTES} at most", text.len()));
+            problems.add(0, format!("the file has {} bytes: {MAX_FILE_BYTES} at most", text.len()));
             return None;
         }
         let mut outline = Self::default();
@@ -46,10 +46,10 @@ impl Outline {
             let opens = opened.map(|tally| tally.count(section.at)).is_some();
             // Past a limit the rest is only counted.
             if tallies.iter().all(Tally::is_within) {
-                outline.part_for(section.path, opens).push(&section, findings)?;
+                outline.part_for(section.path, opens).push(&section, problems)?;
             }
         }
-        Tally::check(&tallies, findings).then_some(outline)
+        Tally::check(&tallies, problems).then_some(outline)
     }
 
     /// As in TOML, a subtable belongs to the latest entry of its array, however far back that is.

@@ -1,8 +1,8 @@
 //! Parses and writes a service's pool policy: `floor`, `inhibit`, `slow_start`, `quorum`, the path
 //! fault keys and `[service.sorry_server]`.
 
-use super::{forward, places::HOMES, server};
-use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text, whole}, problem::ProblemCollector, value::{self, quoted}}, DurationText, Floor, ForwardMethod, PathFaults, PoolQuorum, RealServer, Scheduler, WhenDown};
+use super::{forward, hints::MISPLACED_TABLE_HINTS, server};
+use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, DurationText, Floor, ForwardMethod, PathFaults, PoolQuorum, RealServer, Scheduler, WhenDown};
 use std::{
     fmt::{self, Write},
     net::IpAddr,
@@ -20,56 +20,56 @@ pub(super) fn read(
     table: &mut Table<'_>,
     scheduler: Option<&Scheduler>,
     is_checked: bool,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> Option<WhenDown> {
-    let is_told = table.has("floor");
-    let floor = table.optional("floor", floor, findings).map(|floor| floor.value);
-    let sorry_server = table.table("sorry_server", "[service.sorry_server]", findings).map(|table| sorry_server(table, findings));
-    let slow_start = table.has("slow_start").then(|| slow_start(table, scheduler, findings));
-    let quorum = quorum(table, findings);
-    let inhibit = table.with_default("inhibit", boolean, false, findings);
-    let path_faults = path_faults(table, is_checked, findings);
+    let is_set = table.has("floor");
+    let floor = table.optional("floor", floor, problems).map(|floor| floor.value);
+    let sorry_server = table.table("sorry_server", "[service.sorry_server]", problems).map(|table| sorry_server(table, problems));
+    let slow_start = table.has("slow_start").then(|| slow_start(table, scheduler, problems));
+    let quorum = quorum(table, problems);
+    let inhibit = table.with_default("inhibit", boolean, false, problems);
+    let path_faults = path_faults(table, is_checked, problems);
     Some(WhenDown {
-        floor: whole(is_told.then_some(floor))?,
-        sorry_server: whole(sorry_server)?,
-        slow_start: whole(slow_start)?,
-        quorum: whole(quorum)?,
+        floor: valid_or_absent(is_set.then_some(floor))?,
+        sorry_server: valid_or_absent(sorry_server)?,
+        slow_start: valid_or_absent(slow_start)?,
+        quorum: valid_or_absent(quorum)?,
         inhibit: inhibit?,
         path_faults: path_faults?,
     })
 }
 
 /// Returns `None` if the key is absent, and `Some(None)` if it is invalid.
-fn quorum(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<PoolQuorum>> {
-    let is_told = table.has("quorum");
-    let weight = table.optional("quorum", integer::<u32>(1..=i64::from(u32::MAX)), findings);
-    let hysteresis = table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), findings);
+fn quorum(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Option<PoolQuorum>> {
+    let is_set = table.has("quorum");
+    let weight = table.optional("quorum", integer::<u32>(1..=i64::from(u32::MAX)), problems);
+    let hysteresis = table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), problems);
     let Some(weight) = weight else {
-        if let Some(hysteresis) = hysteresis.filter(|_| !is_told) {
-            findings.add(hysteresis.at, "`quorum_hysteresis` needs `quorum`");
+        if let Some(hysteresis) = hysteresis.filter(|_| !is_set) {
+            problems.add(hysteresis.at, "`quorum_hysteresis` needs `quorum`");
         }
-        return is_told.then_some(None);
+        return is_set.then_some(None);
     };
     let (hysteresis, at) = hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
     if hysteresis >= weight.value {
-        findings
+        problems
             .add(at, format!("`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use a smaller value", weight.value));
     }
     Some(Some(PoolQuorum { weight: weight.value, hysteresis }))
 }
 
-fn path_faults(table: &mut Table<'_>, is_checked: bool, findings: &mut ProblemCollector<'_>) -> Option<PathFaults> {
-    let (tells_grace, tells_share) = (table.has("path_fault_grace"), table.has("path_fault_share"));
-    let grace = table.optional("path_fault_grace", text(value::duration(GRACES)), findings);
-    let share = table.optional("path_fault_share", text(fault_share), findings);
-    let places = grace.iter().map(|grace| grace.at).chain(share.iter().map(|share| share.at));
-    if let Some(at) = places.min().filter(|_| !is_checked) {
-        findings.add(at, "`path_fault_grace` and `path_fault_share` need [service.check]");
+fn path_faults(table: &mut Table<'_>, is_checked: bool, problems: &mut ProblemCollector<'_>) -> Option<PathFaults> {
+    let (has_grace, has_share) = (table.has("path_fault_grace"), table.has("path_fault_share"));
+    let grace = table.optional("path_fault_grace", text(value::duration(GRACES)), problems);
+    let share = table.optional("path_fault_share", text(fault_share), problems);
+    let positions = grace.iter().map(|grace| grace.at).chain(share.iter().map(|share| share.at));
+    if let Some(at) = positions.min().filter(|_| !is_checked) {
+        problems.add(at, "`path_fault_grace` and `path_fault_share` need [service.check]");
     }
-    let usual = PathFaults::default();
+    let defaults = PathFaults::default();
     Some(PathFaults {
-        grace: whole(tells_grace.then_some(grace))?.map_or(usual.grace, |grace| grace.value),
-        share: whole(tells_share.then_some(share))?.map_or(usual.share, |share| share.value),
+        grace: valid_or_absent(has_grace.then_some(grace))?.map_or(defaults.grace, |grace| grace.value),
+        share: valid_or_absent(has_share.then_some(share))?.map_or(defaults.share, |share| share.value),
     })
 }
 
@@ -82,10 +82,10 @@ fn percent(text: &str) -> Option<u8> {
     text.strip_suffix('%').and_then(|share| share.trim_end().parse().ok()).filter(|share| *share <= 100)
 }
 
-fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, findings: &mut ProblemCollector<'_>) -> Option<Duration> {
-    let time = table.optional("slow_start", text(value::duration(SLOW_STARTS)), findings)?;
+fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, problems: &mut ProblemCollector<'_>) -> Option<Duration> {
+    let time = table.optional("slow_start", text(value::duration(SLOW_STARTS)), problems)?;
     if time.value.subsec_nanos() != 0 {
-        findings.add(time.at, "`slow_start`: use whole seconds");
+        problems.add(time.at, "`slow_start`: use whole seconds");
     }
     if let Some(scheduler) = scheduler.filter(|scheduler| !scheduler.spreads_by_weight()) {
         let others = Scheduler::ALL.iter().filter(|other| other.spreads_by_weight()).map(ToString::to_string);
@@ -93,7 +93,7 @@ fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, findings: &m
         let why = format!(
             "`slow_start` works by ramping up weights, which scheduler {scheduler} does not honour: use one of {others}"
         );
-        findings.add(time.at, why);
+        problems.add(time.at, why);
     }
     Some(time.value)
 }
@@ -109,19 +109,19 @@ fn floor(value: &DeValue<'_>) -> Decoded<Floor> {
     })(value)
 }
 
-fn sorry_server(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<RealServer> {
-    let (address, port) = server::endpoint(&mut table, sorry_address, findings);
+fn sorry_server(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<RealServer> {
+    let (address, port) = server::endpoint(&mut table, sorry_address, problems);
     let is_director = address.as_ref().is_some_and(|address| address.value.is_loopback());
-    let usual = if is_director { ForwardMethod::Dr } else { ForwardMethod::Nat };
-    let forward = forward::read(&mut table, Some(usual), findings);
-    table.finish_knowing(&HOMES, findings);
+    let defaults = if is_director { ForwardMethod::Dr } else { ForwardMethod::Nat };
+    let forward = forward::read(&mut table, Some(defaults), problems);
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     let (address, forward) = (address?, forward?);
     if is_director && forward != ForwardMethod::Dr {
         let what = format!(
             "{} is the director itself, which only supports forward = \"dr\": omit `forward`",
             address.value
         );
-        findings.add(address.at, what);
+        problems.add(address.at, what);
     }
     Some(RealServer::sorry(address.value, port.map(|port| port.value), forward))
 }
@@ -147,11 +147,11 @@ pub(super) fn write_keys(out: &mut String, when_down: &WhenDown) -> fmt::Result 
     if when_down.inhibit {
         writeln!(out, "inhibit = true")?;
     }
-    let (PathFaults { grace, share }, usual) = (when_down.path_faults, PathFaults::default());
-    if grace != usual.grace {
+    let (PathFaults { grace, share }, defaults) = (when_down.path_faults, PathFaults::default());
+    if grace != defaults.grace {
         writeln!(out, "path_fault_grace = {}", quoted(&DurationText(grace).to_string()))?;
     }
-    if share != usual.share {
+    if share != defaults.share {
         writeln!(out, "path_fault_share = \"{share}%\"")?;
     }
     match when_down.floor {

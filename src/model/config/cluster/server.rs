@@ -1,11 +1,11 @@
 //! Parses and writes `[[service.server]]`.
 
 use super::{
-    check::{self, Asked},
+    check::{self, CheckScope},
     forward,
-    places::{HOMES, PORTS},
+    hints::{MISPLACED_TABLE_HINTS, PORTS},
 };
-use crate::{config::{document::{At, Decoded, Table, boolean, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, NodeName, RealServer, ServerName, Thresholds, Weight};
+use crate::{config::{document::{Located, Decoded, Table, boolean, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, NodeName, RealServer, ServerName, Thresholds, Weight};
 use std::{
     fmt::{self, Write},
     net::{IpAddr, SocketAddr},
@@ -16,16 +16,16 @@ const THRESHOLDS: std::ops::RangeInclusive<i64> = 0..=i32::MAX as i64;
 /// A partly validated server.
 pub(super) struct DraftServer {
     pub(super) at: usize,
-    pub(super) name: Option<At<ServerName>>,
-    pub(super) address: Option<At<IpAddr>>,
+    pub(super) name: Option<Located<ServerName>>,
+    pub(super) address: Option<Located<IpAddr>>,
     node: Option<NodeName>,
-    pub(super) port: Option<At<u16>>,
+    pub(super) port: Option<Located<u16>>,
     pub(super) forward: Option<ForwardMethod>,
     pub(super) weight: Weight,
     thresholds: Thresholds,
     pub(super) agentless: bool,
     /// The server's own checks; `None` for an invalid one.
-    pub(super) checks: Vec<At<Option<Check>>>,
+    pub(super) checks: Vec<Located<Option<Check>>>,
 }
 
 /// `forward` is the service's method; `None` if that is invalid. `service_check` is the service's
@@ -33,28 +33,28 @@ pub(super) struct DraftServer {
 pub(super) fn read<'t>(
     mut table: Table<'t>,
     forward: Option<ForwardMethod>,
-    usual_check: Option<&Table<'t>>,
-    findings: &mut ProblemCollector<'_>,
+    service_check: Option<&Table<'t>>,
+    problems: &mut ProblemCollector<'_>,
 ) -> DraftServer {
-    let name = table.required("name", parsed, findings);
-    let (address, port) = endpoint(&mut table, value::host_address, findings);
-    let node = table.optional("node", text(value::node_name), findings);
-    let forward = forward::read(&mut table, forward, findings);
-    let weight = table.with_default("weight", integer(0..=65535), 1, findings);
-    let upper = table.with_default("upper_threshold", integer(THRESHOLDS), 0, findings);
-    let lower = table.optional("lower_threshold", integer(THRESHOLDS), findings);
-    let agentless = table.with_default("agentless", boolean, false, findings);
-    let checks = table.one_or_several("check", "[service.server.check]", findings).into_iter().map(|check| match usual_check {
-        Some(usual) if !check.has("type") => check.with_usual(usual),
+    let name = table.required("name", parsed, problems);
+    let (address, port) = endpoint(&mut table, value::host_address, problems);
+    let node = table.optional("node", text(value::node_name), problems);
+    let forward = forward::read(&mut table, forward, problems);
+    let weight = table.with_default("weight", integer(0..=65535), 1, problems);
+    let upper = table.with_default("upper_threshold", integer(THRESHOLDS), 0, problems);
+    let lower = table.optional("lower_threshold", integer(THRESHOLDS), problems);
+    let agentless = table.with_default("agentless", boolean, false, problems);
+    let checks = table.one_or_several("check", "[service.server.check]", problems).into_iter().map(|check| match service_check {
+        Some(inherited) if !check.has("type") => check.inheriting(inherited),
         Some(_) | None => check,
     });
-    let checks = check::read(checks.collect(), Asked::One(name.as_ref().map(|name| &name.value)), findings);
+    let checks = check::read(checks.collect(), CheckScope::One(name.as_ref().map(|name| &name.value)), problems);
     let at = table.at;
-    table.finish_knowing(&HOMES, findings);
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     if let (Some(upper), Some(lower)) = (upper, lower.as_ref())
         && lower.value > upper
     {
-        findings.add(lower.at, format!("`lower_threshold`: {} is above `upper_threshold` ({upper})", lower.value));
+        problems.add(lower.at, format!("`lower_threshold`: {} is above `upper_threshold` ({upper})", lower.value));
     }
     DraftServer {
         at,
@@ -74,19 +74,19 @@ pub(super) fn read<'t>(
 pub(super) fn endpoint(
     table: &mut Table<'_>,
     host: fn(&str) -> Decoded<IpAddr>,
-    findings: &mut ProblemCollector<'_>,
-) -> (Option<At<IpAddr>>, Option<At<u16>>) {
+    problems: &mut ProblemCollector<'_>,
+) -> (Option<Located<IpAddr>>, Option<Located<u16>>) {
     let with_port = |text: &str| match text.parse::<SocketAddr>() {
         Ok(both) if both.port() > 0 && !text.contains('%') => Ok((host(&both.ip().to_string())?, Some(both.port()))),
         _ => Ok((host(text)?, None)),
     };
-    let address = table.required("address", text(with_port), findings);
-    let port = table.optional("port", integer(PORTS), findings);
-    let attached = address.and_then(|At { value: (_, port), at }| Some(At { value: port?, at }));
+    let address = table.required("address", text(with_port), problems);
+    let port = table.optional("port", integer(PORTS), problems);
+    let attached = address.and_then(|Located { value: (_, port), at }| Some(Located { value: port?, at }));
     if let Some((port, attached)) = port.zip(attached).filter(|(port, attached)| port.value != attached.value) {
-        findings.add(port.at, format!("`port`: `address` already has port {}: give only one", attached.value));
+        problems.add(port.at, format!("`port`: `address` already has port {}: give only one", attached.value));
     }
-    (address.map(|At { value: (value, _), at }| At { value, at }), port.or(attached))
+    (address.map(|Located { value: (value, _), at }| Located { value, at }), port.or(attached))
 }
 
 impl DraftServer {
@@ -108,7 +108,7 @@ impl DraftServer {
 }
 
 /// `inherited` is the method written at the service level.
-pub(super) fn write(out: &mut String, server: &RealServer, usual: ForwardMethod) -> fmt::Result {
+pub(super) fn write(out: &mut String, server: &RealServer, inherited: ForwardMethod) -> fmt::Result {
     writeln!(out, "\n  [[service.server]]")?;
     writeln!(out, "  name = {}", quoted(server.name.as_str()))?;
     writeln!(out, "  address = {}", quoted(&server.address.to_string()))?;
@@ -118,7 +118,7 @@ pub(super) fn write(out: &mut String, server: &RealServer, usual: ForwardMethod)
     if let Some(port) = server.port {
         writeln!(out, "  port = {port}")?;
     }
-    if server.forward != usual {
+    if server.forward != inherited {
         forward::write(out, "  ", server.forward)?;
     }
     writeln!(out, "  weight = {}", server.weight.0)?;
@@ -131,5 +131,5 @@ pub(super) fn write(out: &mut String, server: &RealServer, usual: ForwardMethod)
     if server.agentless {
         writeln!(out, "  agentless = true")?;
     }
-    check::write(out, Asked::One(Some(&server.name)), &server.checks)
+    check::write(out, CheckScope::One(Some(&server.name)), &server.checks)
 }

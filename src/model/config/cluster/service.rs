@@ -1,12 +1,12 @@
 //! Parses and writes `[[service]]`.
 
 use super::{
-    check::{self, Asked},
+    check::{self, CheckScope},
     forward, listener, persistence,
-    places::HOMES,
+    hints::MISPLACED_TABLE_HINTS,
     pool, server,
 };
-use crate::{config::{document::{At, Parser, Part, Table, boolean, parsed, text, whole}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, Listener, Persistence, RealServer, Scheduler, SchedulerFlags, Service, ServiceName, VipName, WhenDown};
+use crate::{config::{document::{Located, Parser, Part, Table, boolean, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, Listener, Persistence, RealServer, Scheduler, SchedulerFlags, Service, ServiceName, VipName, WhenDown};
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
@@ -16,20 +16,20 @@ use std::{
 /// A partly validated service.
 pub(super) struct DraftService {
     pub(super) at: usize,
-    pub(super) name: Option<At<ServiceName>>,
-    pub(super) vip: Option<At<VipName>>,
-    pub(super) addresses: Vec<At<IpAddr>>,
-    pub(super) listener: Option<At<Listener>>,
+    pub(super) name: Option<Located<ServiceName>>,
+    pub(super) vip: Option<Located<VipName>>,
+    pub(super) addresses: Vec<Located<IpAddr>>,
+    pub(super) listener: Option<Located<Listener>>,
     pub(super) scheduler: Option<Scheduler>,
     pub(super) scheduler_flags: SchedulerFlags,
     /// `Some(None)` if the table is invalid.
     pub(super) persistence: Option<Option<Persistence>>,
-    pub(super) one_packet: Option<At<bool>>,
+    pub(super) one_packet: Option<Located<bool>>,
     /// `None` for an invalid check.
-    pub(super) checks: Vec<At<Option<Check>>>,
+    pub(super) checks: Vec<Located<Option<Check>>>,
     pub(super) when_down: Option<WhenDown>,
     pub(super) servers: Vec<server::DraftServer>,
-    pub(super) vip_probe: Option<At<bool>>,
+    pub(super) vip_probe: Option<Located<bool>>,
 }
 
 /// `more_servers` are the parts of the file with its `[[service.server]]` tables.
@@ -37,61 +37,61 @@ pub(super) fn read(
     mut table: Table<'_>,
     more_servers: &[Part],
     parser: &mut Parser<'_>,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> DraftService {
-    let name = table.required("name", parsed, findings);
-    let vip = table.required("vip", parsed, findings);
-    let addresses = table.list("addresses", text(value::host_addresses), findings);
-    addresses.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, findings));
-    let listener = listener::read(&mut table, findings);
-    let scheduler = table.with_default("scheduler", parsed, Scheduler::Wlc, findings);
-    let flags = table.list("scheduler_flags", text(|flag| Ok(flag.to_owned())), findings);
-    let one_packet = table.optional("one_packet", boolean, findings);
-    let vip_probe = table.optional("vip_probe", boolean, findings);
-    let forward = forward::read(&mut table, Some(ForwardMethod::Dr), findings);
-    let persistence = table.table("persistence", "[service.persistence]", findings);
-    let persistence = persistence.map(|table| persistence::read(table, findings));
-    let checks = table.one_or_several("check", "[service.check]", findings);
-    let usual_check = checks.first().filter(|_| checks.len() == 1);
-    let read_servers = |service: &mut Table<'_>, findings: &mut ProblemCollector<'_>| -> Vec<_> {
-        let tables = service.tables("server", "[[service.server]]", findings);
-        tables.into_iter().map(|table| server::read(table, forward, usual_check, findings)).collect()
+    let name = table.required("name", parsed, problems);
+    let vip = table.required("vip", parsed, problems);
+    let addresses = table.list("addresses", text(value::host_addresses), problems);
+    addresses.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, problems));
+    let listener = listener::read(&mut table, problems);
+    let scheduler = table.with_default("scheduler", parsed, Scheduler::Wlc, problems);
+    let flags = table.list("scheduler_flags", text(|flag| Ok(flag.to_owned())), problems);
+    let one_packet = table.optional("one_packet", boolean, problems);
+    let vip_probe = table.optional("vip_probe", boolean, problems);
+    let forward = forward::read(&mut table, Some(ForwardMethod::Dr), problems);
+    let persistence = table.table("persistence", "[service.persistence]", problems);
+    let persistence = persistence.map(|table| persistence::read(table, problems));
+    let checks = table.one_or_several("check", "[service.check]", problems);
+    let service_check = checks.first().filter(|_| checks.len() == 1);
+    let read_servers = |service: &mut Table<'_>, problems: &mut ProblemCollector<'_>| -> Vec<_> {
+        let tables = service.tables("server", "[[service.server]]", problems);
+        tables.into_iter().map(|table| server::read(table, forward, service_check, problems)).collect()
     };
-    table.refuse_both_forms("server", more_servers.first(), findings);
-    let mut servers = read_servers(&mut table, findings);
+    table.refuse_both_forms("server", more_servers.first(), problems);
+    let mut servers = read_servers(&mut table, problems);
     for part in more_servers {
         parser.parse(part, |document, _| {
-            if let Some(mut service) = Table::root(document, part, "a cluster file").table("service", "[[service]]", findings) {
-                servers.append(&mut read_servers(&mut service, findings));
+            if let Some(mut service) = Table::root(document, part, "a cluster file").table("service", "[[service]]", problems) {
+                servers.append(&mut read_servers(&mut service, problems));
             }
         });
     }
     let is_checked = table.has("check") || servers.iter().any(|server| !server.checks.is_empty());
-    let when_down = pool::read(&mut table, scheduler.as_ref(), is_checked, findings);
+    let when_down = pool::read(&mut table, scheduler.as_ref(), is_checked, problems);
     let at = table.at;
-    table.finish_knowing(&HOMES, findings);
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     let mut scheduler_flags = SchedulerFlags::default();
     for flag in flags.into_iter().flat_map(|flags| flags.items) {
         let Some(scheduler) = &scheduler else { break };
-        match SchedulerFlags::one(&flag.value, scheduler) {
+        match SchedulerFlags::parse_flag(&flag.value, scheduler) {
             Ok(flag) => scheduler_flags = scheduler_flags | flag,
-            Err(why) => findings.add(flag.at, format!("`scheduler_flags`: {why}")),
+            Err(why) => problems.add(flag.at, format!("`scheduler_flags`: {why}")),
         }
     }
     if let Some(empty) = addresses.as_ref().filter(|list| list.is_empty) {
-        findings.add(empty.at, "`addresses`: the list is empty; omit it to use all addresses of the VIP group");
+        problems.add(empty.at, "`addresses`: the list is empty; omit it to use all addresses of the VIP group");
     }
     DraftService {
         at,
         name,
         vip,
-        addresses: addresses.into_iter().flat_map(|list| list.items).flat_map(At::each).collect(),
+        addresses: addresses.into_iter().flat_map(|list| list.items).flat_map(Located::each).collect(),
         listener,
         scheduler,
         scheduler_flags,
         persistence,
         one_packet,
-        checks: check::read(checks, Asked::All, findings),
+        checks: check::read(checks, CheckScope::All, problems),
         when_down,
         servers,
         vip_probe,
@@ -112,7 +112,7 @@ impl DraftService {
             listener,
             scheduler: self.scheduler?,
             scheduler_flags: self.scheduler_flags,
-            persistence: whole(self.persistence)?,
+            persistence: valid_or_absent(self.persistence)?,
             one_packet: self.one_packet.is_some_and(|one_packet| one_packet.value),
             check: checks.next(),
             further_checks: checks.collect(),
@@ -133,7 +133,7 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     }
     listener::write(out, &service.listener)?;
     writeln!(out, "scheduler = {}", quoted(&service.scheduler.to_string()))?;
-    let flags: Vec<String> = service.scheduler_flags.texts(&service.scheduler).iter().map(|flag| quoted(flag)).collect();
+    let flags: Vec<String> = service.scheduler_flags.to_names(&service.scheduler).iter().map(|flag| quoted(flag)).collect();
     if !flags.is_empty() {
         writeln!(out, "scheduler_flags = [{}]", flags.join(", "))?;
     }
@@ -143,20 +143,20 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     if service.no_vip_probe {
         writeln!(out, "vip_probe = false")?;
     }
-    let usual = usual_method(service);
-    if usual != ForwardMethod::default() {
-        forward::write(out, "", usual)?;
+    let common = most_common_method(service);
+    if common != ForwardMethod::default() {
+        forward::write(out, "", common)?;
     }
     pool::write_keys(out, &service.when_down)?;
     if let Some(persistence) = &service.persistence {
         persistence::write(out, persistence)?;
     }
-    check::write(out, Asked::All, service.common_checks())?;
+    check::write(out, CheckScope::All, service.common_checks())?;
     pool::write_sorry_server(out, &service.when_down)?;
-    service.servers.values().try_for_each(|server| server::write(out, server, usual))
+    service.servers.values().try_for_each(|server| server::write(out, server, common))
 }
 
-fn usual_method(service: &Service) -> ForwardMethod {
+fn most_common_method(service: &Service) -> ForwardMethod {
     let mut counts = BTreeMap::<ForwardMethod, usize>::new();
     for server in service.servers.values() {
         *counts.entry(server.forward).or_default() += 1;

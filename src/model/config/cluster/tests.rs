@@ -7,7 +7,7 @@ use std::time::Duration;
 mod checks;
 mod connection_sync;
 mod export;
-mod fitting;
+mod service;
 mod limits;
 mod mutations;
 mod no_address;
@@ -78,7 +78,7 @@ fn file_parses_to_rule_set() {
     };
     let kind = CheckKind::Http(request.into());
     let (interval, timeout) = (Duration::from_secs(2), Duration::from_millis(300));
-    assert_eq!(http.check, Some(Check { port: Some(8080), interval, timeout, fall: 3, rise: 1, ..Check::of(kind) }));
+    assert_eq!(http.check, Some(Check { port: Some(8080), interval, timeout, fall: 3, rise: 1, ..Check::new(kind) }));
     let r2 = &http.servers[&"r2".parse().unwrap()];
     assert_eq!((r2.weight, r2.agentless), (Weight(0), true));
     assert_eq!(http.servers[&"r1".parse().unwrap()].weight, Weight(1));
@@ -98,7 +98,7 @@ fn default_timeout_never_exceeds_the_interval() {
         parse("c.toml", &text).unwrap().services[&"dns".parse().unwrap()].check.clone().unwrap()
     };
     let ms = Duration::from_millis;
-    assert_eq!(check("type = \"tcp\""), Check::of(CheckKind::Tcp));
+    assert_eq!(check("type = \"tcp\""), Check::new(CheckKind::Tcp));
     assert_eq!(check("type = \"tcp\"\ninterval = \"100ms\"").timeout, ms(100));
 }
 
@@ -110,7 +110,7 @@ fn script_check_keys_are_validated() {
     };
     let kind = CheckKind::script("check-dns".parse().unwrap(), vec!["-t".to_owned(), "1 s".to_owned()], false);
     assert_eq!(check("script = \"check-dns\"\nargs = [\"-t\", \"1 s\"]"), Ok(kind));
-    for (lines, said) in [
+    for (lines, expected_message) in [
         ("", "[service.check] of type \"script\" needs `script`"),
         ("script = \"x\"\npath = \"/\"", "`path` is for checks of type \"http\" and \"file\"; this one is \"script\""),
         ("script = \"../x\"", "`script`: `../x` is not a name"),
@@ -120,7 +120,7 @@ fn script_check_keys_are_validated() {
         (&format!("script = \"x\"\nargs = [\"{}\"]", "y".repeat(257)), "an argument has at most 256 bytes"),
     ] {
         let problems = check(lines).unwrap_err().lines();
-        assert!(problems.len() == 1 && problems[0].contains(said), "{lines}: {problems:?}");
+        assert!(problems.len() == 1 && problems[0].contains(expected_message), "{lines}: {problems:?}");
     }
 }
 
@@ -249,7 +249,7 @@ fn misplaced_tables_get_a_hint() {
     let server = "did you mean [[service.server]], below the [[service]] that it is for?";
     let below = |heading: &str| format!("{}\n{heading}\ntype = \"tcp\"\n", WEB.trim());
     let line = WEB.trim().lines().count() + 1;
-    for (heading, column, said) in [
+    for (heading, column, expected_message) in [
         ("[check]", 2, format!("a cluster file has no key `check`: {check}")),
         ("[[check]]", 3, format!("a cluster file has no key `check`: {check}")),
         ("[checks]", 2, format!("a cluster file has no key `checks`: {check}")),
@@ -262,15 +262,15 @@ fn misplaced_tables_get_a_hint() {
         ("[service.server]", 1, "write [[service.server]] with double brackets: there may be several".to_owned()),
         ("[[service.persistence]]", 1, "write [service.persistence] with single brackets: there is only one".to_owned()),
     ] {
-        assert_eq!(problems(&below(heading)), [format!("c.toml:{line}:{column}: {said}")], "{heading}");
+        assert_eq!(problems(&below(heading)), [format!("c.toml:{line}:{column}: {expected_message}")], "{heading}");
     }
-    for (heading, said) in [
+    for (heading, expected_message) in [
         ("[vip]\nname = \"a\"", "write [[vip]] with double brackets: there may be several"),
         ("[service]\nname = \"a\"", "write [[service]] with double brackets: there may be several"),
         ("[service.check]", "[service.check] stands before any [[service]]: put it below the [[service]] that it is for"),
         ("[[service.server]]", "[[service.server]] stands before any [[service]]: put it below the [[service]] that it is for"),
     ] {
-        assert_eq!(problems(&format!("\n{heading}\n")), [format!("c.toml:2:1: {said}")], "{heading}");
+        assert_eq!(problems(&format!("\n{heading}\n")), [format!("c.toml:2:1: {expected_message}")], "{heading}");
     }
     let text = "[[service]]\nname = \"a\"\nvip = \"web\"\nport = 1\n[[service.server]]\nvip = \"web\"\nname = \"r\"\naddress = \"10.0.0.1\"\n";
     assert!(problems(text).iter().any(|line| line.contains("has no key `vip`: it may have name")), "a value is no table");
@@ -319,11 +319,11 @@ fn every_key_is_in_the_document() {
 #[test]
 fn json_input_is_recognised() {
     let hint = |file: &str, text: &str| parse(file, text).unwrap_err().lines();
-    let said = "this is JSON, and a cluster file is TOML: `lvs-agent export` writes one";
+    let expected_message = "this is JSON, and a cluster file is TOML: `lvs-agent export` writes one";
     for text in ["{\"vip\": [{\"name\": \"web\"}]}", "{}", "[{\"name\": \"web\"}]", "[ \"web\", 1]", "{ vip: 1 }"] {
-        assert_eq!(hint("c.toml", &format!("\n  {text}\n")), [format!("c.toml:2:3: {said}")], "{text}");
+        assert_eq!(hint("c.toml", &format!("\n  {text}\n")), [format!("c.toml:2:3: {expected_message}")], "{text}");
     }
-    assert_eq!(hint("cluster.JSON", "vip\n"), [format!("cluster.JSON:1:1: {said}")], "by its name");
+    assert_eq!(hint("cluster.JSON", "vip\n"), [format!("cluster.JSON:1:1: {expected_message}")], "by its name");
     assert!(parse("c.json", WEB).is_ok(), "what is TOML may be called so");
     assert!(!hint("c.toml", "[[vip]\n").concat().contains("JSON"));
     assert!(!hint("c.toml", "[check]\n").concat().contains("JSON"));

@@ -1,12 +1,12 @@
 //! Parses and writes `[[vip]]`.
 
 use super::{
-    places::HOMES,
+    hints::MISPLACED_TABLE_HINTS,
     preference,
     vip_routing::{self, DraftRouting},
     vrrp::{self, DraftVrrp},
 };
-use crate::{config::{document::{At, Decoded, Table, clip, parsed, text, whole}, problem::ProblemCollector, value::{self, quoted}}, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance};
+use crate::{config::{document::{Located, Decoded, Table, clip, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance};
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
@@ -16,8 +16,8 @@ use std::{
 /// A partly validated VIP group.
 pub(super) struct DraftVip {
     pub(super) at: usize,
-    pub(super) name: Option<At<VipName>>,
-    pub(super) addresses: Vec<At<IpAddr>>,
+    pub(super) name: Option<Located<VipName>>,
+    pub(super) addresses: Vec<Located<IpAddr>>,
     elsewhere: BTreeMap<IpAddr, String>,
     pub(super) interface: Option<String>,
     on_quorum_loss: OnQuorumLoss,
@@ -26,30 +26,30 @@ pub(super) struct DraftVip {
     pub(super) routing: DraftRouting,
 }
 
-pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftVip {
-    let name = table.required("name", parsed, findings);
-    let addresses = table.required_list("addresses", text(value::placed_addresses), findings);
+pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> DraftVip {
+    let name = table.required("name", parsed, problems);
+    let addresses = table.required_list("addresses", text(value::addresses_with_interface), problems);
     if addresses.as_ref().is_some_and(|list| list.is_empty) {
-        return without_address(table, name, findings);
+        return without_address(table, name, problems);
     }
-    let interface = table.required("interface", text(value::interface), findings);
-    let on_quorum_loss = table.with_default("on_quorum_loss", text(on_quorum_loss), OnQuorumLoss::default(), findings);
-    let vrrp = table.table("vrrp", "[vip.vrrp]", findings).map(|table| vrrp::read(table, findings));
+    let interface = table.required("interface", text(value::interface), problems);
+    let on_quorum_loss = table.with_default("on_quorum_loss", text(on_quorum_loss), OnQuorumLoss::default(), problems);
+    let vrrp = table.table("vrrp", "[vip.vrrp]", problems).map(|table| vrrp::read(table, problems));
     let at = table.at;
     if vrrp.is_some() && table.has("on_quorum_loss") {
-        findings.add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the quorum");
+        problems.add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the quorum");
     }
-    let preference = preference::read(&mut table, vrrp.is_some(), findings);
+    let preference = preference::read(&mut table, vrrp.is_some(), problems);
     let (mut all, mut elsewhere) = (Vec::new(), BTreeMap::new());
     if let Some(list) = addresses {
-        for At { value: (found, on), at } in list.items {
-            value::spend_range(at, &found, findings);
+        for Located { value: (found, on), at } in list.items {
+            value::spend_range(at, &found, problems);
             elsewhere.extend(on.into_iter().flat_map(|on| found.iter().map(move |address| (*address, on.clone()))));
-            all.extend(found.into_iter().map(|value| At { value, at }));
+            all.extend(found.into_iter().map(|value| Located { value, at }));
         }
     }
-    let routing = vip_routing::read(&mut table, &all, findings);
-    table.finish_knowing(&HOMES, findings);
+    let routing = vip_routing::read(&mut table, &all, problems);
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     // Naming the group's own interface is redundant.
     elsewhere.retain(|_, on| interface.as_ref().is_none_or(|interface| interface.value != *on));
     DraftVip {
@@ -66,14 +66,14 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
 }
 
 /// A group without addresses has a holder but no kernel state.
-fn without_address(mut table: Table<'_>, name: Option<At<VipName>>, findings: &mut ProblemCollector<'_>) -> DraftVip {
+fn without_address(mut table: Table<'_>, name: Option<Located<VipName>>, problems: &mut ProblemCollector<'_>) -> DraftVip {
     for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
         if let Some(at) = table.unread(key) {
-            findings.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
+            problems.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
         }
     }
-    let (at, preference) = (table.at, preference::read(&mut table, false, findings));
-    table.finish_knowing(&HOMES, findings);
+    let (at, preference) = (table.at, preference::read(&mut table, false, problems));
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     DraftVip {
         at,
         name,
@@ -108,7 +108,7 @@ impl DraftVip {
             interface: self.interface?,
             elsewhere: self.elsewhere,
             on_quorum_loss: self.on_quorum_loss,
-            vrrp: whole(self.vrrp.map(|vrrp| vrrp.value))?,
+            vrrp: valid_or_absent(self.vrrp.map(|vrrp| vrrp.value))?,
             routing: self.routing.into_routing(),
             preference: self.preference,
         })

@@ -1,6 +1,6 @@
 //! Parses and writes `[[vip.route]]` and `[[vip.rule]]`.
 
-use crate::{config::{document::{At, Decoded, Table, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, IpPrefix, VipRoute, VipRouting, VipRule};
+use crate::{config::{document::{Located, Decoded, Table, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, IpPrefix, VipRoute, VipRouting, VipRule};
 use std::{
     fmt::{self, Write},
     net::{IpAddr, Ipv6Addr},
@@ -10,15 +10,15 @@ use std::{
 /// are refreshed.
 const MAX_EACH: usize = 64;
 /// Sorts after the rules for NAT return traffic on real servers.
-const PRIORITY: u32 = 7401;
+const DEFAULT_PRIORITY: u32 = 7401;
 /// The priority of the main table's rule.
-const LAST_PRIORITY: i64 = 32_766;
+const MAIN_TABLE_PRIORITY: i64 = 32_766;
 
 /// Partly validated routes and rules.
 #[derive(Default)]
 pub(super) struct DraftRouting {
     /// Positioned at their `to` key.
-    pub(super) routes: Vec<At<VipRoute>>,
+    pub(super) routes: Vec<Located<VipRoute>>,
     rules: Vec<VipRule>,
 }
 
@@ -29,45 +29,45 @@ impl DraftRouting {
 }
 
 /// `addresses` are those of the group.
-pub(super) fn read(table: &mut Table<'_>, addresses: &[At<IpAddr>], findings: &mut ProblemCollector<'_>) -> DraftRouting {
-    let (routes, rules) = (table.tables("route", "[[vip.route]]", findings), table.tables("rule", "[[vip.rule]]", findings));
+pub(super) fn read(table: &mut Table<'_>, addresses: &[Located<IpAddr>], problems: &mut ProblemCollector<'_>) -> DraftRouting {
+    let (routes, rules) = (table.tables("route", "[[vip.route]]", problems), table.tables("rule", "[[vip.rule]]", problems));
     for (tables, title) in [(&routes, "[[vip.route]]"), (&rules, "[[vip.rule]]")] {
         if let Some(table) = tables.get(MAX_EACH) {
-            findings.add(table.at, format!("{title}: at most {MAX_EACH} per VIP group"));
+            problems.add(table.at, format!("{title}: at most {MAX_EACH} per VIP group"));
         }
     }
     let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.value).collect();
     DraftRouting {
-        routes: routes.into_iter().filter_map(|table| route(table, &addresses, findings)).collect(),
-        rules: rules.into_iter().filter_map(|table| rule(table, &addresses, findings)).collect(),
+        routes: routes.into_iter().filter_map(|table| route(table, &addresses, problems)).collect(),
+        rules: rules.into_iter().filter_map(|table| rule(table, &addresses, problems)).collect(),
     }
 }
 
-fn route(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemCollector<'_>) -> Option<At<VipRoute>> {
-    let to = table.required("to", parsed::<IpPrefix>, findings);
-    let via = table.optional("via", text(next_hop), findings);
-    let interface = table.optional("interface", text(value::interface), findings);
-    let source = table.optional("source", text(value::host_address), findings);
-    let metric = table.optional("metric", integer(1..=i64::from(u32::MAX)), findings);
-    table.finish(findings);
+fn route(mut table: Table<'_>, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) -> Option<Located<VipRoute>> {
+    let to = table.required("to", parsed::<IpPrefix>, problems);
+    let via = table.optional("via", text(next_hop), problems);
+    let interface = table.optional("interface", text(value::interface), problems);
+    let source = table.optional("source", text(value::host_address), problems);
+    let metric = table.optional("metric", integer(1..=i64::from(u32::MAX)), problems);
+    table.finish(problems);
     let to = to?;
-    let is_alike = |address: &IpAddr| address.is_ipv4() == to.value.address.is_ipv4();
-    if let Some(via) = via.as_ref().filter(|via| !is_alike(&via.value)) {
-        findings.add(via.at, format!("{} cannot be a next hop for {}: the address families differ", via.value, to.value));
+    let is_same_family = |address: &IpAddr| address.is_ipv4() == to.value.address.is_ipv4();
+    if let Some(via) = via.as_ref().filter(|via| !is_same_family(&via.value)) {
+        problems.add(via.at, format!("{} cannot be a next hop for {}: the address families differ", via.value, to.value));
     }
     let source = match source {
-        Some(source) if !addresses.contains(&source.value) || !is_alike(&source.value) => {
-            findings.add(
+        Some(source) if !addresses.contains(&source.value) || !is_same_family(&source.value) => {
+            problems.add(
                 source.at,
                 format!("`source`: {} must be an address of the group in the same family as {}", source.value, to.value),
             );
             return None;
         }
         Some(source) => Some(source.value),
-        None => addresses.iter().copied().find(is_alike),
+        None => addresses.iter().copied().find(is_same_family),
     };
     let Some(source) = source else {
-        findings.add(to.at, format!("a route needs a source address from its group, but the group has none in the family of {}", to.value));
+        problems.add(to.at, format!("a route needs a source address from its group, but the group has none in the family of {}", to.value));
         return None;
     };
     let value = VipRoute {
@@ -77,7 +77,7 @@ fn route(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemColle
         source,
         metric: metric.map(|metric| metric.value),
     };
-    Some(At { value, at: to.at })
+    Some(Located { value, at: to.at })
 }
 
 /// IPv6 routers are usually addressed by their link-local address.
@@ -88,15 +88,15 @@ fn next_hop(text: &str) -> Decoded<IpAddr> {
     }
 }
 
-fn rule(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemCollector<'_>) -> Option<VipRule> {
-    let to = table.optional("to", parsed::<IpPrefix>, findings);
-    let number = table.required("table", integer(1..=i64::from(u32::MAX)), findings);
-    let priority = table.with_default("priority", integer(1..=LAST_PRIORITY - 1), PRIORITY, findings);
-    table.finish(findings);
+fn rule(mut table: Table<'_>, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) -> Option<VipRule> {
+    let to = table.optional("to", parsed::<IpPrefix>, problems);
+    let number = table.required("table", integer(1..=i64::from(u32::MAX)), problems);
+    let priority = table.with_default("priority", integer(1..=MAIN_TABLE_PRIORITY - 1), DEFAULT_PRIORITY, problems);
+    table.finish(problems);
     if let Some(to) = &to
         && !addresses.iter().any(|address| address.is_ipv4() == to.value.address.is_ipv4())
     {
-        findings.add(to.at, format!("a rule matches packets from its group's addresses, but the group has none in the family of {}", to.value));
+        problems.add(to.at, format!("a rule matches packets from its group's addresses, but the group has none in the family of {}", to.value));
     }
     Some(VipRule { to: to.map(|to| to.value), table: number?.value, priority: priority? })
 }
@@ -113,7 +113,7 @@ pub(super) fn write(out: &mut String, routing: &VipRouting) -> fmt::Result {
         writeln!(out, "\n  [[vip.rule]]")?;
         to.iter().try_for_each(|to| writeln!(out, "  to = {}", quoted(&to.to_string())))?;
         writeln!(out, "  table = {table}")?;
-        if *priority != PRIORITY {
+        if *priority != DEFAULT_PRIORITY {
             writeln!(out, "  priority = {priority}")?;
         }
     }

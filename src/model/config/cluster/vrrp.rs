@@ -1,7 +1,7 @@
 //! Parses and writes `[vip.vrrp]`.
 
 use super::vrrp_hmac;
-use crate::{config::{document::{At, Decoded, Table, boolean, clip, integer, parsed, text, whole}, problem::ProblemCollector, value::{self, quoted}}, DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol, vrrp_router::{RouterSettings, version}};
+use crate::{config::{document::{Located, Decoded, Table, boolean, clip, integer, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol, vrrp_router::{RouterSettings, version}};
 use std::{
     collections::BTreeSet,
     fmt::{self, Write},
@@ -10,37 +10,37 @@ use std::{
 };
 
 /// The default in RFC 9568 §6.1.
-const INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// keepalived truncates passwords to this length.
 const MAX_PASSWORD: usize = 8;
 
 /// `None` if the table is invalid.
-pub(super) type DraftVrrp = At<Option<VrrpInstance>>;
+pub(super) type DraftVrrp = Located<Option<VrrpInstance>>;
 
-pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftVrrp {
+pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> DraftVrrp {
     let at = table.at;
-    let vrid = table.required("vrid", integer(1..=255), findings);
-    let protocol = protocol(&mut table, findings);
+    let vrid = table.required("vrid", integer(1..=255), problems);
+    let protocol = protocol(&mut table, problems);
     // If the version is invalid, accept any interval that some version allows.
-    let lasts = |text: &str| interval(text, protocol.as_ref());
-    let interval = table.with_default("interval", text(lasts), INTERVAL, findings);
-    let priorities = table.table("priorities", "[vip.vrrp.priorities]", findings);
-    let priorities = priorities.map(|table| table.each(value::node_name, integer(1..=255), findings)).unwrap_or_default();
-    let preempt = table.with_default("preempt", boolean, true, findings);
-    let preempt_delay = table.with_default("preempt_delay", text(preempt_delay), Duration::ZERO, findings);
-    let sync = table.optional("sync", parsed, findings);
-    let peers = table.list("peers", text(peer), findings);
-    let link_local = table.optional("link_local", text(link_local), findings);
-    let excluded = table.list("excluded", text(value::host_addresses), findings);
-    excluded.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, findings));
-    let accept = table.with_default("accept", boolean, true, findings);
-    let virtual_mac = table.with_default("virtual_mac", boolean, false, findings);
-    let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", findings);
+    let parse_interval = |text: &str| interval(text, protocol.as_ref());
+    let interval = table.with_default("interval", text(parse_interval), DEFAULT_INTERVAL, problems);
+    let priorities = table.table("priorities", "[vip.vrrp.priorities]", problems);
+    let priorities = priorities.map(|table| table.each(value::node_name, integer(1..=255), problems)).unwrap_or_default();
+    let preempt = table.with_default("preempt", boolean, true, problems);
+    let preempt_delay = table.with_default("preempt_delay", text(preempt_delay), Duration::ZERO, problems);
+    let sync = table.optional("sync", parsed, problems);
+    let peers = table.list("peers", text(peer), problems);
+    let link_local = table.optional("link_local", text(link_local), problems);
+    let excluded = table.list("excluded", text(value::host_addresses), problems);
+    excluded.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, problems));
+    let accept = table.with_default("accept", boolean, true, problems);
+    let virtual_mac = table.with_default("virtual_mac", boolean, false, problems);
+    let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", problems);
     if let (Some(table), Some(VrrpProtocol::V2 { password: Some(_) })) = (&hmac, &protocol) {
-        findings.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
+        problems.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
     }
-    let hmac = hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(INTERVAL), findings));
-    table.finish(findings);
+    let hmac = hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(DEFAULT_INTERVAL), problems));
+    table.finish(problems);
     let instance = || {
         Some(VrrpInstance {
             vrid: vrid?.value,
@@ -55,24 +55,24 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
             excluded: excluded.map(|list| list.items.into_iter().flat_map(|addresses| addresses.value).collect()),
             accept: accept?,
             virtual_mac: virtual_mac?,
-            hmac: whole(hmac)?,
+            hmac: valid_or_absent(hmac)?,
         })
     };
-    At { value: instance(), at }
+    Located { value: instance(), at }
 }
 
-fn protocol(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<VrrpProtocol> {
-    let version: Option<u8> = table.with_default("version", integer(2..=3), 3, findings);
-    let password = table.optional("password", text(password), findings);
-    let checksum = table.optional("checksum", text(checksum), findings);
+fn protocol(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<VrrpProtocol> {
+    let version: Option<u8> = table.with_default("version", integer(2..=3), 3, problems);
+    let password = table.optional("password", text(password), problems);
+    let checksum = table.optional("checksum", text(checksum), problems);
     match (version?, password, checksum) {
         (2, _, Some(checksum)) => {
-            findings.add(checksum.at, "`checksum` is only for version 3");
+            problems.add(checksum.at, "`checksum` is only for version 3");
             None
         }
         (2, password, None) => Some(VrrpProtocol::V2 { password: password.map(|password| password.value) }),
         (_, Some(password), _) => {
-            findings.add(password.at, "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`");
+            problems.add(password.at, "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`");
             None
         }
         (_, None, checksum) => Some(VrrpProtocol::V3 { checksum: checksum.map(|checksum| checksum.value).unwrap_or_default() }),
@@ -80,20 +80,20 @@ fn protocol(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Optio
 }
 
 /// Placeholder settings for this version, used to validate a single value.
-fn any_router(protocol: Option<&VrrpProtocol>) -> RouterSettings {
+fn placeholder_router(protocol: Option<&VrrpProtocol>) -> RouterSettings {
     let protocol = protocol.map_or(version(&VrrpProtocol::V3 { checksum: VrrpChecksum::default() }), version);
     RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()]).expect("an ID and an IPv4 address suffice")
 }
 
 fn interval(text: &str, protocol: Option<&VrrpProtocol>) -> Decoded<Duration> {
     let DurationText(interval) = clip(text).parse()?;
-    let checked = any_router(protocol).with_interval(interval);
+    let checked = placeholder_router(protocol).with_interval(interval);
     checked.map(|_| interval).map_err(|why| why.to_string())
 }
 
 fn preempt_delay(text: &str) -> Decoded<Duration> {
     let DurationText(delay) = clip(text).parse()?;
-    any_router(None).with_preempt_delay(delay).map(|_| delay).map_err(|why| why.to_string())
+    placeholder_router(None).with_preempt_delay(delay).map(|_| delay).map_err(|why| why.to_string())
 }
 
 /// Peers may also be given by their link-local address.
@@ -102,8 +102,8 @@ fn peer(text: &str) -> Decoded<IpAddr> {
 }
 
 fn password(text: &str) -> Decoded<String> {
-    let is_one = !text.is_empty() && text.len() <= MAX_PASSWORD && text.chars().all(|letter| letter.is_ascii_graphic());
-    is_one.then(|| text.to_owned()).ok_or_else(|| {
+    let is_valid = !text.is_empty() && text.len() <= MAX_PASSWORD && text.chars().all(|letter| letter.is_ascii_graphic());
+    is_valid.then(|| text.to_owned()).ok_or_else(|| {
         format!("invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters (keepalived truncates longer ones)")
     })
 }
@@ -146,7 +146,7 @@ pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
         VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => {}
         VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => writeln!(out, "  checksum = \"message-only\"")?,
     }
-    if *interval != INTERVAL {
+    if *interval != DEFAULT_INTERVAL {
         writeln!(out, "  interval = {}", quoted(&DurationText(*interval).to_string()))?;
     }
     if !priorities.is_empty() {

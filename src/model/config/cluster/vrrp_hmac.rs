@@ -10,37 +10,37 @@ use std::{
 /// Placeholder for a key in a read-only export.
 const HIDDEN: &str = "hidden";
 /// keepalived's maximum time window, in seconds.
-const LONGEST_WINDOW: u64 = 300;
+const MAX_WINDOW_S: u64 = 300;
 
 /// Returns `None` if the table is invalid. The advertisement `interval` determines the default time
 /// window.
-pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut ProblemCollector<'_>) -> Option<VrrpHmac> {
-    let (at, before) = (table.at, findings.count());
-    let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", findings);
-    let keys = keys.map(|table| table.each(id, text(key), findings)).unwrap_or_default();
-    if keys.is_empty() && findings.count() == before {
-        findings
+pub(super) fn read(mut table: Table<'_>, interval: Duration, problems: &mut ProblemCollector<'_>) -> Option<VrrpHmac> {
+    let (at, before) = (table.at, problems.count());
+    let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", problems);
+    let keys = keys.map(|table| table.each(id, text(key), problems)).unwrap_or_default();
+    if keys.is_empty() && problems.count() == before {
+        problems
             .add(at, "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits with `openssl rand -hex 32`");
     }
-    let are_known = findings.count() == before;
-    let active_key = table.optional("active_key", integer::<u8>(1..=255), findings);
+    let keys_are_valid = problems.count() == before;
+    let active_key = table.optional("active_key", integer::<u8>(1..=255), problems);
     let only = keys.keys().next().copied().filter(|_| keys.len() == 1);
     match &active_key {
-        Some(active) if are_known && !keys.contains_key(&active.value) => {
-            findings.add(active.at, format!("`active_key`: `keys` has no key {}", active.value));
+        Some(active) if keys_are_valid && !keys.contains_key(&active.value) => {
+            problems.add(active.at, format!("`active_key`: `keys` has no key {}", active.value));
         }
-        None if are_known && only.is_none() && !table.has("active_key") => {
-            findings.add(at, "[vip.vrrp.auth_hmac] needs `active_key`: the id of the signing key");
+        None if keys_are_valid && only.is_none() && !table.has("active_key") => {
+            problems.add(at, "[vip.vrrp.auth_hmac] needs `active_key`: the id of the signing key");
         }
         Some(_) | None => {}
     }
-    let mode = table.with_default("mode", text(mode), VrrpHmacMode::default(), findings);
-    let by_time = table.with_default("anti_replay", text(anti_replay), true, findings);
-    let time_window = table.optional("time_window", text(time_window), findings);
+    let mode = table.with_default("mode", text(mode), VrrpHmacMode::default(), problems);
+    let by_time = table.with_default("anti_replay", text(anti_replay), true, problems);
+    let time_window = table.optional("time_window", text(time_window), problems);
     if let (Some(false), Some(window)) = (by_time, &time_window) {
-        findings.add(window.at, "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them");
+        problems.add(window.at, "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them");
     }
-    table.finish(findings);
+    table.finish(problems);
     let time_window = time_window.map_or_else(|| default_window(interval), |window| window.value);
     Some(VrrpHmac {
         keys,
@@ -52,7 +52,7 @@ pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut Prob
 
 /// Three intervals and at least 5 s, as in keepalived.
 fn default_window(interval: Duration) -> Duration {
-    Duration::from_secs((interval * 3).as_secs().clamp(5, LONGEST_WINDOW))
+    Duration::from_secs((interval * 3).as_secs().clamp(5, MAX_WINDOW_S))
 }
 
 fn id(text: &str) -> Decoded<u8> {
@@ -101,9 +101,9 @@ fn anti_replay(text: &str) -> Decoded<bool> {
 
 fn time_window(text: &str) -> Decoded<Duration> {
     let DurationText(window) = clip(text).parse()?;
-    let fits = (1..=LONGEST_WINDOW).contains(&window.as_secs()) && window.subsec_nanos() == 0;
+    let fits = (1..=MAX_WINDOW_S).contains(&window.as_secs()) && window.subsec_nanos() == 0;
     fits.then_some(window)
-        .ok_or_else(|| format!("{} is not a valid time window: use whole seconds from 1s to {LONGEST_WINDOW}s", clip(text)))
+        .ok_or_else(|| format!("{} is not a valid time window: use whole seconds from 1s to {MAX_WINDOW_S}s", clip(text)))
 }
 
 pub(super) fn write(out: &mut String, hmac: &VrrpHmac, interval: Duration) -> fmt::Result {

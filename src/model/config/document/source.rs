@@ -84,21 +84,21 @@ pub(in crate::config) struct Part {
 
 impl Part {
     /// The whole text as one part; `None` and a problem if it is too large.
-    pub(in crate::config) fn whole(text: &str, findings: &mut ProblemCollector<'_>) -> Option<Self> {
+    pub(in crate::config) fn whole(text: &str, problems: &mut ProblemCollector<'_>) -> Option<Self> {
         let mut part = Self::default();
-        sections(text).try_for_each(|section| part.push(&section, findings))?;
+        sections(text).try_for_each(|section| part.push(&section, problems))?;
         Some(part)
     }
 
     /// Appends a section; `None` and a problem if the part becomes too large or deep to parse.
-    pub(in crate::config) fn push(&mut self, section: &Section<'_>, findings: &mut ProblemCollector<'_>) -> Option<()> {
+    pub(in crate::config) fn push(&mut self, section: &Section<'_>, problems: &mut ProblemCollector<'_>) -> Option<()> {
         if let Some(at) = section.too_deep {
-            findings.add(at, format!("brackets are nested more than {MAX_NESTING} deep here: check that each one is closed"));
+            problems.add(at, format!("brackets are nested more than {MAX_NESTING} deep here: check that each one is closed"));
             return None;
         }
         self.weight += section.weight;
         if self.weight > MAX_WEIGHT {
-            findings.add(section.at, TOO_LARGE);
+            problems.add(section.at, TOO_LARGE);
             return None;
         }
         match self.runs.last_mut() {

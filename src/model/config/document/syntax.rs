@@ -2,7 +2,7 @@
 
 use super::decode::clip;
 use lvs_base::text::{Format, Text, characters::Suspect, decode, prompt};
-use crate::{config::{keepalived, problem::{ProblemCollector, Problems}}, state::listed};
+use crate::{config::{keepalived, problem::{ProblemCollector, Problems}}, state::join_abbreviated};
 use std::{collections::BTreeMap, ops::Range, path::Path};
 use toml::de::DeValue;
 use toml_parser::{Source, lexer::TokenKind};
@@ -42,30 +42,30 @@ impl<'s> SyntaxErrors<'s> {
 
     /// Fails if there are errors. `wanted` is the expected kind of file.
     pub(in crate::config) fn check(self, file: &str, wanted: Format) -> Result<(), Problems> {
-        let mut findings = ProblemCollector::new(file, self.text);
+        let mut problems = ProblemCollector::new(file, self.text);
         if !self.lines.is_empty() {
             match other_format(file, self.text, wanted) {
-                Some((at, message)) => findings.add(at, message),
-                None => self.explain(&mut findings),
+                Some((at, message)) => problems.add(at, message),
+                None => self.explain(&mut problems),
             }
         }
-        findings.finish(Some(()))
+        problems.finish(Some(()))
     }
 
-    fn explain(self, findings: &mut ProblemCollector<'_>) {
+    fn explain(self, problems: &mut ProblemCollector<'_>) {
         // Pasting leaves the same fault on many lines.
         let mut pasted = BTreeMap::<String, Vec<usize>>::new();
         for (start, LineError { end, at, message }) in self.lines {
             let line = &self.text[start..end];
             match paste_fault(line) {
                 Some((offset, cause)) => pasted.entry(cause).or_default().push(start + offset),
-                None => findings.add(at, typing_fault(line).unwrap_or(message)),
+                None => problems.add(at, typing_fault(line).unwrap_or(message)),
             }
         }
         for (cause, places) in pasted {
-            let others: Vec<usize> = places[1..].iter().map(|at| findings.line_of(*at)).collect();
-            let also = if others.is_empty() { String::new() } else { format!(" (also on line {})", listed(&others)) };
-            findings.add(places[0], format!("{cause}{also}"));
+            let others: Vec<usize> = places[1..].iter().map(|at| problems.line_of(*at)).collect();
+            let also = if others.is_empty() { String::new() } else { format!(" (also on line {})", join_abbreviated(&others)) };
+            problems.add(places[0], format!("{cause}{also}"));
         }
     }
 }
@@ -76,8 +76,8 @@ fn line_around(text: &str, at: usize) -> Range<usize> {
 
 /// Detects that an unparsable text is in another format, and returns the position and a message.
 pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) -> Option<(usize, String)> {
-    let is_called_json = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
-    let (at, found) = Format::guess(text).or(is_called_json.then_some((0, Format::Json)))?;
+    let has_json_extension = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
+    let (at, found) = Format::guess(text).or(has_json_extension.then_some((0, Format::Json)))?;
     let remedy = match found {
         _ if found == wanted => return None,
         Format::ClusterFile => "pass it to `lvs-agent apply`",

@@ -20,14 +20,14 @@ const IDENTITY_FILE: &str = "identity.json";
 
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    #[error("{} does not exist: run `{}`, or create it with `roles` and `address`", path.display(), configure(path))]
+    #[error("{} does not exist: run `{}`, or create it with `roles` and `address`", path.display(), configure_command(path))]
     Missing {
         path: PathBuf,
     },
     /// The file sets neither `roles` nor `address`, like the package's template, and is otherwise
     /// valid.
-    #[error("{} is not configured yet: run `{}`, or set `roles` and `address` in it", path.display(), configure(path))]
-    SaysNothing {
+    #[error("{} is not configured yet: run `{}`, or set `roles` and `address` in it", path.display(), configure_command(path))]
+    Unconfigured {
         path: PathBuf,
     },
     #[error("cannot read {}", path.display())]
@@ -41,7 +41,7 @@ pub enum LoadError {
 }
 
 /// The command that writes the file at `path`.
-fn configure(path: &Path) -> String {
+fn configure_command(path: &Path) -> String {
     let config = if path == Path::new(DEFAULT_FILE) { String::new() } else { format!("--config {} ", path.display()) };
     format!("lvs-agent {config}configure --roles director")
 }
@@ -76,7 +76,7 @@ pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
         let sets_neither = agent_file::keys(text).is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
         // Exactly the two missing keys. Any further problem must be shown.
         if sets_neither && problems.list.len() == 2 {
-            return LoadError::SaysNothing { path: path.to_owned() };
+            return LoadError::Unconfigured { path: path.to_owned() };
         }
         problems.into()
     })

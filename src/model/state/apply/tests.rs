@@ -1,11 +1,11 @@
 //! Tests of each command and refusal, and invariants over arbitrary command sequences.
 
-use crate::state::strategies::some_rules;
+use crate::state::strategies::arb_rules;
 use super::*;
 use crate::{PublicKey, Role, Roles, TimingProfile, Weight, state::{SecurityChange, Target, Verdict, VerdictChange, fixture::{check, cluster, founding, host, http, joined, joining, name, server, server_of, service, target, verdict_change, vip, web}}};
 use proptest::prelude::*;
 
-mod empty;
+mod node_maintenance;
 mod maintenance;
 mod members;
 mod memory;
@@ -23,14 +23,14 @@ fn left(node: &str) -> Command {
 }
 
 /// The same join, by a node that kept its Raft log.
-fn keeping_its_number(change: Command) -> Command {
+fn keeping_id(change: Command) -> Command {
     match change {
         Command::NodeJoined(joining) => Command::NodeJoined(Joining { keeps_id: true, ..joining }),
         other => other,
     }
 }
 
-fn is_refused(state: &mut ClusterState, change: &Command, why: &CommandRefusal) {
+fn assert_refused(state: &mut ClusterState, change: &Command, why: &CommandRefusal) {
     let before = state.clone();
     assert_eq!(state.apply(change).as_ref(), Err(why));
     assert_eq!(*state, before, "a refused command changed the state");
@@ -41,8 +41,8 @@ fn cluster_is_initialised_once() {
     let mut state = ClusterState::default();
     assert_eq!(state.apply(&init("one", TimingProfile::Wan)), Ok(None));
     assert_eq!((state.cluster_id.as_str(), state.timing, state.revision), ("one", TimingProfile::Wan, 0));
-    is_refused(&mut state, &init("two", TimingProfile::Fast), &CommandRefusal::Initialised);
-    is_refused(&mut state, &init("one", TimingProfile::Wan), &CommandRefusal::Initialised);
+    assert_refused(&mut state, &init("two", TimingProfile::Fast), &CommandRefusal::Initialised);
+    assert_refused(&mut state, &init("one", TimingProfile::Wan), &CommandRefusal::Initialised);
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn only_changed_rules_bump_the_revision() {
 fn stale_base_revision_is_refused() {
     let mut state = cluster();
     for base in [0, 2, u64::MAX] {
-        is_refused(&mut state, &replace(Some(base), RuleSet::default()), &CommandRefusal::Stale { base, current: 1 });
+        assert_refused(&mut state, &replace(Some(base), RuleSet::default()), &CommandRefusal::Stale { base, current: 1 });
     }
     // A stale base is refused even if the result would be the same.
-    is_refused(&mut state, &replace(Some(0), web()), &CommandRefusal::Stale { base: 0, current: 1 });
+    assert_refused(&mut state, &replace(Some(0), web()), &CommandRefusal::Stale { base: 0, current: 1 });
     assert_eq!(state.apply(&replace(Some(1), RuleSet::default())), Ok(None));
 }
 
@@ -75,11 +75,11 @@ fn vip_cannot_be_a_node_address() {
     let mut rules = web();
     rules.vips.insert(name("back"), vip("back", 101));
     rules.vips.get_mut(&name("back")).unwrap().addresses.insert(host(22));
-    is_refused(&mut state, &replace(None, rules.clone()), &CommandRefusal::VipIsNode { address: host(22), node: name("r2") });
+    assert_refused(&mut state, &replace(None, rules.clone()), &CommandRefusal::VipIsNode { address: host(22), node: name("r2") });
     state.apply(&left("r2")).unwrap();
     assert_eq!(state.apply(&replace(None, rules)), Ok(None));
     // The reverse is refused too, on any port.
-    is_refused(
+    assert_refused(
         &mut state,
         &joined("r2", 22, Role::RealServer),
         &CommandRefusal::VipIsNode { address: host(22), node: name("r2") },
@@ -87,15 +87,15 @@ fn vip_cannot_be_a_node_address() {
     let new = joining("x", 1, Role::Witness);
     let name = new.name.clone();
     let moved = Command::NodeJoined(Joining { addr: (host(100), 9).into(), ..new });
-    is_refused(&mut state, &moved, &CommandRefusal::VipIsNode { address: host(100), node: name });
+    assert_refused(&mut state, &moved, &CommandRefusal::VipIsNode { address: host(100), node: name });
 }
 
 #[test]
 fn node_addresses_are_unique() {
     let mut state = cluster();
     let taken = CommandRefusal::AddressTaken { addr: "192.0.2.12:7420".to_owned(), owner: name("d2") };
-    is_refused(&mut state, &joined("d3", 12, Role::Director), &taken);
-    is_refused(&mut state, &keeping_its_number(joined("d1", 12, Role::Director)), &taken);
+    assert_refused(&mut state, &joined("d3", 12, Role::Director), &taken);
+    assert_refused(&mut state, &keeping_id(joined("d1", 12, Role::Director)), &taken);
     state.apply(&left("d2")).unwrap();
     assert_eq!(state.apply(&joined("d3", 12, Role::Director)), Ok(Some(NodeId(5))));
     // A rejoining node does not conflict with itself.
@@ -112,13 +112,13 @@ fn node_ids_are_never_reused() {
     assert_eq!(state.node_by_id(NodeId(5)), None);
     // After leaving, it cannot keep its old ID.
     state.apply(&left("r3")).unwrap();
-    assert_eq!(state.apply(&keeping_its_number(joined("r3", 23, Role::RealServer))), Ok(Some(NodeId(7))));
+    assert_eq!(state.apply(&keeping_id(joined("r3", 23, Role::RealServer))), Ok(Some(NodeId(7))));
 }
 
 #[test]
 fn rejoin_with_log_keeps_the_node_id() {
     let mut state = cluster();
-    assert_eq!(state.apply(&keeping_its_number(joined("r1", 31, Role::Witness))), Ok(Some(NodeId(3))));
+    assert_eq!(state.apply(&keeping_id(joined("r1", 31, Role::Witness))), Ok(Some(NodeId(3))));
     let expected = NodeRecord {
         id: NodeId(3),
         name: name("r1"),
@@ -138,7 +138,7 @@ fn only_a_member_can_leave() {
     let mut state = cluster();
     assert_eq!(state.apply(&left("d1")), Ok(Some(NodeId(1))));
     assert!(!state.nodes.contains_key(&name("d1")));
-    is_refused(&mut state, &left("d1"), &CommandRefusal::NoSuchNode(name("d1")));
+    assert_refused(&mut state, &left("d1"), &CommandRefusal::NoSuchNode(name("d1")));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn verdicts_on_unknown_servers_are_ignored() {
 }
 
 /// The targets among r1 and r2 that keep their verdict after `edit`.
-fn judged_after(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
+fn verdicts_after(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
     let mut state = cluster();
     let changes = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Down, "votes"));
     state.apply(&Command::Verdicts(changes.into())).unwrap();
@@ -202,24 +202,24 @@ fn verdict_survives_unrelated_edits() {
         },
     ];
     for (at, edit) in edits.into_iter().enumerate() {
-        assert_eq!(judged_after(edit), ["http/r1", "http/r2"], "edit {at}");
+        assert_eq!(verdicts_after(edit), ["http/r1", "http/r2"], "edit {at}");
     }
 }
 
 #[test]
 fn moved_or_renamed_server_loses_its_verdict() {
-    assert_eq!(judged_after(|rules| server_of(rules, "r1").address = host(29)), ["http/r2"]);
-    assert_eq!(judged_after(|rules| server_of(rules, "r1").port = Some(81)), ["http/r2"]);
-    assert_eq!(judged_after(|rules| drop(service(rules).servers.remove(&name("r1")))), ["http/r2"]);
+    assert_eq!(verdicts_after(|rules| server_of(rules, "r1").address = host(29)), ["http/r2"]);
+    assert_eq!(verdicts_after(|rules| server_of(rules, "r1").port = Some(81)), ["http/r2"]);
+    assert_eq!(verdicts_after(|rules| drop(service(rules).servers.remove(&name("r1")))), ["http/r2"]);
     let none = [""; 0];
-    assert_eq!(judged_after(|rules| service(rules).check = None), none);
-    assert_eq!(judged_after(|rules| rules.services.clear()), none);
+    assert_eq!(verdicts_after(|rules| service(rules).check = None), none);
+    assert_eq!(verdicts_after(|rules| rules.services.clear()), none);
     let renamed = |rules: &mut RuleSet| {
         let mut service = rules.services.remove(&name("http")).unwrap();
         service.name = name("web");
         rules.services.insert(name("web"), service);
     };
-    assert_eq!(judged_after(renamed), none);
+    assert_eq!(verdicts_after(renamed), none);
 }
 
 #[test]
@@ -239,14 +239,14 @@ fn restored_check_starts_without_verdicts() {
 fn refused_apply_keeps_the_verdicts() {
     let mut state = cluster();
     state.apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Up, "votes")])).unwrap();
-    is_refused(&mut state, &replace(Some(7), RuleSet::default()), &CommandRefusal::Stale { base: 7, current: 1 });
+    assert_refused(&mut state, &replace(Some(7), RuleSet::default()), &CommandRefusal::Stale { base: 7, current: 1 });
     let mut on_a_node = RuleSet::default();
     on_a_node.vips.insert(name("front"), vip("front", 11));
-    is_refused(&mut state, &replace(None, on_a_node), &CommandRefusal::VipIsNode { address: host(11), node: name("d1") });
+    assert_refused(&mut state, &replace(None, on_a_node), &CommandRefusal::VipIsNode { address: host(11), node: name("d1") });
 }
 
 /// Members are at `host(1)` to `host(5)`, which overlaps the VIPs of `arb_rules`.
-fn some_change() -> impl Strategy<Value = Command> {
+fn arb_command() -> impl Strategy<Value = Command> {
     let node = || (1_u8..5).prop_map(|n| format!("n{n}"));
     let verdict = || prop::bool::ANY.prop_map(|up| if up { Verdict::Up } else { Verdict::Down });
     let change = (1_u8..5, 1_u8..5, verdict(), "[ab]").prop_map(|(service, server, to, why)| VerdictChange {
@@ -262,14 +262,14 @@ fn some_change() -> impl Strategy<Value = Command> {
             }
             other => other,
         }),
-        4 => (prop::option::of(0_u64..4), some_rules()).prop_map(|(base, rules)| replace(base, rules)),
+        4 => (prop::option::of(0_u64..4), arb_rules()).prop_map(|(base, rules)| replace(base, rules)),
         4 => prop::collection::vec(change, 0..6).prop_map(Command::Verdicts),
         4 => (node(), 1_u8..6, prop::sample::select(&Role::ALL[..]), prop::bool::ANY).prop_map(|(node, number, role, keeps)| {
             let change = joined(&node, number, role);
-            if keeps { keeping_its_number(change) } else { change }
+            if keeps { keeping_id(change) } else { change }
         }),
         2 => node().prop_map(|node| left(&node)),
-        2 => (1_u8..4, maintenance::some()).prop_map(|(n, change)| maintenance::maintain(&format!("r{n}"), change, u64::from(n))),
+        2 => (1_u8..4, maintenance::arb_change()).prop_map(|(n, change)| maintenance::maintain(&format!("r{n}"), change, u64::from(n))),
         2 => node().prop_map(|node| Command::NodeRemoved(name(&node))),
         1 => node().prop_map(|node| Command::Security(SecurityChange::NodeAllowed(name(&node)))),
         2 => (node(), prop::sample::select(&Role::ALL[..])).prop_map(|(node, role)| {
@@ -278,27 +278,27 @@ fn some_change() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn some_changes() -> impl Strategy<Value = Vec<Command>> {
-    prop::collection::vec(some_change(), 0..24)
+fn arb_commands() -> impl Strategy<Value = Vec<Command>> {
+    prop::collection::vec(arb_command(), 0..24)
 }
 
 /// Round-trips the state as a snapshot would.
 fn restored(state: &ClusterState) -> ClusterState {
     // Field by field: JSON cannot have such map keys, and plain bincode cannot handle fields added
     // by later levels.
-    fn again<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+    fn round_trip<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
         let bytes = bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap();
         bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0
     }
     let rules = serde_json::from_value(serde_json::to_value(&state.rules).unwrap()).unwrap();
     let (verdicts, maintenance, nodes, security) =
-        again(&(state.verdicts.clone(), state.maintenance.clone(), state.nodes.clone(), state.security.clone()));
+        round_trip(&(state.verdicts.clone(), state.maintenance.clone(), state.nodes.clone(), state.security.clone()));
     ClusterState { rules, verdicts, maintenance, nodes, security, ..state.clone() }
 }
 
 proptest! {
     #[test]
-    fn apply_is_deterministic_across_snapshots(changes in some_changes(), cut in 0_usize..24) {
+    fn apply_is_deterministic_across_snapshots(changes in arb_commands(), cut in 0_usize..24) {
         let (mut one, mut other) = (ClusterState::default(), ClusterState::default());
         for (at, change) in changes.iter().enumerate() {
             if at == cut {
@@ -310,7 +310,7 @@ proptest! {
     }
 
     #[test]
-    fn refused_command_leaves_state_unchanged(changes in some_changes()) {
+    fn refused_command_leaves_state_unchanged(changes in arb_commands()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
@@ -321,7 +321,7 @@ proptest! {
     }
 
     #[test]
-    fn revision_counts_rule_changes(changes in some_changes()) {
+    fn revision_counts_rule_changes(changes in arb_commands()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
@@ -331,7 +331,7 @@ proptest! {
     }
 
     #[test]
-    fn node_id_never_changes_owner(changes in some_changes()) {
+    fn node_id_never_changes_owner(changes in arb_commands()) {
         let mut state = ClusterState::default();
         let mut given: std::collections::BTreeMap<NodeId, NodeName> = std::collections::BTreeMap::new();
         for change in &changes {
@@ -345,7 +345,7 @@ proptest! {
     }
 
     #[test]
-    fn no_duplicate_addresses_or_orphan_verdicts(changes in some_changes()) {
+    fn no_duplicate_addresses_or_orphan_verdicts(changes in arb_commands()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let _ = state.apply(change);
@@ -359,19 +359,19 @@ proptest! {
     }
 
     #[test]
-    fn members_keep_a_director_and_are_not_barred(changes in some_changes()) {
-        let directs = |state: &ClusterState| state.nodes.values().any(|node| node.roles.has(Role::Director));
+    fn members_keep_a_director_and_are_not_barred(changes in arb_commands()) {
+        let has_director = |state: &ClusterState| state.nodes.values().any(|node| node.roles.has(Role::Director));
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
             let _ = state.apply(change);
-            prop_assert!(!directs(&before) || state.nodes.is_empty() || directs(&state), "{}", change);
+            prop_assert!(!has_director(&before) || state.nodes.is_empty() || has_director(&state), "{}", change);
             prop_assert_eq!(state.security.barred.names().find(|name| state.nodes.contains_key(*name)), None);
         }
     }
 
     #[test]
-    fn departure_marks_the_gossip_key_stale(changes in some_changes()) {
+    fn departure_marks_the_gossip_key_stale(changes in arb_commands()) {
         let keys = |state: &ClusterState| state.nodes.values().map(|node| node.key).collect::<BTreeSet<_>>();
         let mut state = ClusterState::default();
         for change in &changes {

@@ -1,6 +1,6 @@
 //! Tests that a plan shows every changeable property, and nothing else.
 
-use crate::state::strategies::some_rules;
+use crate::state::strategies::arb_rules;
 use super::*;
 use crate::{Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress, Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, Weight, check::http::HttpRequest, state::fixture::{host, http, name, server, server_of, service, vip, web}};
 use proptest::prelude::*;
@@ -121,7 +121,7 @@ fn every_property_change_is_one_line() {
                 |rules| service(rules).when_down.path_faults.grace = Duration::from_secs(5),
                 |rules| service(rules).when_down.path_faults.share = 30,
                 |rules| service(rules).when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 1 }),
-                |rules| service(rules).further_checks = vec![Check::of(http("/"))],
+                |rules| service(rules).further_checks = vec![Check::new(http("/"))],
                 |rules| check(rules).kind = http("/"),
                 |rules| check(rules).port = Some(80),
                 |rules| check(rules).interval = Duration::from_secs(2),
@@ -145,7 +145,7 @@ fn every_property_change_is_one_line() {
                 |rules| server_of(rules, "r1").forward = ForwardMethod::Nat,
                 |rules| server_of(rules, "r1").thresholds.upper = 9,
                 |rules| server_of(rules, "r1").agentless = true,
-                |rules| server_of(rules, "r1").checks = vec![Check::of(http("/"))],
+                |rules| server_of(rules, "r1").checks = vec![Check::new(http("/"))],
             ],
         ),
     ];
@@ -159,26 +159,26 @@ fn every_property_change_is_one_line() {
 
 #[test]
 fn different_checks_differ() {
-    let asks = |path: &str, host: Option<&str>, ranges: &[(u16, u16)]| {
+    let http_check = |path: &str, host: Option<&str>, ranges: &[(u16, u16)]| {
         let status = ranges.iter().map(|(first, last)| StatusRange { first: *first, last: *last }).collect();
         CheckKind::Http(HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get(path) }.into())
     };
-    let runs = |script: &str, args: &[&str]| {
+    let script_check = |script: &str, args: &[&str]| {
         CheckKind::script(name(script), args.iter().map(|arg| (*arg).to_owned()).collect(), script == "weighs")
     };
     let kinds = [
-        runs("weighs", &[]),
-        runs("up", &[]),
-        runs("down", &[]),
-        runs("up", &[""]),
-        runs("up", &["a b"]),
-        runs("up", &["a", "b"]),
-        runs("up", &["\"a b\""]),
-        asks("/", None, &[(200, 299)]),
-        asks("/up", None, &[(200, 299)]),
-        asks("/", Some("www"), &[(200, 299)]),
-        asks("/", None, &[(200, 200), (299, 299)]),
-        asks("/", None, &[(200, 200)]),
+        script_check("weighs", &[]),
+        script_check("up", &[]),
+        script_check("down", &[]),
+        script_check("up", &[""]),
+        script_check("up", &["a b"]),
+        script_check("up", &["a", "b"]),
+        script_check("up", &["\"a b\""]),
+        http_check("/", None, &[(200, 299)]),
+        http_check("/up", None, &[(200, 299)]),
+        http_check("/", Some("www"), &[(200, 299)]),
+        http_check("/", None, &[(200, 200), (299, 299)]),
+        http_check("/", None, &[(200, 200)]),
     ];
     let rules = kinds.map(|kind| {
         let mut rules = web();
@@ -220,13 +220,13 @@ fn straight(line: &Difference) -> (String, Option<(String, String)>, i8) {
 
 proptest! {
     #[test]
-    fn plan_is_empty_only_for_equal_rules(old in some_rules(), new in some_rules()) {
+    fn plan_is_empty_only_for_equal_rules(old in arb_rules(), new in arb_rules()) {
         prop_assert_eq!(diff(&old, &new).is_empty(), old == new);
         prop_assert_eq!(diff(&old, &old), []);
     }
 
     #[test]
-    fn reverse_plan_is_the_mirror_image(old in some_rules(), new in some_rules()) {
+    fn reverse_plan_is_the_mirror_image(old in arb_rules(), new in arb_rules()) {
         let sorted = |mut lines: Vec<_>| { lines.sort(); lines };
         let there = sorted(diff(&old, &new).iter().map(mirrored).collect());
         let back = sorted(diff(&new, &old).iter().map(straight).collect());

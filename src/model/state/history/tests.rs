@@ -4,8 +4,8 @@ use super::*;
 use crate::{Role, Weight, state::{RuleSet, fixture::{cluster, joined, joining, name, server_of, verdict_change, web}}};
 
 /// Applies a command issued on d1 and returns the kind, subject and text of its events.
-fn told(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, String, String)> {
-    let before = Before::of(state, command);
+fn events_of(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, String, String)> {
+    let before = EventBaseline::capture(state, command);
     state.apply(command).unwrap();
     let origin = Origin { node: name("d1"), unix_ms: 5 };
     let events = before.events(state, 7, &origin);
@@ -21,30 +21,30 @@ fn one(kind: EventKind, subject: &str, text: &str) -> Vec<(EventKind, String, St
 fn only_verdict_changes_produce_events() {
     let mut state = cluster();
     let verdict = |to, why| Command::Verdicts(vec![verdict_change("http", "r1", to, why)]);
-    assert_eq!(told(&mut state, &verdict(Verdict::Up, "all")), []);
+    assert_eq!(events_of(&mut state, &verdict(Verdict::Up, "all")), []);
     let down = one(EventKind::ServerDown, "http/r1", "is down (d1 refused)");
-    assert_eq!(told(&mut state, &verdict(Verdict::Down, "d1 refused")), down);
-    assert_eq!(told(&mut state, &verdict(Verdict::Down, "d1 refused")), [], "it was proposed twice");
-    assert_eq!(told(&mut state, &verdict(Verdict::Up, "all")), one(EventKind::ServerUp, "http/r1", "is up (all)"));
+    assert_eq!(events_of(&mut state, &verdict(Verdict::Down, "d1 refused")), down);
+    assert_eq!(events_of(&mut state, &verdict(Verdict::Down, "d1 refused")), [], "it was proposed twice");
+    assert_eq!(events_of(&mut state, &verdict(Verdict::Up, "all")), one(EventKind::ServerUp, "http/r1", "is up (all)"));
     let unknown = Command::Verdicts(vec![verdict_change("http", "r9", Verdict::Down, "gone from the rules")]);
-    assert_eq!(told(&mut state, &unknown), []);
+    assert_eq!(events_of(&mut state, &unknown), []);
 }
 
 #[test]
 fn mass_failure_is_summarised() {
     let mut state = cluster();
     let mut rules = web();
-    let like = server_of(&mut rules, "r1").clone();
+    let template = server_of(&mut rules, "r1").clone();
     let servers: Vec<String> = (0..80).map(|n| format!("s{n}")).collect();
     for server in &servers {
-        let server = crate::RealServer { name: name(server), ..like.clone() };
+        let server = crate::RealServer { name: name(server), ..template.clone() };
         rules.services.get_mut(&name("http")).unwrap().servers.insert(server.name.clone(), server);
     }
-    told(&mut state, &Command::Apply { base_revision: None, rules: rules.into() });
+    events_of(&mut state, &Command::Apply { base_revision: None, rules: rules.into() });
     let down = servers.iter().map(|server| verdict_change("http", server, Verdict::Down, "no answer"));
-    let told = told(&mut state, &Command::Verdicts(down.collect()));
-    assert_eq!(told.len(), SERVERS_TOLD + 1);
-    assert_eq!(told[SERVERS_TOLD..], one(EventKind::ServerDown, "30 more servers", "are down at the same time"));
+    let events_of = events_of(&mut state, &Command::Verdicts(down.collect()));
+    assert_eq!(events_of.len(), MAX_SERVER_EVENTS + 1);
+    assert_eq!(events_of[MAX_SERVER_EVENTS..], one(EventKind::ServerDown, "30 more servers", "are down at the same time"));
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn config_change_reports_revision_and_summary() {
     server_of(&mut rules, "r1").weight = Weight(9);
     let apply = |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
     let event = one(EventKind::RulesApplied, "revision 2", "applied on d1: services http changed");
-    assert_eq!(told(&mut state, &apply(&rules)), event);
-    assert_eq!(told(&mut state, &apply(&rules)), [], "the same again");
+    assert_eq!(events_of(&mut state, &apply(&rules)), event);
+    assert_eq!(events_of(&mut state, &apply(&rules)), [], "the same again");
 }
 
 #[test]
@@ -63,8 +63,8 @@ fn repeated_drain_produces_one_event() {
     let mut state = cluster();
     let drain = Command::Maintenance { of: "r1".parse().unwrap(), change: MaintenanceChange::Drain, at_unix_s: 1 };
     let event = one(EventKind::ServerMaintained, "r1", "drained by an administrator on d1");
-    assert_eq!(told(&mut state, &drain), event);
-    assert_eq!(told(&mut state, &drain), [], "it is drained already");
+    assert_eq!(events_of(&mut state, &drain), event);
+    assert_eq!(events_of(&mut state, &drain), [], "it is drained already");
 }
 
 #[test]
@@ -72,26 +72,26 @@ fn node_maintenance_produces_one_event_each_way() {
     let mut state = cluster();
     let change = |on| Command::NodeMaintenance { name: name("d2"), on, force: false, at_unix_s: 1 };
     let on = "entered maintenance: it holds no VIPs and gets no new connections (requested on d1)";
-    assert_eq!(told(&mut state, &change(true)), one(EventKind::NodeMaintained, "d2", on));
-    assert_eq!(told(&mut state, &change(true)), []);
+    assert_eq!(events_of(&mut state, &change(true)), one(EventKind::NodeMaintained, "d2", on));
+    assert_eq!(events_of(&mut state, &change(true)), []);
     let off = "is back in service (requested on d1)";
-    assert_eq!(told(&mut state, &change(false)), one(EventKind::NodeMaintained, "d2", off));
+    assert_eq!(events_of(&mut state, &change(false)), one(EventKind::NodeMaintained, "d2", off));
 }
 
 #[test]
 fn membership_changes_produce_events() {
     let mut state = cluster();
     let event = one(EventKind::NodeJoined, "r3", "has joined, as real-server at 192.0.2.23:7420");
-    assert_eq!(told(&mut state, &joined("r3", 23, Role::RealServer)), event);
+    assert_eq!(events_of(&mut state, &joined("r3", 23, Role::RealServer)), event);
     let again = one(EventKind::NodeJoined, "r3", "has joined again, with an empty disk, as real-server at 192.0.2.23:7420");
-    assert_eq!(told(&mut state, &joined("r3", 23, Role::RealServer)), again);
+    assert_eq!(events_of(&mut state, &joined("r3", 23, Role::RealServer)), again);
     let moved = Command::NodeJoined(Joining { keeps_id: true, ..joining("r3", 24, Role::RealServer) });
     let event = one(EventKind::NodeChanged, "r3", "is now at 192.0.2.24:7420 (was 192.0.2.23:7420)");
-    assert_eq!(told(&mut state, &moved), event);
+    assert_eq!(events_of(&mut state, &moved), event);
     let roles = Command::NodeRoles { name: name("r3"), roles: crate::Roles::new([Role::Director]).unwrap() };
     let event = one(EventKind::NodeChanged, "r3", "is now director (was real-server)");
-    assert_eq!(told(&mut state, &roles), event);
+    assert_eq!(events_of(&mut state, &roles), event);
     let event = one(EventKind::NodeRemoved, "r3", "was removed by an administrator on d1");
-    assert_eq!(told(&mut state, &Command::NodeRemoved(name("r3"))), event);
-    assert_eq!(told(&mut state, &Command::NodeLeft(name("r2"))), one(EventKind::NodeLeft, "r2", "has left the cluster"));
+    assert_eq!(events_of(&mut state, &Command::NodeRemoved(name("r3"))), event);
+    assert_eq!(events_of(&mut state, &Command::NodeLeft(name("r2"))), one(EventKind::NodeLeft, "r2", "has left the cluster"));
 }

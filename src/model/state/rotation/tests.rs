@@ -31,14 +31,14 @@ fn members(lines: &[&str]) -> BTreeMap<NodeName, KeyInventory> {
     lines.iter().map(held).collect()
 }
 
-fn wants(security: &Security, live: &[&str], age_s: u64, leavers_are_out: bool) -> Option<Wanted> {
+fn next_step(security: &Security, live: &[&str], age_s: u64, leavers_are_out: bool) -> Option<RotationStep> {
     let age = Duration::from_secs(age_s);
     let (me, live) = (name("a"), members(live));
-    next(&RotationInput { security, me: &me, live: &live, key_age: age, authority_age: age, leavers_are_out })
+    next(&RotationInput { security, me: &me, live: &live, key_age: age, authority_age: age, departed_nodes_detached: leavers_are_out })
 }
 
 fn after(changes: &[SecurityChange]) -> Security {
-    let mut security = Security::found(&founding());
+    let mut security = Security::bootstrap(&founding());
     changes.iter().for_each(|change| security.apply(change).unwrap());
     security
 }
@@ -53,27 +53,27 @@ fn ca_added() -> SecurityChange {
 
 #[test]
 fn idle_cluster_needs_no_step() {
-    assert_eq!(wants(&after(&[]), &["a k1 ca1 by1", "b k1 ca1 by1"], 1_000_000, true), None);
-    assert_eq!(wants(&Security::default(), &["a"], 1_000_000, true), None);
+    assert_eq!(next_step(&after(&[]), &["a k1 ca1 by1", "b k1 ca1 by1"], 1_000_000, true), None);
+    assert_eq!(next_step(&Security::default(), &["a"], 1_000_000, true), None);
 }
 
 #[test]
 fn key_is_promoted_once_live_members_have_it() {
     let added = after(&[key_added()]);
-    assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 100, true), None);
-    assert_eq!(wants(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true), None, "nor before the leader itself");
-    assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b"], 100, true), None, "b has not reported yet");
-    assert_eq!(wants(&added, &["b k1,k2 ca1 by1"], 100, true), None, "the leader is not among the live members");
-    assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"], 0, true), Some(Wanted::PromoteKey(K2)));
+    assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 100, true), None);
+    assert_eq!(next_step(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true), None, "nor before the leader itself");
+    assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b"], 100, true), None, "b has not reported yet");
+    assert_eq!(next_step(&added, &["b k1,k2 ca1 by1"], 100, true), None, "the leader is not among the live members");
+    assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"], 0, true), Some(RotationStep::PromoteKey(K2)));
 }
 
 #[test]
 fn old_key_is_dropped_after_a_minute() {
     let promoted = after(&[key_added(), SecurityChange::KeyPromoted(K2)]);
     let both = ["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"];
-    assert_eq!(wants(&promoted, &both, 59, true), None);
-    assert_eq!(wants(&promoted, &both, 60, true), Some(Wanted::DropKey(K1)));
-    assert_eq!(wants(&promoted, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 60, true), None, "b came back without the new one");
+    assert_eq!(next_step(&promoted, &both, 59, true), None);
+    assert_eq!(next_step(&promoted, &both, 60, true), Some(RotationStep::DropKey(K1)));
+    assert_eq!(next_step(&promoted, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 60, true), None, "b came back without the new one");
 }
 
 #[test]
@@ -81,15 +81,15 @@ fn departure_triggers_a_key_the_leaver_cannot_get() {
     let mut stale = after(&[]);
     stale.keyring.stale = true;
     let live = ["a k1 ca1 by1"];
-    assert_eq!(wants(&stale, &live, 0, false), None, "it still follows the log");
-    assert_eq!(wants(&stale, &live, 0, true), Some(Wanted::AddKey));
+    assert_eq!(next_step(&stale, &live, 0, false), None, "it still follows the log");
+    assert_eq!(next_step(&stale, &live, 0, true), Some(RotationStep::AddKey));
     // A second departure during a rotation: it completes, then another starts.
     let mut again = after(&[key_added()]);
     again.keyring.stale = true;
-    assert_eq!(wants(&again, &["a k1 ca1 by1"], 0, true), None);
-    assert_eq!(wants(&again, &["a k1,k2 ca1 by1"], 0, true), Some(Wanted::PromoteKey(K2)));
+    assert_eq!(next_step(&again, &["a k1 ca1 by1"], 0, true), None);
+    assert_eq!(next_step(&again, &["a k1,k2 ca1 by1"], 0, true), Some(RotationStep::PromoteKey(K2)));
     again.apply(&SecurityChange::KeyPromoted(K2)).unwrap();
-    assert_eq!(wants(&again, &["a k1,k2 ca1 by1"], 0, true), Some(Wanted::AddKey));
+    assert_eq!(next_step(&again, &["a k1,k2 ca1 by1"], 0, true), Some(RotationStep::AddKey));
 }
 
 #[test]
@@ -101,31 +101,31 @@ fn full_keyring_drops_before_adding() {
     }
     full.keyring.stale = true;
     let live = ["a k1,k2,k3,k4 ca1 by1"];
-    assert_eq!(wants(&full, &live, 0, true), None);
-    assert_eq!(wants(&full, &live, 60, true), Some(Wanted::DropKey(K1)));
+    assert_eq!(next_step(&full, &live, 0, true), None);
+    assert_eq!(next_step(&full, &live, 60, true), Some(RotationStep::DropKey(K1)));
 }
 
 #[test]
 fn ca_is_promoted_then_old_one_dropped() {
     let added = after(&[ca_added()]);
-    assert_eq!(wants(&added, &["a k1 ca1,ca2 by1", "b k1 ca1 by1"], 100, true), None);
-    assert_eq!(wants(&added, &["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"], 0, true), Some(Wanted::PromoteAuthority(NEW)));
+    assert_eq!(next_step(&added, &["a k1 ca1,ca2 by1", "b k1 ca1 by1"], 100, true), None);
+    assert_eq!(next_step(&added, &["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"], 0, true), Some(RotationStep::PromoteAuthority(NEW)));
     let promoted = after(&[ca_added(), SecurityChange::AuthorityPromoted(NEW)]);
     let renewed = ["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by2"];
-    assert_eq!(wants(&promoted, &["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by1"], 100, true), None);
-    assert_eq!(wants(&promoted, &renewed, 59, true), None);
-    assert_eq!(wants(&promoted, &renewed, 60, true), Some(Wanted::DropAuthority(OLD)));
+    assert_eq!(next_step(&promoted, &["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by1"], 100, true), None);
+    assert_eq!(next_step(&promoted, &renewed, 59, true), None);
+    assert_eq!(next_step(&promoted, &renewed, 60, true), Some(RotationStep::DropAuthority(OLD)));
     let elsewhere = ["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by-"];
-    assert_eq!(wants(&promoted, &elsewhere, 60, true), Some(Wanted::DropAuthority(OLD)), "b's external CA is irrelevant");
-    assert_eq!(wants(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true), None, "b has not reported yet");
+    assert_eq!(next_step(&promoted, &elsewhere, 60, true), Some(RotationStep::DropAuthority(OLD)), "b's external CA is irrelevant");
+    assert_eq!(next_step(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true), None, "b has not reported yet");
 }
 
 #[test]
 fn each_stage_lists_pending_members() {
     let live = members(&["a k1,k2 ca1,ca2 by2", "b k1 ca1,ca2 by1", "c k1,k2 ca1 by1"]);
     let waits = |changes: &[SecurityChange]| {
-        let stage = RotationStage::of(&after(changes))?;
-        Some((stage, stage.held_up_by(&live).map(NodeName::as_str).collect::<Vec<_>>().join(" ")))
+        let stage = RotationStage::current(&after(changes))?;
+        Some((stage, stage.pending_members(&live).map(NodeName::as_str).collect::<Vec<_>>().join(" ")))
     };
     let promoted = SecurityChange::AuthorityPromoted(NEW);
     assert_eq!(waits(&[]), None);
@@ -142,14 +142,14 @@ fn ca_without_live_signer_is_not_promoted() {
     let mut live = members(&["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"]);
     let decide = |live: &BTreeMap<NodeName, KeyInventory>| {
         let age = Duration::from_secs(100);
-        next(&RotationInput { security: &added, me: &name("a"), live, key_age: age, authority_age: age, leavers_are_out: true })
+        next(&RotationInput { security: &added, me: &name("a"), live, key_age: age, authority_age: age, departed_nodes_detached: true })
     };
     live.get_mut(&name("a")).unwrap().signs = [OLD].into();
     assert_eq!(decide(&live), None, "no live member has its key");
     live.get_mut(&name("b")).unwrap().signs = [NEW].into();
     assert_eq!(
         decide(&live),
-        Some(Wanted::PromoteAuthority(NEW)),
+        Some(RotationStep::PromoteAuthority(NEW)),
         "one signer is enough, and the old CA's key is not needed"
     );
 }
@@ -160,7 +160,7 @@ struct Member {
     /// Index of the last state that it applied.
     applied: usize,
     /// Index of the last state that it reported.
-    said: usize,
+    reported: usize,
     silent: bool,
     /// Index of the state whose issuing CA signed its certificate.
     certified: usize,
@@ -169,7 +169,7 @@ struct Member {
 #[derive(Clone, Debug)]
 enum Event {
     Apply(usize),
-    Say(usize),
+    Report(usize),
     Certify(usize),
     Silence(usize),
     Return(usize),
@@ -185,7 +185,7 @@ enum Event {
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         4 => (0_usize..3).prop_map(Event::Apply),
-        4 => (0_usize..3).prop_map(Event::Say),
+        4 => (0_usize..3).prop_map(Event::Report),
         2 => (0_usize..3).prop_map(Event::Certify),
         1 => (0_usize..3).prop_map(Event::Silence),
         1 => (0_usize..3).prop_map(Event::Return),
@@ -241,11 +241,11 @@ impl Cluster {
         }
     }
 
-    fn happens(&mut self, event: &Event) {
+    fn handle(&mut self, event: &Event) {
         let newest = self.history.len() - 1;
         match event {
             Event::Apply(n) if !self.members[*n].silent => self.members[*n].applied = newest,
-            Event::Say(n) if !self.members[*n].silent => self.members[*n].said = self.members[*n].applied,
+            Event::Report(n) if !self.members[*n].silent => self.members[*n].reported = self.members[*n].applied,
             Event::Certify(n) if !self.members[*n].silent => self.members[*n].certified = self.members[*n].applied,
             Event::Silence(n) => self.members[*n].silent = *n != 0,
             // Raft catches it up before gossip declares it live again.
@@ -256,9 +256,9 @@ impl Cluster {
                 if !self.agreed().authorities.trusted.contains_key(&self.issuer(certified)) {
                     self.members[*n].certified = newest;
                 }
-                self.members[*n].said = newest;
+                self.members[*n].reported = newest;
             }
-            Event::Apply(_) | Event::Say(_) | Event::Certify(_) | Event::Return(_) => {}
+            Event::Apply(_) | Event::Report(_) | Event::Certify(_) | Event::Return(_) => {}
             Event::Wait(seconds) => {
                 self.now += seconds;
                 self.catch_up();
@@ -273,7 +273,7 @@ impl Cluster {
             }
             Event::Leave => {
                 let mut security = self.agreed().clone();
-                security.keyring.somebody_left();
+                security.keyring.record_departure();
                 self.leaver_follows = true;
                 self.commit(security);
             }
@@ -293,10 +293,10 @@ impl Cluster {
         self.history[at].1.authorities.issuing.unwrap()
     }
 
-    fn decide(&mut self) -> Option<Wanted> {
-        let said = |member: &Member| {
-            let Security { keyring, authorities, .. } = &self.history[member.said].1;
-            let issuer = self.issuer(member.certified.min(member.said));
+    fn decide(&mut self) -> Option<RotationStep> {
+        let reported = |member: &Member| {
+            let Security { keyring, authorities, .. } = &self.history[member.reported].1;
+            let issuer = self.issuer(member.certified.min(member.reported));
             KeyInventory {
                 keys: keyring.keys.keys().copied().collect(),
                 authorities: authorities.trusted.keys().copied().collect(),
@@ -305,26 +305,26 @@ impl Cluster {
             }
         };
         let live = self.members.iter().zip(["a", "b", "c"]).filter(|(member, _)| !member.silent);
-        let live = live.map(|(member, node)| (name(node), said(member))).collect();
+        let live = live.map(|(member, node)| (name(node), reported(member))).collect();
         let wanted = next(&RotationInput {
             security: self.agreed(),
             me: &name("a"),
             live: &live,
             key_age: Duration::from_secs(self.now - self.key_since),
             authority_age: Duration::from_secs(self.now - self.authority_since),
-            leavers_are_out: !self.leaver_follows,
+            departed_nodes_detached: !self.leaver_follows,
         })?;
-        assert!(!(wanted == Wanted::AddKey && self.leaver_follows));
+        assert!(!(wanted == RotationStep::AddKey && self.leaver_follows));
         let byte = u8::try_from(self.history.len() % 256).unwrap();
         let change = match wanted {
-            Wanted::AddKey => {
+            RotationStep::AddKey => {
                 let departures = Some(self.agreed().keyring.departures);
                 SecurityChange::KeyAdded { key: Secret::new([byte; 32]), departures }
             }
-            Wanted::PromoteKey(id) => SecurityChange::KeyPromoted(id),
-            Wanted::DropKey(id) => SecurityChange::KeyDropped(id),
-            Wanted::PromoteAuthority(ca) => SecurityChange::AuthorityPromoted(ca),
-            Wanted::DropAuthority(ca) => SecurityChange::AuthorityDropped(ca),
+            RotationStep::PromoteKey(id) => SecurityChange::KeyPromoted(id),
+            RotationStep::DropKey(id) => SecurityChange::KeyDropped(id),
+            RotationStep::PromoteAuthority(ca) => SecurityChange::AuthorityPromoted(ca),
+            RotationStep::DropAuthority(ca) => SecurityChange::AuthorityDropped(ca),
         };
         let mut security = self.agreed().clone();
         security.apply(&change).expect("the chosen step is valid");
@@ -333,7 +333,7 @@ impl Cluster {
     }
 
     /// Checks that every live member accepts every other's primary key and certificate.
-    fn understand(&self) -> Result<(), String> {
+    fn check_interoperable(&self) -> Result<(), String> {
         let live: Vec<&Member> = self.members.iter().filter(|member| !member.silent).collect();
         for (sender, receiver) in live.iter().flat_map(|sender| live.iter().map(move |receiver| (sender, receiver))) {
             let (theirs, ours) = (&self.history[sender.applied].1, &self.history[receiver.applied].1);
@@ -355,19 +355,19 @@ proptest! {
     fn rotation_never_strands_a_member_and_terminates(events in proptest::collection::vec(event(), 0..60)) {
         let mut cluster = Cluster::new();
         for event in &events {
-            cluster.happens(event);
-            prop_assert_eq!(cluster.understand(), Ok(()));
+            cluster.handle(event);
+            prop_assert_eq!(cluster.check_interoperable(), Ok(()));
             if cluster.decide().is_some() {
-                prop_assert_eq!(cluster.understand(), Ok(()), "{:?}", cluster.history.last());
+                prop_assert_eq!(cluster.check_interoperable(), Ok(()), "{:?}", cluster.history.last());
             }
         }
         // Once all members are back, the rotation ends with one key and one CA.
         cluster.leaver_follows = false;
         for _ in 0..60 {
             for n in 0..3 {
-                [Event::Return(n), Event::Apply(n), Event::Certify(n), Event::Say(n)].iter().for_each(|event| cluster.happens(event));
+                [Event::Return(n), Event::Apply(n), Event::Certify(n), Event::Report(n)].iter().for_each(|event| cluster.handle(event));
             }
-            cluster.happens(&Event::Wait(20));
+            cluster.handle(&Event::Wait(20));
             cluster.decide();
         }
         let Security { keyring, authorities, .. } = cluster.agreed();

@@ -25,7 +25,7 @@ pub struct KeyRing {
 
 impl KeyRing {
     /// Records that a node which knows the keys is no longer a member.
-    pub(in crate::state) fn somebody_left(&mut self) {
+    pub(in crate::state) fn record_departure(&mut self) {
         self.stale = true;
         self.departures = self.departures.wrapping_add(1);
     }

@@ -14,10 +14,10 @@ fn verdicts(rows: &[(&str, String)]) -> String {
     let (r1, mut damping, mut lost) = (target("web", "r1"), Damping::default(), LostObservers::default());
     let verdict = |second: usize| {
         let now = BootInstant::from_boot(Duration::from_secs(1000 + second as u64));
-        let said = rows.iter().map(|(member, letters)| format!("{member}:{}", &letters[second..=second]));
-        let said = said.collect::<Vec<_>>().join(" ");
-        damping.note(&state, now);
-        let due = made_of(&state, &said, |heard, observers| {
+        let spec = rows.iter().map(|(member, letters)| format!("{member}:{}", &letters[second..=second]));
+        let spec = spec.collect::<Vec<_>>().join(" ");
+        damping.record(&state, now);
+        let due = with_reports(&state, &spec, |heard, observers| {
             lost.update(&state, heard, true, now);
             verdict_changes(&state, heard, observers, lost.names())
         });
@@ -42,7 +42,7 @@ fn row(line: &str) -> (&str, String) {
 #[test]
 fn histories_give_expected_verdicts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("verdict/tests/histories");
-    let mut held = 0;
+    let mut checked = 0;
     for entry in fs::read_dir(&folder).unwrap() {
         let path = entry.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
@@ -54,8 +54,8 @@ fn histories_give_expected_verdicts() {
             assert!(!rows.is_empty(), "{place}: no observers");
             assert!(rows.iter().all(|(_, letters)| letters.len() == expected.len()), "{place}: lines differ in length");
             assert_eq!(verdicts(&rows), expected, "{place}");
-            held += 1;
+            checked += 1;
         }
     }
-    assert!(held > 0, "no history in {}", folder.display());
+    assert!(checked > 0, "no history in {}", folder.display());
 }

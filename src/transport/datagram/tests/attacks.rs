@@ -17,17 +17,17 @@ fn with_header(datagram: &[u8], change: impl Fn(&mut Header)) -> Vec<u8> {
     bytes
 }
 
-fn end(seal: &Seal) -> End {
+fn endpoint(seal: &DatagramCipher) -> Endpoint {
     let inner = seal.inner();
-    End { node: inner.me, session: inner.session, public: inner.session_key.public() }
+    Endpoint { node: inner.me, session: inner.session, public: inner.session_key.public() }
 }
 
 /// Asserts that paired datagrams still pass in both directions.
-fn undisturbed(a: &Seal, b: &Seal) {
+fn assert_still_paired(a: &DatagramCipher, b: &DatagramCipher) {
     for (from, to, at, source) in [(a, b, addr(2), addr(1)), (b, a, addr(1), addr(2))] {
         let next = from.seal(at, b"next").unwrap();
         assert_eq!(form(&next), Form::Paired);
-        assert_eq!(deliver(to, source, &next), Ok(Got::Body(b"next".to_vec())));
+        assert_eq!(deliver(to, source, &next), Ok(Outcome::Body(b"next".to_vec())));
     }
 }
 
@@ -36,11 +36,11 @@ fn member_cannot_forge_another_pairs_datagram() {
     let (a, b) = paired();
     let c = node(3, 30);
     // The attacker knows all public keys and every secret it can compute from its own key.
-    let ends = [end(&a), end(&b)];
-    let publics = [&a, &b, &c].map(|other| end(other).public);
+    let ends = [endpoint(&a), endpoint(&b)];
+    let publics = [&a, &b, &c].map(|other| endpoint(other).public);
     let secrets = publics.map(|public| c.inner().session_key.agree(public).unwrap());
     for shared in &secrets {
-        for ends in [ends, [ends[1], ends[0]], [end(&c), end(&b)]] {
+        for ends in [ends, [ends[1], ends[0]], [endpoint(&c), endpoint(&b)]] {
             for cipher in Cipher::for_pair(&key(), shared, "blue", Kind::Lease, ends) {
                 let header = Header { sender: NodeId(1), session: 10, sequence: 50, to_session: 20 };
                 let key = KeyId(1);
@@ -57,13 +57,13 @@ fn member_cannot_forge_another_pairs_datagram() {
     // It cannot decrypt the pair's traffic either.
     let overheard = a.seal(addr(2), b"ask").unwrap();
     let header = Fields::read(Kind::Lease, cluster_tag("blue"), &overheard).unwrap().header;
-    let ring_cipher = Cipher::for_all(&key(), "blue", Kind::Lease, NodeId(1), 10);
+    let ring_cipher = Cipher::for_sender(&key(), "blue", Kind::Lease, NodeId(1), 10);
     let pair_ciphers = secrets.iter().flat_map(|shared| Cipher::for_pair(&key(), shared, "blue", Kind::Lease, ends));
     for cipher in pair_ciphers.chain([ring_cipher]) {
-        assert!(opened(&cipher, NodeId(2), &header, &mut overheard.clone()).is_err());
+        assert!(decrypt(&cipher, NodeId(2), &header, &mut overheard.clone()).is_err());
     }
-    assert_eq!(deliver(&b, addr(1), &overheard), Ok(Got::Body(b"ask".to_vec())));
-    undisturbed(&a, &b);
+    assert_eq!(deliver(&b, addr(1), &overheard), Ok(Outcome::Body(b"ask".to_vec())));
+    assert_still_paired(&a, &b);
 }
 
 #[test]
@@ -74,8 +74,8 @@ fn reflected_datagram_is_rejected() {
     // Rewrite the header to look like the reply.
     let back = with_header(&sent, |header| (header.sender, header.session, header.to_session) = (NodeId(2), 20, 10));
     assert_eq!(deliver(&a, addr(2), &back), Err(Rejected::Forged(NodeId(2))));
-    assert_eq!(deliver(&b, addr(1), &sent), Ok(Got::Body(b"ask".to_vec())));
-    undisturbed(&a, &b);
+    assert_eq!(deliver(&b, addr(1), &sent), Ok(Outcome::Body(b"ask".to_vec())));
+    assert_still_paired(&a, &b);
 }
 
 #[test]
@@ -84,19 +84,19 @@ fn old_session_datagrams_are_rejected() {
     let mut recorded = vec![a.seal(addr(2), b"old").unwrap(), b.seal(addr(1), b"old").unwrap()];
     // Restart each node in turn and re-establish the pair.
     let b = node(2, 21);
-    let notice = answer(deliver(&b, addr(1), &a.seal(addr(2), b"new").unwrap()));
-    answer(deliver(&a, addr(2), &notice)).clone_into(&mut recorded[0]);
-    assert_eq!(deliver(&b, addr(1), &recorded[0]), Ok(Got::Body(b"new".to_vec())));
+    let notice = expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"new").unwrap()));
+    expect_reply(deliver(&a, addr(2), &notice)).clone_into(&mut recorded[0]);
+    assert_eq!(deliver(&b, addr(1), &recorded[0]), Ok(Outcome::Body(b"new".to_vec())));
     let reply = b.seal(addr(1), b"yes").unwrap();
-    assert_eq!(deliver(&a, addr(2), &reply), Ok(Got::Body(b"yes".to_vec())));
-    undisturbed(&a, &b);
+    assert_eq!(deliver(&a, addr(2), &reply), Ok(Outcome::Body(b"yes".to_vec())));
+    assert_still_paired(&a, &b);
     recorded.extend([a.seal(addr(2), b"old").unwrap(), reply, b.seal(addr(1), b"old").unwrap()]);
     let a = node(1, 11);
-    let notice = answer(deliver(&a, addr(2), &b.seal(addr(1), b"new").unwrap()));
-    let again = answer(deliver(&b, addr(1), &notice));
-    assert_eq!(deliver(&a, addr(2), &again), Ok(Got::Body(b"new".to_vec())));
-    assert_eq!(deliver(&b, addr(1), &a.seal(addr(2), b"yes").unwrap()), Ok(Got::Body(b"yes".to_vec())));
-    undisturbed(&a, &b);
+    let notice = expect_reply(deliver(&a, addr(2), &b.seal(addr(1), b"new").unwrap()));
+    let again = expect_reply(deliver(&b, addr(1), &notice));
+    assert_eq!(deliver(&a, addr(2), &again), Ok(Outcome::Body(b"new".to_vec())));
+    assert_eq!(deliver(&b, addr(1), &a.seal(addr(2), b"yes").unwrap()), Ok(Outcome::Body(b"yes".to_vec())));
+    assert_still_paired(&a, &b);
 
     for old in &recorded {
         for (to, source) in [(&a, addr(2)), (&b, addr(1))] {
@@ -112,7 +112,7 @@ fn old_session_datagrams_are_rejected() {
             assert!(matches!(refused, Rejected::Forged(_) | Rejected::Sender(_)), "{refused}");
         }
     }
-    undisturbed(&a, &b);
+    assert_still_paired(&a, &b);
 }
 
 #[test]
@@ -132,36 +132,36 @@ fn forms_are_not_interchangeable() {
     let empty = a.inner().envelope(Form::Signed, NodeId(2), &[]).unwrap();
     assert_eq!(deliver(&b, addr(1), &as_form(&empty, Form::Notice, 0)), Err(Rejected::Forged(NodeId(1))));
     for datagram in [long, signed] {
-        assert_eq!(deliver(&b, addr(1), &datagram), Ok(Got::Body(vec![7; 200])));
+        assert_eq!(deliver(&b, addr(1), &datagram), Ok(Outcome::Body(vec![7; 200])));
     }
     // An undefined form.
     let mut both = empty.clone();
     both[5] |= 0xc0;
     assert_eq!(deliver(&b, addr(1), &both), Err(Rejected::Kind(0xc2)));
-    undisturbed(&a, &b);
+    assert_still_paired(&a, &b);
 }
 
 /// Dropping a node's incoming traffic only forces it to keep signing.
 #[test]
 fn node_without_replies_keeps_signing() {
     let (a, b) = (node(1, 10), node(2, 20));
-    answer(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
-    for word in 0..3 {
-        let said = b.seal(addr(1), &[word]).unwrap();
-        assert_eq!(form(&said), Form::Signed);
-        assert_eq!(deliver(&a, addr(2), &said), Ok(Got::Body(vec![word])));
+    expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
+    for byte in 0..3 {
+        let sent = b.seal(addr(1), &[byte]).unwrap();
+        assert_eq!(form(&sent), Form::Signed);
+        assert_eq!(deliver(&a, addr(2), &sent), Ok(Outcome::Body(vec![byte])));
     }
     let reply = a.seal(addr(2), b"yes").unwrap();
-    assert_eq!((form(&reply), deliver(&b, addr(1), &reply)), (Form::Paired, Ok(Got::Body(b"yes".to_vec()))));
-    undisturbed(&a, &b);
+    assert_eq!((form(&reply), deliver(&b, addr(1), &reply)), (Form::Paired, Ok(Outcome::Body(b"yes".to_vec()))));
+    assert_still_paired(&a, &b);
 }
 
 #[test]
 fn low_order_session_key_is_rejected() {
     let (a, b) = (node(1, 10), node(2, 20));
-    let liar = node(1, 11);
+    let attacker = node(1, 11);
     let sign = |public: [u8; 32]| {
-        let mut inner = liar.inner();
+        let mut inner = attacker.inner();
         let secret = inner.ring.keys[&KeyId(1)].clone();
         let header = Header { sender: NodeId(1), session: 11, sequence: inner.sequence, to_session: 20 };
         inner.sequence += 1;
@@ -171,9 +171,9 @@ fn low_order_session_key_is_rejected() {
         fields.write(&mut bytes);
         bytes.extend_from_slice(b"hi");
         bytes.extend_from_slice(&public);
-        let signature = inner.node_key.sign(Purpose::Datagram, &signed(NodeId(2), &bytes));
+        let signature = inner.node_key.sign(Purpose::Datagram, &signed_bytes(NodeId(2), &bytes));
         bytes.extend_from_slice(&signature.0);
-        Cipher::for_all(&secret, "blue", Kind::Lease, NodeId(1), 11).seal(NodeId(2), &header, HEADER_BYTES, &mut bytes);
+        Cipher::for_sender(&secret, "blue", Kind::Lease, NodeId(1), 11).seal(NodeId(2), &header, HEADER_BYTES, &mut bytes);
         bytes
     };
     let mut one = [0; 32];
@@ -182,9 +182,9 @@ fn low_order_session_key_is_rejected() {
         assert_eq!(deliver(&b, addr(1), &sign(low)), Err(Rejected::SessionKey(NodeId(1))));
     }
     assert_eq!(b.session_of(NodeId(1)), Some(0));
-    answer(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
+    expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
     assert_eq!(b.session_of(NodeId(1)), Some(10));
-    assert_eq!(deliver(&b, addr(1), &sign(end(&liar).public)), Ok(Got::Body(b"hi".to_vec())));
+    assert_eq!(deliver(&b, addr(1), &sign(endpoint(&attacker).public)), Ok(Outcome::Body(b"hi".to_vec())));
 }
 
 /// A member that presents another's session key receives datagrams that the key's owner rejects.
@@ -197,15 +197,15 @@ fn borrowed_session_key_is_useless() {
         secret[7] = 2;
         secret
     });
-    assert_eq!(of_b.public(), end(&b).public);
+    assert_eq!(of_b.public(), endpoint(&b).public);
     borrower.inner().session_key = of_b;
-    let notice = answer(deliver(&borrower, addr(1), &a.seal(addr(3), b"hello").unwrap()));
-    let again = answer(deliver(&a, addr(3), &notice));
-    assert_eq!(deliver(&borrower, addr(1), &again), Ok(Got::Body(b"hello".to_vec())));
+    let notice = expect_reply(deliver(&borrower, addr(1), &a.seal(addr(3), b"hello").unwrap()));
+    let again = expect_reply(deliver(&a, addr(3), &notice));
+    assert_eq!(deliver(&borrower, addr(1), &again), Ok(Outcome::Body(b"hello".to_vec())));
     let for_3 = a.seal(addr(3), b"release").unwrap();
     assert_eq!(form(&for_3), Form::Paired);
     assert_eq!(deliver(&b, addr(1), &for_3), Err(Rejected::Forged(NodeId(1))));
-    undisturbed(&a, &b);
+    assert_still_paired(&a, &b);
 }
 
 #[test]
@@ -219,8 +219,8 @@ fn forged_headers_cause_bounded_notices() {
                 (header.session, header.to_session, header.sequence) = (session, to_session, 1 << 40 | turn)
             });
             match deliver(&b, addr(1), &forged) {
-                Ok(Got::Answer(notice)) => notices.push(notice),
-                Err(Rejected::NotForThisStart(NodeId(1))) => {}
+                Ok(Outcome::Reply(notice)) => notices.push(notice),
+                Err(Rejected::WrongSession(NodeId(1))) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -229,10 +229,10 @@ fn forged_headers_cause_bounded_notices() {
     assert_eq!(notices.len(), 9);
     // The notices go to node 1, which learns nothing new from them.
     for notice in notices {
-        assert_eq!(deliver(&a, addr(2), &notice), Ok(Got::Nothing));
+        assert_eq!(deliver(&a, addr(2), &notice), Ok(Outcome::Nothing));
     }
-    assert_eq!(deliver(&b, addr(1), &good), Ok(Got::Body(b"ask".to_vec())));
-    undisturbed(&a, &b);
+    assert_eq!(deliver(&b, addr(1), &good), Ok(Outcome::Body(b"ask".to_vec())));
+    assert_still_paired(&a, &b);
 }
 
 #[test]
@@ -248,17 +248,17 @@ fn session_zero_is_rejected() {
 #[test]
 fn forgotten_peer_is_paired_again() {
     let (a, b) = paired();
-    undisturbed(&a, &b);
+    assert_still_paired(&a, &b);
     b.update(&ring(&[1], 1), &members(&[2, 3]));
     b.update(&ring(&[1], 1), &members(&[1, 2, 3]));
-    let said = a.seal(addr(2), b"ask").unwrap();
-    let (notice, late) = (answer(deliver(&b, addr(1), &said)), answer(deliver(&b, addr(1), &said)));
-    let again = answer(deliver(&a, addr(2), &notice));
-    assert_eq!((form(&said), form(&again)), (Form::Paired, Form::Signed));
-    assert_eq!(deliver(&b, addr(1), &again), Ok(Got::Body(b"ask".to_vec())));
-    assert_eq!(deliver(&a, addr(2), &late), Ok(Got::Nothing));
-    assert_eq!(deliver(&a, addr(2), &b.seal(addr(1), b"yes").unwrap()), Ok(Got::Body(b"yes".to_vec())));
-    undisturbed(&a, &b);
+    let sent = a.seal(addr(2), b"ask").unwrap();
+    let (notice, late) = (expect_reply(deliver(&b, addr(1), &sent)), expect_reply(deliver(&b, addr(1), &sent)));
+    let again = expect_reply(deliver(&a, addr(2), &notice));
+    assert_eq!((form(&sent), form(&again)), (Form::Paired, Form::Signed));
+    assert_eq!(deliver(&b, addr(1), &again), Ok(Outcome::Body(b"ask".to_vec())));
+    assert_eq!(deliver(&a, addr(2), &late), Ok(Outcome::Nothing));
+    assert_eq!(deliver(&a, addr(2), &b.seal(addr(1), b"yes").unwrap()), Ok(Outcome::Body(b"yes".to_vec())));
+    assert_still_paired(&a, &b);
 }
 
 /// A notice that arrives after pairing causes no retransmission.
@@ -266,25 +266,25 @@ fn forgotten_peer_is_paired_again() {
 fn late_notice_causes_no_retransmission() {
     let (a, b) = (node(1, 10), node(2, 20));
     // Both messages trigger a notice; the second notice is delayed.
-    let first = answer(deliver(&b, addr(1), &a.seal(addr(2), b"one").unwrap()));
-    let second = answer(deliver(&b, addr(1), &a.seal(addr(2), b"two").unwrap()));
-    let again = answer(deliver(&a, addr(2), &first));
-    assert_eq!(deliver(&b, addr(1), &again), Ok(Got::Body(b"two".to_vec())));
+    let first = expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"one").unwrap()));
+    let second = expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"two").unwrap()));
+    let again = expect_reply(deliver(&a, addr(2), &first));
+    assert_eq!(deliver(&b, addr(1), &again), Ok(Outcome::Body(b"two".to_vec())));
     let reply = b.seal(addr(1), b"yes").unwrap();
-    assert_eq!(deliver(&a, addr(2), &reply), Ok(Got::Body(b"yes".to_vec())));
+    assert_eq!(deliver(&a, addr(2), &reply), Ok(Outcome::Body(b"yes".to_vec())));
     let third = a.seal(addr(2), b"three").unwrap();
-    assert_eq!((form(&third), deliver(&b, addr(1), &third)), (Form::Paired, Ok(Got::Body(b"three".to_vec()))));
-    assert_eq!(deliver(&a, addr(2), &second), Ok(Got::Nothing));
-    undisturbed(&a, &b);
+    assert_eq!((form(&third), deliver(&b, addr(1), &third)), (Form::Paired, Ok(Outcome::Body(b"three".to_vec()))));
+    assert_eq!(deliver(&a, addr(2), &second), Ok(Outcome::Nothing));
+    assert_still_paired(&a, &b);
 }
 
 #[test]
 fn simultaneous_first_messages_both_arrive() {
     let (a, b) = (node(1, 10), node(2, 20));
     let (from_a, from_b) = (a.seal(addr(2), b"from a").unwrap(), b.seal(addr(1), b"from b").unwrap());
-    let (to_a, to_b) = (answer(deliver(&b, addr(1), &from_a)), answer(deliver(&a, addr(2), &from_b)));
-    let (again_a, again_b) = (answer(deliver(&a, addr(2), &to_a)), answer(deliver(&b, addr(1), &to_b)));
-    assert_eq!(deliver(&b, addr(1), &again_a), Ok(Got::Body(b"from a".to_vec())));
-    assert_eq!(deliver(&a, addr(2), &again_b), Ok(Got::Body(b"from b".to_vec())));
-    undisturbed(&a, &b);
+    let (to_a, to_b) = (expect_reply(deliver(&b, addr(1), &from_a)), expect_reply(deliver(&a, addr(2), &from_b)));
+    let (again_a, again_b) = (expect_reply(deliver(&a, addr(2), &to_a)), expect_reply(deliver(&b, addr(1), &to_b)));
+    assert_eq!(deliver(&b, addr(1), &again_a), Ok(Outcome::Body(b"from a".to_vec())));
+    assert_eq!(deliver(&a, addr(2), &again_b), Ok(Outcome::Body(b"from b".to_vec())));
+    assert_still_paired(&a, &b);
 }

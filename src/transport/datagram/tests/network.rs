@@ -1,80 +1,80 @@
 //! Property test of two restarting nodes on a network that drops, delays, duplicates and reorders.
 
-use super::{Got, NOW, addr, deliver_at, form, node};
+use super::{Outcome, NOW, addr, deliver_at, form, node};
 use lvs_base::clock::BootInstant;
-use crate::datagram::{Form, Seal};
+use crate::datagram::{Form, DatagramCipher};
 use proptest::prelude::*;
 use std::time::Duration;
 
 #[derive(Clone, Debug)]
-enum Happens {
+enum Step {
     /// Node 1 or 2 sends a message.
-    Says(usize),
+    Send(usize),
     /// A datagram is delivered, and may be delivered again.
-    Arrives(prop::sample::Index),
-    IsLost(prop::sample::Index),
-    Restarts(usize),
+    Deliver(prop::sample::Index),
+    Lose(prop::sample::Index),
+    Restart(usize),
 }
 
-fn happening() -> impl Strategy<Value = Happens> {
+fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        4 => (0..2_usize).prop_map(Happens::Says),
-        6 => any::<prop::sample::Index>().prop_map(Happens::Arrives),
-        2 => any::<prop::sample::Index>().prop_map(Happens::IsLost),
-        1 => (0..2_usize).prop_map(Happens::Restarts),
+        4 => (0..2_usize).prop_map(Step::Send),
+        6 => any::<prop::sample::Index>().prop_map(Step::Deliver),
+        2 => any::<prop::sample::Index>().prop_map(Step::Lose),
+        1 => (0..2_usize).prop_map(Step::Restart),
     ]
 }
 
 /// Two nodes, the datagrams in flight, and the messages accepted by each session.
 struct World {
-    nodes: [Seal; 2],
-    starts: [u64; 2],
-    pipe: Vec<(usize, Vec<u8>)>,
-    said: u32,
+    nodes: [DatagramCipher; 2],
+    sessions: [u64; 2],
+    in_flight: Vec<(usize, Vec<u8>)>,
+    sent: u32,
     now: BootInstant,
     /// Receiver, session and body.
-    taken: Vec<(usize, u64, Vec<u8>)>,
+    accepted: Vec<(usize, u64, Vec<u8>)>,
 }
 
 impl World {
     fn new() -> Self {
-        Self { nodes: [node(1, 1), node(2, 1)], starts: [1, 1], pipe: Vec::new(), said: 0, now: NOW, taken: Vec::new() }
+        Self { nodes: [node(1, 1), node(2, 1)], sessions: [1, 1], in_flight: Vec::new(), sent: 0, now: NOW, accepted: Vec::new() }
     }
 
-    fn say(&mut self, who: usize) -> Vec<u8> {
-        self.said += 1;
-        let body = self.said.to_be_bytes().to_vec();
-        let datagram = self.nodes[who].seal(addr(2 - who as u64), &body).unwrap();
-        self.pipe.push((1 - who, datagram));
+    fn send(&mut self, index: usize) -> Vec<u8> {
+        self.sent += 1;
+        let body = self.sent.to_be_bytes().to_vec();
+        let datagram = self.nodes[index].seal(addr(2 - index as u64), &body).unwrap();
+        self.in_flight.push((1 - index, datagram));
         body
     }
 
     /// Delivers a datagram and queues any reply.
     fn arrive(&mut self, to: usize, datagram: &[u8]) {
         match deliver_at(self.now, &self.nodes[to], addr(2 - to as u64), datagram) {
-            Ok(Got::Body(body)) => self.taken.push((to, self.starts[to], body)),
-            Ok(Got::Answer(answer)) => self.pipe.push((1 - to, answer)),
-            Ok(Got::Nothing) | Err(_) => {}
+            Ok(Outcome::Body(body)) => self.accepted.push((to, self.sessions[to], body)),
+            Ok(Outcome::Reply(answer)) => self.in_flight.push((1 - to, answer)),
+            Ok(Outcome::Nothing) | Err(_) => {}
         }
     }
 
-    fn happens(&mut self, what: Happens) {
-        match what {
-            Happens::Says(who) => {
-                self.say(who);
+    fn apply(&mut self, step: Step) {
+        match step {
+            Step::Send(index) => {
+                self.send(index);
             }
-            Happens::Arrives(which) if !self.pipe.is_empty() => {
-                let (to, datagram) = self.pipe[which.index(self.pipe.len())].clone();
+            Step::Deliver(which) if !self.in_flight.is_empty() => {
+                let (to, datagram) = self.in_flight[which.index(self.in_flight.len())].clone();
                 self.arrive(to, &datagram);
             }
-            Happens::IsLost(which) if !self.pipe.is_empty() => {
-                let lost = which.index(self.pipe.len());
-                self.pipe.swap_remove(lost);
+            Step::Lose(which) if !self.in_flight.is_empty() => {
+                let lost = which.index(self.in_flight.len());
+                self.in_flight.swap_remove(lost);
             }
-            Happens::Arrives(_) | Happens::IsLost(_) => {}
-            Happens::Restarts(who) => {
-                self.starts[who] += 1;
-                self.nodes[who] = node(1 + who as u64, self.starts[who]);
+            Step::Deliver(_) | Step::Lose(_) => {}
+            Step::Restart(index) => {
+                self.sessions[index] += 1;
+                self.nodes[index] = node(1 + index as u64, self.sessions[index]);
             }
         }
     }
@@ -85,50 +85,50 @@ proptest! {
 
     #[test]
     fn nodes_recover_from_any_loss_or_restart(
-        history in prop::collection::vec(happening(), 0..80), first in 0..2_usize
+        history in prop::collection::vec(any_step(), 0..80), first in 0..2_usize
     ) {
         let mut world = World::new();
-        for what in history {
-            world.happens(what);
+        for step in history {
+            world.apply(step);
         }
         // No session accepts a message twice.
-        for (i, one) in world.taken.iter().enumerate() {
-            prop_assert!(!world.taken[..i].contains(one), "{:?} twice", one);
+        for (i, one) in world.accepted.iter().enumerate() {
+            prop_assert!(!world.accepted[..i].contains(one), "{:?} twice", one);
         }
         // Datagrams recorded before a restart have no effect after it.
-        let recorded = std::mem::take(&mut world.pipe);
-        for who in [0, 1] {
-            world.happens(Happens::Restarts(who));
+        let recorded = std::mem::take(&mut world.in_flight);
+        for index in [0, 1] {
+            world.apply(Step::Restart(index));
         }
-        world.taken.clear();
+        world.accepted.clear();
         for (to, datagram) in &recorded {
             world.arrive(*to, datagram);
         }
-        prop_assert_eq!(&world.taken, &vec![]);
-        world.pipe.clear();
+        prop_assert_eq!(&world.accepted, &vec![]);
+        world.in_flight.clear();
         // The replays may have exhausted the notice rate limit.
         world.now = world.now + Duration::from_millis(100);
         // On a healthy network, one message from each node arrives within a bounded number of
         // datagrams.
-        for who in [first, 1 - first] {
-            let body = world.say(who);
+        for index in [first, 1 - first] {
+            let body = world.send(index);
             let mut datagrams = 0;
-            while let Some((to, datagram)) = world.pipe.pop() {
+            while let Some((to, datagram)) = world.in_flight.pop() {
                 datagrams += 1;
                 prop_assert!(datagrams <= 3, "too many datagrams");
                 world.arrive(to, &datagram);
             }
-            let expected = (1 - who, world.starts[1 - who], body);
-            prop_assert_eq!(world.taken.iter().filter(|taken| **taken == expected).count(), 1);
+            let expected = (1 - index, world.sessions[1 - index], body);
+            prop_assert_eq!(world.accepted.iter().filter(|accepted| **accepted == expected).count(), 1);
         }
         // Both directions are now paired.
-        for who in [first, 1 - first] {
-            let body = world.say(who);
-            let (to, datagram) = world.pipe.pop().unwrap();
+        for index in [first, 1 - first] {
+            let body = world.send(index);
+            let (to, datagram) = world.in_flight.pop().unwrap();
             prop_assert_eq!(form(&datagram), Form::Paired);
             world.arrive(to, &datagram);
-            prop_assert_eq!(world.taken.last(), Some(&(1 - who, world.starts[1 - who], body)));
-            prop_assert!(world.pipe.is_empty());
+            prop_assert_eq!(world.accepted.last(), Some(&(1 - index, world.sessions[1 - index], body)));
+            prop_assert!(world.in_flight.is_empty());
         }
     }
 }

@@ -15,14 +15,14 @@ const LINE: usize = 64;
 pub fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>> {
     // Allocate once, because reallocation would leave copies of the key in memory.
     let bytes = |der: &T| BASE64.encode_len(der.as_ref().len());
-    let room =
+    let capacity =
         sections.iter().map(|der| bytes(der) + bytes(der) / LINE + 2 * (label.len() + "-----BEGIN -----\n".len()) + 1).sum();
-    let mut text = Zeroizing::new(Vec::with_capacity(room));
+    let mut text = Zeroizing::new(Vec::with_capacity(capacity));
     for der in sections {
-        let mut letters = Zeroizing::new(vec![0; bytes(der)]);
-        BASE64.encode_mut(der.as_ref(), &mut letters);
+        let mut base64 = Zeroizing::new(vec![0; bytes(der)]);
+        BASE64.encode_mut(der.as_ref(), &mut base64);
         text.extend_from_slice(format!("-----BEGIN {label}-----\n").as_bytes());
-        for line in letters.chunks(LINE) {
+        for line in base64.chunks(LINE) {
             text.extend_from_slice(line);
             text.push(b'\n');
         }
@@ -34,10 +34,10 @@ pub fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>>
 /// Decodes a file with a single private key, as written by [`encode`].
 pub fn decode_secret(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let body = text.trim_ascii().strip_prefix(b"-----BEGIN PRIVATE KEY-----")?.strip_suffix(b"-----END PRIVATE KEY-----")?;
-    let mut letters = Zeroizing::new(Vec::with_capacity(body.len()));
-    letters.extend(body.iter().copied().filter(|byte| !byte.is_ascii_whitespace()));
-    let mut der = Zeroizing::new(vec![0; BASE64.decode_len(letters.len()).ok()?]);
-    let length = BASE64.decode_mut(&letters, &mut der).ok()?;
+    let mut base64 = Zeroizing::new(Vec::with_capacity(body.len()));
+    base64.extend(body.iter().copied().filter(|byte| !byte.is_ascii_whitespace()));
+    let mut der = Zeroizing::new(vec![0; BASE64.decode_len(base64.len()).ok()?]);
+    let length = BASE64.decode_mut(&base64, &mut der).ok()?;
     der.truncate(length);
     Some(der)
 }
@@ -53,7 +53,7 @@ pub enum ParsedKey {
     Key(Zeroizing<Vec<u8>>),
     Encrypted,
     /// The key is missing or malformed.
-    Nothing,
+    Missing,
 }
 
 /// Accepts a private key section of any format.
@@ -72,5 +72,5 @@ pub fn private_key(text: &[u8]) -> ParsedKey {
     if encrypted.iter().any(|mark| text.windows(mark.len()).any(|window| window == *mark)) {
         return ParsedKey::Encrypted;
     }
-    AnyKey::from_pem_slice(text).map_or(ParsedKey::Nothing, |key| ParsedKey::Key(key.0))
+    AnyKey::from_pem_slice(text).map_or(ParsedKey::Missing, |key| ParsedKey::Key(key.0))
 }

@@ -106,7 +106,7 @@ fn interrupted_write_keeps_old_file() {
 #[test]
 fn ca_keys_are_loaded_and_wiped() {
     let dir = Dir::new();
-    let (old, new) = (Authority::make("c1", NOW), Authority::make("c1", NOW));
+    let (old, new) = (Authority::generate("c1", NOW), Authority::generate("c1", NOW));
     save_authority(&dir.0, &old).unwrap();
     assert!(authority(&dir.0, new.certificate()).unwrap().is_none());
     save_authority(&dir.0, &new).unwrap();
@@ -115,7 +115,7 @@ fn ca_keys_are_loaded_and_wiped() {
     // A hard link shows whether the content is overwritten.
     let other_name = dir.0.join("other-name");
     fs::hard_link(dir.0.join(authority_file(&old.fingerprint())), &other_name).unwrap();
-    keep_authorities(&dir.0, &[new.fingerprint()]).unwrap();
+    retain_authorities(&dir.0, &[new.fingerprint()]).unwrap();
     assert!(authority(&dir.0, old.certificate()).unwrap().is_none());
     assert!(authority(&dir.0, new.certificate()).unwrap().is_some());
     assert!(fs::read(&other_name).unwrap().iter().all(|byte| *byte == 0));
@@ -143,16 +143,16 @@ fn sessions_increase_regardless_of_clock() {
 #[test]
 fn leaving_removes_only_credentials() {
     let dir = Dir::new();
-    forget(&dir.0).unwrap();
+    remove_credentials(&dir.0).unwrap();
     node_key(&dir.0).unwrap();
-    save_authority(&dir.0, &Authority::make("c1", NOW)).unwrap();
+    save_authority(&dir.0, &Authority::generate("c1", NOW)).unwrap();
     save_certificate(&dir.0, &[vec![1]]).unwrap();
     save_trusted(&dir.0, &[vec![1]]).unwrap();
     next_session(&dir.0, "gossip", 1).unwrap();
     next_session(&dir.0, "guard", 1).unwrap();
     dir.file("identity.json", "{}");
     assert_eq!(dir.names().len(), 7);
-    forget(&dir.0).unwrap();
+    remove_credentials(&dir.0).unwrap();
     assert_eq!(dir.names(), ["identity.json"]);
 }
 
@@ -160,7 +160,7 @@ fn leaving_removes_only_credentials() {
 fn oversized_files_are_rejected() {
     let dir = Dir::new();
     let path = dir.file(NODE_KEY, "");
-    fs::File::options().write(true).open(path).unwrap().set_len(store::MOST_BYTES + 1).unwrap();
+    fs::File::options().write(true).open(path).unwrap().set_len(store::MAX_FILE_BYTES + 1).unwrap();
     let error = node_key(&dir.0).unwrap_err();
     assert!(error.source().unwrap().to_string().contains("exceed the limit of 1048576"), "{error}");
 }
@@ -235,7 +235,7 @@ proptest! {
             let _ = pem::certificates(text);
             let _ = pem::decode_secret(text);
             if let pem::ParsedKey::Key(key) = pem::private_key(text) {
-                let _ = crate::tls::certified(&[], &key);
+                let _ = crate::tls::certified_key(&[], &key);
             }
         }
     }

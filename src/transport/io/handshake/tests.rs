@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_base::clock::{BootClock, Clock};
-use crate::{authority::{Authority, NODE_LIFETIME, NodeSubject, request}, certificate::Subject, node_key::NodeKey, tls::{Presented, Trust}, token::JoinToken};
+use crate::{authority::{Authority, NODE_LIFETIME, NodeSubject, request}, certificate::Subject, node_key::NodeKey, tls::{TlsIdentity, Trust}, token::JoinToken};
 use lvs_model::{Access, NodeId, Role, Roles};
 use rustls::{
     HandshakeKind, ProtocolVersion,
@@ -25,18 +25,18 @@ struct Cluster {
 
 impl Cluster {
     fn new(id: &'static str) -> Self {
-        Self { id, ca: Authority::make(id, now()) }
+        Self { id, ca: Authority::generate(id, now()) }
     }
 
     fn trust(&self) -> Trust {
         Trust::Authorities(vec![self.ca.certificate().to_vec()])
     }
 
-    fn presented(&self, name: &str, at: Duration) -> Presented {
+    fn presented(&self, name: &str, at: Duration) -> TlsIdentity {
         let (key, roles) = (NodeKey::generate(), Roles::new([Role::Director]).unwrap());
         let subject = NodeSubject { cluster_id: self.id, name: &name.parse().unwrap(), id: NodeId(1), roles: &roles };
         let signed = self.ca.sign_node(&request(&key), &subject, at).unwrap();
-        Presented { chain: vec![signed.der, self.ca.certificate().to_vec()], key: Zeroizing::new(key.pkcs8().to_vec()) }
+        TlsIdentity { chain: vec![signed.der, self.ca.certificate().to_vec()], key: Zeroizing::new(key.pkcs8().to_vec()) }
     }
 
     fn node_at(&self, name: &str, at: Duration) -> Credentials {
@@ -47,12 +47,12 @@ impl Cluster {
         self.node_at(name, now())
     }
 
-    fn guest(&self) -> Credentials {
+    fn anonymous(&self) -> Credentials {
         Credentials::new(None, self.trust()).unwrap()
     }
 
     fn joining(&self) -> Credentials {
-        Credentials::new(None, Trust::Pinned(JoinToken::make(self.ca.fingerprint()).pin())).unwrap()
+        Credentials::new(None, Trust::Pinned(JoinToken::generate(self.ca.fingerprint()).pin())).unwrap()
     }
 }
 
@@ -70,12 +70,12 @@ type Accepted = io::Result<(TlsStream, Option<Certificate>)>;
 type Connected = io::Result<(TlsStream, Certificate)>;
 
 /// Runs a handshake and returns the result on both sides.
-async fn meet(server: &Credentials, client: &Credentials) -> (Accepted, Connected) {
+async fn handshake(server: &Credentials, client: &Credentials) -> (Accepted, Connected) {
     let (inward, outward) = pair().await;
     tokio::join!(accept(inward, server), connect(outward, client))
 }
 
-fn words_of<T>(result: io::Result<T>) -> String {
+fn error_text<T>(result: io::Result<T>) -> String {
     result.err().expect("expected a rejection").to_string()
 }
 
@@ -96,20 +96,20 @@ async fn echo(from: &mut TlsStream, to: &mut TlsStream) {
 
 /// Expects the server to reject the client. Returns the server's error and that of the client's
 /// first read.
-async fn client_is_refused(server: &Credentials, client: &Credentials) -> (String, String) {
-    let (accepted, connected) = meet(server, client).await;
+async fn expect_client_rejected(server: &Credentials, client: &Credentials) -> (String, String) {
+    let (accepted, connected) = handshake(server, client).await;
     let (mut stream, _) = connected.unwrap();
     let read = stream.read_u8().await.map_err(explain);
-    (words_of(accepted), words_of(read))
+    (error_text(accepted), error_text(read))
 }
 
 #[tokio::test]
 async fn nodes_authenticate_each_other() {
     let cluster = Cluster::new("c1");
-    let (accepted, connected) = meet(&cluster.node("d1"), &cluster.node("d2")).await;
-    let (mut server, client_is) = accepted.unwrap();
-    let (mut client, server_is) = connected.unwrap();
-    assert_eq!((name(&server_is), name(&client_is.unwrap())), ("d1", "d2"));
+    let (accepted, connected) = handshake(&cluster.node("d1"), &cluster.node("d2")).await;
+    let (mut server, server_view) = accepted.unwrap();
+    let (mut client, client_view) = connected.unwrap();
+    assert_eq!((name(&client_view), name(&server_view.unwrap())), ("d1", "d2"));
     assert_eq!(client.get_ref().1.protocol_version(), Some(ProtocolVersion::TLSv1_3));
     echo(&mut client, &mut server).await;
     echo(&mut server, &mut client).await;
@@ -118,7 +118,7 @@ async fn nodes_authenticate_each_other() {
 #[tokio::test]
 async fn client_without_certificate_is_anonymous() {
     let cluster = Cluster::new("c1");
-    let (accepted, connected) = meet(&cluster.node("d1"), &cluster.guest()).await;
+    let (accepted, connected) = handshake(&cluster.node("d1"), &cluster.anonymous()).await;
     assert_eq!(accepted.unwrap().1, None);
     assert_eq!(name(&connected.unwrap().1), "d1");
 }
@@ -126,20 +126,20 @@ async fn client_without_certificate_is_anonymous() {
 #[tokio::test]
 async fn different_clusters_reject_each_other() {
     let (ours, theirs) = (Cluster::new("ours"), Cluster::new("theirs"));
-    let (accepted, connected) = meet(&theirs.node("d9"), &ours.node("d1")).await;
-    let connected = words_of(connected);
+    let (accepted, connected) = handshake(&theirs.node("d9"), &ours.node("d1")).await;
+    let connected = error_text(connected);
     assert!(connected.contains("by another cluster's CA"), "{connected}");
     assert!(connected.contains("it claims to be node d9 of cluster theirs"), "{connected}");
-    let accepted = words_of(accepted);
+    let accepted = error_text(accepted);
     assert!(accepted.contains("rejected our certificate: it does not trust the issuing CA"), "{accepted}");
 
     // A client that trusts both CAs is still rejected by the server.
     let trusting = Trust::Authorities(vec![theirs.ca.certificate().to_vec(), ours.ca.certificate().to_vec()]);
     let trusting = Credentials::new(Some(ours.presented("d1", now())), trusting).unwrap();
-    let (server_says, client_says) = client_is_refused(&theirs.node("d9"), &trusting).await;
-    assert!(server_says.contains("by another cluster's CA"), "{server_says}");
-    assert!(server_says.contains("it claims to be node d1 of cluster ours"), "{server_says}");
-    assert!(client_says.contains("rejected our certificate: it does not trust the issuing CA"), "{client_says}");
+    let (server_error, client_error) = expect_client_rejected(&theirs.node("d9"), &trusting).await;
+    assert!(server_error.contains("by another cluster's CA"), "{server_error}");
+    assert!(server_error.contains("it claims to be node d1 of cluster ours"), "{server_error}");
+    assert!(client_error.contains("rejected our certificate: it does not trust the issuing CA"), "{client_error}");
 }
 
 #[tokio::test]
@@ -154,14 +154,14 @@ async fn forged_ca_with_same_name_is_rejected() {
     params.use_authority_key_identifier_extension = true;
     let forged = params.signed_by(&key, &issuer).unwrap().der().to_vec();
     let chain = vec![forged, ours.ca.certificate().to_vec()];
-    let forged = Credentials::new(Some(Presented { chain, key: Zeroizing::new(key.serialize_der()) }), ours.trust()).unwrap();
+    let forged = Credentials::new(Some(TlsIdentity { chain, key: Zeroizing::new(key.serialize_der()) }), ours.trust()).unwrap();
     for client in [ours.node("d2"), ours.joining()] {
-        let said = words_of(meet(&forged, &client).await.1);
-        assert!(said.contains("not signed by the CA that it names"), "{said}");
+        let message = error_text(handshake(&forged, &client).await.1);
+        assert!(message.contains("not signed by the CA that it names"), "{message}");
     }
-    let (server_says, client_says) = client_is_refused(&ours.node("d2"), &forged).await;
-    assert!(server_says.contains("not signed by the CA that it names"), "{server_says}");
-    assert!(client_says.contains("rejected our certificate"), "{client_says}");
+    let (server_error, client_error) = expect_client_rejected(&ours.node("d2"), &forged).await;
+    assert!(server_error.contains("not signed by the CA that it names"), "{server_error}");
+    assert!(client_error.contains("rejected our certificate"), "{client_error}");
 }
 
 #[tokio::test]
@@ -178,8 +178,8 @@ async fn trusted_certificate_without_subject_is_rejected() {
     let client = Credentials::new(None, Trust::Authorities(vec![root.to_vec()])).unwrap();
     let (inward, outward) = pair().await;
     let (_, connected) = tokio::join!(nameless.accept(inward), connect(outward, &client));
-    let said = words_of(connected);
-    assert!(said.contains("cannot identify the peer") && said.contains("its subject has no CN"), "{said}");
+    let message = error_text(connected);
+    assert!(message.contains("cannot identify the peer") && message.contains("its subject has no CN"), "{message}");
 }
 
 #[tokio::test]
@@ -192,29 +192,29 @@ async fn validity_errors_name_both_times() {
         (&expired, "has expired: valid until ", "by its clock it has expired or is not valid yet"),
         (&early, "is not valid yet: valid from ", "by its clock it has expired or is not valid yet"),
     ] {
-        let (accepted, connected) = meet(wrong, &good).await;
-        let (connected, accepted) = (words_of(connected), words_of(accepted));
+        let (accepted, connected) = handshake(wrong, &good).await;
+        let (connected, accepted) = (error_text(connected), error_text(accepted));
         assert!(connected.contains(ours) && connected.contains("local time is 2"), "{connected}");
         assert!(accepted.contains(theirs), "{accepted}");
-        let (server_says, client_says) = client_is_refused(&good, wrong).await;
-        assert!(server_says.contains(ours), "{server_says}");
-        assert!(client_says.contains(theirs), "{client_says}");
+        let (server_error, client_error) = expect_client_rejected(&good, wrong).await;
+        assert!(server_error.contains(ours), "{server_error}");
+        assert!(client_error.contains(theirs), "{client_error}");
     }
 }
 
 #[tokio::test]
 async fn token_pins_its_cluster() {
     let (ours, theirs) = (Cluster::new("ours"), Cluster::new("theirs"));
-    let (accepted, connected) = meet(&ours.node("d1"), &ours.joining()).await;
+    let (accepted, connected) = handshake(&ours.node("d1"), &ours.joining()).await;
     assert_eq!((name(&connected.unwrap().1), accepted.unwrap().1), ("d1", None));
 
-    let said = words_of(meet(&theirs.node("d9"), &ours.joining()).await.1);
-    assert!(said.contains("not in the cluster that issued the join token"), "{said}");
-    assert!(said.contains("node d9 of cluster theirs"), "{said}");
+    let message = error_text(handshake(&theirs.node("d9"), &ours.joining()).await.1);
+    assert!(message.contains("not in the cluster that issued the join token"), "{message}");
+    assert!(message.contains("node d9 of cluster theirs"), "{message}");
 
     // Validity dates are checked with a pin too.
-    let said = words_of(meet(&ours.node_at("d1", now() - NODE_LIFETIME - DAY), &ours.joining()).await.1);
-    assert!(said.contains("has expired"), "{said}");
+    let message = error_text(handshake(&ours.node_at("d1", now() - NODE_LIFETIME - DAY), &ours.joining()).await.1);
+    assert!(message.contains("has expired"), "{message}");
 }
 
 #[tokio::test]
@@ -224,46 +224,46 @@ async fn pinned_certificate_must_be_a_presented_ca() {
     let leaf = crate::fingerprint::fingerprint(&presented.chain[0]);
     presented.chain.insert(1, presented.chain[0].clone());
     let server = Credentials::new(Some(presented), cluster.trust()).unwrap();
-    let pinned = Credentials::new(None, Trust::Pinned(JoinToken::make(leaf).pin())).unwrap();
-    let said = words_of(meet(&server, &pinned).await.1);
-    assert!(said.contains("it has a different CA"), "{said}");
+    let pinned = Credentials::new(None, Trust::Pinned(JoinToken::generate(leaf).pin())).unwrap();
+    let message = error_text(handshake(&server, &pinned).await.1);
+    assert!(message.contains("it has a different CA"), "{message}");
 
     let mut presented = cluster.presented("d1", now());
     presented.chain.truncate(1);
     let without = Credentials::new(Some(presented), cluster.trust()).unwrap();
-    assert!(words_of(meet(&without, &cluster.joining()).await.1).contains("it has a different CA"));
+    assert!(error_text(handshake(&without, &cluster.joining()).await.1).contains("it has a different CA"));
 }
 
 #[tokio::test]
 async fn remote_identity_is_client_only() {
     let cluster = Cluster::new("c1");
-    let (made, key) = cluster.ca.make_identity("c1", &"alice".parse().unwrap(), Access::Admin, DAY, now()).unwrap();
-    let presented = Presented { chain: vec![made.der, cluster.ca.certificate().to_vec()], key };
+    let (made, key) = cluster.ca.issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, DAY, now()).unwrap();
+    let presented = TlsIdentity { chain: vec![made.der, cluster.ca.certificate().to_vec()], key };
     let alice = Credentials::new(Some(presented), cluster.trust()).unwrap();
-    let (accepted, _) = meet(&cluster.node("d1"), &alice).await;
+    let (accepted, _) = handshake(&cluster.node("d1"), &alice).await;
     assert_eq!(name(&accepted.unwrap().1.unwrap()), "alice");
-    let said = words_of(meet(&alice, &cluster.node("d1")).await.1);
-    assert!(said.contains("its certificate has the wrong key usage"), "{said}");
+    let message = error_text(handshake(&alice, &cluster.node("d1")).await.1);
+    assert!(message.contains("its certificate has the wrong key usage"), "{message}");
 }
 
 #[tokio::test]
 async fn new_credentials_apply_only_to_new_connections() {
     let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
     let (server, client) = (old.node("d1"), old.node("d2"));
-    let (accepted, connected) = meet(&server, &client).await;
+    let (accepted, connected) = handshake(&server, &client).await;
     let (mut inward, mut outward) = (accepted.unwrap().0, connected.unwrap().0);
 
     // Both trust both CAs, then the server switches, then the old CA is dropped.
     let both = Trust::Authorities(vec![old.ca.certificate().to_vec(), new.ca.certificate().to_vec()]);
     client.clone().replace(Some(old.presented("d2", now())), both.clone()).unwrap();
     server.replace(Some(new.presented("d1", now())), both.clone()).unwrap();
-    let (accepted, connected) = meet(&server, &client).await;
+    let (accepted, connected) = handshake(&server, &client).await;
     assert!(accepted.is_ok() && connected.is_ok());
     server.replace(Some(new.presented("d1", now())), new.trust()).unwrap();
-    let (server_says, _) = client_is_refused(&server, &client).await;
-    assert!(server_says.contains("not trusted any more"), "{server_says}");
+    let (server_error, _) = expect_client_rejected(&server, &client).await;
+    assert!(server_error.contains("not trusted any more"), "{server_error}");
     client.replace(Some(new.presented("d2", now())), new.trust()).unwrap();
-    let (accepted, connected) = meet(&server, &client).await;
+    let (accepted, connected) = handshake(&server, &client).await;
     assert!(accepted.is_ok() && connected.is_ok());
 
     echo(&mut outward, &mut inward).await;
@@ -280,7 +280,7 @@ async fn invalid_replacement_keeps_old_credentials() {
     assert!(error.contains("the certificate (fingerprint ") && error.contains("do not match"), "{error}");
     let leaf = cluster.presented("d1", now()).chain.remove(0);
     assert!(server.replace(None, Trust::Authorities(vec![leaf])).unwrap_err().to_string().contains("not a CA certificate"));
-    assert!(meet(&server, &cluster.node("d2")).await.0.is_ok());
+    assert!(handshake(&server, &cluster.node("d2")).await.0.is_ok());
 }
 
 #[tokio::test]
@@ -288,7 +288,7 @@ async fn sessions_are_never_resumed() {
     let cluster = Cluster::new("c1");
     let (server, client) = (cluster.node("d1"), cluster.node("d2"));
     for _ in 0..3 {
-        let (accepted, connected) = meet(&server, &client).await;
+        let (accepted, connected) = handshake(&server, &client).await;
         let (mut inward, mut outward) = (accepted.unwrap().0, connected.unwrap().0);
         echo(&mut inward, &mut outward).await;
         assert_eq!(outward.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
@@ -311,45 +311,45 @@ async fn external_pki_certificates_work() {
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(|der| der.unwrap().to_vec()).collect();
         let key = Zeroizing::new(PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap().secret_der().to_vec());
         let root = CertificateDer::from_pem_slice(include_bytes!("../../testdata/root.pem")).unwrap().to_vec();
-        Credentials::new(Some(Presented { chain, key }), Trust::Authorities(vec![root])).unwrap()
+        Credentials::new(Some(TlsIdentity { chain, key }), Trust::Authorities(vec![root])).unwrap()
     };
     let rsa = openssl(include_str!("../../testdata/rsa.pem"), include_str!("../../testdata/rsa-pkcs1.key"));
     let ec = openssl(include_str!("../../testdata/ec.pem"), include_str!("../../testdata/ec-sec1.key"));
     let admin = openssl(include_str!("../../testdata/ed25519.pem"), include_str!("../../testdata/ed25519.key"));
     for (server, client, expected) in [(&rsa, &ec, "w1"), (&ec, &rsa, "d1"), (&rsa, &admin, "alice")] {
-        let (accepted, connected) = meet(server, client).await;
+        let (accepted, connected) = handshake(server, client).await;
         assert_eq!(name(&accepted.unwrap().1.unwrap()), expected);
         assert!(connected.is_ok());
     }
-    assert!(words_of(meet(&admin, &rsa).await.1).contains("wrong key usage"));
+    assert!(error_text(handshake(&admin, &rsa).await.1).contains("wrong key usage"));
     let ours = Cluster::new("c1");
-    let said = words_of(meet(&rsa, &ours.node("d1")).await.1);
-    assert!(said.contains("by another cluster's CA") && said.contains("it claims to be node d1, fingerprint"), "{said}");
+    let message = error_text(handshake(&rsa, &ours.node("d1")).await.1);
+    assert!(message.contains("by another cluster's CA") && message.contains("it claims to be node d1, fingerprint"), "{message}");
 }
 
 #[tokio::test]
 async fn non_tls_and_missing_certificate_are_distinguished() {
     let cluster = Cluster::new("c1");
-    let said = |spoken: &'static [u8]| {
+    let message = |reply: &'static [u8]| {
         let client = cluster.node("d1");
         async move {
             let (mut inward, outward) = pair().await;
             let other = async {
-                inward.write_all(spoken).await.unwrap();
+                inward.write_all(reply).await.unwrap();
                 inward.shutdown().await.unwrap();
                 let mut rest = Vec::new();
                 let _ = inward.read_to_end(&mut rest).await;
             };
-            words_of(tokio::join!(connect(outward, &client), other).0)
+            error_text(tokio::join!(connect(outward, &client), other).0)
         }
     };
-    let http = said(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
+    let http = message(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
     assert!(http.contains("does not use TLS"), "{http}");
-    let closed = said(b"").await;
+    let closed = message(b"").await;
     assert!(closed.contains("closed the connection during the TLS handshake"), "{closed}");
 
-    let (accepted, connected) = meet(&cluster.guest(), &cluster.node("d1")).await;
-    let (accepted, connected) = (words_of(accepted), words_of(connected));
+    let (accepted, connected) = handshake(&cluster.anonymous(), &cluster.node("d1")).await;
+    let (accepted, connected) = (error_text(accepted), error_text(connected));
     assert!(accepted.contains("this node has no certificate yet"), "{accepted}");
     assert!(connected.contains("has no certificate yet"), "{connected}");
 }
@@ -358,14 +358,14 @@ async fn non_tls_and_missing_certificate_are_distinguished() {
 async fn empty_trust_list_treats_clients_as_anonymous() {
     let cluster = Cluster::new("c1");
     let trusting_none = Credentials::new(Some(cluster.presented("d1", now())), Trust::Authorities(Vec::new())).unwrap();
-    let (accepted, _) = meet(&trusting_none, &cluster.node("d2")).await;
+    let (accepted, _) = handshake(&trusting_none, &cluster.node("d2")).await;
     assert_eq!(accepted.unwrap().1, None);
-    assert!(words_of(meet(&cluster.node("d2"), &trusting_none).await.1).contains("another cluster's CA"));
+    assert!(error_text(handshake(&cluster.node("d2"), &trusting_none).await.1).contains("another cluster's CA"));
 }
 
 #[test]
 fn debug_hides_private_keys() {
     let cluster = Cluster::new("c1");
-    let shown = format!("{:?} {:?}", cluster.node("d1"), cluster.guest());
+    let shown = format!("{:?} {:?}", cluster.node("d1"), cluster.anonymous());
     assert!(shown.starts_with("certificate ") && shown.ends_with(" no certificate") && shown.len() < 60, "{shown}");
 }

@@ -8,9 +8,9 @@ const EVERY_NS: u64 = 75_000_000;
 const SECOND: u64 = 1_000_000_000;
 
 /// splitmix64.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
@@ -33,7 +33,7 @@ impl Clock {
         self.local + u64::try_from(u128::from(real - self.real) * u128::from(self.rate) / 1_000_000).unwrap()
     }
 
-    fn runs(&mut self, real: u64, rate: u64) {
+    fn set_rate(&mut self, real: u64, rate: u64) {
         *self = Clock { real, local: self.at(real), rate };
     }
 }
@@ -43,13 +43,13 @@ struct Other {
     session: u64,
     silent: bool,
     /// The last reading received from this node, and its arrival time.
-    heard: (u64, u64),
+    echo: (u64, u64),
 }
 
 /// Either this node sends requests and the peers respond, or the reverse.
 struct World {
-    asks: bool,
-    dice: Dice,
+    is_requester: bool,
+    rng: Rng,
     now: u64,
     slowest_ns: u64,
     mine: Clock,
@@ -60,13 +60,13 @@ struct World {
 impl World {
     /// `rates` are the peers' clock rates. A datagram takes up to `slowest_ns`.
     fn new(seed: u64, slowest_ns: u64, rates: &[u64]) -> Self {
-        let mut dice = Dice(seed);
-        let mut clock = |rate| Clock { real: 0, local: SECOND * (1 + dice.below(1 << 20)), rate };
+        let mut rng = Rng(seed);
+        let mut clock = |rate| Clock { real: 0, local: SECOND * (1 + rng.below(1 << 20)), rate };
         let mine = clock(1_000_000);
-        let others = rates.iter().map(|rate| Other { clock: clock(*rate), session: 1, silent: false, heard: (0, 0) }).collect();
+        let others = rates.iter().map(|rate| Other { clock: clock(*rate), session: 1, silent: false, echo: (0, 0) }).collect();
         let mut known = ClockRates::new(ME);
         known.set_voters((1..=rates.len() as u64 + 1).map(NodeId).collect());
-        Self { asks: seed.is_multiple_of(2), dice, now: 0, slowest_ns, mine, others, rates: known }
+        Self { is_requester: seed.is_multiple_of(2), rng, now: 0, slowest_ns, mine, others, rates: known }
     }
 
     fn run(&mut self, seconds: u64) {
@@ -74,22 +74,22 @@ impl World {
         while self.now < end {
             self.now += EVERY_NS;
             for (other, id) in self.others.iter_mut().zip(2..) {
-                let [there, back] = [0; 2].map(|_| 50_000 + self.dice.below(self.slowest_ns));
-                if other.silent || self.dice.below(10) == 0 {
+                let [there, back] = [0; 2].map(|_| 50_000 + self.rng.below(self.slowest_ns));
+                if other.silent || self.rng.below(10) == 0 {
                     continue;
                 }
                 // The peer echoes a reading from this exchange, or from the response to its
                 // previous request.
                 let answer = (self.mine.at(self.now), other.clock.at(self.now + there));
-                if self.asks {
-                    other.heard = answer;
+                if self.is_requester {
+                    other.echo = answer;
                 }
-                let (heard_ns, heard_at_ns) = other.heard;
+                let (heard_ns, heard_at_ns) = other.echo;
                 let stamp = ClockStamp { read_ns: other.clock.at(self.now + there), heard_ns, heard_at_ns };
                 let heard_at = self.mine.at(self.now + there + back);
-                self.rates.heard(NodeId(id), other.session, stamp, BootInstant::from_boot(Duration::from_nanos(heard_at)));
-                if !self.asks {
-                    other.heard = (heard_at, other.clock.at(self.now + there + 2 * back));
+                self.rates.record(NodeId(id), other.session, stamp, BootInstant::from_boot(Duration::from_nanos(heard_at)));
+                if !self.is_requester {
+                    other.echo = (heard_at, other.clock.at(self.now + there + 2 * back));
                 }
             }
         }
@@ -128,7 +128,7 @@ fn deviation_and_recovery_are_detected_in_15_s() {
         assert!(fast.abs_diff(15_000) < 1_500 && slow.abs_diff(15_000) < 1_500, "{seed}: {fast} {slow}");
         assert_eq!(world.rates.own(), OwnClock::Good, "the peers deviate in opposite directions");
         let now = world.now;
-        world.others.iter_mut().for_each(|other| other.clock.runs(now, 1_000_000));
+        world.others.iter_mut().for_each(|other| other.clock.set_rate(now, 1_000_000));
         world.run(15);
         assert!((0..3).all(|other| world.rate(other) == Rate::Within), "{seed}");
     }
@@ -140,7 +140,7 @@ fn own_clock_is_wrong_if_majority_deviates() {
         let mut world = World::new(seed, 1_000_000, &[1_000_000; 4]);
         world.run(15);
         assert_eq!(world.rates.own(), OwnClock::Good);
-        world.mine.runs(world.now, rate);
+        world.mine.set_rate(world.now, rate);
         world.run(15);
         let own = world.rates.own();
         let (is_right, ppm) = match own {
@@ -150,7 +150,7 @@ fn own_clock_is_wrong_if_majority_deviates() {
         };
         assert!(is_right && ppm.abs_diff(50_000) < 5_000, "{own:?}");
         assert_eq!((own.may_hold(), own.may_grant()), (false, rate < 1_000_000));
-        world.mine.runs(world.now, 1_000_000);
+        world.mine.set_rate(world.now, 1_000_000);
         world.run(15);
         assert_eq!(world.rates.own(), OwnClock::Good);
     }
@@ -180,7 +180,7 @@ fn rebooted_peer_is_compared_afresh() {
     assert!(matches!(world.rate(1), Rate::Fast { .. }));
     let now = world.now;
     world.others[1] =
-        Other { clock: Clock { real: now, local: SECOND, rate: 1_000_000 }, session: 2, silent: false, heard: (0, 0) };
+        Other { clock: Clock { real: now, local: SECOND, rate: 1_000_000 }, session: 2, silent: false, echo: (0, 0) };
     world.run(2);
     assert_eq!(world.rate(1), Rate::Unknown);
     world.run(13);
@@ -199,7 +199,7 @@ fn silent_peer_expires_and_is_compared_afresh() {
     let now = world.now;
     for other in &mut world.others {
         other.silent = false;
-        other.clock.runs(now, 1_000_000);
+        other.clock.set_rate(now, 1_000_000);
     }
     for _ in 0..20 {
         world.run(1);
@@ -216,21 +216,21 @@ fn forged_stamps_affect_only_their_sender() {
         let now = BootInstant::from_boot(Duration::from_nanos(world.mine.at(world.now + SECOND / 2)));
         let lie = |read_ns, heard_ns| ClockStamp { read_ns, heard_ns, heard_at_ns: read_ns / 2 };
         for stamp in [lie(u64::MAX, 1), lie(second, u64::MAX), lie(0, 0), lie(u64::MAX / 2, 7)] {
-            world.rates.heard(NodeId(2), 1, stamp, now);
-            world.rates.heard(NodeId(2), second, stamp, now);
-            world.rates.heard(ME, 1, stamp, now);
+            world.rates.record(NodeId(2), 1, stamp, now);
+            world.rates.record(NodeId(2), second, stamp, now);
+            world.rates.record(ME, 1, stamp, now);
         }
     }
     assert_eq!((world.rate(1), world.rates.own()), (Rate::Within, OwnClock::Good));
-    for stranger in 100..300 {
-        world.rates.heard(
-            NodeId(stranger),
+    for extra in 100..300 {
+        world.rates.record(
+            NodeId(extra),
             1,
             ClockStamp { read_ns: 1, heard_ns: 1, heard_at_ns: 1 },
             BootInstant::from_boot(Duration::from_secs(1)),
         );
     }
-    assert_eq!(world.rates.rates().count(), MOST_PEERS);
+    assert_eq!(world.rates.rates().count(), MAX_PEERS);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn majority_decides_and_slower_of_two_is_blocked() {
         (&[slow], OwnClock::Good),
         (&[], OwnClock::Good),
     ] {
-        assert_eq!(OwnClock::among(others), expected, "{others:?}");
+        assert_eq!(OwnClock::from_peers(others), expected, "{others:?}");
     }
-    assert_eq!(own_slow.trouble().unwrap(), "its clock runs 3.0% slower than most voters' clocks");
+    assert_eq!(own_slow.problem().unwrap(), "its clock runs 3.0% slower than most voters' clocks");
 }

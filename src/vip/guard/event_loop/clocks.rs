@@ -9,15 +9,15 @@ impl EventLoop {
     pub(super) fn compare_clocks(&mut self, incoming: &Incoming) {
         let Some(clocks) = &mut self.clocks else { return };
         let Incoming { from, session, stamp, at, .. } = incoming;
-        if clocks.rates.heard(*from, *session, *stamp, *at) {
-            self.stirred = true;
-            if let Some(own) = clocks.say() {
+        if clocks.rates.record(*from, *session, *stamp, *at) {
+            self.dirty = true;
+            if let Some(own) = clocks.log_changes() {
                 self.lease_event(LeaseEvent::Clock(own));
             }
         }
     }
 
-    pub(super) fn compare_clocks_with(&mut self, membership: &LeaseMembership) {
+    pub(super) fn set_clock_voters(&mut self, membership: &LeaseMembership) {
         if let Some(clocks) = &mut self.clocks {
             clocks.rates.set_voters(membership.all_voters().collect());
         }

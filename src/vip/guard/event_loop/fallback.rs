@@ -2,21 +2,21 @@
 
 use super::EventLoop;
 use crate::guard::{
-    group_state::FallbackStanding,
+    group_state::FallbackRole,
     leases::{LeaseEvent, Leases},
     switchover::arp_interest,
 };
 
 impl EventLoop {
     /// Reads pending ARP and neighbour discovery frames.
-    pub(super) fn hear_arp(&mut self) {
+    pub(super) fn receive_arp(&mut self) {
         let Some(leases) = &self.leases else { return };
-        let of_leases = leases.arp_interest();
+        let lease_interest = leases.arp_interest();
         let seen = self.executor.arp.take(&arp_interest(leases, self.switchover.as_ref()));
-        for (group, what) in seen {
-            self.hear_of_arrival(&group, what);
-            if of_leases.values().flat_map(|vips| vips.values()).any(|concerned| *concerned == group) {
-                self.lease_event(LeaseEvent::Seen(group, what));
+        for (group, kind) in seen {
+            self.check_switchover_done(&group, kind);
+            if lease_interest.values().flat_map(|vips| vips.values()).any(|concerned| *concerned == group) {
+                self.lease_event(LeaseEvent::Arp(group, kind));
             }
         }
     }
@@ -30,8 +30,8 @@ impl EventLoop {
         }
         for (group, was) in before.iter().filter(|(group, _)| !now.contains_key(*group)) {
             match was {
-                FallbackStanding::Holds => tracing::info!(vip = %group, "fallback mode ended; this node was active"),
-                FallbackStanding::Elects => tracing::info!(vip = %group, "fallback mode ended"),
+                FallbackRole::Holding => tracing::info!(vip = %group, "fallback mode ended; this node was active"),
+                FallbackRole::Electing => tracing::info!(vip = %group, "fallback mode ended"),
             }
         }
         self.fallbacks = now;

@@ -10,14 +10,14 @@ use crate::guard::{
 };
 
 impl EventLoop {
-    pub(super) async fn worker_said(&mut self, frame: ToGuard) {
+    pub(super) async fn on_worker_message(&mut self, frame: ToGuard) {
         match frame {
             ToGuard::Beat => (),
             ToGuard::Hello { id, cluster_id, timing, node_key } => {
-                self.hello(Identity { id, cluster_id, timing }, &node_key.0).await;
+                self.on_hello(Identity { id, cluster_id, timing }, &node_key.0).await;
             }
             ToGuard::PeerKeys { keyring, members } => {
-                self.executor.socket.speakers(&keyring, &members);
+                self.executor.socket.set_peer_keys(&keyring, &members);
                 let listening = members.into_iter().map(|(node, (address, _))| (node, address)).collect();
                 self.lease_event(LeaseEvent::Members(listening));
             }
@@ -25,16 +25,16 @@ impl EventLoop {
                 // Acknowledge only after the voter has the membership. Without an identity there is
                 // no voter, so nothing is granted.
                 let id = membership.id;
-                self.compare_clocks_with(&membership);
+                self.set_clock_voters(&membership);
                 self.lease_event(LeaseEvent::Membership(membership));
-                self.tell(ToWorker::MembershipKnown(id));
+                self.send(ToWorker::MembershipKnown(id));
             }
-            ToGuard::Groups(orders) => {
-                self.worker_event(WorkerEvent::Useful);
-                self.watch_for(&orders);
+            ToGuard::Groups(specs) => {
+                self.worker_event(WorkerEvent::Configured);
+                self.monitor_groups(&specs);
                 // A foreign VRID may now belong to a group.
                 self.other_routers = OtherRouters::default();
-                self.lease_event(LeaseEvent::Groups(orders));
+                self.lease_event(LeaseEvent::Groups(specs));
             }
             ToGuard::Announce(groups) => self.announce_again(&groups),
             ToGuard::NotStarted(why) => self.not_started = why,
@@ -45,7 +45,7 @@ impl EventLoop {
             ToGuard::Leave => {
                 tracing::info!("leaving the cluster; releasing all VIPs");
                 (self.leaving, self.withdrawn) = (true, false);
-                self.watch_for(&[]);
+                self.monitor_groups(&[]);
                 self.lease_event(LeaseEvent::RetireAll);
             }
             ToGuard::Withdraw => {

@@ -2,45 +2,45 @@
 
 use super::EventLoop;
 use lvs_base::clock::{BootClock, Clock};
-use crate::guard::{leases::Leases, protocol::{AddressDrift, ToWorker}, report::Standing};
-use lvs_model::{Obstacles, Ownership, VipName};
+use crate::guard::{leases::Leases, protocol::{AddressDrift, ToWorker}, report::GuardStatus};
+use lvs_model::{HoldBlockers, Ownership, VipName};
 use std::collections::BTreeSet;
 
 impl EventLoop {
     /// Publishes whatever has changed.
-    pub(super) fn tell_all(&mut self) {
-        self.note_places();
+    pub(super) fn publish_state(&mut self) {
+        self.record_placements();
         self.log_fallbacks();
         let (ownership, obstacles) =
-            self.leases.as_ref().map(|leases| (leases.ownership(), leases.obstacles())).unwrap_or_default();
-        let stand = (ownership, obstacles, self.executor.has_no_fence());
-        self.tell_manager(&stand.0);
-        self.tell_ownership(stand);
-        self.tell_remarks();
+            self.leases.as_ref().map(|leases| (leases.ownership(), leases.blockers())).unwrap_or_default();
+        let state = (ownership, obstacles, self.executor.fence_error());
+        self.notify_manager(&state.0);
+        self.send_ownership(state);
+        self.send_problems();
     }
 
     /// Sent on every change and after `Hello`.
-    fn tell_ownership(&mut self, stand: (Ownership, Obstacles, Option<String>)) {
-        if self.greeted && self.told.as_ref() != Some(&stand) {
-            self.told = Some(stand.clone());
-            self.tell(ToWorker::Ownership(stand.0, stand.1, stand.2));
+    fn send_ownership(&mut self, state: (Ownership, HoldBlockers, Option<String>)) {
+        if self.greeted && self.last_sent.as_ref() != Some(&state) {
+            self.last_sent = Some(state.clone());
+            self.send(ToWorker::Ownership(state.0, state.1, state.2));
         }
     }
 
     /// Best effort: drift is also logged, in case the worker is not ready or is backlogged.
-    pub(super) fn tell_drift(&mut self, drift: AddressDrift) {
+    pub(super) fn send_drift(&mut self, drift: AddressDrift) {
         if let Some(worker) = self.workers.running().filter(|_| self.greeted) {
-            worker.mention(ToWorker::PutBack(drift));
+            worker.send_if_room(ToWorker::Drift(drift));
         }
     }
 
     /// Sends status changes and watchdog pings.
-    fn tell_manager(&mut self, held: &Ownership) {
+    fn notify_manager(&mut self, held: &Ownership) {
         let now = BootClock.now();
         let waits_for = self.not_started.clone().or_else(|| self.executor.waits_for());
-        let standing = Standing {
+        let status = GuardStatus {
             served: self.supervisor.has_served(),
-            tended: self.supervisor.is_tended(now),
+            worker_alive: self.supervisor.is_worker_alive(now),
             worker: self.supervisor.is_running(),
             other_build: self.other_build,
             withdrawn: self.withdrawn,
@@ -48,13 +48,13 @@ impl EventLoop {
             not_started: waits_for.as_deref(),
             held,
         };
-        let words = self.report.step(standing, now);
-        self.manager.tell(&words);
+        let notifications = self.report.step(status, now);
+        self.manager.notify(&notifications);
     }
 
-    pub(super) fn tell(&mut self, what: ToWorker) {
+    pub(super) fn send(&mut self, message: ToWorker) {
         let Some(worker) = self.workers.running() else { return };
-        if let Err(error) = worker.tell(what) {
+        if let Err(error) = worker.send(message) {
             tracing::error!(%error, "killing the worker");
             worker.kill();
         }
@@ -64,10 +64,10 @@ impl EventLoop {
     pub(super) fn announce_again(&mut self, groups: &BTreeSet<VipName>) {
         let held = self.leases.as_ref().map(|leases| leases.claims().held).unwrap_or_default();
         let places = held.iter().filter(|(group, _)| groups.contains(*group)).flat_map(|(_, places)| places);
-        self.executor.announcer.waiting.put(places);
+        self.executor.announcer.queue.push(places);
     }
 
-    fn note_places(&mut self) {
+    fn record_placements(&mut self) {
         // Until the startup sweep, the file must keep listing the previous run's addresses.
         if self.executor.waits_for().is_none() {
             let places = self.leases.as_ref().map(Leases::places).unwrap_or_default();

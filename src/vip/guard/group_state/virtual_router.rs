@@ -1,8 +1,8 @@
 //! Wraps the VRRP state machine with signatures, sync groups and diagnosis of misconfigured peers.
 
 use lvs_base::clock::BootInstant;
-use crate::{guard::protocol::GroupOrder, vrrp::{DiscardReason, ReplayMarks, Router, RouterEvent, RouterState, Sequence, SignatureFlaw, SignedMessage, WireError, flaw}};
-use lvs_model::{Fitness, VrrpInstance, vrrp_router::{Advertisement, OWNER, RESIGNS, RouterSettings, advertised, router_settings}};
+use crate::{guard::protocol::GroupSpec, vrrp::{DiscardReason, ReplayMarks, Router, RouterEvent, RouterState, Sequence, SignatureProblem, SignedMessage, WireError, verify}};
+use lvs_model::{Fitness, VrrpInstance, vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, advertised, router_settings}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -10,15 +10,15 @@ use std::{
 };
 
 /// Number of mismatched routers with the same VRID that are tracked.
-const MOST_STRANGERS: usize = 8;
+const MAX_MISMATCHES: usize = 8;
 /// A mismatch is forgotten this long after the last advertisement. VRRP allows intervals up to 255
 /// s, but they are rare.
-const STRANGER: Duration = Duration::from_secs(60);
+const MISMATCH_EXPIRY: Duration = Duration::from_secs(60);
 /// A lower-priority Master steps down within two advertisements if it receives ours. More claims
 /// than this mean that it does not.
-const MOST_CLAIMS: u32 = 3;
+const MAX_CLAIMS: u32 = 3;
 /// Retry interval while advertisements cannot be received.
-const LISTEN_AGAIN: Duration = Duration::from_secs(1);
+const LISTEN_RETRY: Duration = Duration::from_secs(1);
 
 /// Remedy for a router with different settings.
 const OTHER_SETTINGS: &str = "change one of the ids, or use the same settings on both";
@@ -29,22 +29,22 @@ const FIREWALLS_AND_KEYS: &str = "allow IP protocol 112 in both firewalls, and s
 
 /// A received advertisement.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HeardAdvertisement {
+pub struct ReceivedAdvertisement {
     pub interface: String,
     pub source: IpAddr,
     /// True if it was multicast.
-    pub to_all: bool,
+    pub is_multicast: bool,
     pub vrid: u8,
     /// The content and, if signed, the raw message; or the decoding error.
-    pub said: Result<(Advertisement, Option<SignedMessage>), WireError>,
+    pub decoded: Result<(Advertisement, Option<SignedMessage>), WireError>,
 }
 
 /// An input of a group's virtual router.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VrrpEvent {
     /// A deadline may have passed, or eligibility may have changed.
-    Look,
-    Heard(HeardAdvertisement),
+    Tick,
+    Received(ReceivedAdvertisement),
     /// The kernel rejected the addresses.
     InstallFailed,
     /// The addresses were removed.
@@ -54,7 +54,7 @@ pub enum VrrpEvent {
     /// An operator or a fitter director requested a switchover.
     GiveWay,
     /// An advertisement could not be sent.
-    Unsent {
+    SendFailed {
         to: Vec<IpAddr>,
         /// The kernel's error.
         why: String,
@@ -63,13 +63,13 @@ pub enum VrrpEvent {
 
 /// The conditions for taking part in VRRP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Part {
+pub struct Participation {
     /// This node's fitness, or `None` if it must not take part now.
-    pub may: Option<Fitness>,
+    pub eligible: Option<Fitness>,
     /// Source address for advertisements, if the interface has one.
     pub source: Option<IpAddr>,
     /// True if advertisements can be received.
-    pub hears: bool,
+    pub can_receive: bool,
 }
 
 /// The virtual router of one group.
@@ -82,18 +82,18 @@ pub struct VirtualRouter {
     /// As Master: time by which others may have taken over.
     pub(super) until: Option<BootInstant>,
     /// Advertise priority 0 once the addresses are removed.
-    pub(super) resigns: bool,
+    pub(super) resign_pending: bool,
     /// As Backup: the current Master.
     pub(super) master: Option<IpAddr>,
-    pub(super) strangers: BTreeMap<IpAddr, Stranger>,
+    pub(super) mismatches: BTreeMap<IpAddr, Mismatch>,
     /// Time from which the whole sync group can be MASTER. `None` if a member is down.
     pub(super) all_ready: Option<BootInstant>,
     /// A `StepBack` event is already queued.
-    pub(super) steps_back: bool,
+    pub(super) step_back_queued: bool,
     /// Retry time while it is eligible but cannot receive advertisements.
-    pub(super) listens_again: Option<BootInstant>,
+    pub(super) listen_retry_at: Option<BootInstant>,
     /// Set if the last advertisement could not be sent.
-    pub(super) unsent: Option<Unsent>,
+    pub(super) send_failure: Option<SendFailure>,
     /// As Master: another Master with a lower priority.
     rival: Option<Rival>,
     /// Number of times that such a Master appeared.
@@ -101,14 +101,14 @@ pub struct VirtualRouter {
     /// A lower-priority Master seen before this time is not counted again.
     rivals_until: BootInstant,
     /// Sequence number of the last signed advertisement.
-    pub(super) signed: Option<Sequence>,
+    pub(super) last_sequence: Option<Sequence>,
     /// Sequence numbers of other routers.
     marks: ReplayMarks,
 }
 
 /// A failure to send an advertisement.
 #[derive(Clone, Debug)]
-pub(super) struct Unsent {
+pub(super) struct SendFailure {
     pub(super) why: String,
     pub(super) at: BootInstant,
 }
@@ -125,18 +125,18 @@ struct Rival {
 
 /// Another router with the same VRID and incompatible settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stranger {
+pub(super) struct Mismatch {
     pub(super) why: &'static str,
     pub(super) remedy: &'static str,
-    heard: BootInstant,
+    last_seen: BootInstant,
 }
 
 impl VirtualRouter {
     /// Returns `None` for a leased group, or for invalid settings, which the cluster file parser
     /// rejects.
-    pub fn of(order: &GroupOrder) -> Option<Self> {
-        let instance = order.group.vrrp.as_ref()?;
-        let settings = settings_of(instance, order)?;
+    pub fn from_spec(spec: &GroupSpec) -> Option<Self> {
+        let instance = spec.group.vrrp.as_ref()?;
+        let settings = settings_of(instance, spec)?;
         // The real source is set before startup.
         let source = if settings.addresses()[0].is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let router = Router::new(settings, source);
@@ -145,84 +145,84 @@ impl VirtualRouter {
             source,
             priority: 0,
             until: None,
-            resigns: false,
+            resign_pending: false,
             master: None,
-            strangers: BTreeMap::new(),
-            all_ready: Self::moves_alone(instance),
-            steps_back: false,
-            listens_again: None,
-            unsent: None,
+            mismatches: BTreeMap::new(),
+            all_ready: Self::initial_ready_at(instance),
+            step_back_queued: false,
+            listen_retry_at: None,
+            send_failure: None,
             rival: None,
             rivals: 0,
             rivals_until: BootInstant::default(),
-            signed: None,
+            last_sequence: None,
             marks: ReplayMarks::default(),
         })
     }
 
     /// Applies a changed configuration that still uses VRRP.
-    pub fn set_order(&mut self, order: &GroupOrder) {
-        let Some(instance) = &order.group.vrrp else { return };
-        self.all_ready = Self::moves_alone(instance);
-        if let Some(settings) = settings_of(instance, order) {
+    pub fn set_spec(&mut self, spec: &GroupSpec) {
+        let Some(instance) = &spec.group.vrrp else { return };
+        self.all_ready = Self::initial_ready_at(instance);
+        if let Some(settings) = settings_of(instance, spec) {
             self.router.set_settings(settings);
         }
     }
 
     /// A group outside a sync group is always ready.
-    fn moves_alone(instance: &VrrpInstance) -> Option<BootInstant> {
+    fn initial_ready_at(instance: &VrrpInstance) -> Option<BootInstant> {
         instance.sync.is_none().then(BootInstant::default)
     }
 
     /// Returns true if it is MASTER, or may become MASTER when its own timer ends.
-    pub(super) fn may_lead(&self, now: BootInstant) -> bool {
+    pub(super) fn may_be_master(&self, now: BootInstant) -> bool {
         self.router.state() == RouterState::Master || self.all_ready.is_some_and(|at| now >= at)
     }
 
     /// Returns the events that precede every step: source, priority, and startup or shutdown.
-    pub(super) fn prepare(&mut self, part: Part, order: &GroupOrder, now: BootInstant) -> Vec<RouterEvent> {
-        self.listens_again = None;
+    pub(super) fn prepare(&mut self, participation: Participation, spec: &GroupSpec, now: BootInstant) -> Vec<RouterEvent> {
+        self.listen_retry_at = None;
         let is_ipv4 = self.router.settings().addresses()[0].is_ipv4();
-        let (Some(source), Some(fitness)) = (part.source.filter(|source| source.is_ipv4() == is_ipv4), part.may) else {
+        let (Some(source), Some(fitness)) = (participation.source.filter(|source| source.is_ipv4() == is_ipv4), participation.eligible) else {
             return vec![RouterEvent::Shutdown];
         };
-        (self.source, self.priority) = (source, order.priority.at(fitness));
-        if !part.hears && self.router.state() != RouterState::Master {
+        (self.source, self.priority) = (source, spec.priority.effective(fitness));
+        if !participation.can_receive && self.router.state() != RouterState::Master {
             // Without receiving, it would declare every Master down.
-            self.listens_again = Some(now + LISTEN_AGAIN);
+            self.listen_retry_at = Some(now + LISTEN_RETRY);
             return vec![RouterEvent::Shutdown];
         }
-        vec![RouterEvent::SourceIs(source), RouterEvent::PriorityIs(self.priority), RouterEvent::Startup { preempt_now: false }]
+        vec![RouterEvent::SetSource(source), RouterEvent::SetPriority(self.priority), RouterEvent::Startup { preempt_now: false }]
     }
 
     /// Verifies a received advertisement. Returns `None` if it is valid or signing is not
     /// configured.
-    pub(super) fn flaw(
+    pub(super) fn verify_signature(
         &mut self,
         signed: Option<&SignedMessage>,
         source: IpAddr,
-        order: &GroupOrder,
+        spec: &GroupSpec,
         unix: Duration,
-    ) -> Option<SignatureFlaw> {
-        let hmac = order.group.vrrp.as_ref()?.hmac.as_ref()?;
-        flaw(signed, source, hmac, &mut self.marks, unix)
+    ) -> Option<SignatureProblem> {
+        let hmac = spec.group.vrrp.as_ref()?.hmac.as_ref()?;
+        verify(signed, source, hmac, &mut self.marks, unix)
     }
 
     /// Records the sender as Master or as mismatched. `problem` and `discarded` are the reasons for
     /// ignoring it, if any.
-    pub(super) fn note(
+    pub(super) fn record_sender(
         &mut self,
         source: IpAddr,
         advertisement: &Advertisement,
-        flaw: Option<SignatureFlaw>,
+        problem: Option<SignatureProblem>,
         discarded: Option<DiscardReason>,
-        order: &GroupOrder,
+        spec: &GroupSpec,
         now: BootInstant,
     ) {
-        let of = |addresses: &[IpAddr]| addresses.iter().copied().collect::<BTreeSet<_>>();
-        let has_others = of(&advertisement.addresses) != of(self.router.settings().addresses());
-        let is_signed = order.group.vrrp.as_ref().is_some_and(|instance| instance.hmac.is_some());
-        let found = match (discarded, flaw) {
+        let from_spec = |addresses: &[IpAddr]| addresses.iter().copied().collect::<BTreeSet<_>>();
+        let has_others = from_spec(&advertisement.addresses) != from_spec(self.router.settings().addresses());
+        let is_signed = spec.group.vrrp.as_ref().is_some_and(|instance| instance.hmac.is_some());
+        let found = match (discarded, problem) {
             (Some(DiscardReason::Version), _) => Some(("uses a different VRRP version", OTHER_SETTINGS)),
             (Some(DiscardReason::Authentication), _) => Some(("has a different password, or none", OTHER_SETTINGS)),
             (Some(DiscardReason::Interval), _) => {
@@ -231,47 +231,47 @@ impl VirtualRouter {
             (Some(DiscardReason::OwnAddress), _) => Some(("sends from this node's own address", OTHER_SETTINGS)),
             // It belongs to a different virtual router.
             (Some(DiscardReason::Vrid | DiscardReason::Family), _) => return,
-            (None, Some(flaw)) if flaw != SignatureFlaw::Tolerated => Some(of_flaw(flaw)),
+            (None, Some(problem)) if problem != SignatureProblem::Tolerated => Some(describe_signature_problem(problem)),
             (None, _) if has_others => Some(("advertises different addresses", OTHER_SETTINGS)),
             (None, _) if advertisement.priority == OWNER && self.router.settings().is_owner() => {
                 Some(("also has priority 255, which only one router may have", "lower one of the priorities"))
             }
-            (None, _) if self.does_not_hear(source, advertisement, now) => Some((
+            (None, _) if self.ignores_us(source, advertisement, now) => Some((
                 "stays MASTER with a lower priority, so it does not receive this node's advertisements",
                 if is_signed { FIREWALLS_AND_KEYS } else { FIREWALLS },
             )),
-            (None, flaw) => flaw.map(of_flaw),
+            (None, problem) => problem.map(describe_signature_problem),
         };
         match found {
-            Some((why, remedy)) => self.remember(source, why, remedy, now),
-            None => drop(self.strangers.remove(&source)),
+            Some((why, remedy)) => self.record_mismatch(source, why, remedy, now),
+            None => drop(self.mismatches.remove(&source)),
         }
-        if discarded.is_none() && flaw.is_none_or(|flaw| flaw == SignatureFlaw::Tolerated) {
-            self.master = Some(source).filter(|_| advertisement.priority != RESIGNS);
+        if discarded.is_none() && problem.is_none_or(|problem| problem == SignatureProblem::Tolerated) {
+            self.master = Some(source).filter(|_| advertisement.priority != RESIGN_PRIORITY);
         }
     }
 
     /// Records a malformed advertisement with this router's VRID.
-    pub(super) fn cannot_read(&mut self, source: IpAddr, why: WireError, now: BootInstant) {
-        self.remember(source, of_unread(why), OTHER_SETTINGS, now);
+    pub(super) fn record_malformed(&mut self, source: IpAddr, why: WireError, now: BootInstant) {
+        self.record_mismatch(source, describe_wire_error(why), OTHER_SETTINGS, now);
     }
 
-    fn remember(&mut self, source: IpAddr, why: &'static str, remedy: &'static str, now: BootInstant) {
-        if self.strangers.len() < MOST_STRANGERS || self.strangers.contains_key(&source) {
-            self.strangers.insert(source, Stranger { why, remedy, heard: now });
+    fn record_mismatch(&mut self, source: IpAddr, why: &'static str, remedy: &'static str, now: BootInstant) {
+        if self.mismatches.len() < MAX_MISMATCHES || self.mismatches.contains_key(&source) {
+            self.mismatches.insert(source, Mismatch { why, remedy, last_seen: now });
         }
     }
 
     /// Counts a lower-priority Master, once per appearance.
-    pub(super) fn meets_rival(&mut self, heard: &Advertisement, now: BootInstant) {
+    pub(super) fn count_rival(&mut self, received: &Advertisement, now: BootInstant) {
         self.rivals = self.rivals.saturating_add(u32::from(now >= self.rivals_until));
-        self.rivals_until = now + heard.interval * 3;
+        self.rivals_until = now + received.interval * 3;
     }
 
     /// Returns true if a lower-priority Master keeps advertising despite this router's
     /// advertisements.
-    fn does_not_hear(&mut self, source: IpAddr, heard: &Advertisement, now: BootInstant) -> bool {
-        if self.router.state() != RouterState::Master || heard.priority == RESIGNS {
+    fn ignores_us(&mut self, source: IpAddr, received: &Advertisement, now: BootInstant) -> bool {
+        if self.router.state() != RouterState::Master || received.priority == RESIGN_PRIORITY {
             return false;
         }
         let before = self.rival.filter(|rival| now < rival.until);
@@ -279,18 +279,18 @@ impl VirtualRouter {
             return false;
         }
         let claims = before.map_or(0, |rival| rival.claims).saturating_add(1);
-        self.rival = Some(Rival { source, claims, until: now + heard.interval * 3 });
-        claims > MOST_CLAIMS
+        self.rival = Some(Rival { source, claims, until: now + received.interval * 3 });
+        claims > MAX_CLAIMS
     }
 
     /// Expires old mismatches and send failures.
-    pub(super) fn forget(&mut self, now: BootInstant) {
+    pub(super) fn expire(&mut self, now: BootInstant) {
         let state = self.router.state();
         // A router that is down is rarely stepped, so its entries would never expire.
-        self.strangers.retain(|_, stranger| state != RouterState::Down && now < stranger.heard + STRANGER);
-        self.unsent.take_if(|unsent| match state {
+        self.mismatches.retain(|_, mismatch| state != RouterState::Down && now < mismatch.last_seen + MISMATCH_EXPIRY);
+        self.send_failure.take_if(|send_failure| match state {
             RouterState::Master => false,
-            RouterState::Backup => now >= unsent.at + STRANGER,
+            RouterState::Backup => now >= send_failure.at + MISMATCH_EXPIRY,
             RouterState::Down => true,
         });
     }
@@ -298,14 +298,14 @@ impl VirtualRouter {
 
 /// Returns `None` for invalid settings. Only the owner's priority is fixed here; others are set on
 /// every step.
-fn settings_of(instance: &VrrpInstance, order: &GroupOrder) -> Option<RouterSettings> {
-    let settings = router_settings(instance, advertised(&order.group)).ok()?;
-    if order.priority.is_owner() { settings.with_priority(OWNER).ok() } else { Some(settings) }
+fn settings_of(instance: &VrrpInstance, spec: &GroupSpec) -> Option<RouterSettings> {
+    let settings = router_settings(instance, advertised(&spec.group)).ok()?;
+    if spec.priority.is_owner() { settings.with_priority(OWNER).ok() } else { Some(settings) }
 }
 
 /// Describes a router with malformed advertisements. Omits values that the sender controls, since
 /// each would make a new log line.
-fn of_unread(why: WireError) -> &'static str {
+fn describe_wire_error(why: WireError) -> &'static str {
     match why {
         WireError::HopLimit(_) => "sends with a TTL or hop limit other than 255, as if from another network",
         WireError::Short { .. } => "sends packets too short for VRRP, as CARP does",
@@ -319,20 +319,20 @@ fn of_unread(why: WireError) -> &'static str {
 }
 
 /// Describes a router with a signature problem, and the remedy.
-fn of_flaw(flaw: SignatureFlaw) -> (&'static str, &'static str) {
-    match flaw {
-        SignatureFlaw::Tolerated => (
+fn describe_signature_problem(problem: SignatureProblem) -> (&'static str, &'static str) {
+    match problem {
+        SignatureProblem::Tolerated => (
             "does not sign its advertisements, which `mode = \"permissive\"` tolerates",
             "give it the keys before switching to `enforce`",
         ),
-        SignatureFlaw::Missing => ("does not sign its advertisements", "give it the keys, or a different id"),
-        SignatureFlaw::Scheme => ("uses an unsupported signature scheme", OTHER_SETTINGS),
-        SignatureFlaw::KeyId => ("signs with a key id that is not in `keys`", "use the same keys on both"),
-        SignatureFlaw::Wrong => {
+        SignatureProblem::Missing => ("does not sign its advertisements", "give it the keys, or a different id"),
+        SignatureProblem::Scheme => ("uses an unsupported signature scheme", OTHER_SETTINGS),
+        SignatureProblem::KeyId => ("signs with a key id that is not in `keys`", "use the same keys on both"),
+        SignatureProblem::Wrong => {
             ("signs with a different key, or runs keepalived older than 2.4.2", "use the same keys on both, or upgrade keepalived")
         }
-        SignatureFlaw::Time => ("signs with a timestamp outside `time_window`", "synchronise both clocks"),
-        SignatureFlaw::Replayed => (
+        SignatureProblem::Time => ("signs with a timestamp outside `time_window`", "synchronise both clocks"),
+        SignatureProblem::Replayed => (
             "sends replayed advertisements, or its clock went back",
             "correct its clock, or look for a host that replays its advertisements",
         ),

@@ -2,16 +2,16 @@
 //! holds the kernel's `rtnl_lock`. Logs every VIP change.
 
 use super::{
-    kernel_thread::{Answers, Done, start},
+    kernel_thread::{Completions, Completion, start},
     mailbox::Mailbox,
     routing::Routing,
     sweep::sweep,
     vip_file::Placed,
     virtual_links::VirtualLinks,
 };
-use lvs_base::{errors::with_sources, io::memory::page_faults, clock::{BootClock, BootInstant, Clock}, repeats::Repeats};
-use crate::guard::{effect::{Effect, HeldBy}, kernel_queue::KernelQueue, leases::LeaseEvent, placement::{Placement, VirtualLink}, protocol::AddressDrift, strays::Stray};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, ForLease, lifetime}, changes, secondaries::Secondaries};
+use lvs_base::{errors::with_sources, io::memory::page_faults, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
+use crate::guard::{effect::{Effect, HeldBy}, kernel_queue::KernelQueue, leases::LeaseEvent, placement::{Placement, VirtualLink}, protocol::AddressDrift, unexpected_addresses::UnexpectedAddress};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LeaseLifetime, lifetime}, changes, secondaries::PromoteSecondaries};
 use lvs_model::VipName;
 use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
 use tokio::{runtime::Runtime, sync::oneshot};
@@ -25,16 +25,16 @@ pub enum Request {
         number: u64,
         effect: Effect,
         /// Extra address lifetime beyond the lease.
-        spare: Duration,
+        extra_lifetime: Duration,
     },
     /// Remove an address that another program added.
-    Stray(Stray),
+    RemoveUnexpected(UnexpectedAddress),
     /// Dump all interfaces and addresses.
     List,
     /// Remove a previous guard's leftovers.
     Sweep(Placed, oneshot::Sender<Result<(), AddressError>>),
     /// Remove the remaining addresses in a final attempt.
-    TakeOff(BTreeSet<Placement>, oneshot::Sender<Result<(), AddressError>>),
+    RemoveRemaining(BTreeSet<Placement>, oneshot::Sender<Result<(), AddressError>>),
 }
 
 /// Starts the thread. `runtime` drives only the netlink socket of `addresses`.
@@ -44,30 +44,30 @@ pub enum Request {
 pub fn start_addresses(
     runtime: Runtime,
     addresses: Addresses,
-    answers: Answers,
+    completions: Completions,
 ) -> std::io::Result<Mailbox<KernelQueue<Request>>> {
     let mailbox = Mailbox::<KernelQueue<Request>>::default();
     let requests = mailbox.clone();
-    let mut placer = Placer {
+    let mut worker = AddressWorker {
         addresses,
         links: VirtualLinks::default(),
         routing: Routing::default(),
-        failing: Repeats::default(),
-        put_back: Vec::new(),
+        failing: LogThrottles::default(),
+        drifts: Vec::new(),
     };
-    start("guard-addresses", answers, move |answers| {
+    start("guard-addresses", completions, move |completions| {
         loop {
             // Addresses have priority. Routes and links are handled only while the queue is empty.
             let request =
-                if placer.has_rest() { requests.change(KernelQueue::take) } else { Some(requests.wait(KernelQueue::take)) };
+                if worker.has_background_work() { requests.change(KernelQueue::take) } else { Some(requests.wait(KernelQueue::take)) };
             let Some(request) = request else {
-                runtime.block_on(placer.settle_one());
+                runtime.block_on(worker.do_background_work());
                 continue;
             };
-            let done = runtime.block_on(placer.answer(request));
-            let put_back = take(&mut placer.put_back).into_iter().map(Done::PutBack);
+            let done = runtime.block_on(worker.handle(request));
+            let drifts = take(&mut worker.drifts).into_iter().map(Completion::Restored);
             // Send outside the runtime, where blocking is allowed.
-            done.into_iter().chain(put_back).for_each(|done| answers.give(done));
+            done.into_iter().chain(drifts).for_each(|done| completions.send(done));
         }
     })?;
     Ok(mailbox)
@@ -75,66 +75,66 @@ pub fn start_addresses(
 
 /// The operation that failed, for log throttling.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Doing {
-    Taking,
-    LettingGo,
+enum Operation {
+    Install,
+    Remove,
 }
 
-struct Placer {
+struct AddressWorker {
     addresses: Addresses,
     links: VirtualLinks,
     routing: Routing,
     /// Throttles repeated failures in the log.
-    failing: Repeats<(VipName, Doing)>,
+    failing: LogThrottles<(VipName, Operation)>,
     /// Drift to report after the completion.
-    put_back: Vec<AddressDrift>,
+    drifts: Vec<AddressDrift>,
 }
 
 /// Log fields of an installation.
-struct Holding {
+struct HoldInfo {
     epoch: u64,
     fresh: bool,
     by: HeldBy,
 }
 
-impl Placer {
+impl AddressWorker {
     /// Returns true if routes, rules or unused links need work.
-    fn has_rest(&self) -> bool {
+    fn has_background_work(&self) -> bool {
         self.routing.is_due() || self.links.has_unused()
     }
 
     /// Does one piece of that work.
-    async fn settle_one(&mut self) {
+    async fn do_background_work(&mut self) {
         if self.routing.is_due() {
-            self.routing.settle_one(&self.addresses).await;
+            self.routing.apply_one(&self.addresses).await;
         } else {
             self.links.delete_one(&self.addresses).await;
         }
     }
 
-    async fn answer(&mut self, request: Request) -> Option<Done> {
+    async fn handle(&mut self, request: Request) -> Option<Completion> {
         match request {
             Request::Effect {
                 number,
-                effect: Effect::Install { group, places, link, kept, stale, until, fresh, epoch, by, ways, .. },
-                spare,
+                effect: Effect::Install { group, places, link, kept, stale, until, fresh, epoch, by, routing, .. },
+                extra_lifetime,
             } => {
-                let holding = Holding { epoch, fresh, by };
-                let event = self.install(group, (&places, link.as_ref()), &kept, &stale, (until, spare), holding).await;
+                let holding = HoldInfo { epoch, fresh, by };
+                let event = self.install(group, (&places, link.as_ref()), &kept, &stale, (until, extra_lifetime), holding).await;
                 let (gone, is_routine) = match &event {
-                    LeaseEvent::Installed { group, left, lasts } => {
-                        self.routing.is_on(group, ways, *lasts);
+                    LeaseEvent::Installed { group, left, valid_until } => {
+                        self.routing.on_installed(group, routing, *valid_until);
                         (&stale - left, stale.is_empty() && places.is_subset(&kept))
                     }
                     _ => (BTreeSet::new(), false),
                 };
-                Some(Done::Effect { number, event, gone, is_routine })
+                Some(Completion::Effect { number, event, gone, is_routine })
             }
             Request::Effect { number, effect: Effect::Remove { group, places, why, epoch }, .. } => {
-                self.routing.is_off(&group);
+                self.routing.on_removed(&group);
                 let event = self.remove(group, &places, why, epoch).await;
                 let gone = if matches!(event, LeaseEvent::Removed(_)) { places } else { BTreeSet::new() };
-                Some(Done::Effect { number, event, gone, is_routine: false })
+                Some(Completion::Effect { number, event, gone, is_routine: false })
             }
             // The event loop handles these itself.
             Request::Effect {
@@ -147,30 +147,30 @@ impl Placer {
                     | Effect::Announce { .. },
                 ..
             } => None,
-            Request::Stray(stray) => {
-                let result = self.take_off_stray(&stray).await.map_err(|error| with_sources(&error));
-                Some(Done::Stray(stray, result))
+            Request::RemoveUnexpected(unexpected) => {
+                let result = self.remove_unexpected(&unexpected).await.map_err(|error| with_sources(&error));
+                Some(Completion::UnexpectedRemoved(unexpected, result))
             }
-            Request::List => Some(Done::Listed(changes::list().map_err(|error| with_sources(&error)))),
+            Request::List => Some(Completion::Listed(changes::list().map_err(|error| with_sources(&error)))),
             // A failed send means that the process is exiting.
-            Request::Sweep(noted, answer) => {
-                let _ = answer.send(sweep(&self.addresses, &noted).await.map(drop));
+            Request::Sweep(recorded, answer) => {
+                let _ = answer.send(sweep(&self.addresses, &recorded).await.map(drop));
                 None
             }
-            Request::TakeOff(places, answer) => {
-                let taken_off = self.take_off(&places).await;
+            Request::RemoveRemaining(places, answer) => {
+                let removed = self.remove_all(&places).await;
                 self.routing.end(&self.addresses).await;
                 while self.links.has_unused() {
                     self.links.delete_one(&self.addresses).await;
                 }
-                let _ = answer.send(taken_off);
+                let _ = answer.send(removed);
                 None
             }
         }
     }
 
-    async fn take_off_stray(&self, Stray { interface, address, .. }: &Stray) -> Result<(), AddressError> {
-        let _secondaries = Secondaries::keep(interface)?;
+    async fn remove_unexpected(&self, UnexpectedAddress { interface, address, .. }: &UnexpectedAddress) -> Result<(), AddressError> {
+        let _secondaries = PromoteSecondaries::enable(interface)?;
         self.addresses.remove(interface, *address).await
     }
 
@@ -180,62 +180,62 @@ impl Placer {
         (places, link): (&BTreeSet<Placement>, Option<&VirtualLink>),
         kept: &BTreeSet<Placement>,
         stale: &BTreeSet<Placement>,
-        (until, spare): (BootInstant, Duration),
-        Holding { epoch, fresh, by }: Holding,
+        (until, extra_lifetime): (BootInstant, Duration),
+        HoldInfo { epoch, fresh, by }: HoldInfo,
     ) -> LeaseEvent {
-        let begun = BootClock.now();
-        let remaining = until - begun;
+        let started = BootClock.now();
+        let remaining = until - started;
         if remaining.is_zero() {
-            return LeaseEvent::InstallLapsed(group);
+            return LeaseEvent::InstallExpired(group);
         }
-        let valid_lft = remaining + spare;
-        let lease = ForLease { valid_lft, until };
+        let valid_lft = remaining + extra_lifetime;
+        let lease = LeaseLifetime { valid_lft, until };
         let (kept, new): (Vec<_>, Vec<_>) = places.iter().partition(|place| kept.contains(place));
-        let (missing, put_on) = match self.links.prepare(places, link, &self.addresses).await {
-            Ok(()) => self.addresses.put_all_for(self.links.places(kept), self.links.places(new), lease).await,
+        let (missing, added) = match self.links.prepare(places, link, &self.addresses).await {
+            Ok(()) => self.addresses.install_all_for(self.links.places(kept), self.links.places(new), lease).await,
             Err(error) => (Vec::new(), Err(error)),
         };
         if !missing.is_empty() {
-            let places = listed(missing);
+            let places = format_places(missing);
             tracing::warn!(vip = %group, epoch, places, drifted = true, "restored a VIP that another program removed");
-            self.put_back.push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
-            self.routing.was_put_back(&group);
+            self.drifts.push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
+            self.routing.on_restored(&group);
         }
-        match put_on {
-            Err(error) if error.is_lapsed() => return LeaseEvent::InstallLapsed(group),
+        match added {
+            Err(error) if error.is_lease_expired() => return LeaseEvent::InstallExpired(group),
             Err(error) => {
-                let (why, about) = (with_sources(&error), (group, Doing::Taking));
-                if let Some(times) = self.failing.due(&about, &why, BootClock.now()) {
-                    tracing::error!(vip = %about.0, error = why, times, "cannot add the VIP; retrying");
+                let (why, key) = (with_sources(&error), (group, Operation::Install));
+                if let Some(times) = self.failing.due(&key, &why, BootClock.now()) {
+                    tracing::error!(vip = %key.0, error = why, times, "cannot add the VIP; retrying");
                 }
-                return LeaseEvent::InstallFailed { group: about.0, why };
+                return LeaseEvent::InstallFailed { group: key.0, why };
             }
-            Ok(()) => self.failing.over(&(group.clone(), Doing::Taking)),
+            Ok(()) => self.failing.clear(&(group.clone(), Operation::Install)),
         };
-        let left = self.take_off_stale(&group, stale).await;
+        let left = self.remove_stale(&group, stale).await;
         if fresh {
-            let install_us = micros(BootClock.now() - begun);
+            let install_us = micros(BootClock.now() - started);
             match by {
                 HeldBy::Fallback => {
-                    tracing::warn!(vip = %group, places = %listed(as_text(places)), install_us, "VIP acquired in fallback mode, without quorum")
+                    tracing::warn!(vip = %group, places = %format_places(as_text(places)), install_us, "VIP acquired in fallback mode, without quorum")
                 }
                 HeldBy::Vrrp => {
-                    tracing::info!(vip = %group, places = %listed(as_text(places)), install_us, "VIP acquired as VRRP master")
+                    tracing::info!(vip = %group, places = %format_places(as_text(places)), install_us, "VIP acquired as VRRP master")
                 }
-                HeldBy::Lease => tracing::info!(vip = %group, epoch, places = %listed(as_text(places)), install_us, "VIP acquired"),
+                HeldBy::Lease => tracing::info!(vip = %group, epoch, places = %format_places(as_text(places)), install_us, "VIP acquired"),
             }
         }
-        LeaseEvent::Installed { group, lasts: begun + lifetime(valid_lft), left }
+        LeaseEvent::Installed { group, valid_until: started + lifetime(valid_lft), left }
     }
 
     /// Returns the addresses that may remain.
-    async fn take_off_stale(&mut self, group: &VipName, stale: &BTreeSet<Placement>) -> BTreeSet<Placement> {
-        let about = (group.clone(), Doing::LettingGo);
-        match self.take_off(stale).await {
+    async fn remove_stale(&mut self, group: &VipName, stale: &BTreeSet<Placement>) -> BTreeSet<Placement> {
+        let key = (group.clone(), Operation::Remove);
+        match self.remove_all(stale).await {
             Ok(()) => BTreeSet::new(),
             Err(error) => {
                 let why = with_sources(&error);
-                if let Some(times) = self.failing.due(&about, &why, BootClock.now()) {
+                if let Some(times) = self.failing.due(&key, &why, BootClock.now()) {
                     tracing::error!(vip = %group, error = why, times, "cannot remove a former VIP address; retrying");
                 }
                 stale.clone()
@@ -250,23 +250,23 @@ impl Placer {
         why: &'static str,
         epoch: Option<u64>,
     ) -> LeaseEvent {
-        let (begun, faults) = (BootClock.now(), page_faults());
-        if let Err(error) = self.take_off(places).await {
-            let (error, about) = (with_sources(&error), (group, Doing::LettingGo));
-            if let Some(times) = self.failing.due(&about, &error, BootClock.now()) {
-                tracing::error!(vip = %about.0, epoch, why, error, times, "cannot remove the VIP; retrying");
+        let (started, faults) = (BootClock.now(), page_faults());
+        if let Err(error) = self.remove_all(places).await {
+            let (error, key) = (with_sources(&error), (group, Operation::Remove));
+            if let Some(times) = self.failing.due(&key, &error, BootClock.now()) {
+                tracing::error!(vip = %key.0, epoch, why, error, times, "cannot remove the VIP; retrying");
             }
-            return LeaseEvent::RemovalFailed(about.0);
+            return LeaseEvent::RemovalFailed(key.0);
         }
-        let removal_us = micros(BootClock.now() - begun);
+        let removal_us = micros(BootClock.now() - started);
         let page_faults = page_faults() - faults;
-        self.failing.over(&(group.clone(), Doing::LettingGo));
+        self.failing.clear(&(group.clone(), Operation::Remove));
         match epoch {
             Some(epoch) if places.is_empty() => {
                 tracing::info!(vip = %group, epoch, why, "VIP group released; no addresses to remove");
             }
             Some(epoch) => {
-                tracing::info!(vip = %group, epoch, why, places = %listed(as_text(places)), removal_us, page_faults, "VIP released")
+                tracing::info!(vip = %group, epoch, why, places = %format_places(as_text(places)), removal_us, page_faults, "VIP released")
             }
             None => tracing::debug!(vip = %group, why, removal_us, "VIP confirmed absent"),
         }
@@ -274,7 +274,7 @@ impl Placer {
     }
 
     /// Tries every address, even after an error.
-    async fn take_off(&mut self, places: &BTreeSet<Placement>) -> Result<(), AddressError> {
+    async fn remove_all(&mut self, places: &BTreeSet<Placement>) -> Result<(), AddressError> {
         self.addresses.remove_all(self.links.places(places)).await?;
         self.links.forget(places);
         Ok(())
@@ -289,7 +289,7 @@ fn as_text<'a>(places: impl IntoIterator<Item = &'a Placement>) -> impl Iterator
     places.into_iter().map(|(interface, address)| (interface.as_str(), *address))
 }
 
-fn listed<'a>(places: impl IntoIterator<Item = (&'a str, IpAddr)>) -> String {
+fn format_places<'a>(places: impl IntoIterator<Item = (&'a str, IpAddr)>) -> String {
     let each: Vec<String> = places.into_iter().map(|(interface, address)| format!("{address} on {interface}")).collect();
     each.join(", ")
 }

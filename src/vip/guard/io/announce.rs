@@ -1,6 +1,6 @@
 //! Sends gratuitous ARP and neighbour advertisements.
 
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::Repeats};
+use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
 use crate::guard::{announcements::Announcements, arp::announcements, nd::announcement, placement::{Placement, VirtualLink}};
 use lvs_dataplane::kernel::io::{address::interface_index, packet::{ETH_P_ARP, ETH_P_IPV6, PacketSocket, hardware_address, link_address}};
 use lvs_model::Mac;
@@ -13,20 +13,20 @@ use std::{
 /// Sends queued announcements when they are due.
 #[derive(Debug, Default)]
 pub struct Announcer {
-    pub waiting: Announcements,
+    pub queue: Announcements,
     /// VIPs with a virtual MAC address.
     macs: BTreeMap<IpAddr, Mac>,
     /// Log throttles by interface.
-    failing: Repeats<String>,
+    failing: LogThrottles<String>,
     /// Opened on first use, so that a guard that announces nothing has no raw socket.
     socket: Option<PacketSocket>,
 }
 
 impl Announcer {
     /// Records which MAC to announce for these VIPs: that of `link`, or else the interface's.
-    pub fn places_are(&mut self, places: &BTreeSet<Placement>, link: Option<&VirtualLink>) {
+    pub fn set_macs(&mut self, places: &BTreeSet<Placement>, link: Option<&VirtualLink>) {
         for place in places {
-            match link.filter(|link| link.has(place)) {
+            match link.filter(|link| link.carries(place)) {
                 Some(link) => drop(self.macs.insert(place.1, link.mac)),
                 None => drop(self.macs.remove(&place.1)),
             }
@@ -34,19 +34,19 @@ impl Announcer {
     }
 
     /// Announces installed VIPs as soon as the rate limit allows.
-    pub fn put<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
-        self.waiting.put(places);
+    pub fn announce_soon<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
+        self.queue.push(places);
         self.send_due();
     }
 
     /// Does not block.
     pub fn send_due(&mut self) {
         // Read the clock only if something is queued.
-        let Some(due) = self.deadline().map(|_| self.waiting.take_due(BootClock.now())) else { return };
+        let Some(due) = self.deadline().map(|_| self.queue.take_due(BootClock.now())) else { return };
         for (interface, vips) in due {
             match self.announce(&interface, &vips) {
                 Ok(()) => {
-                    self.failing.over(&interface);
+                    self.failing.clear(&interface);
                 }
                 Err(error) => {
                     if let Some(times) = self.failing.due(&interface, &error.to_string(), BootClock.now()) {
@@ -58,7 +58,7 @@ impl Announcer {
     }
 
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.waiting.deadline()
+        self.queue.deadline()
     }
 
     fn announce(&mut self, interface: &str, vips: &[IpAddr]) -> io::Result<()> {

@@ -20,7 +20,7 @@ const ROUNDS: u32 = 3;
 /// Wait per attempt. A host on the same LAN responds within a millisecond or two.
 const ROUND: Duration = Duration::from_millis(150);
 /// Limit on frames read, in case of a flood.
-const MOST_FRAMES: usize = 4096;
+const MAX_FRAMES: usize = 4096;
 
 /// Returns the MACs of all hosts on `interface`'s LAN that answer for each address. IPv6 addresses
 /// are omitted if the interface has no IPv6 source address. Takes 150 ms, or three times that if an
@@ -28,7 +28,7 @@ const MOST_FRAMES: usize = 4096;
 ///
 /// The queries cannot poison caches: IPv4 ones have no sender address, and IPv6 ones use the
 /// interface's own.
-pub async fn answers(interface: &str, addresses: &BTreeSet<IpAddr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
+pub async fn resolve_owners(interface: &str, addresses: &BTreeSet<IpAddr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     let (mut v4, mut v6) = (BTreeSet::new(), BTreeSet::new());
     for address in addresses {
         match address {
@@ -46,7 +46,7 @@ async fn by_arp(interface: &str, addresses: &BTreeSet<Ipv4Addr>) -> io::Result<B
         return Ok(BTreeMap::new());
     }
     let (socket, arp, mac) = arp_socket(interface)?;
-    ask(socket, (&arp, mac), addresses, |address| arp::question(mac, address).to_vec(), arp::sender).await
+    query_all(socket, (&arp, mac), addresses, |address| arp::query(mac, address).to_vec(), arp::sender).await
 }
 
 async fn by_neighbour_discovery(interface: &str, addresses: &BTreeSet<Ipv6Addr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
@@ -56,14 +56,14 @@ async fn by_neighbour_discovery(interface: &str, addresses: &BTreeSet<Ipv6Addr>)
     // The link-local address sorts last.
     let Some(own) = own_ipv6_addresses(interface)?.pop_last() else { return Ok(BTreeMap::new()) };
     let (socket, to, mac) = neighbour_socket(interface)?;
-    ask(socket, (&to, mac), addresses, |address| nd::question(mac, own, address).to_vec(), nd::sender).await
+    query_all(socket, (&to, mac), addresses, |address| nd::query(mac, own, address).to_vec(), nd::sender).await
 }
 
-async fn ask<A: Ord + Copy + Into<IpAddr>>(
+async fn query_all<A: Ord + Copy + Into<IpAddr>>(
     socket: PacketSocket,
     (to, mac): (&SockAddr, Mac),
     addresses: &BTreeSet<A>,
-    question: impl Fn(A) -> Vec<u8>,
+    query: impl Fn(A) -> Vec<u8>,
     sender: impl Fn(&[u8]) -> Option<(A, Mac)>,
 ) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     // SAFETY: the socket stays open and is not replaced while it is registered.
@@ -74,7 +74,7 @@ async fn ask<A: Ord + Copy + Into<IpAddr>>(
         let ends = Instant::now() + ROUND;
         for (address, _) in found.iter().filter(|(_, macs)| macs.is_empty()) {
             // Treat a full queue as a lost frame.
-            if let Err(error) = socket.get_ref().send_to(&question(*address), to)
+            if let Err(error) = socket.get_ref().send_to(&query(*address), to)
                 && error.kind() != io::ErrorKind::WouldBlock
             {
                 return Err(error);
@@ -82,7 +82,7 @@ async fn ask<A: Ord + Copy + Into<IpAddr>>(
         }
         // Wait for the whole round, since several hosts may answer. Cancel-safe: unread frames stay
         // in the socket.
-        while frames < MOST_FRAMES
+        while frames < MAX_FRAMES
             && let Ok(ready) = timeout_at(ends, socket.readable()).await
         {
             let mut ready = ready?;
@@ -100,7 +100,7 @@ async fn ask<A: Ord + Copy + Into<IpAddr>>(
                 Err(_would_block) => {}
             }
         }
-        if frames >= MOST_FRAMES || found.values().all(|macs| !macs.is_empty()) {
+        if frames >= MAX_FRAMES || found.values().all(|macs| !macs.is_empty()) {
             break;
         }
     }

@@ -2,8 +2,8 @@
 //! protocol is open only while there is an address to watch.
 
 use super::own_macs::own_macs;
-use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats};
-use crate::{guard::{arp, leases::ArpInterest, nd}, lease::ArpSeen};
+use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
+use crate::{guard::{arp, leases::ArpInterest, nd}, lease::ArpKind};
 use lvs_dataplane::kernel::io::packet::{PacketSocket, arp_socket, neighbour_socket};
 use lvs_model::{Mac, VipName};
 use socket2::SockAddr;
@@ -17,7 +17,7 @@ use std::{
 use tokio::io::{Interest, unix::AsyncFd};
 
 /// Frames read per interface and turn, so that a flood cannot delay deadlines.
-const MOST_FRAMES: usize = 64;
+const MAX_FRAMES: usize = 64;
 
 /// The address resolution protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,7 +38,7 @@ impl Resolution {
 #[derive(Debug, Default)]
 pub struct ArpWatch {
     open: BTreeMap<(String, Resolution), Listener>,
-    failing: Repeats<(String, Resolution)>,
+    failing: LogThrottles<(String, Resolution)>,
 }
 
 #[derive(Debug)]
@@ -58,9 +58,9 @@ impl ArpWatch {
         self.open.retain(|(interface, by), _| interest.get(interface).is_some_and(|vips| is_of(vips, *by)));
         for (interface, vips) in interest {
             for by in Resolution::ALL.into_iter().filter(|by| is_of(vips, *by)) {
-                let at = (interface.clone(), by);
-                if let Err(error) = self.opened(&at) {
-                    self.failed(&at, "listen", &error);
+                let key = (interface.clone(), by);
+                if let Err(error) = self.listener(&key) {
+                    self.log_failure(&key, "listen", &error);
                 }
             }
         }
@@ -76,15 +76,15 @@ impl ArpWatch {
         probed == [true; 2]
     }
 
-    fn probe_by<'a>(&mut self, at: (String, Resolution), mut vips: impl Iterator<Item = &'a IpAddr>) -> bool {
-        let probed = self.opened(&at).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
+    fn probe_by<'a>(&mut self, key: (String, Resolution), mut vips: impl Iterator<Item = &'a IpAddr>) -> bool {
+        let probed = self.listener(&key).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
         match &probed {
             Ok(()) => {
-                self.failing.over(&at);
+                self.failing.clear(&key);
             }
             Err(error) => {
-                self.open.remove(&at);
-                self.failed(&at, "probe", error);
+                self.open.remove(&key);
+                self.log_failure(&key, "probe", error);
             }
         }
         probed.is_ok()
@@ -101,40 +101,40 @@ impl ArpWatch {
     }
 
     /// Returns other hosts' claims and probes for the watched addresses, deduplicated.
-    pub fn take(&mut self, interest: &ArpInterest) -> BTreeSet<(VipName, ArpSeen)> {
+    pub fn take(&mut self, interest: &ArpInterest) -> BTreeSet<(VipName, ArpKind)> {
         let mut taken = BTreeSet::new();
         let mut broken = Vec::new();
-        for (at, listener) in &self.open {
-            let Some(vips) = interest.get(&at.0) else { continue };
-            for _ in 0..MOST_FRAMES {
+        for (key, listener) in &self.open {
+            let Some(vips) = interest.get(&key.0) else { continue };
+            for _ in 0..MAX_FRAMES {
                 match listener.next() {
                     Ok(Some((vip, what))) => taken.extend(vips.get(&vip).map(|group| (group.clone(), what))),
                     Ok(None) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) => {
-                        broken.push((at.clone(), error));
+                        broken.push((key.clone(), error));
                         break;
                     }
                 }
             }
         }
-        for (at, error) in broken {
-            self.open.remove(&at);
-            self.failed(&at, "receive", &error);
+        for (key, error) in broken {
+            self.open.remove(&key);
+            self.log_failure(&key, "receive", &error);
         }
         taken
     }
 
-    fn opened(&mut self, at: &(String, Resolution)) -> io::Result<&Listener> {
-        if !self.open.contains_key(at) {
-            self.open.insert(at.clone(), Listener::open(at)?);
+    fn listener(&mut self, key: &(String, Resolution)) -> io::Result<&Listener> {
+        if !self.open.contains_key(key) {
+            self.open.insert(key.clone(), Listener::open(key)?);
         }
-        Ok(&self.open[at])
+        Ok(&self.open[key])
     }
 
-    fn failed(&mut self, at: &(String, Resolution), what: &'static str, error: &io::Error) {
-        if let Some(times) = self.failing.due(at, &error.to_string(), BootClock.now()) {
-            let (interface, by) = at;
+    fn log_failure(&mut self, key: &(String, Resolution), what: &'static str, error: &io::Error) {
+        if let Some(times) = self.failing.due(key, &error.to_string(), BootClock.now()) {
+            let (interface, by) = key;
             tracing::warn!(interface, ?by, what, %error, times, "cannot probe for other owners of a VIP; retrying");
         }
     }
@@ -166,11 +166,11 @@ impl Listener {
     }
 
     /// Reads one frame and classifies it, unless it came from this machine.
-    fn next(&self) -> io::Result<Option<(IpAddr, ArpSeen)>> {
+    fn next(&self) -> io::Result<Option<(IpAddr, ArpKind)>> {
         let mut frame = [0; nd::FRAME_BYTES];
         let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;
-        let by_arp = arp::seen(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
-        let seen = by_arp.or_else(|| nd::seen(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what)));
+        let by_arp = arp::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
+        let seen = by_arp.or_else(|| nd::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what)));
         Ok(seen.filter(|(_, mac, _)| !self.own.contains(mac)).map(|(vip, _, what)| (vip, what)))
     }
 }

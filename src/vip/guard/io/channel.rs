@@ -1,9 +1,9 @@
 //! The worker's end of the socket pair to the guard.
 
 use lvs_base::{io::inherit, tasks::Tasks};
-use crate::guard::{problem::GuardProblem, protocol::{AddressDrift, BEAT, GroupOrder, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}};
+use crate::guard::{problem::GuardProblem, protocol::{AddressDrift, HEARTBEAT_INTERVAL, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}};
 use lvs_transport::frame;
-use lvs_model::{Fitness, NodeId, Obstacles, Ownership, PublicKey, TimingProfile, VipName, state::security::KeyRing, LeaseMembership, MembershipId};
+use lvs_model::{Fitness, NodeId, HoldBlockers, Ownership, PublicKey, TimingProfile, VipName, state::security::KeyRing, LeaseMembership, MembershipId};
 use rustix::net::{AddressFamily, sockopt::socket_domain};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,14 +28,14 @@ use zeroize::Zeroizing;
 pub const GUARD_FD: &str = "LVS_AGENT_GUARD_FD";
 
 /// Queue depth towards the guard. The guard reads promptly, so a full queue means that it is stuck.
-const ORDERS_QUEUED: usize = 256;
+const REQUESTS_QUEUED: usize = 256;
 /// Queue depth for drift reports. Overflow is missing from events but is still logged.
 const DRIFTS_QUEUED: usize = 64;
 /// The guard normally responds within one loop turn. The timeout is long so that a slow machine
 /// does not fail Raft storage.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Leaving and withdrawing wait for the handover of all VIPs.
-const RELEASE_LIMIT: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error opening the channel to the guard.
 #[derive(Debug, thiserror::Error)]
@@ -59,9 +59,9 @@ pub struct GuardChannel {
     /// The groups that this node holds.
     pub ownership: watch::Receiver<Ownership>,
     /// Reasons why it cannot hold others.
-    pub obstacles: watch::Receiver<Obstacles>,
+    pub blockers: watch::Receiver<HoldBlockers>,
     /// Problems with interfaces, clocks, the fence and VRRP.
-    pub remarks: watch::Receiver<Vec<GuardProblem>>,
+    pub problems: watch::Receiver<Vec<GuardProblem>>,
     /// Address changes by other programs that the guard has reverted.
     pub drifts: broadcast::Receiver<AddressDrift>,
     /// The reason why the kernel fence is unavailable, if it is.
@@ -82,15 +82,15 @@ pub struct GuardChannel {
 /// Sends requests to the guard, in order. Clones share one stream.
 #[derive(Clone, Debug)]
 pub struct GuardHandle {
-    orders: mpsc::Sender<ToGuard>,
-    awaited: Awaited,
+    requests: mpsc::Sender<ToGuard>,
+    waiters: Waiters,
 }
 
 /// Callers waiting for a response, in request order.
-type Awaited = Arc<Mutex<VecDeque<(Question, oneshot::Sender<()>)>>>;
+type Waiters = Arc<Mutex<VecDeque<(Expected, oneshot::Sender<()>)>>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Question {
+enum Expected {
     Membership(MembershipId),
     Release,
 }
@@ -108,31 +108,31 @@ impl GuardChannel {
     pub fn serve(stream: StdUnixStream, tasks: &Tasks) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         let (reader, writer) = UnixStream::from_std(stream)?.into_split();
-        let (orders, orders_out) = mpsc::channel(ORDERS_QUEUED);
+        let (requests, requests_out) = mpsc::channel(REQUESTS_QUEUED);
         let (ownership_in, ownership) = watch::channel(Ownership::new());
-        let (obstacles_in, obstacles) = watch::channel(Obstacles::new());
-        let (remarks_in, remarks) = watch::channel(Vec::new());
+        let (blockers_in, blockers) = watch::channel(HoldBlockers::new());
+        let (problems_in, problems) = watch::channel(Vec::new());
         let (drifts_in, drifts) = broadcast::channel(DRIFTS_QUEUED);
         let (no_fence_in, no_fence) = watch::channel(None);
         let (switched_over_in, switched_over) = watch::channel(None);
-        let (stop, awaited, reload) = (CancellationToken::new(), Awaited::default(), Arc::new(Notify::new()));
+        let (stop, waiters, reload) = (CancellationToken::new(), Waiters::default(), Arc::new(Notify::new()));
         let (ending, about_to_stop) = (CancellationToken::new(), CancellationToken::new());
         // Both tasks end when the guard closes its end, or with this process.
-        tasks.spawn("guard channel writer", &stop, write_orders(writer, orders_out, stop.clone()));
-        let told = Told {
+        tasks.spawn("guard channel writer", &stop, write_requests(writer, requests_out, stop.clone()));
+        let outputs = Outputs {
             ownership: ownership_in,
-            obstacles: obstacles_in,
-            remarks: remarks_in,
+            blockers: blockers_in,
+            problems: problems_in,
             drifts: drifts_in,
             no_fence: no_fence_in,
             switched_over: switched_over_in,
             ending: ending.clone(),
             about_to_stop: about_to_stop.clone(),
         };
-        let reading = read_answers(reader, told, Arc::clone(&awaited), stop.clone(), reload.clone());
+        let reading = read_responses(reader, outputs, Arc::clone(&waiters), stop.clone(), reload.clone());
         tasks.spawn("guard channel reader", &stop, reading);
-        let handle = GuardHandle { orders, awaited };
-        Ok(Self { handle, ownership, obstacles, remarks, drifts, no_fence, switched_over, stop, ending, about_to_stop, reload })
+        let handle = GuardHandle { requests, waiters };
+        Ok(Self { handle, ownership, blockers, problems, drifts, no_fence, switched_over, stop, ending, about_to_stop, reload })
     }
 }
 
@@ -145,92 +145,92 @@ impl GuardHandle {
         timing: TimingProfile,
         node_key: Zeroizing<Vec<u8>>,
     ) -> Result<(), GuardGone> {
-        self.tell(ToGuard::Hello { id, cluster_id, timing, node_key: Pkcs8(node_key) })
+        self.send(ToGuard::Hello { id, cluster_id, timing, node_key: Pkcs8(node_key) })
     }
 
     /// Sends the gossip keys and the members' addresses and public keys.
-    pub fn speakers(&self, keyring: KeyRing, members: BTreeMap<NodeId, (SocketAddr, PublicKey)>) -> Result<(), GuardGone> {
-        self.tell(ToGuard::PeerKeys { keyring, members })
+    pub fn peer_keys(&self, keyring: KeyRing, members: BTreeMap<NodeId, (SocketAddr, PublicKey)>) -> Result<(), GuardGone> {
+        self.send(ToGuard::PeerKeys { keyring, members })
     }
 
     /// Sends the effective membership and waits until the voter has it. Raft storage calls this
     /// *before* it reports an entry, truncation or snapshot as stored, and reports nothing on
     /// failure (docs/internals/lease.md, "Known before stored").
     pub async fn membership_known(&self, membership: LeaseMembership) -> Result<(), GuardGone> {
-        let question = Question::Membership(membership.id);
-        self.ask(question, ToGuard::Membership(membership), ANSWER_LIMIT).await
+        let expected = Expected::Membership(membership.id);
+        self.call(expected, ToGuard::Membership(membership), RESPONSE_TIMEOUT).await
     }
 
     /// Sends all VIP groups with their candidates.
-    pub fn groups(&self, groups: Vec<GroupOrder>) -> Result<(), GuardGone> {
-        self.tell(ToGuard::Groups(groups))
+    pub fn groups(&self, groups: Vec<GroupSpec>) -> Result<(), GuardGone> {
+        self.send(ToGuard::Groups(groups))
     }
 
     /// Reports whether this director's kernel has the configuration. A new worker must send nothing
     /// until it knows: the guard keeps the previous value, and false releases the VIPs.
     pub fn ready(&self, ready: bool) -> Result<(), GuardGone> {
-        self.tell(ToGuard::Ready(ready))
+        self.send(ToGuard::Ready(ready))
     }
 
     /// Reports this director's fitness per group. Groups that are not listed are fully fit.
     pub fn fitness(&self, fitness: BTreeMap<VipName, Fitness>) -> Result<(), GuardGone> {
-        self.tell(ToGuard::Fitness(fitness))
+        self.send(ToGuard::Fitness(fitness))
     }
 
     /// Re-announces those of the groups that are held.
     pub fn announce(&self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
-        self.tell(ToGuard::Announce(groups))
+        self.send(ToGuard::Announce(groups))
     }
 
     /// Hands a held group to another director, if that one can take it.
     pub fn switch_over(&self, group: VipName, to: NodeId) -> Result<(), GuardGone> {
-        self.tell(ToGuard::SwitchOver { group, to })
+        self.send(ToGuard::SwitchOver { group, to })
     }
 
     /// Reports why this node cannot start as a member, or `None` once it has started.
     pub fn not_started(&self, why: Option<String>) -> Result<(), GuardGone> {
-        self.tell(ToGuard::NotStarted(why))
+        self.send(ToGuard::NotStarted(why))
     }
 
     /// Lets a stopping guard give its VIPs up.
     pub fn may_stop(&self) -> Result<(), GuardGone> {
-        self.tell(ToGuard::MayStop)
+        self.send(ToGuard::MayStop)
     }
 
     /// Leaves the cluster. Returns once the guard holds nothing.
     pub async fn leave(&self) -> Result<(), GuardGone> {
-        self.ask(Question::Release, ToGuard::Leave, RELEASE_LIMIT).await
+        self.call(Expected::Release, ToGuard::Leave, RELEASE_TIMEOUT).await
     }
 
     /// Withdraws the node from service. Returns once the guard holds nothing.
     pub async fn withdraw(&self) -> Result<(), GuardGone> {
-        self.ask(Question::Release, ToGuard::Withdraw, RELEASE_LIMIT).await
+        self.call(Expected::Release, ToGuard::Withdraw, RELEASE_TIMEOUT).await
     }
 
-    fn tell(&self, order: ToGuard) -> Result<(), GuardGone> {
-        self.orders.try_send(order).map_err(|_| GuardGone)
+    fn send(&self, request: ToGuard) -> Result<(), GuardGone> {
+        self.requests.try_send(request).map_err(|_| GuardGone)
     }
 
-    async fn ask(&self, question: Question, order: ToGuard, limit: Duration) -> Result<(), GuardGone> {
-        let (answer, answered) = oneshot::channel();
+    async fn call(&self, expected: Expected, request: ToGuard, limit: Duration) -> Result<(), GuardGone> {
+        let (answer, wake_waiter) = oneshot::channel();
         {
             // Send under the lock, so that the queue order matches the wire order.
-            let mut awaited = self.awaited.lock().expect("lock is never poisoned");
-            self.tell(order)?;
-            awaited.push_back((question, answer));
+            let mut waiters = self.waiters.lock().expect("lock is never poisoned");
+            self.send(request)?;
+            waiters.push_back((expected, answer));
         }
-        tokio::time::timeout(limit, answered).await.map_err(|_| GuardGone)?.map_err(|_| GuardGone)
+        tokio::time::timeout(limit, wake_waiter).await.map_err(|_| GuardGone)?.map_err(|_| GuardGone)
     }
 }
 
-async fn write_orders(mut writer: OwnedWriteHalf, mut orders: mpsc::Receiver<ToGuard>, stop: CancellationToken) {
-    let mut beat = tokio::time::interval(BEAT);
+async fn write_requests(mut writer: OwnedWriteHalf, mut requests: mpsc::Receiver<ToGuard>, stop: CancellationToken) {
+    let mut beat = tokio::time::interval(HEARTBEAT_INTERVAL);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         // Both arms are cancel-safe.
         let frame = tokio::select! {
-            order = orders.recv() => match order {
-                Some(order) => order,
+            request = requests.recv() => match request {
+                Some(request) => request,
                 None => return,
             },
             _ = beat.tick() => ToGuard::Beat,
@@ -243,10 +243,10 @@ async fn write_orders(mut writer: OwnedWriteHalf, mut orders: mpsc::Receiver<ToG
 }
 
 /// Destinations for the guard's reports.
-struct Told {
+struct Outputs {
     ownership: watch::Sender<Ownership>,
-    obstacles: watch::Sender<Obstacles>,
-    remarks: watch::Sender<Vec<GuardProblem>>,
+    blockers: watch::Sender<HoldBlockers>,
+    problems: watch::Sender<Vec<GuardProblem>>,
     drifts: broadcast::Sender<AddressDrift>,
     no_fence: watch::Sender<Option<String>>,
     switched_over: watch::Sender<Option<(VipName, Duration)>>,
@@ -254,47 +254,47 @@ struct Told {
     about_to_stop: CancellationToken,
 }
 
-async fn read_answers(mut reader: OwnedReadHalf, told: Told, awaited: Awaited, stop: CancellationToken, reload: Arc<Notify>) {
+async fn read_responses(mut reader: OwnedReadHalf, outputs: Outputs, waiters: Waiters, stop: CancellationToken, reload: Arc<Notify>) {
     loop {
         match frame::read_frame(&mut reader, MAX_FRAME_BYTES).await {
-            Ok(Some(ToWorker::MembershipKnown(id))) => answered(&awaited, Question::Membership(id)),
-            Ok(Some(ToWorker::Released)) => answered(&awaited, Question::Release),
-            Ok(Some(ToWorker::Ownership(held, in_the_way, why))) => {
-                told.no_fence.send_replace(why);
-                told.obstacles.send_replace(in_the_way);
+            Ok(Some(ToWorker::MembershipKnown(id))) => wake_waiter(&waiters, Expected::Membership(id)),
+            Ok(Some(ToWorker::Released)) => wake_waiter(&waiters, Expected::Release),
+            Ok(Some(ToWorker::Ownership(held, blockers, why))) => {
+                outputs.no_fence.send_replace(why);
+                outputs.blockers.send_replace(blockers);
                 // Last, so that a task woken by it sees the matching blockers.
-                told.ownership.send_replace(held);
+                outputs.ownership.send_replace(held);
             }
-            Ok(Some(ToWorker::Remarks(remarks))) => {
-                told.remarks.send_replace(remarks);
+            Ok(Some(ToWorker::Problems(problems))) => {
+                outputs.problems.send_replace(problems);
             }
             // There is no receiver outside a cluster.
-            Ok(Some(ToWorker::PutBack(drift))) => drop(told.drifts.send(drift)),
-            Ok(Some(ToWorker::SwitchedOver { group, nobody_had_it })) => {
-                told.switched_over.send_replace(Some((group, nobody_had_it)));
+            Ok(Some(ToWorker::Drift(drift))) => drop(outputs.drifts.send(drift)),
+            Ok(Some(ToWorker::SwitchedOver { group, gap })) => {
+                outputs.switched_over.send_replace(Some((group, gap)));
             }
             Ok(Some(ToWorker::Stop)) => {
                 // First, so that stopped tasks can see the reason.
-                told.ending.cancel();
+                outputs.ending.cancel();
                 stop.cancel();
             }
-            Ok(Some(ToWorker::AboutToStop)) => told.about_to_stop.cancel(),
+            Ok(Some(ToWorker::AboutToStop)) => outputs.about_to_stop.cancel(),
             Ok(Some(ToWorker::Reload)) => reload.notify_one(),
             Ok(None) => break tracing::error!("the guard has exited"),
             Err(error) => break tracing::error!(%error, "cannot read from the guard"),
         }
     }
     // Fail all waiting callers now.
-    awaited.lock().expect("lock is never poisoned").clear();
+    waiters.lock().expect("lock is never poisoned").clear();
     stop.cancel();
 }
 
 /// Wakes the first caller waiting for this response. Earlier entries were abandoned by their
 /// callers.
-fn answered(awaited: &Awaited, question: Question) {
-    let mut awaited = awaited.lock().expect("lock is never poisoned");
-    if let Some(at) = awaited.iter().position(|(asked, _)| *asked == question)
-        && let Some((_, answer)) = awaited.remove(at)
+fn wake_waiter(waiters: &Waiters, expected: Expected) {
+    let mut waiters = waiters.lock().expect("lock is never poisoned");
+    if let Some(at) = waiters.iter().position(|(waiting_for, _)| *waiting_for == expected)
+        && let Some((_, answer)) = waiters.remove(at)
     {
         // The caller may have timed out.
         let _ = answer.send(());

@@ -15,7 +15,7 @@ use std::{
 ///
 /// # Safety
 /// `kept` must be open when the command is spawned.
-pub unsafe fn tie(command: &mut Command, signal: Signal, kept: Vec<RawFd>) {
+pub unsafe fn tie_to_guard(command: &mut Command, signal: Signal, kept: Vec<RawFd>) {
     let guard = rustix::process::getpid();
     for name in ENVIRONMENT {
         command.env_remove(name);

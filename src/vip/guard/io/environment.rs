@@ -31,7 +31,7 @@ impl OtherBuild {
 }
 
 /// Passes the guard's build and the withdrawn state to `command`.
-pub fn tell(command: &mut Command, withdrawn: bool) {
+pub fn set_for_child(command: &mut Command, withdrawn: bool) {
     command.env(CHANNEL, GUARD_CHANNEL.to_string()).env(GUARD_VERSION, build_info::version());
     if withdrawn {
         command.env(WITHDRAWN, "1")
@@ -50,15 +50,15 @@ pub fn is_withdrawn() -> bool {
 /// # Errors
 /// Fails if it uses a different channel version.
 pub fn guard_version() -> Result<String, OtherBuild> {
-    judge(env::var(CHANNEL).ok().as_deref(), env::var(GUARD_VERSION).ok().as_deref())
+    check_channel(env::var(CHANNEL).ok().as_deref(), env::var(GUARD_VERSION).ok().as_deref())
 }
 
 /// A guard that sets no variables predates channel versions.
-fn judge(channel: Option<&str>, version: Option<&str>) -> Result<String, OtherBuild> {
+fn check_channel(channel: Option<&str>, version: Option<&str>) -> Result<String, OtherBuild> {
     let guard = version.unwrap_or("(unknown version)").to_owned();
     match channel {
         Some(channel) if channel == GUARD_CHANNEL.to_string() => Ok(guard),
-        told => Err(OtherBuild { guard, channel: told.unwrap_or("0").to_owned() }),
+        value => Err(OtherBuild { guard, channel: value.unwrap_or("0").to_owned() }),
     }
 }
 
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn same_channel_version_is_accepted() {
-        assert_eq!(judge(Some(&GUARD_CHANNEL.to_string()), Some("0.0.9")), Ok("0.0.9".to_owned()));
+        assert_eq!(check_channel(Some(&GUARD_CHANNEL.to_string()), Some("0.0.9")), Ok("0.0.9".to_owned()));
     }
 
     #[test]
     fn other_or_missing_channel_version_is_refused() {
-        for (channel, said) in [(Some((GUARD_CHANNEL + 1).to_string()), GUARD_CHANNEL + 1), (None, 0)] {
-            let refused = judge(channel.as_deref(), Some("0.0.9")).unwrap_err().to_string();
+        for (channel, version) in [(Some((GUARD_CHANNEL + 1).to_string()), GUARD_CHANNEL + 1), (None, 0)] {
+            let refused = check_channel(channel.as_deref(), Some("0.0.9")).unwrap_err().to_string();
             let begins = format!(
-                "the running guard is a different build: lvs-agent 0.0.9 with worker channel version {said},"
+                "the running guard is a different build: lvs-agent 0.0.9 with worker channel version {version},"
             );
             assert!(refused.starts_with(&begins) && refused.ends_with("`systemctl restart lvs-agent`"), "{refused}");
         }
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn child_environment_has_guard_version() {
         let mut command = Command::new("true");
-        tell(&mut command, false);
+        set_for_child(&mut command, false);
         let told = |name: &str| {
             command.get_envs().find(|(key, _)| *key == name).and_then(|(_, value)| Some(value?.to_str()?.to_owned()))
         };
-        assert_eq!(judge(told(CHANNEL).as_deref(), told(GUARD_VERSION).as_deref()), Ok(build_info::version().to_owned()));
+        assert_eq!(check_channel(told(CHANNEL).as_deref(), told(GUARD_VERSION).as_deref()), Ok(build_info::version().to_owned()));
     }
 }

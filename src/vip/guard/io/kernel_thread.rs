@@ -1,7 +1,7 @@
 //! Common code of the guard's helper threads: spawning, completions and detection of their exit.
 
 use lvs_base::io::memory;
-use crate::guard::{leases::LeaseEvent, placement::Placement, protocol::AddressDrift, strays::Stray};
+use crate::guard::{leases::LeaseEvent, placement::Placement, protocol::AddressDrift, unexpected_addresses::UnexpectedAddress};
 use lvs_dataplane::kernel::io::changes::Change;
 use lvs_model::VipName;
 use std::{collections::BTreeSet, io, thread};
@@ -9,13 +9,13 @@ use tokio::sync::mpsc;
 
 /// Completion queue depth. A group has at most two requests pending and a thousand groups are many,
 /// so a thread never blocks on the loop while the loop waits for it.
-const ANSWERS: usize = 4096;
+const COMPLETIONS_QUEUED: usize = 4096;
 /// These threads only issue one kernel request after another.
 const STACK_BYTES: usize = 512 << 10;
 
 /// A message from a helper thread to the event loop.
 #[derive(Debug)]
-pub enum Done {
+pub enum Completion {
     /// A lease effect succeeded or failed.
     Effect {
         /// The request's sequence number.
@@ -28,9 +28,9 @@ pub enum Done {
         is_routine: bool,
     },
     /// Addresses that another program removed were restored.
-    PutBack(AddressDrift),
+    Restored(AddressDrift),
     /// The result of removing an address that another program added.
-    Stray(Stray, Result<(), String>),
+    UnexpectedRemoved(UnexpectedAddress, Result<(), String>),
     /// A dump of all interfaces and addresses.
     Listed(Result<Vec<Change>, String>),
     /// The reason why the fence is unavailable, or `None` once it works.
@@ -45,27 +45,27 @@ pub enum Done {
 
 /// The threads' end of the completion queue.
 #[derive(Clone, Debug)]
-pub struct Answers(mpsc::Sender<Done>);
+pub struct Completions(mpsc::Sender<Completion>);
 
-impl Answers {
-    pub fn channel() -> (Self, mpsc::Receiver<Done>) {
-        let (sender, receiver) = mpsc::channel(ANSWERS);
+impl Completions {
+    pub fn channel() -> (Self, mpsc::Receiver<Completion>) {
+        let (sender, receiver) = mpsc::channel(COMPLETIONS_QUEUED);
         (Self(sender), receiver)
     }
 
     /// Blocks while the queue is full.
-    pub fn give(&self, done: Done) {
+    pub fn send(&self, done: Completion) {
         // Without a receiver the process is exiting.
         let _ = self.0.blocking_send(done);
     }
 }
 
 /// Reports its thread's exit on drop, including a panic.
-struct Death(&'static str, Answers);
+struct ExitNotice(&'static str, Completions);
 
-impl Drop for Death {
+impl Drop for ExitNotice {
     fn drop(&mut self) {
-        self.1.give(Done::Died(self.0));
+        self.1.send(Completion::Died(self.0));
     }
 }
 
@@ -73,11 +73,11 @@ impl Drop for Death {
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
-pub fn start(name: &'static str, answers: Answers, work: impl FnOnce(&Answers) + Send + 'static) -> io::Result<()> {
+pub fn start(name: &'static str, completions: Completions, work: impl FnOnce(&Completions) + Send + 'static) -> io::Result<()> {
     let run = move || {
-        let death = Death(name, answers);
-        memory::make_room();
-        work(&death.1);
+        let notice = ExitNotice(name, completions);
+        memory::prefault_thread();
+        work(&notice.1);
     };
     thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(run).map(drop)
 }
@@ -88,8 +88,8 @@ mod tests {
 
     #[tokio::test]
     async fn thread_panic_is_reported() {
-        let (answers, mut done) = Answers::channel();
-        start("test", answers, |_| panic!("on purpose")).unwrap();
-        assert!(matches!(done.recv().await, Some(Done::Died("test"))));
+        let (completions, mut done) = Completions::channel();
+        start("test", completions, |_| panic!("on purpose")).unwrap();
+        assert!(matches!(done.recv().await, Some(Completion::Died("test"))));
     }
 }

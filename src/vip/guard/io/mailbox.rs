@@ -4,10 +4,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 /// Clones share the content. The owner must keep it bounded.
 #[derive(Debug, Default)]
-pub struct Mailbox<T>(Arc<Inside<T>>);
+pub struct Mailbox<T>(Arc<Shared<T>>);
 
 #[derive(Debug, Default)]
-struct Inside<T> {
+struct Shared<T> {
     /// Held only to add or take work, never during a kernel call.
     content: Mutex<T>,
     changed: Condvar,
@@ -29,8 +29,8 @@ impl<T> Mailbox<T> {
 
     /// Modifies the content and wakes the thread if `change` returns true.
     pub fn change_if(&self, change: impl FnOnce(&mut T) -> bool) {
-        let is_something = change(&mut self.content());
-        if is_something {
+        let has_work = change(&mut self.content());
+        if has_work {
             self.0.changed.notify_one();
         }
     }

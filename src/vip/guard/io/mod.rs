@@ -22,7 +22,7 @@ pub mod sweep;
 pub mod timer;
 pub mod vip_file;
 mod virtual_links;
-pub mod vrrp_links;
+pub mod vrrp_sockets;
 pub mod watch;
 pub mod worker;
 pub mod workers;

@@ -1,6 +1,6 @@
 //! Non-blocking sd_notify(3). A service manager that does not read must not cost a lease.
 
-use crate::guard::report::Word;
+use crate::guard::report::SdNotify;
 use sd_notify::NotifyState;
 use std::{
     env, io,
@@ -21,33 +21,33 @@ pub const ENVIRONMENT: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_
 /// The connection to the service manager, if there is one.
 #[derive(Debug)]
 pub struct ServiceManager {
-    way: Option<(UnixDatagram, SocketAddr)>,
-    patience: Option<Duration>,
+    connection: Option<(UnixDatagram, SocketAddr)>,
+    watchdog_timeout: Option<Duration>,
 }
 
 impl ServiceManager {
     pub fn from_environment() -> Self {
-        let way = env::var_os(ENVIRONMENT[0]).and_then(|path| match way(path.as_bytes()) {
-            Ok(way) => Some(way),
+        let connection = env::var_os(ENVIRONMENT[0]).and_then(|path| match connection(path.as_bytes()) {
+            Ok(connection) => Some(connection),
             Err(error) => {
                 tracing::warn!(%error, ?path, "cannot connect to the service manager");
                 None
             }
         });
-        Self { patience: way.as_ref().and_then(|_| sd_notify::watchdog_enabled()), way }
+        Self { watchdog_timeout: connection.as_ref().and_then(|_| sd_notify::watchdog_enabled()), connection }
     }
 
     /// The watchdog timeout, if enabled.
-    pub fn patience(&self) -> Option<Duration> {
-        self.patience
+    pub fn watchdog_timeout(&self) -> Option<Duration> {
+        self.watchdog_timeout
     }
 
     /// Sends notifications, or drops them if that would block.
-    pub fn tell(&self, words: &[Word]) {
-        let states = words.iter().map(|word| match word {
-            Word::Ready => NotifyState::Ready,
-            Word::Status(status) => NotifyState::Status(status),
-            Word::Alive => NotifyState::Watchdog,
+    pub fn notify(&self, notifications: &[SdNotify]) {
+        let states = notifications.iter().map(|notification| match notification {
+            SdNotify::Ready => NotifyState::Ready,
+            SdNotify::Status(status) => NotifyState::Status(status),
+            SdNotify::Watchdog => NotifyState::Watchdog,
         });
         self.send(&states.map(|state| format!("{state}\n")).collect::<String>());
     }
@@ -58,7 +58,7 @@ impl ServiceManager {
     }
 
     fn send(&self, text: &str) {
-        let Some((socket, to)) = &self.way else { return };
+        let Some((socket, to)) = &self.connection else { return };
         if text.is_empty() {
             return;
         }
@@ -69,7 +69,7 @@ impl ServiceManager {
 }
 
 /// `path` is a file path, or an abstract socket name after `@`.
-fn way(path: &[u8]) -> io::Result<(UnixDatagram, SocketAddr)> {
+fn connection(path: &[u8]) -> io::Result<(UnixDatagram, SocketAddr)> {
     let to = match path {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
@@ -87,14 +87,14 @@ mod tests {
         let name = format!("lvs-agent-notify-{name}-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let reader = UnixDatagram::bind_addr(&address).unwrap();
-        (reader, ServiceManager { way: Some(way(format!("@{name}").as_bytes()).unwrap()), patience: None })
+        (reader, ServiceManager { connection: Some(connection(format!("@{name}").as_bytes()).unwrap()), watchdog_timeout: None })
     }
 
     #[test]
     fn notifications_share_one_datagram() {
         let (reader, manager) = manager("words");
-        manager.tell(&[]);
-        manager.tell(&[Word::Ready, Word::Status("no active VIP groups".to_owned()), Word::Alive]);
+        manager.notify(&[]);
+        manager.notify(&[SdNotify::Ready, SdNotify::Status("no active VIP groups".to_owned()), SdNotify::Watchdog]);
         let mut buffer = [0; 200];
         let length = reader.recv(&mut buffer).unwrap();
         assert_eq!(std::str::from_utf8(&buffer[..length]).unwrap(), "READY=1\nSTATUS=no active VIP groups\nWATCHDOG=1\n");
@@ -105,7 +105,7 @@ mod tests {
         let (reader, manager) = manager("deaf");
         // Far more than net.unix.max_dgram_qlen. A blocking send would hang.
         for _ in 0..10_000 {
-            manager.tell(&[Word::Alive]);
+            manager.notify(&[SdNotify::Watchdog]);
         }
         drop(reader);
         manager.stopping();

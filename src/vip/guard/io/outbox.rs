@@ -1,25 +1,25 @@
 //! Buffers lease messages so that those for the same guard share a datagram.
 
 use super::socket::{LeaseSocket, MAX_LIST_BYTES};
-use lvs_model::codec::Lists;
+use lvs_model::codec::ListBatcher;
 use crate::lease::LeaseMessage;
 use std::net::SocketAddr;
 
 /// Number of per-peer buffers kept. Exceeds a holder's voters and candidates.
-const MOST_REMEMBERED: usize = 64;
+const MAX_BUFFERS: usize = 64;
 
 /// Ordered messages per peer. Buffers are reused, because each renewal goes to the same peers.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    messages: Vec<(SocketAddr, Lists<LeaseMessage>)>,
+    messages: Vec<(SocketAddr, ListBatcher<LeaseMessage>)>,
 }
 
 impl Outbox {
     /// Buffers a message until [`Outbox::send`].
-    pub fn put(&mut self, to: SocketAddr, message: &LeaseMessage) {
+    pub fn push(&mut self, to: SocketAddr, message: &LeaseMessage) {
         let known = self.messages.iter().position(|(receiver, _)| *receiver == to);
         let at = known.unwrap_or_else(|| {
-            self.messages.push((to, Lists::new(MAX_LIST_BYTES)));
+            self.messages.push((to, ListBatcher::new(MAX_LIST_BYTES)));
             self.messages.len() - 1
         });
         if let Err(error) = self.messages[at].1.push(message) {
@@ -33,6 +33,6 @@ impl Outbox {
         for (to, lists) in &mut self.messages {
             lists.drain(|body| socket.send(*to, body));
         }
-        self.messages.truncate(MOST_REMEMBERED);
+        self.messages.truncate(MAX_BUFFERS);
     }
 }

@@ -14,17 +14,17 @@ const PRIORITY: i32 = 1;
 /// New threads inherit the priority until [`stop_inheriting_priority`]. Returns the capabilities to
 /// keep: every allocation counts against the memlock limit unless that could be lifted.
 #[must_use]
-pub fn keep_on_time() -> &'static [Capability] {
+pub fn become_real_time() -> &'static [Capability] {
     let unlimited = unlimit_locked_memory();
     // Removing a VIP must not wait for a code page from a hung disk. Pages are locked on first use,
     // and every holder starts with a removal, so that path is locked before any VIP is held. Code
     // that only the worker runs is not pinned.
-    memory::load_in_small_pieces();
-    memory::forget_program();
+    memory::split_program_mappings();
+    memory::drop_program_pages();
     if let Err(error) = memory::lock() {
         tracing::warn!(%error, "cannot lock memory; leases may be lost under memory pressure");
     }
-    if let Err(error) = real_time(0) {
+    if let Err(error) = set_fifo_scheduler(0) {
         tracing::warn!(%error, "cannot get real-time priority; leases may be lost under CPU load");
     }
     if unlimited { &[] } else { &[Capability::CAP_IPC_LOCK] }
@@ -32,13 +32,13 @@ pub fn keep_on_time() -> &'static [Capability] {
 
 /// Stops later threads and processes from inheriting this thread's priority. Memory locks already
 /// end at fork (mlockall(2)).
-pub fn keep_priority() {
+pub fn stop_inheriting_priority() {
     // Keeping the same priority needs no privilege. If this fails, the thread was not real-time
     // anyway.
-    let _ = real_time(libc::SCHED_RESET_ON_FORK);
+    let _ = set_fifo_scheduler(libc::SCHED_RESET_ON_FORK);
 }
 
-fn real_time(flags: i32) -> io::Result<()> {
+fn set_fifo_scheduler(flags: i32) -> io::Result<()> {
     let parameters = libc::sched_param { sched_priority: PRIORITY };
     // SAFETY: the pointer is to a live local that the call only reads; 0 is the calling thread.
     match unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO | flags, &raw const parameters) } {

@@ -3,8 +3,8 @@
 //! Requests are made one at a time while the address thread is otherwise idle, so no address waits
 //! for a route.
 
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::Repeats};
-use lvs_dataplane::kernel::{VipWay, io::address::{AddressError, Addresses}};
+use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
+use lvs_dataplane::kernel::{RoutingEntry, io::address::{AddressError, Addresses}};
 use lvs_model::VipName;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,13 +15,13 @@ use std::{
 #[derive(Default)]
 pub struct Routing {
     /// Entries that the kernel may have, by group.
-    there: BTreeMap<VipName, BTreeSet<VipWay>>,
+    installed: BTreeMap<VipName, BTreeSet<RoutingEntry>>,
     /// Outstanding work, by group.
     due: BTreeMap<VipName, Due>,
     /// Counter that orders the groups' work.
     turns: u64,
     /// Throttles repeated failures in the log.
-    failing: Repeats<VipWay>,
+    failing: LogThrottles<RoutingEntry>,
 }
 
 #[derive(Default)]
@@ -29,62 +29,62 @@ struct Due {
     /// The group with the lowest value goes first.
     turn: u64,
     /// All entries that the group should have.
-    wanted: BTreeSet<VipWay>,
+    wanted: BTreeSet<RoutingEntry>,
     /// Expiry of the group's addresses.
-    lasts: BootInstant,
+    valid_until: BootInstant,
     /// Entries to remove before any are added.
-    stale: BTreeSet<VipWay>,
+    stale: BTreeSet<RoutingEntry>,
     /// Entries to add or refresh.
-    left: BTreeSet<VipWay>,
+    to_add: BTreeSet<RoutingEntry>,
 }
 
 impl Due {
     fn is_done(&self) -> bool {
-        self.stale.is_empty() && self.left.is_empty()
+        self.stale.is_empty() && self.to_add.is_empty()
     }
 }
 
 /// One request to the kernel.
-enum Asked {
-    Remove(VipWay),
+enum RouteRequest {
+    Remove(RoutingEntry),
     /// Add with this lifetime.
-    Put(VipWay, Duration),
+    Add(RoutingEntry, Duration),
 }
 
 impl Routing {
     /// Schedules the entries of a group whose addresses are installed until `valid_until`.
-    pub fn is_on(&mut self, group: &VipName, ways: BTreeSet<VipWay>, lasts: BootInstant) {
-        let there = self.there.get(group).into_iter().flatten();
-        let stale: Vec<VipWay> = there.filter(|way| !ways.contains(*way)).cloned().collect();
+    pub fn on_installed(&mut self, group: &VipName, entries: BTreeSet<RoutingEntry>, valid_until: BootInstant) {
+        let installed = self.installed.get(group).into_iter().flatten();
+        let stale: Vec<RoutingEntry> = installed.filter(|entry| !entries.contains(*entry)).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(stale);
         // A refresh that arrives during the previous one continues it. Restarting would starve the
         // last entries.
-        if due.wanted != ways || due.left.is_empty() || !due.stale.is_empty() {
-            due.left.clone_from(&ways);
+        if due.wanted != entries || due.to_add.is_empty() || !due.stale.is_empty() {
+            due.to_add.clone_from(&entries);
         }
-        due.wanted = ways;
-        due.lasts = lasts;
+        due.wanted = entries;
+        due.valid_until = valid_until;
         if due.is_done() {
             self.due.remove(group);
         }
     }
 
     /// Schedules the removal of a group's entries.
-    pub fn is_off(&mut self, group: &VipName) {
-        self.is_on(group, BTreeSet::new(), BootInstant::default());
+    pub fn on_removed(&mut self, group: &VipName) {
+        self.on_installed(group, BTreeSet::new(), BootInstant::default());
     }
 
     /// Handles addresses that were removed by another program and restored. The kernel has cleared
     /// the source of their IPv6 routes, and re-adding a route only renews its lifetime, so those
     /// routes are deleted first.
-    pub fn was_put_back(&mut self, group: &VipName) {
-        let is_of_ipv6 = |way: &&VipWay| matches!(way, VipWay::Route { route, .. } if route.to.address.is_ipv6());
-        let of_ipv6: Vec<VipWay> = self.there.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
+    pub fn on_restored(&mut self, group: &VipName) {
+        let is_of_ipv6 = |entry: &&RoutingEntry| matches!(entry, RoutingEntry::Route { route, .. } if route.to.address.is_ipv6());
+        let of_ipv6: Vec<RoutingEntry> = self.installed.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(of_ipv6);
         // IPv4 routes were deleted with the address, so the next refresh starts over.
-        due.left.clear();
+        due.to_add.clear();
     }
 
     pub fn is_due(&self) -> bool {
@@ -92,16 +92,16 @@ impl Routing {
     }
 
     /// Makes at most one request. A failure is retried with the group's next change or refresh.
-    pub async fn settle_one(&mut self, addresses: &Addresses) {
-        let Some((group, asked)) = self.next(BootClock.now()) else { return };
-        match asked {
-            Asked::Remove(way) => {
-                if self.has_failed(&group, &way, addresses.remove_way(&way).await) {
-                    self.there.entry(group).or_default().insert(way);
+    pub async fn apply_one(&mut self, addresses: &Addresses) {
+        let Some((group, request)) = self.next(BootClock.now()) else { return };
+        match request {
+            RouteRequest::Remove(entry) => {
+                if self.has_failed(&group, &entry, addresses.remove_routing_entry(&entry).await) {
+                    self.installed.entry(group).or_default().insert(entry);
                 }
             }
-            Asked::Put(way, valid_lft) => {
-                self.has_failed(&group, &way, addresses.put_way(&way, valid_lft).await);
+            RouteRequest::Add(entry, valid_lft) => {
+                self.has_failed(&group, &entry, addresses.add_routing_entry(&entry, valid_lft).await);
             }
         }
     }
@@ -109,11 +109,11 @@ impl Routing {
     /// Removes all entries in a final attempt.
     pub async fn end(&mut self, addresses: &Addresses) {
         self.due.clear();
-        for group in self.there.keys().cloned().collect::<Vec<_>>() {
-            self.is_off(&group);
+        for group in self.installed.keys().cloned().collect::<Vec<_>>() {
+            self.on_removed(&group);
         }
         while self.is_due() {
-            self.settle_one(addresses).await;
+            self.apply_one(addresses).await;
         }
     }
 
@@ -124,42 +124,42 @@ impl Routing {
     }
 
     /// Takes the next piece of work. Returns `None` if it needs no request.
-    fn next(&mut self, now: BootInstant) -> Option<(VipName, Asked)> {
+    fn next(&mut self, now: BootInstant) -> Option<(VipName, RouteRequest)> {
         let group = self.due.iter().min_by_key(|(_, due)| due.turn)?.0.clone();
         let mut due = self.due.remove(&group)?;
-        let asked = if let Some(way) = due.stale.pop_first() {
-            if let Some(there) = self.there.get_mut(&group) {
-                there.remove(&way);
+        let request = if let Some(entry) = due.stale.pop_first() {
+            if let Some(installed) = self.installed.get_mut(&group) {
+                installed.remove(&entry);
             }
             // A renamed group leaves its routes to its successor, like its addresses.
-            let is_left_there = !due.wanted.contains(&way) && self.is_others(&way);
-            (!is_left_there).then_some(Asked::Remove(way))
+            let is_shared = !due.wanted.contains(&entry) && self.is_used_elsewhere(&entry);
+            (!is_shared).then_some(RouteRequest::Remove(entry))
         } else {
             // The kernel rejects a route whose source address has expired.
-            due.left.pop_first().filter(|_| now < due.lasts).map(|way| {
-                self.there.entry(group.clone()).or_default().insert(way.clone());
-                Asked::Put(way, due.lasts - now)
+            due.to_add.pop_first().filter(|_| now < due.valid_until).map(|entry| {
+                self.installed.entry(group.clone()).or_default().insert(entry.clone());
+                RouteRequest::Add(entry, due.valid_until - now)
             })
         };
         if !due.is_done() {
             self.due.insert(group.clone(), due);
         }
-        self.there.retain(|_, ways| !ways.is_empty());
-        Some((group, asked?))
+        self.installed.retain(|_, entries| !entries.is_empty());
+        Some((group, request?))
     }
 
     /// Returns true if a group other than the one being processed has or wants the entry.
-    fn is_others(&self, way: &VipWay) -> bool {
-        self.there.values().any(|ways| ways.contains(way)) || self.due.values().any(|due| due.wanted.contains(way))
+    fn is_used_elsewhere(&self, entry: &RoutingEntry) -> bool {
+        self.installed.values().any(|entries| entries.contains(entry)) || self.due.values().any(|due| due.wanted.contains(entry))
     }
 
-    fn has_failed(&mut self, group: &VipName, way: &VipWay, result: Result<(), AddressError>) -> bool {
+    fn has_failed(&mut self, group: &VipName, entry: &RoutingEntry, result: Result<(), AddressError>) -> bool {
         let Err(error) = result else {
-            self.failing.over(way);
+            self.failing.clear(entry);
             return false;
         };
         let error = with_sources(&error);
-        if let Some(times) = self.failing.due(way, &error, BootClock.now()) {
+        if let Some(times) = self.failing.due(entry, &error, BootClock.now()) {
             tracing::error!(vip = %group, error, times, "cannot update a route or rule of the VIP group; retrying");
         }
         true
@@ -172,71 +172,71 @@ mod tests {
     use lvs_model::VipRoute;
 
     const NOW: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
-    const LASTS: BootInstant = BootInstant::from_boot(Duration::from_secs(103));
+    const VALID_UNTIL: BootInstant = BootInstant::from_boot(Duration::from_secs(103));
 
     fn group(name: &str) -> VipName {
         name.parse().unwrap()
     }
 
-    fn ways(to: &[&str]) -> BTreeSet<VipWay> {
-        let way = |to: &&str| {
+    fn entries(to: &[&str]) -> BTreeSet<RoutingEntry> {
+        let entry = |to: &&str| {
             let route =
                 VipRoute { to: to.parse().unwrap(), via: None, interface: None, source: [10, 0, 0, 1].into(), metric: None };
-            VipWay::Route { interface: "eth0".to_owned(), route }
+            RoutingEntry::Route { interface: "eth0".to_owned(), route }
         };
-        to.iter().map(way).collect()
+        to.iter().map(entry).collect()
     }
 
     fn next(routing: &mut Routing) -> Option<String> {
-        let (what, group, way) = match routing.next(NOW)? {
-            (group, Asked::Remove(way)) => ("remove", group, way),
-            (group, Asked::Put(way, _)) => ("put", group, way),
+        let (what, group, entry) = match routing.next(NOW)? {
+            (group, RouteRequest::Remove(entry)) => ("remove", group, entry),
+            (group, RouteRequest::Add(entry, _)) => ("put", group, entry),
         };
-        let VipWay::Route { route, .. } = way else { return None };
+        let RoutingEntry::Route { route, .. } = entry else { return None };
         Some(format!("{what} {} {group}", route.to))
     }
 
     fn all(routing: &mut Routing) -> Vec<String> {
-        let mut asked = Vec::new();
+        let mut request = Vec::new();
         while routing.is_due() {
-            asked.extend(next(routing));
+            request.extend(next(routing));
         }
-        asked
+        request
     }
 
     #[test]
     fn ipv6_route_is_recreated_after_address_restore() {
-        let (mut routing, web, both) = (Routing::default(), group("web"), ways(&["10.2.0.0/16", "2001:db8:1::/48"]));
+        let (mut routing, web, both) = (Routing::default(), group("web"), entries(&["10.2.0.0/16", "2001:db8:1::/48"]));
         let put = ["put 10.2.0.0/16 web", "put 2001:db8:1::/48 web"];
         for _ in 0..2 {
-            routing.is_on(&web, both.clone(), LASTS);
+            routing.on_installed(&web, both.clone(), VALID_UNTIL);
             assert_eq!(all(&mut routing), put);
         }
-        routing.was_put_back(&web);
-        routing.is_on(&web, both.clone(), LASTS);
+        routing.on_restored(&web);
+        routing.on_installed(&web, both.clone(), VALID_UNTIL);
         assert_eq!(all(&mut routing), ["remove 2001:db8:1::/48 web", put[0], put[1]]);
-        routing.is_on(&web, both, NOW);
+        routing.on_installed(&web, both, NOW);
         assert_eq!(all(&mut routing), [""; 0], "the address has expired");
     }
 
     #[test]
     fn refresh_continues_where_the_last_one_was() {
-        let (mut routing, web, both) = (Routing::default(), group("web"), ways(&["10.2.0.0/16", "10.3.0.0/16"]));
-        routing.is_on(&web, both.clone(), LASTS);
+        let (mut routing, web, both) = (Routing::default(), group("web"), entries(&["10.2.0.0/16", "10.3.0.0/16"]));
+        routing.on_installed(&web, both.clone(), VALID_UNTIL);
         assert_eq!(next(&mut routing).as_deref(), Some("put 10.2.0.0/16 web"));
-        routing.is_on(&web, both, LASTS);
+        routing.on_installed(&web, both, VALID_UNTIL);
         assert_eq!(all(&mut routing), ["put 10.3.0.0/16 web"]);
     }
 
     #[test]
     fn renamed_group_keeps_its_routes() {
-        let (mut routing, one) = (Routing::default(), ways(&["10.2.0.0/16"]));
-        routing.is_on(&group("web"), one.clone(), LASTS);
+        let (mut routing, one) = (Routing::default(), entries(&["10.2.0.0/16"]));
+        routing.on_installed(&group("web"), one.clone(), VALID_UNTIL);
         all(&mut routing);
-        routing.is_off(&group("web"));
-        routing.is_on(&group("shop"), one, LASTS);
+        routing.on_removed(&group("web"));
+        routing.on_installed(&group("shop"), one, VALID_UNTIL);
         assert_eq!(all(&mut routing), ["put 10.2.0.0/16 shop"]);
-        routing.is_off(&group("shop"));
+        routing.on_removed(&group("shop"));
         assert_eq!(all(&mut routing), ["remove 10.2.0.0/16 shop"]);
     }
 }

@@ -14,7 +14,7 @@ use rustix::{
 use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
 
 /// The runner reads two files before it reports readiness.
-const GREETING_LIMIT: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct RunnerCommand {
@@ -49,16 +49,16 @@ pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
     // SAFETY: no descriptors are kept open apart from standard input.
     //
     // SIGTERM rather than SIGKILL lets the runner stop its scripts.
-    unsafe { child::tie(&mut runner, Signal::TERM, Vec::new()) };
+    unsafe { child::tie_to_guard(&mut runner, Signal::TERM, Vec::new()) };
     runner.spawn().map_err(RunnerStartError::Spawn)?;
     // The command holds the runner's end, which would hide its closing.
     drop(runner);
-    greeted(&ours)?;
+    wait_until_ready(&ours)?;
     Ok(ours)
 }
 
-fn greeted(ours: &OwnedFd) -> Result<(), RunnerStartError> {
-    set_socket_timeout(ours, Timeout::Recv, Some(GREETING_LIMIT)).map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
+fn wait_until_ready(ours: &OwnedFd) -> Result<(), RunnerStartError> {
+    set_socket_timeout(ours, Timeout::Recv, Some(READY_TIMEOUT)).map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
     let mut buffer = vec![0; MAX_REPORT_BYTES];
     let length = rustix::io::retry_on_intr(|| recv(ours, &mut buffer[..], RecvFlags::empty()));
     let (length, _) = length.map_err(|_| RunnerStartError::Silent)?;

@@ -3,7 +3,7 @@
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use crate::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
 use lvs_model::{codec, NodeId, PublicKey, state::security::KeyRing};
-use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, Seal}, io::udp};
+use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, io::udp};
 use std::{collections::BTreeMap, io, net::SocketAddr};
 use tokio::net::UdpSocket;
 
@@ -35,15 +35,15 @@ pub struct Incoming {
 pub struct LeaseSocket {
     pub listen: SocketAddr,
     socket: Option<UdpSocket>,
-    seal: Option<Seal>,
+    seal: Option<DatagramCipher>,
     /// The latest clock reading from each member.
-    heard: BTreeMap<SocketAddr, HeardClock>,
+    peer_clocks: BTreeMap<SocketAddr, PeerClock>,
     buffer: Box<[u8]>,
 }
 
 /// A peer's clock reading and its arrival time.
 #[derive(Clone, Copy, Debug)]
-struct HeardClock {
+struct PeerClock {
     node: NodeId,
     session: u64,
     read_ns: u64,
@@ -55,7 +55,7 @@ impl LeaseSocket {
     pub fn new(listen: SocketAddr) -> Self {
         // One extra byte, so that a truncated datagram has an invalid length and is rejected.
         let buffer = vec![0; MAX_DATAGRAM_BYTES + 1].into_boxed_slice();
-        Self { listen, socket: None, seal: None, heard: BTreeMap::new(), buffer }
+        Self { listen, socket: None, seal: None, peer_clocks: BTreeMap::new(), buffer }
     }
 
     /// Fails with `AddrNotAvailable` if the address is not on this machine.
@@ -70,14 +70,14 @@ impl LeaseSocket {
 
     /// Starts a session for the node and cluster of `seal`. Follow with
     /// [`LeaseSocket::set_peer_keys`].
-    pub fn speak_with(&mut self, seal: Seal) {
+    pub fn set_session(&mut self, seal: DatagramCipher) {
         self.seal = Some(seal);
-        self.heard.clear();
+        self.peer_clocks.clear();
     }
 
     /// Sets the peers and keys. Keeps the state of peers that remain.
-    pub fn speakers(&mut self, keyring: &KeyRing, members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>) {
-        self.heard.retain(|_, heard| members.contains_key(&heard.node));
+    pub fn set_peer_keys(&mut self, keyring: &KeyRing, members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>) {
+        self.peer_clocks.retain(|_, clock| members.contains_key(&clock.node));
         match &self.seal {
             Some(seal) => seal.update(keyring, members),
             None => tracing::warn!("the worker sent peer keys before the node identity"),
@@ -98,20 +98,20 @@ impl LeaseSocket {
         let (seal, now) = (self.seal.as_ref()?, BootClock.now());
         let (header, body) = match seal.open(source, &mut self.buffer[..length], now) {
             Ok(Opened::Body { header, body }) => (header, body),
-            Ok(Opened::Answer(datagram)) => {
+            Ok(Opened::Reply(datagram)) => {
                 send_now(socket, source, &datagram);
                 return None;
             }
             Ok(Opened::Nothing) => return None,
             Err(why) => {
-                log_refused(seal, why, source, now);
+                log_rejected(seal, why, source, now);
                 return None;
             }
         };
         match codec::decode::<(ClockStamp, _)>(body, MAX_BODY_BYTES) {
             Ok((stamp, messages)) => {
                 let (from, session) = (header.sender, header.session);
-                self.heard.insert(source, HeardClock { node: from, session, read_ns: stamp.read_ns, at: now });
+                self.peer_clocks.insert(source, PeerClock { node: from, session, read_ns: stamp.read_ns, at: now });
                 Some(Incoming { from, source, session, stamp, at: now, messages })
             }
             Err(error) => {
@@ -125,8 +125,8 @@ impl LeaseSocket {
     pub fn send(&self, to: SocketAddr, list: &[u8]) {
         let (Some(socket), Some(seal)) = (&self.socket, &self.seal) else { return };
         // Do not echo a reading from the peer's previous session: its clock may have been reset.
-        let heard = self.heard.get(&to).filter(|heard| seal.session_of(heard.node) == Some(heard.session));
-        let stamp = ClockStamp::new(BootClock.now(), heard.map(|heard| (heard.read_ns, heard.at)));
+        let clock = self.peer_clocks.get(&to).filter(|clock| seal.session_of(clock.node) == Some(clock.session));
+        let stamp = ClockStamp::new(BootClock.now(), clock.map(|clock| (clock.read_ns, clock.at)));
         let mut body = codec::encode(&stamp, STAMP_BYTES).expect("three numbers take 27 bytes at most");
         body.extend_from_slice(list);
         match seal.seal(to, &body) {
@@ -145,8 +145,8 @@ fn send_now(socket: &UdpSocket, to: SocketAddr, datagram: &[u8]) {
 }
 
 /// Logs one warning per minute and reason, and counts the rest.
-fn log_refused(seal: &Seal, why: Rejected, source: SocketAddr, now: BootInstant) {
-    match seal.line_due(why, now) {
+fn log_rejected(seal: &DatagramCipher, why: Rejected, source: SocketAddr, now: BootInstant) {
+    match seal.log_due(why, now) {
         Some(count) => tracing::warn!(%why, %source, count, "lease datagram rejected"),
         None => tracing::debug!(%why, %source, "lease datagram rejected"),
     }

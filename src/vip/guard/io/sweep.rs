@@ -17,16 +17,16 @@ pub enum SweepError {
 ///
 /// # Errors
 /// Returns the kernel's error. Safe to retry.
-pub async fn sweep(addresses: &Addresses, noted: &Placed) -> Result<usize, AddressError> {
+pub async fn sweep(addresses: &Addresses, recorded: &Placed) -> Result<usize, AddressError> {
     let marked = addresses.remove_marked().await?;
-    addresses.delete_left_virtual_links().await?;
+    addresses.delete_stale_virtual_links().await?;
     // Some routes outlive their address, because a real server still has the VIP on `lo`.
-    addresses.remove_left_ways().await?;
+    addresses.remove_stale_routing_entries().await?;
     for found in &marked {
         tracing::info!(address = %found.address, interface = found.interface, "removed a VIP left by a previous run");
     }
     // The record also covers kernels that cannot mark addresses.
-    for (interface, address) in noted.iter().filter(|(interface, _)| interface != LOOPBACK) {
+    for (interface, address) in recorded.iter().filter(|(interface, _)| interface != LOOPBACK) {
         addresses.remove(interface, *address).await?;
     }
     Ok(marked.len())
@@ -37,11 +37,11 @@ pub async fn sweep(addresses: &Addresses, noted: &Placed) -> Result<usize, Addre
 ///
 /// # Errors
 /// Fails if anything may remain. Safe to retry.
-pub async fn sweep_left(data_dir: &Path) -> Result<usize, SweepError> {
-    let noted = vip_file::read(data_dir).map_err(SweepError::File)?;
-    let swept = sweep(&Addresses::open()?, &noted).await?;
-    if !noted.is_empty() {
-        fence::remove_left();
+pub async fn sweep_leftovers(data_dir: &Path) -> Result<usize, SweepError> {
+    let recorded = vip_file::read(data_dir).map_err(SweepError::File)?;
+    let swept = sweep(&Addresses::open()?, &recorded).await?;
+    if !recorded.is_empty() {
+        fence::remove_stale_fence();
         vip_file::clear(data_dir).map_err(SweepError::File)?;
     }
     Ok(swept)

@@ -13,7 +13,7 @@ use tokio::io::{Interest, unix::AsyncFd};
 pub struct BootTimer {
     fd: AsyncFd<OwnedFd>,
     /// The armed deadline. Saves a system call, since most waits are interrupted and then repeated.
-    set: Cell<Option<BootInstant>>,
+    armed: Cell<Option<BootInstant>>,
 }
 
 impl BootTimer {
@@ -22,16 +22,16 @@ impl BootTimer {
         let fd = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole life.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
-        Ok(Self { fd, set: Cell::new(None) })
+        Ok(Self { fd, armed: Cell::new(None) })
     }
 
     /// Waits until `at`, or forever for `None`. Cancel-safe: each call arms its own deadline.
     pub async fn until(&self, at: Option<BootInstant>) -> io::Result<()> {
         let Some(at) = at else { return std::future::pending().await };
-        if self.set.get() != Some(at) {
-            self.set.set(None);
+        if self.armed.get() != Some(at) {
+            self.armed.set(None);
             timerfd_settime(self.fd.get_ref(), TimerfdTimerFlags::ABSTIME, &once(at))?;
-            self.set.set(Some(at));
+            self.armed.set(Some(at));
         }
         loop {
             let mut ready = self.fd.readable().await?;
@@ -40,7 +40,7 @@ impl BootTimer {
                 Ok(read) => {
                     // Saves the next wait a useless read.
                     ready.clear_ready();
-                    self.set.set(None);
+                    self.armed.set(None);
                     return read.map(|_| ());
                 }
                 // Stale readiness from an earlier deadline.

@@ -15,7 +15,7 @@ pub struct VirtualLinks {
     /// The link of each VIP that may be on one. Other VIPs are directly on their interface.
     on: BTreeMap<Placement, String>,
     /// Links that were created and not yet deleted.
-    there: BTreeSet<String>,
+    created: BTreeSet<String>,
 }
 
 impl VirtualLinks {
@@ -40,12 +40,12 @@ impl VirtualLinks {
         addresses: &Addresses,
     ) -> Result<(), AddressError> {
         let name = match link {
-            Some(link) => Some(self.make(link, addresses).await?),
+            Some(link) => Some(self.ensure_link(link, addresses).await?),
             None if self.on.is_empty() => return Ok(()),
             None => None,
         };
         for place in places {
-            let to = name.as_ref().filter(|_| link.is_some_and(|link| link.has(place)));
+            let to = name.as_ref().filter(|_| link.is_some_and(|link| link.carries(place)));
             if self.on.get(place) == to {
                 continue;
             }
@@ -60,11 +60,11 @@ impl VirtualLinks {
     }
 
     /// Creates the link if needed. It may have been deleted, or its parent interface replaced.
-    async fn make(&mut self, VirtualLink { over, mac, .. }: &VirtualLink, addresses: &Addresses) -> Result<String, AddressError> {
+    async fn ensure_link(&mut self, VirtualLink { over, mac, .. }: &VirtualLink, addresses: &Addresses) -> Result<String, AddressError> {
         let name = virtual_link(over, *mac)?;
-        if !self.there.contains(&name) || interface_index(&name).is_err() {
-            addresses.make_virtual_link(over, *mac).await?;
-            self.there.insert(name.clone());
+        if !self.created.contains(&name) || interface_index(&name).is_err() {
+            addresses.create_virtual_link(over, *mac).await?;
+            self.created.insert(name.clone());
         }
         Ok(name)
     }
@@ -82,14 +82,14 @@ impl VirtualLinks {
     /// when no VIP is waiting.
     pub async fn delete_one(&mut self, addresses: &Addresses) {
         let Some(name) = self.unused().cloned() else { return };
-        self.there.remove(&name);
+        self.created.remove(&name);
         if let Err(error) = addresses.delete_virtual_link(&name).await {
             tracing::warn!(link = name, error = with_sources(&error), "cannot delete an unused virtual MAC link; it stays until the guard restarts");
         }
     }
 
     fn unused(&self) -> Option<&String> {
-        self.there.iter().find(|link| !self.on.values().any(|used| used == *link))
+        self.created.iter().find(|link| !self.on.values().any(|used| used == *link))
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
         let place = |interface: &str, last| -> Placement { (interface.to_owned(), [192, 0, 2, last].into()) };
         let (one, two, other) = (place("eth0", 1), place("eth0", 2), place("eth1", 3));
         let on = [&one, &two].map(|place| (place.clone(), "vip4-51-2".to_owned())).into();
-        let mut links = VirtualLinks { on, there: ["vip4-51-2".to_owned()].into() };
+        let mut links = VirtualLinks { on, created: ["vip4-51-2".to_owned()].into() };
         let interfaces: Vec<&str> = links.places([&one, &other]).map(|(interface, _)| interface).collect();
         assert_eq!(interfaces, ["vip4-51-2", "eth1"]);
         links.forget(&[one.clone(), other].into());

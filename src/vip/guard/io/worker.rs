@@ -42,12 +42,12 @@ pub struct WorkerCommand {
 
 /// An event of the worker process.
 #[derive(Debug)]
-pub enum WorkerDid {
+pub enum WorkerActivity {
     /// The result of spawning it, with its pid.
-    Start(io::Result<Option<u32>>),
-    Said(ToGuard),
+    Spawned(io::Result<Option<u32>>),
+    Message(ToGuard),
     /// It sent an invalid frame and must be killed.
-    Broke(FrameError),
+    InvalidFrame(FrameError),
     /// It exited and was reaped.
     Exited(io::Result<ExitStatus>),
 }
@@ -87,19 +87,19 @@ impl WorkerProcess {
     }
 
     /// Waits for the next event. Cancel-safe.
-    pub async fn next(&mut self) -> WorkerDid {
+    pub async fn next(&mut self) -> WorkerActivity {
         match self.frames.recv().await {
-            Some(Ok(frame)) => WorkerDid::Said(frame),
-            Some(Err(why)) => WorkerDid::Broke(why),
+            Some(Ok(frame)) => WorkerActivity::Message(frame),
+            Some(Err(why)) => WorkerActivity::InvalidFrame(why),
             // It closed its socket, as it does on exit. If it keeps running, the heartbeat timeout
             // catches it.
-            None => WorkerDid::Exited(self.child.wait().await),
+            None => WorkerActivity::Exited(self.child.wait().await),
         }
     }
 
     /// Queues a message.
-    pub fn tell(&self, what: ToWorker) -> Result<(), NotReading> {
-        match self.replies.try_send(what) {
+    pub fn send(&self, message: ToWorker) -> Result<(), NotReading> {
+        match self.replies.try_send(message) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(NotReading),
             // It closed its socket, so its exit follows shortly.
@@ -108,10 +108,10 @@ impl WorkerProcess {
     }
 
     /// Queues an optional message, unless the queue is half full.
-    pub fn mention(&self, what: ToWorker) {
+    pub fn send_if_room(&self, message: ToWorker) {
         if self.replies.capacity() > REPLIES_QUEUED / 2 {
             // It may have closed its socket; its exit follows shortly.
-            let _ = self.replies.try_send(what);
+            let _ = self.replies.try_send(message);
         }
     }
 
@@ -134,8 +134,8 @@ fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io
     }
     // SAFETY: `theirs` is dropped only after the exec, and the runner's socket lives as long as
     // `command`.
-    unsafe { child::tie(&mut std_command, Signal::KILL, kept) };
-    environment::tell(&mut std_command, withdrawn);
+    unsafe { child::tie_to_guard(&mut std_command, Signal::KILL, kept) };
+    environment::set_for_child(&mut std_command, withdrawn);
     Command::from(std_command).kill_on_drop(true).spawn()
 }
 

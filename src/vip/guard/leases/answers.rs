@@ -7,49 +7,49 @@ use lvs_model::VipName;
 use std::collections::BTreeSet;
 
 impl Leases {
-    pub(super) fn installed(&mut self, group: VipName, lasts: BootInstant, left: BTreeSet<Placement>, step: &mut Step) {
-        let Some(state) = self.groups_here.get_mut(&group) else { return };
+    pub(super) fn on_installed(&mut self, group: VipName, valid_until: BootInstant, left: BTreeSet<Placement>, step: &mut Step) {
+        let Some(state) = self.groups.get_mut(&group) else { return };
         let before = state.placed().clone();
-        state.installed(step.at.now, step.at.unix, lasts, left);
+        state.installed(step.at.now, step.at.unix, valid_until, left);
         let gone = &before - state.placed();
         step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Installed));
-        self.have_gone(&group, &gone, step);
-        self.keep_time_for_removals();
+        self.on_addresses_removed(&group, &gone, step);
+        self.update_removal_reserve();
     }
 
-    pub(super) fn install_failed(&mut self, group: VipName, why: String, step: &mut Step) {
-        if self.groups_here.get_mut(&group).is_some_and(|state| state.install_failed(why)) {
+    pub(super) fn on_install_failed(&mut self, group: VipName, why: String, step: &mut Step) {
+        if self.groups.get_mut(&group).is_some_and(|state| state.install_failed(why)) {
             step.queue.push_back(Work::Holder(group.clone(), HolderEvent::InstallFailed));
             step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::InstallFailed));
             step.queue.push_back(Work::Vrrp(group, VrrpEvent::InstallFailed));
         }
     }
 
-    pub(super) fn removed(&mut self, group: VipName, step: &mut Step) {
-        self.unsettled = true;
+    pub(super) fn on_removed(&mut self, group: VipName, step: &mut Step) {
+        self.groups_changed = true;
         self.removals.end(step.at.now);
-        let Some(state) = self.groups_here.get_mut(&group) else { return };
+        let Some(state) = self.groups.get_mut(&group) else { return };
         let gone = state.placed().clone();
         state.removed();
         step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::Removed));
         step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Removed));
         step.queue.push_back(Work::Holder(group.clone(), self.readiness(&group)));
         step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::Removed));
-        self.have_gone(&group, &gone, step);
-        self.keep_time_for_removals();
+        self.on_addresses_removed(&group, &gone, step);
+        self.update_removal_reserve();
     }
 
     /// The fence is closed, so the group counts as released. Its addresses are removed later.
-    pub(super) fn closed(&mut self, group: VipName, step: &mut Step) {
-        if self.groups_here.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
-            self.unsettled = true;
+    pub(super) fn on_fence_closed(&mut self, group: VipName, step: &mut Step) {
+        if self.groups.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
+            self.groups_changed = true;
             step.queue.push_back(Work::Holder(group, HolderEvent::Removed));
         }
     }
 
-    pub(super) fn removal_failed(&mut self, group: &VipName, now: BootInstant) {
+    pub(super) fn on_removal_failed(&mut self, group: &VipName, now: BootInstant) {
         self.removals.end(now);
-        if let Some(state) = self.groups_here.get_mut(group) {
+        if let Some(state) = self.groups.get_mut(group) {
             state.removal_failed(now);
         }
     }

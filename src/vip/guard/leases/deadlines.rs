@@ -13,16 +13,16 @@ impl Leases {
 
     /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
     /// expiry changed.
-    pub(super) fn take_stock(&mut self, step: &mut Step) {
-        (self.deadline, self.elects) = (self.moving_until, false);
-        let mut first_end = None;
-        for state in self.groups_here.values() {
+    pub(super) fn update_deadlines(&mut self, step: &mut Step) {
+        (self.deadline, self.in_fallback) = (self.transfer_until, false);
+        let mut first_expiry = None;
+        for state in self.groups.values() {
             self.deadline = earlier(self.deadline, state.deadline());
-            first_end = earlier(first_end, state.ends());
-            self.elects |= state.fallback_standing().is_some();
+            first_expiry = earlier(first_expiry, state.expiry());
+            self.in_fallback |= state.fallback_role().is_some();
         }
-        if first_end != std::mem::replace(&mut self.first_end, first_end) {
-            step.acts.extend(first_end.map(|until| Effect::Extend { until }));
+        if first_expiry != std::mem::replace(&mut self.first_expiry, first_expiry) {
+            step.effects.extend(first_expiry.map(|until| Effect::Extend { until }));
         }
     }
 
@@ -31,27 +31,27 @@ impl Leases {
     /// shared datagrams.
     pub(super) fn tick(&mut self, step: &mut Step) {
         let now = step.at.now;
-        let renews = self.groups_here.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
-        let together = renews && self.renew_bundle(step);
-        let due = self.groups_here.iter().filter(|(_, state)| is_due(state.deadline(), now));
+        let renews = self.groups.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
+        let batched = renews && self.renew_batch(step);
+        let due = self.groups.iter().filter(|(_, state)| is_due(state.deadline(), now));
         let due: Vec<VipName> = due.map(|(group, _)| group.clone()).collect();
         self.give_up_slow(&due, step);
         self.tick_holders(&due, step);
-        if renews && !together {
-            let held = self.groups_here.iter().filter(|(_, state)| state.holds());
+        if renews && !batched {
+            let held = self.groups.iter().filter(|(_, state)| state.holds());
             step.queue.extend(held.map(|(group, _)| Work::Holder(group.clone(), HolderEvent::Renew)));
         }
         self.tick_fallbacks(&due, step);
         self.tick_routers(&due, step);
-        self.work_off(step);
-        let from = step.acts.len();
-        step.acts.extend(due.iter().filter_map(|group| self.groups_here.get_mut(group)?.due(now)));
-        self.see_to_acts(from, step);
+        self.drain_queue(step);
+        let from = step.effects.len();
+        step.effects.extend(due.iter().filter_map(|group| self.groups.get_mut(group)?.take_due(now)));
+        self.review_effects(from, step);
     }
 
     fn tick_holders(&mut self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
-        let deadlines = due.iter().filter_map(|group| Some((self.groups_here.get(group)?.holder_deadline()?, group)));
+        let deadlines = due.iter().filter_map(|group| Some((self.groups.get(group)?.holder_deadline()?, group)));
         let mut due: Vec<_> = deadlines.filter(|(deadline, _)| *deadline <= now).collect();
         due.sort();
         for (_, group) in due {

@@ -7,70 +7,70 @@ use crate::guard::effect::Effect;
 use std::time::Duration;
 
 /// Removal times vary, so twice the estimate is reserved.
-const SAFETY: u32 = 2;
+const SAFETY_FACTOR: u32 = 2;
 /// The reserve is at most ttl divided by this, to leave time for renewals.
-const LARGEST_PART: u32 = 6;
+const MAX_TTL_DIVISOR: u32 = 6;
 /// The estimate decays by an eighth with each faster removal.
-const FORGETS: u32 = 8;
+const DECAY_DIVISOR: u32 = 8;
 
 /// Measures removal time per address, over each run of overlapping removals.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Removals {
-    each: Duration,
-    under_way: Option<UnderWay>,
+pub(super) struct RemovalTimer {
+    per_address: Duration,
+    run: Option<Run>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct UnderWay {
-    begun: BootInstant,
+struct Run {
+    started: BootInstant,
     groups: usize,
     addresses: u32,
 }
 
-impl Removals {
+impl RemovalTimer {
     /// Records the start of a group's removal.
     fn begin(&mut self, addresses: usize, now: BootInstant) {
-        let under_way = self.under_way.get_or_insert(UnderWay { begun: now, groups: 0, addresses: 0 });
-        under_way.groups += 1;
-        under_way.addresses = under_way.addresses.saturating_add(u32::try_from(addresses).unwrap_or(u32::MAX));
+        let run = self.run.get_or_insert(Run { started: now, groups: 0, addresses: 0 });
+        run.groups += 1;
+        run.addresses = run.addresses.saturating_add(u32::try_from(addresses).unwrap_or(u32::MAX));
     }
 
     /// Records the end of a group's removal, successful or not.
     pub fn end(&mut self, now: BootInstant) {
-        let Some(under_way) = &mut self.under_way else { return };
-        under_way.groups -= 1;
-        if under_way.groups == 0 {
-            let each = (now - under_way.begun) / under_way.addresses.max(1);
-            self.each = each.max(self.each - self.each / FORGETS);
-            self.under_way = None;
+        let Some(run) = &mut self.run else { return };
+        run.groups -= 1;
+        if run.groups == 0 {
+            let per_address = (now - run.started) / run.addresses.max(1);
+            self.per_address = per_address.max(self.per_address - self.per_address / DECAY_DIVISOR);
+            self.run = None;
         }
     }
 
     /// The reserve for this many addresses, at least `min`.
-    fn reserve(&self, addresses: usize, least: Duration, ttl: Duration) -> Duration {
+    fn reserve(&self, addresses: usize, min: Duration, ttl: Duration) -> Duration {
         let addresses = u32::try_from(addresses).unwrap_or(u32::MAX);
-        let wanted = self.each.saturating_mul(addresses).saturating_mul(SAFETY);
-        wanted.clamp(least, least.max(ttl / LARGEST_PART))
+        let wanted = self.per_address.saturating_mul(addresses).saturating_mul(SAFETY_FACTOR);
+        wanted.clamp(min, min.max(ttl / MAX_TTL_DIVISOR))
     }
 }
 
 impl Leases {
     /// Starts timing if the effect is a removal.
-    pub(super) fn note_removal(&mut self, act: &Effect, now: BootInstant) {
-        if let Effect::Remove { places, .. } = act {
+    pub(super) fn note_removal(&mut self, effect: &Effect, now: BootInstant) {
+        if let Effect::Remove { places, .. } = effect {
             self.removals.begin(places.len(), now);
         }
     }
 
     /// Updates all holders after the address count or the estimate changed.
-    pub(super) fn keep_time_for_removals(&mut self) {
-        let addresses = self.groups_here.values().map(|state| state.placed().len()).sum();
+    pub(super) fn update_removal_reserve(&mut self) {
+        let addresses = self.groups.values().map(|state| state.placed().len()).sum();
         let learned = if self.toggles.learned_reserve {
             self.removals.reserve(addresses, self.timing.removal, self.timing.ttl)
         } else {
             self.timing.removal
         };
-        self.groups_here.values_mut().for_each(|state| state.holder().keep_free(learned));
+        self.groups.values_mut().for_each(|state| state.holder_mut().set_removal_reserve(learned));
     }
 }
 
@@ -78,7 +78,7 @@ impl Leases {
 mod tests {
     use super::*;
 
-    const LEAST: Duration = Duration::from_millis(15);
+    const MIN: Duration = Duration::from_millis(15);
     const TTL: Duration = Duration::from_millis(300);
 
     fn at(ms: u64) -> BootInstant {
@@ -87,29 +87,29 @@ mod tests {
 
     #[test]
     fn reserve_grows_with_removal_time_and_addresses() {
-        let mut removals = Removals::default();
-        assert_eq!(removals.reserve(64, LEAST, TTL), LEAST);
+        let mut removals = RemovalTimer::default();
+        assert_eq!(removals.reserve(64, MIN, TTL), MIN);
         removals.begin(6, at(100));
         removals.begin(2, at(100));
         removals.end(at(103));
-        assert_eq!(removals.reserve(64, LEAST, TTL), LEAST, "a removal is still pending");
+        assert_eq!(removals.reserve(64, MIN, TTL), MIN, "a removal is still pending");
         removals.end(at(104));
-        assert_eq!(removals.reserve(4, LEAST, TTL), LEAST);
-        assert_eq!(removals.reserve(20, LEAST, TTL), Duration::from_millis(20), "twice 0.5 ms per address");
-        assert_eq!(removals.reserve(1000, LEAST, TTL), Duration::from_millis(50), "capped at a sixth of the lease");
+        assert_eq!(removals.reserve(4, MIN, TTL), MIN);
+        assert_eq!(removals.reserve(20, MIN, TTL), Duration::from_millis(20), "twice 0.5 ms per address");
+        assert_eq!(removals.reserve(1000, MIN, TTL), Duration::from_millis(50), "capped at a sixth of the lease");
     }
 
     #[test]
     fn slow_removal_decays() {
-        let mut removals = Removals::default();
+        let mut removals = RemovalTimer::default();
         removals.begin(1, at(0));
         removals.end(at(8));
-        let reserve = |removals: &Removals| removals.reserve(2, LEAST, TTL);
+        let reserve = |removals: &RemovalTimer| removals.reserve(2, MIN, TTL);
         assert_eq!(reserve(&removals), Duration::from_millis(32));
         for n in 1..=10 {
             removals.begin(1, at(100 * n));
             removals.end(at(100 * n));
         }
-        assert_eq!(reserve(&removals), LEAST);
+        assert_eq!(reserve(&removals), MIN);
     }
 }

@@ -9,26 +9,26 @@ impl Leases {
     #[doc(hidden)]
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
-        self.groups_here.values_mut().for_each(|state| state.holder().set_timing(timing));
-        self.keep_time_for_removals();
+        self.groups.values_mut().for_each(|state| state.holder_mut().set_timing(timing));
+        self.update_removal_reserve();
         // An immediate tick recomputes the deadlines.
         self.deadline = Some(BootInstant::default());
-        self.touched = true;
+        self.deadlines_changed = true;
     }
 
     /// Expiry of the lease under which this node has `place` for `group`, if any.
     #[doc(hidden)]
     pub fn lease_on(&self, group: &VipName, place: &Placement) -> Option<BootInstant> {
         let state =
-            self.groups_here.get(group).filter(|state| state.placed().contains(place) && state.leased().contains(&place.1))?;
+            self.groups.get(group).filter(|state| state.placed().contains(place) && state.leased().contains(&place.1))?;
         match state.state() {
             HolderState::Holding { until, .. } => Some(until),
-            HolderState::Idle | HolderState::Asking | HolderState::Removing | HolderState::Retired => None,
+            HolderState::Idle | HolderState::Requesting | HolderState::Removing | HolderState::Retired => None,
         }
     }
 
     #[doc(hidden)]
     pub fn states(&self) -> impl Iterator<Item = (&VipName, &GroupState)> {
-        self.groups_here.iter()
+        self.groups.iter()
     }
 }

@@ -3,15 +3,15 @@
 mod epoch;
 mod fallback;
 mod fitness;
-mod heirs;
+mod transfer;
 mod kernel;
-mod letting_go;
+mod handover;
 mod links;
 mod no_address;
 mod vrrp;
 
 use super::*;
-use crate::guard::{kernel_queue::KernelQueue, sightings::Claims};
+use crate::guard::{kernel_queue::KernelQueue, interface_monitor::Claims};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{Holding, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
 
@@ -27,14 +27,14 @@ struct Node {
     leases: Leases,
     kernel: BTreeSet<Placement>,
     /// Expiry of the kernel's addresses.
-    lasts: Duration,
+    valid_until: Duration,
     announced: usize,
     /// The kernel fails removals.
-    stubborn: bool,
+    fails_removals: bool,
     /// The kernel fails installations and has no fence.
-    refuses: bool,
+    fails_installs: bool,
     /// If set, kernel requests wait in this queue.
-    hangs: Option<KernelQueue<Effect>>,
+    stalled: Option<KernelQueue<Effect>>,
     /// Datagrams to and from this node are dropped.
     cut: bool,
     /// All effects so far.
@@ -47,7 +47,7 @@ struct World {
     /// Assert that at most one node has addresses.
     one_holder_only: bool,
     nodes: BTreeMap<NodeId, Node>,
-    under_way: VecDeque<(Duration, SocketAddr, SocketAddr, LeaseMessage)>,
+    in_flight: VecDeque<(Duration, SocketAddr, SocketAddr, LeaseMessage)>,
 }
 
 fn address(node: NodeId) -> SocketAddr {
@@ -63,10 +63,10 @@ fn place(vip: &str) -> Placement {
     ("eth0".to_owned(), vip.parse().unwrap())
 }
 
-fn order(vips: &[&str]) -> GroupOrder {
+fn spec(vips: &[&str]) -> GroupSpec {
     let addresses = vips.iter().map(|vip| vip.parse().unwrap()).collect();
     let group = VipGroup { addresses, on_quorum_loss: OnQuorumLoss::Release, ..lvs_model::state::fixture::vip("web", 1) };
-    GroupOrder { group, candidates: vec![D1, D2], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
+    GroupSpec { group, candidates: vec![D1, D2], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
 }
 
 fn web() -> VipName {
@@ -75,18 +75,18 @@ fn web() -> VipName {
 
 impl World {
     fn new(voters: &[NodeId]) -> Self {
-        let mut world = World { now: START, one_holder_only: true, nodes: BTreeMap::new(), under_way: VecDeque::new() };
+        let mut world = World { now: START, one_holder_only: true, nodes: BTreeMap::new(), in_flight: VecDeque::new() };
         for id in [D1, D2, WITNESS] {
             let started = BootInstant::from_boot(START.saturating_sub(Duration::from_secs(60)));
             let leases = Leases::new(id, TimingProfile::Lan, started, id.0 << 32);
             let node = Node {
                 leases,
                 kernel: BTreeSet::new(),
-                lasts: Duration::ZERO,
+                valid_until: Duration::ZERO,
                 announced: 0,
-                stubborn: false,
-                refuses: false,
-                hangs: None,
+                fails_removals: false,
+                fails_installs: false,
+                stalled: None,
                 cut: false,
                 log: Vec::new(),
             };
@@ -94,7 +94,7 @@ impl World {
         }
         for id in [D1, D2, WITNESS] {
             world.event(id, LeaseEvent::Membership(membership(voters)));
-            world.event(id, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+            world.event(id, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
             world.event(id, LeaseEvent::Ready(true));
         }
         world
@@ -103,64 +103,64 @@ impl World {
     fn event(&mut self, id: NodeId, event: LeaseEvent) {
         let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
         let node = self.nodes.get_mut(&id).unwrap();
-        if self.now + KERNEL_EARLY >= node.lasts {
+        if self.now + KERNEL_EARLY >= node.valid_until {
             node.kernel.clear();
         }
-        let mut acts = VecDeque::new();
-        node.leases.step(event, at, &mut acts);
-        self.carry_out(id, acts);
+        let mut effects = VecDeque::new();
+        node.leases.step(event, at, &mut effects);
+        self.apply(id, effects);
     }
 
     /// Runs the requests that the hung kernel queued.
-    fn kernel_goes_on(&mut self, id: NodeId) {
-        let mut waiting = self.node(id).hangs.take().unwrap();
-        while let Some(act) = waiting.take() {
-            self.carry_out(id, [act].into());
+    fn resume_kernel(&mut self, id: NodeId) {
+        let mut waiting = self.node(id).stalled.take().unwrap();
+        while let Some(effect) = waiting.take() {
+            self.apply(id, [effect].into());
         }
     }
 
-    fn carry_out(&mut self, id: NodeId, mut acts: VecDeque<Effect>) {
+    fn apply(&mut self, id: NodeId, mut effects: VecDeque<Effect>) {
         let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
         let node = self.nodes.get_mut(&id).unwrap();
-        while let Some(act) = acts.pop_front() {
-            node.log.push(act.clone());
-            match (&act, &mut node.hangs) {
+        while let Some(effect) = effects.pop_front() {
+            node.log.push(effect.clone());
+            match (&effect, &mut node.stalled) {
                 (Effect::Install { group, .. }, Some(waiting)) => {
-                    waiting.install(group.clone(), 0, act);
+                    waiting.install(group.clone(), 0, effect);
                     continue;
                 }
                 (Effect::Remove { group, .. }, Some(waiting)) => {
-                    waiting.remove(Some(&group.clone()), act);
+                    waiting.remove(Some(&group.clone()), effect);
                     continue;
                 }
                 (Effect::Close { .. }, Some(waiting)) => {
-                    waiting.ask(act);
+                    waiting.push(effect);
                     continue;
                 }
                 _ => {}
             }
-            let result = match act {
+            let result = match effect {
                 Effect::Send { to, message } => {
-                    self.under_way.push_back((self.now + Duration::from_millis(1), address(id), to, message));
+                    self.in_flight.push_back((self.now + Duration::from_millis(1), address(id), to, message));
                     continue;
                 }
-                Effect::Install { group, .. } if node.refuses => {
+                Effect::Install { group, .. } if node.fails_installs => {
                     LeaseEvent::InstallFailed { group, why: "no permission".to_owned() }
                 }
                 Effect::Install { group, places, stale, until, .. } => {
                     node.kernel.extend(places);
-                    let left = if node.stubborn { stale.clone() } else { BTreeSet::new() };
+                    let left = if node.fails_removals { stale.clone() } else { BTreeSet::new() };
                     node.kernel.retain(|place| left.contains(place) || !stale.contains(place));
-                    node.lasts = self.now + Duration::from_secs((until - at.now).as_secs() + 1);
-                    LeaseEvent::Installed { group, lasts: BootInstant::from_boot(node.lasts), left }
+                    node.valid_until = self.now + Duration::from_secs((until - at.now).as_secs() + 1);
+                    LeaseEvent::Installed { group, valid_until: BootInstant::from_boot(node.valid_until), left }
                 }
                 Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => continue,
-                Effect::Remove { group, .. } if node.stubborn => LeaseEvent::RemovalFailed(group),
+                Effect::Remove { group, .. } if node.fails_removals => LeaseEvent::RemovalFailed(group),
                 Effect::Remove { group, places, .. } => {
                     node.kernel.retain(|place| !places.contains(place));
                     LeaseEvent::Removed(group)
                 }
-                Effect::Close { .. } if node.refuses => LeaseEvent::Unfenced,
+                Effect::Close { .. } if node.fails_installs => LeaseEvent::Unfenced,
                 Effect::Close { group, places } => {
                     node.kernel.retain(|place| !places.contains(place));
                     LeaseEvent::Closed(group)
@@ -171,7 +171,7 @@ impl World {
                     continue;
                 }
             };
-            node.leases.step(result, at, &mut acts);
+            node.leases.step(result, at, &mut effects);
         }
         let holders = self.nodes.values().filter(|node| !node.kernel.is_empty()).count();
         assert!(holders <= 1 || !self.one_holder_only, "{holders} nodes have the vip");
@@ -183,7 +183,7 @@ impl World {
         loop {
             let deadlines = self.nodes.iter().filter_map(|(id, node)| Some((node.leases.deadline()?.since_boot(), *id)));
             let tick = deadlines.min();
-            let arrival = self.under_way.front().map(|(at, ..)| *at);
+            let arrival = self.in_flight.front().map(|(at, ..)| *at);
             let next = tick.map(|(at, _)| at).into_iter().chain(arrival).min();
             let Some(next) = next.filter(|next| *next <= end) else { break };
             self.now = self.now.max(next);
@@ -197,11 +197,11 @@ impl World {
     }
 
     fn deliver(&mut self) {
-        let (_, source, to, message) = self.under_way.pop_front().unwrap();
+        let (_, source, to, message) = self.in_flight.pop_front().unwrap();
         let id = |addr| *self.nodes.keys().find(|id| address(**id) == addr).unwrap();
         let (from, to) = (id(source), id(to));
         if !self.nodes[&from].cut && !self.nodes[&to].cut {
-            self.event(to, LeaseEvent::Heard { from, source, messages: vec![message] });
+            self.event(to, LeaseEvent::Received { from, source, messages: vec![message] });
         }
     }
 
@@ -241,8 +241,8 @@ fn guard_removes_before_sending() {
         );
     }
     // A non-candidate only sends responses.
-    let answers = |act: &Effect| {
-        let Effect::Send { message, .. } = act else { return false };
+    let answers = |effect: &Effect| {
+        let Effect::Send { message, .. } = effect else { return false };
         matches!(message, LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } | LeaseMessage::Renewed { .. })
     };
     assert!(world.node(WITNESS).log.iter().all(answers));
@@ -270,7 +270,7 @@ fn retire_hands_over_immediately() {
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);
     // The group is still configured, so a resumed node requests it again.
-    world.event(D1, LeaseEvent::Return);
+    world.event(D1, LeaseEvent::Resume);
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(10);
     assert_eq!(world.holders(), [D1]);
@@ -280,18 +280,18 @@ fn retire_hands_over_immediately() {
 fn release_waits_for_confirmed_removal() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    world.node(D1).stubborn = true;
+    world.node(D1).fails_removals = true;
     world.node(D1).log.clear();
     world.event(D1, LeaseEvent::RetireAll);
     world.run_ms(120);
-    let removals = world.node(D1).log.iter().filter(|act| matches!(act, Effect::Remove { epoch: Some(1), .. })).count();
+    let removals = world.node(D1).log.iter().filter(|effect| matches!(effect, Effect::Remove { epoch: Some(1), .. })).count();
     assert_eq!(removals, 3, "at 0, 50 and 100 ms");
     let released = |world: &mut World| {
-        world.node(D1).log.iter().any(|act| matches!(act, Effect::Send { message: LeaseMessage::Release { .. }, .. }))
+        world.node(D1).log.iter().any(|effect| matches!(effect, Effect::Send { message: LeaseMessage::Release { .. }, .. }))
     };
     assert!(!released(&mut world));
     assert!(!world.node(D1).leases.all_retired());
-    world.node(D1).stubborn = false;
+    world.node(D1).fails_removals = false;
     world.run_ms(50);
     assert!(released(&mut world));
     assert!(world.node(D1).leases.all_retired());
@@ -303,7 +303,7 @@ fn changed_addresses_are_installed_and_announced() {
     world.run_ms(10_000);
     let announced = world.node(D1).announced;
     for id in [D1, D2, WITNESS] {
-        world.event(id, LeaseEvent::Groups(vec![order(&["192.0.2.11", "192.0.2.12"])]));
+        world.event(id, LeaseEvent::Groups(vec![spec(&["192.0.2.11", "192.0.2.12"])]));
     }
     world.run_ms(80);
     assert_eq!(world.node(D1).kernel, [place("192.0.2.11"), place("192.0.2.12")].into());
@@ -315,8 +315,8 @@ fn changed_addresses_are_installed_and_announced() {
 fn dropped_address_is_removed_with_retries() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    let both = || LeaseEvent::Groups(vec![order(&["192.0.2.10", "192.0.2.11"])]);
-    let one = || LeaseEvent::Groups(vec![order(&["192.0.2.11"])]);
+    let both = || LeaseEvent::Groups(vec![spec(&["192.0.2.10", "192.0.2.11"])]);
+    let one = || LeaseEvent::Groups(vec![spec(&["192.0.2.11"])]);
     world.event(D1, both());
     world.run_ms(100);
     world.event(D1, one());
@@ -324,11 +324,11 @@ fn dropped_address_is_removed_with_retries() {
     assert_eq!(world.node(D1).kernel, [place("192.0.2.11")].into());
     world.event(D1, both());
     world.run_ms(100);
-    world.node(D1).stubborn = true;
+    world.node(D1).fails_removals = true;
     world.event(D1, one());
     world.run_ms(120);
     assert_eq!(world.node(D1).kernel, ["192.0.2.10", "192.0.2.11"].map(place).into());
-    world.node(D1).stubborn = false;
+    world.node(D1).fails_removals = false;
     world.run_ms(50);
     assert_eq!(world.node(D1).kernel, [place("192.0.2.11")].into());
 }
@@ -356,7 +356,7 @@ fn deleted_group_is_released_and_can_return() {
     assert_eq!(world.node(D1).leases.ownership(), Ownership::new());
     assert_eq!(world.node(D1).leases.places(), BTreeSet::new());
     for id in [D1, D2, WITNESS] {
-        world.event(id, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+        world.event(id, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     }
     world.run_ms(500);
     assert_eq!(world.holders(), [D1]);
@@ -382,9 +382,9 @@ fn single_voter_needs_no_network() {
 fn datagram_from_own_node_id_is_ignored() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    let release = LeaseMessage::Release { group: web(), round: u64::MAX, life: 7 };
+    let release = LeaseMessage::Release { group: web(), round: u64::MAX, incarnation: 7 };
     world.node(WITNESS).log.clear();
-    world.event(WITNESS, LeaseEvent::Heard { from: WITNESS, source: address(D2), messages: vec![release] });
+    world.event(WITNESS, LeaseEvent::Received { from: WITNESS, source: address(D2), messages: vec![release] });
     assert_eq!(world.node(WITNESS).log, []);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);

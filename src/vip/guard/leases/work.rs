@@ -11,7 +11,7 @@ pub(super) enum Work {
     Fallback(VipName, FallbackEvent),
     Vrrp(VipName, VrrpEvent),
     /// A voter's response to a batched renewal.
-    Bundle {
+    BatchResponse {
         by: NodeId,
         round: Round,
         is_renewed: bool,
@@ -19,20 +19,20 @@ pub(super) enum Work {
 }
 
 /// Routes a message to its state machine.
-pub(super) fn routed(from: NodeId, message: LeaseMessage) -> Work {
+pub(super) fn route(from: NodeId, message: LeaseMessage) -> Work {
     match message {
-        LeaseMessage::Ask { .. } | LeaseMessage::Release { .. } | LeaseMessage::Renew { .. } => {
-            Work::Voter(VoterEvent::Heard { from, message })
+        LeaseMessage::Request { .. } | LeaseMessage::Release { .. } | LeaseMessage::Renew { .. } => {
+            Work::Voter(VoterEvent::Received { from, message })
         }
-        LeaseMessage::Renewed { round } => Work::Bundle { by: from, round, is_renewed: true },
-        LeaseMessage::NotRenewed { round } => Work::Bundle { by: from, round, is_renewed: false },
+        LeaseMessage::Renewed { round } => Work::BatchResponse { by: from, round, is_renewed: true },
+        LeaseMessage::NotRenewed { round } => Work::BatchResponse { by: from, round, is_renewed: false },
         LeaseMessage::Grant { ref group, .. }
         | LeaseMessage::Refuse { ref group, .. }
         | LeaseMessage::HandOver { ref group, .. }
         | LeaseMessage::Seek { ref group, .. }
-        | LeaseMessage::Offer { ref group, .. } => Work::Holder(group.clone(), HolderEvent::Heard { from, message }),
-        LeaseMessage::Advert { group, standing, fitness } => {
-            Work::Fallback(group, FallbackEvent::Advert { from, standing, fitness })
+        | LeaseMessage::Offer { ref group, .. } => Work::Holder(group.clone(), HolderEvent::Received { from, message }),
+        LeaseMessage::Advert { group, state, fitness } => {
+            Work::Fallback(group, FallbackEvent::Advert { from, state, fitness })
         }
     }
 }

@@ -7,7 +7,7 @@ fn at(millis: u64) -> BootInstant {
 }
 
 /// Steps the supervisor to its next deadline.
-fn wait(worker: &mut Supervisor) -> (u128, Vec<WorkerOrder>) {
+fn wait(worker: &mut Supervisor) -> (u128, Vec<SupervisorEffect>) {
     let now = worker.deadline().unwrap();
     ((now - at(0)).as_millis(), worker.step(WorkerEvent::Tick, now))
 }
@@ -15,10 +15,10 @@ fn wait(worker: &mut Supervisor) -> (u128, Vec<WorkerOrder>) {
 /// A worker running since time 0.
 fn running() -> Supervisor {
     let mut worker = Supervisor::new(at(0));
-    assert_eq!(wait(&mut worker), (0, vec![WorkerOrder::Start]));
+    assert_eq!(wait(&mut worker), (0, vec![SupervisorEffect::Start]));
     worker.step(WorkerEvent::Started, at(0));
-    worker.step(WorkerEvent::Heard, at(0));
-    worker.step(WorkerEvent::Useful, at(0));
+    worker.step(WorkerEvent::Heartbeat, at(0));
+    worker.step(WorkerEvent::Configured, at(0));
     worker
 }
 
@@ -31,15 +31,15 @@ fn backoff_doubles_and_resets_after_healthy_run() {
         worker.step(WorkerEvent::Exited, now);
         let due = worker.deadline().unwrap();
         pauses.push((due - now).as_millis());
-        assert_eq!(worker.step(WorkerEvent::Tick, due), [WorkerOrder::Start]);
+        assert_eq!(worker.step(WorkerEvent::Tick, due), [SupervisorEffect::Start]);
         worker.step(WorkerEvent::Started, due);
-        worker.step(WorkerEvent::Useful, due);
+        worker.step(WorkerEvent::Configured, due);
         now = due;
     }
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
     now = now + HEALTHY_AFTER;
     worker.step(WorkerEvent::Exited, now);
-    assert_eq!(worker.deadline(), Some(now + FIRST_PAUSE));
+    assert_eq!(worker.deadline(), Some(now + MIN_BACKOFF));
 }
 
 /// Times at which the node becomes the last resort, if the worker exits at 1 s and every restart
@@ -49,11 +49,11 @@ fn handed_over_if(every_start: &[WorkerEvent]) -> Vec<u128> {
     worker.step(WorkerEvent::Exited, at(1000));
     let mut handed_over = Vec::new();
     for _ in 0..20 {
-        let (when, orders) = wait(&mut worker);
-        if orders.contains(&WorkerOrder::BecomeLastResort) {
+        let (when, effects) = wait(&mut worker);
+        if effects.contains(&SupervisorEffect::BecomeLastResort) {
             handed_over.push(when);
         }
-        if orders.contains(&WorkerOrder::Start) {
+        if effects.contains(&SupervisorEffect::Start) {
             let now = at(u64::try_from(when).unwrap());
             every_start.iter().for_each(|event| drop(worker.step(*event, now)));
         }
@@ -68,73 +68,73 @@ fn failed_starts_hand_over_once_after_grace() {
 
 #[test]
 fn crash_loop_hands_over() {
-    assert_eq!(handed_over_if(&[WorkerEvent::Started, WorkerEvent::Heard, WorkerEvent::Exited]), [11_000]);
+    assert_eq!(handed_over_if(&[WorkerEvent::Started, WorkerEvent::Heartbeat, WorkerEvent::Exited]), [11_000]);
 }
 
 #[test]
 fn timely_restart_keeps_vips() {
     let mut worker = running();
     worker.step(WorkerEvent::Exited, at(1000));
-    assert_eq!(wait(&mut worker), (1100, vec![WorkerOrder::Start]));
+    assert_eq!(wait(&mut worker), (1100, vec![SupervisorEffect::Start]));
     worker.step(WorkerEvent::Started, at(1100));
-    worker.step(WorkerEvent::Heard, at(1500));
-    worker.step(WorkerEvent::Useful, at(1500));
-    assert_eq!(worker.deadline(), Some(at(1500) + WORKER_HUNG));
+    worker.step(WorkerEvent::Heartbeat, at(1500));
+    worker.step(WorkerEvent::Configured, at(1500));
+    assert_eq!(worker.deadline(), Some(at(1500) + HEARTBEAT_TIMEOUT));
 }
 
 #[test]
 fn hung_worker_is_killed_and_restarted() {
     let mut worker = running();
-    worker.step(WorkerEvent::Heard, at(500));
-    assert_eq!(wait(&mut worker), (8500, vec![WorkerOrder::Kill("heartbeat timeout")]));
-    assert_eq!(worker.step(WorkerEvent::Broke, at(8501)), []);
+    worker.step(WorkerEvent::Heartbeat, at(500));
+    assert_eq!(wait(&mut worker), (8500, vec![SupervisorEffect::Kill("heartbeat timeout")]));
+    assert_eq!(worker.step(WorkerEvent::ProtocolError, at(8501)), []);
     worker.step(WorkerEvent::Exited, at(8510));
-    assert_eq!(wait(&mut worker), (8610, vec![WorkerOrder::Start]));
+    assert_eq!(wait(&mut worker), (8610, vec![SupervisorEffect::Start]));
 }
 
 #[test]
 fn heartbeat_timeout_doubles_after_each_hang() {
     let mut worker = running();
     let mut now = at(0);
-    let mut patience = Vec::new();
+    let mut timeouts = Vec::new();
     for _ in 0..6 {
         let due = worker.deadline().unwrap();
-        patience.push((due - now).as_secs());
-        assert_eq!(worker.step(WorkerEvent::Tick, due), [WorkerOrder::Kill("heartbeat timeout")]);
+        timeouts.push((due - now).as_secs());
+        assert_eq!(worker.step(WorkerEvent::Tick, due), [SupervisorEffect::Kill("heartbeat timeout")]);
         worker.step(WorkerEvent::Exited, due);
         now = worker.deadline().unwrap();
-        assert_eq!(worker.step(WorkerEvent::Tick, now), [WorkerOrder::Start]);
-        for event in [WorkerEvent::Started, WorkerEvent::Heard, WorkerEvent::Useful] {
+        assert_eq!(worker.step(WorkerEvent::Tick, now), [SupervisorEffect::Start]);
+        for event in [WorkerEvent::Started, WorkerEvent::Heartbeat, WorkerEvent::Configured] {
             worker.step(event, now);
         }
     }
-    assert_eq!(patience, [8, 16, 32, 64, 128, 128]);
-    now = now + CALM_AFTER;
-    worker.step(WorkerEvent::Heard, now);
-    assert_eq!(worker.deadline(), Some(now + WORKER_HUNG));
+    assert_eq!(timeouts, [8, 16, 32, 64, 128, 128]);
+    now = now + RESET_TIMEOUT_AFTER;
+    worker.step(WorkerEvent::Heartbeat, now);
+    assert_eq!(worker.deadline(), Some(now + HEARTBEAT_TIMEOUT));
 }
 
 #[test]
 fn liveness_ends_after_timeout_plus_grace() {
-    let limit = u64::try_from((WORKER_HUNG + WORKER_GRACE).as_millis()).unwrap();
+    let limit = u64::try_from((HEARTBEAT_TIMEOUT + WORKER_GRACE).as_millis()).unwrap();
     let mut worker = running();
     assert!(worker.has_served());
     worker.step(WorkerEvent::Exited, at(0));
-    assert!(worker.is_tended(at(limit - 1)) && !worker.is_tended(at(limit)));
+    assert!(worker.is_worker_alive(at(limit - 1)) && !worker.is_worker_alive(at(limit)));
     worker.step(WorkerEvent::Tick, at(limit));
     worker.step(WorkerEvent::Started, at(limit));
-    assert!(!worker.is_tended(at(limit)), "no message yet");
-    worker.step(WorkerEvent::Heard, at(limit));
-    assert!(worker.is_tended(at(limit)));
+    assert!(!worker.is_worker_alive(at(limit)), "no message yet");
+    worker.step(WorkerEvent::Heartbeat, at(limit));
+    assert!(worker.is_worker_alive(at(limit)));
     worker.step(WorkerEvent::Stop, at(limit));
-    assert!(worker.is_tended(at(10 * limit)), "the service manager has its own stop timeout");
+    assert!(worker.is_worker_alive(at(10 * limit)), "the service manager has its own stop timeout");
 }
 
 #[test]
 fn stop_escalates_to_kill() {
     let mut worker = running();
-    assert_eq!(worker.step(WorkerEvent::Stop, at(0)), [WorkerOrder::AskToStop]);
-    assert_eq!(wait(&mut worker), (3000, vec![WorkerOrder::Kill("shutdown timeout")]));
+    assert_eq!(worker.step(WorkerEvent::Stop, at(0)), [SupervisorEffect::RequestStop]);
+    assert_eq!(wait(&mut worker), (3000, vec![SupervisorEffect::Kill("shutdown timeout")]));
     assert!(!worker.is_gone());
     worker.step(WorkerEvent::Exited, at(3001));
     assert!(worker.is_gone());

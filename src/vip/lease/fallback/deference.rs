@@ -1,6 +1,6 @@
 //! After quorum returns, delays a director's lease request so that the fallback holder wins first.
 
-use super::times::Times;
+use super::times::FallbackTiming;
 use lvs_base::clock::BootInstant;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,17 +15,17 @@ impl Deference {
     }
 
     /// Deference lasts while adverts arrive, up to a fixed limit.
-    pub fn until(&self, heard: Option<BootInstant>, times: &Times) -> BootInstant {
+    pub fn until(&self, last_advert: Option<BootInstant>, times: &FallbackTiming) -> BootInstant {
         let Some(since) = self.since else { return BootInstant::default() };
-        let last = heard.map_or(since, |heard| heard.max(since));
-        (last + times.deference).min(since + times.longest_deference)
+        let last = last_advert.map_or(since, |last_advert| last_advert.max(since));
+        (last + times.deference).min(since + times.max_deference)
     }
 
     /// Resets once adverts have stopped for long enough. Continuing adverts do not restart the
     /// limit.
-    pub fn look(&mut self, heard: Option<BootInstant>, times: &Times, now: BootInstant) {
+    pub fn expire(&mut self, last_advert: Option<BootInstant>, times: &FallbackTiming, now: BootInstant) {
         let Some(since) = self.since else { return };
-        let last = heard.map_or(since, |heard| heard.max(since));
+        let last = last_advert.map_or(since, |last_advert| last_advert.max(since));
         if now >= last + times.deference {
             self.since = None;
         }

@@ -2,13 +2,13 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
-use crate::lease::message::Standing;
+use crate::lease::message::AdvertState;
 
 /// State of the lease side, passed with every event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Circumstances {
+pub struct FallbackContext {
     /// This node's fitness, or `None` if it may not hold the group in fallback mode.
-    pub may: Option<Fitness>,
+    pub eligible: Option<Fitness>,
     pub lease: LeaseSide,
     /// Time since which no majority has responded to lease requests.
     pub unanswered_since: Option<BootInstant>,
@@ -32,24 +32,24 @@ pub enum FallbackEvent {
     /// An advert from another candidate.
     Advert {
         from: NodeId,
-        standing: Standing,
+        state: AdvertState,
         fitness: Fitness,
     },
     /// A frame from another host on the VIP's interface.
-    Seen(ArpSeen),
+    Arp(ArpKind),
     /// [`FallbackEffect::Probe`] could not be sent.
-    CannotLook,
+    ProbeFailed,
     /// The kernel rejected the VIP.
     InstallFailed,
     /// [`FallbackEffect::Remove`] completed.
     Removed,
     /// A deadline passed, or the context may have changed.
-    Look,
+    Tick,
 }
 
 /// Meaning of another host's ARP or neighbour discovery frame for a VIP.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum ArpSeen {
+pub enum ArpKind {
     /// The sender owns the VIP.
     Claim,
     /// The sender probes for the VIP, without a source address.
@@ -62,7 +62,7 @@ pub enum FallbackEffect {
     /// Send an advert to another candidate.
     Send {
         to: NodeId,
-        standing: Standing,
+        state: AdvertState,
     },
     /// Probe for other owners of the VIPs.
     Probe {
@@ -73,7 +73,7 @@ pub enum FallbackEffect {
     /// may have cached that director's MAC.
     Announce,
     /// Add or keep the VIP until `until`. It expires in the kernel, like a leased address.
-    Take {
+    Hold {
         until: BootInstant,
         /// True if the VIP was not held before.
         fresh: bool,

@@ -15,16 +15,16 @@ pub(super) struct Addresses {
     /// grants do not count: a request without the address has freed it since.
     wanted: BTreeMap<IpAddr, Round>,
     /// The same addresses, in the form that requests carry.
-    asked: Arc<BTreeSet<IpAddr>>,
+    requested: Arc<BTreeSet<IpAddr>>,
     /// Addresses covered by the lease. A round is won only if it grants all of them.
     leased: BTreeSet<IpAddr>,
-    /// See [`Holder::needs_no_address`].
-    are_unneeded: bool,
+    /// See [`Holder::set_name_only`].
+    name_only: bool,
 }
 
 impl Addresses {
     /// Sets the addresses to request from round `next` on. Returns true if the set changed.
-    fn are(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
+    fn set_wanted(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
         let before = self.wanted.len();
         self.wanted.retain(|address, _| wanted.contains(address));
         self.leased.retain(|address| wanted.contains(address));
@@ -36,27 +36,27 @@ impl Addresses {
             });
         }
         if changed {
-            self.asked = Arc::new(wanted.clone());
+            self.requested = Arc::new(wanted.clone());
         }
         changed
     }
 
     /// Returns true if a lease of just these addresses is worth holding.
     pub fn suffice(&self, addresses: &BTreeSet<IpAddr>) -> bool {
-        self.are_unneeded || !addresses.is_empty()
+        self.name_only || !addresses.is_empty()
     }
 
     /// Returns true if all of the group's addresses have moved to other groups.
-    pub fn are_elsewhere(&self) -> bool {
-        self.wanted.is_empty() && !self.are_unneeded
+    pub fn all_moved_away(&self) -> bool {
+        self.wanted.is_empty() && !self.name_only
     }
 
     pub fn wanted(&self) -> Arc<BTreeSet<IpAddr>> {
-        Arc::clone(&self.asked)
+        Arc::clone(&self.requested)
     }
 
-    pub fn asked(&self) -> &Arc<BTreeSet<IpAddr>> {
-        &self.asked
+    pub fn requested(&self) -> &Arc<BTreeSet<IpAddr>> {
+        &self.requested
     }
 
     pub fn leased(&self) -> &BTreeSet<IpAddr> {
@@ -64,7 +64,7 @@ impl Addresses {
     }
 
     /// Filters `won` to the addresses for which `round` counts.
-    pub fn counting(&self, won: impl Iterator<Item = IpAddr>, round: Round) -> BTreeSet<IpAddr> {
+    pub fn valid_in_round(&self, won: impl Iterator<Item = IpAddr>, round: Round) -> BTreeSet<IpAddr> {
         won.filter(|address| self.wanted.get(address).is_some_and(|first| *first <= round)).collect()
     }
 
@@ -86,19 +86,19 @@ impl Holder {
 
     /// Marks the group as configured without addresses, so only its name is leased. Call before the
     /// first event.
-    pub fn needs_no_address(&mut self) {
-        self.addresses.are_unneeded = true;
+    pub fn set_name_only(&mut self) {
+        self.addresses.name_only = true;
     }
 
     /// Returns true if a majority refused the last round because the group or its addresses are
     /// promised to another node.
-    pub fn is_elsewhere(&self) -> bool {
-        self.elsewhere && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Asking)
+    pub fn is_held_elsewhere(&self) -> bool {
+        self.held_elsewhere && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting)
     }
 
     /// A change is sent to the voters immediately.
-    pub(super) fn addresses_are(&mut self, wanted: &BTreeSet<IpAddr>, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        let changed = self.addresses.are(wanted, self.rounds.next());
+    pub(super) fn set_addresses(&mut self, wanted: &BTreeSet<IpAddr>, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        let changed = self.addresses.set_wanted(wanted, self.rounds.next());
         if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
             self.renew(now, effects);
         }
@@ -106,18 +106,18 @@ impl Holder {
 
     /// If another group on this node holds addresses of this one, the holder skips the wait for its
     /// rank.
-    pub(super) fn inherits(&mut self, inherits: bool, now: BootInstant) {
-        let begins = inherits && !self.inherits;
-        self.inherits = inherits;
+    pub(super) fn set_awaits_transfer(&mut self, inherits: bool, now: BootInstant) {
+        let begins = inherits && !self.awaits_transfer;
+        self.awaits_transfer = inherits;
         if let HolderPhase::Waiting { .. } = self.phase
             && begins
         {
-            self.phase = HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_of_an_heir(now)) };
+            self.phase = HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_for_transfer(now)) };
         }
     }
 
     /// Renews early if addresses are missing: another candidate may just have released them.
-    pub(super) fn ask_for_what_is_missing(&mut self) {
-        self.asks_soon = self.addresses.leased.len() < self.addresses.wanted.len();
+    pub(super) fn request_missing_addresses(&mut self) {
+        self.renew_soon = self.addresses.leased.len() < self.addresses.wanted.len();
     }
 }

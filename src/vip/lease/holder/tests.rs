@@ -10,9 +10,9 @@ use std::{
 };
 
 mod addresses;
-mod dry;
+mod pre_vote;
 mod fitness;
-mod learning;
+mod hints;
 mod switchover;
 
 fn at(ms: u64) -> BootInstant {
@@ -36,7 +36,7 @@ fn remove(why: &'static str) -> HolderEffect {
     HolderEffect::Remove { why }
 }
 
-fn hand_over(why: &'static str, by: u64) -> HolderEffect {
+fn handover(why: &'static str, by: u64) -> HolderEffect {
     HolderEffect::HandOver { why, by: at(by) }
 }
 
@@ -48,64 +48,64 @@ fn to(nodes: &[u64], message: &LeaseMessage) -> Vec<HolderEffect> {
     nodes.iter().map(|node| HolderEffect::Send { to: NodeId(*node), message: message.clone() }).collect()
 }
 
-fn asks(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
+fn requests(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
     let membership = membership(index, &[]).id;
     to(
         nodes,
-        &LeaseMessage::Ask {
+        &LeaseMessage::Request {
             group: web(),
             round,
-            life: 7,
+            incarnation: 7,
             membership,
             ttl: Duration::from_millis(300),
             addresses: vips().into(),
-            dry: false,
+            pre_vote: false,
             epoch,
         },
     )
 }
 
 /// Like `requests`, but pre-votes.
-fn questions(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
-    let mut asks = asks(nodes, round, index, epoch);
-    for ask in &mut asks {
-        if let HolderEffect::Send { message: LeaseMessage::Ask { dry, .. }, .. } = ask {
+fn pre_votes(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
+    let mut requests = requests(nodes, round, index, epoch);
+    for request in &mut requests {
+        if let HolderEffect::Send { message: LeaseMessage::Request { pre_vote: dry, .. }, .. } = request {
             *dry = true;
         }
     }
-    asks
+    requests
 }
 
 fn releases(nodes: &[u64], round: Round) -> Vec<HolderEffect> {
-    to(nodes, &LeaseMessage::Release { group: web(), round, life: 7 })
+    to(nodes, &LeaseMessage::Release { group: web(), round, incarnation: 7 })
 }
 
-fn hand_overs(nodes: &[u64]) -> Vec<HolderEffect> {
+fn handovers(nodes: &[u64]) -> Vec<HolderEffect> {
     to(nodes, &LeaseMessage::HandOver { group: web(), first: None })
 }
 
 fn grant(from: u64, round: Round) -> HolderEvent {
-    HolderEvent::Heard {
+    HolderEvent::Received {
         from: NodeId(from),
-        message: LeaseMessage::Grant { group: web(), round, life: 7, lacking: BTreeSet::new(), epoch: 4 },
+        message: LeaseMessage::Grant { group: web(), round, incarnation: 7, lacking: BTreeSet::new(), epoch: 4 },
     }
 }
 
 fn refuse(from: u64, round: Round, why: RefusalReason) -> HolderEvent {
-    HolderEvent::Heard { from: NodeId(from), message: LeaseMessage::Refuse { group: web(), round, life: 7, why, epoch: 4 } }
+    HolderEvent::Received { from: NodeId(from), message: LeaseMessage::Refuse { group: web(), round, incarnation: 7, why, epoch: 4 } }
 }
 
 fn held(by: u64, remaining: u64) -> RefusalReason {
     RefusalReason::Held { by: NodeId(by), remaining: Duration::from_millis(remaining) }
 }
 
-fn hand_over_from(node: u64) -> HolderEvent {
-    HolderEvent::Heard { from: NodeId(node), message: LeaseMessage::HandOver { group: web(), first: None } }
+fn handover_from(node: u64) -> HolderEvent {
+    HolderEvent::Received { from: NodeId(node), message: LeaseMessage::HandOver { group: web(), first: None } }
 }
 
 /// A holder that has swept and has every input except readiness. `candidates` is best first.
 fn unready(candidates: &[u64]) -> Holder {
-    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::of(Duration::from_millis(300)), 100, 7);
+    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
     assert_eq!(holder.deadline(), Some(BootInstant::default()), "the startup removal is due before any input");
     assert_eq!(holder.step(HolderEvent::Tick, at(0)), vec![remove("guard started")]);
     assert_eq!(holder.step(HolderEvent::Removed, at(0)), vec![]);
@@ -116,16 +116,16 @@ fn unready(candidates: &[u64]) -> Holder {
 }
 
 /// The best candidate, which sent round 101 at 1000 ms.
-fn asking() -> Holder {
+fn requesting() -> Holder {
     let mut holder = unready(&[2, 3]);
-    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[1, 2, 3], 101, 5, 0));
-    assert_eq!(holder.state(), HolderState::Asking);
+    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), requests(&[1, 2, 3], 101, 5, 0));
+    assert_eq!(holder.state(), HolderState::Requesting);
     holder
 }
 
 /// Like `requesting`, with the lease won until 1294 ms.
 fn holding() -> Holder {
-    let mut holder = asking();
+    let mut holder = requesting();
     assert_eq!(holder.step(grant(2, 101), at(1001)), vec![]);
     assert_eq!(holder.step(grant(1, 101), at(1002)), vec![install(1294, true, 5)]);
     assert_eq!(holder.step(HolderEvent::Installed, at(1003)), vec![]);
@@ -135,13 +135,13 @@ fn holding() -> Holder {
 
 #[test]
 fn startup_removes_vip_before_sending() {
-    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::of(Duration::from_millis(300)), 100, 7);
+    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
     let first = holder.step(HolderEvent::Membership(membership(5, &[&[1, 2, 3]])), at(0));
     assert_eq!(first, vec![remove("guard started")]);
     holder.step(HolderEvent::Candidates(vec![NodeId(2)]), at(0));
     holder.step(HolderEvent::Addresses(vips()), at(0));
     assert_eq!(holder.step(HolderEvent::Ready(true), at(0)), vec![]);
-    assert_eq!(holder.step(HolderEvent::Removed, at(1)), asks(&[1, 2, 3], 101, 5, 0));
+    assert_eq!(holder.step(HolderEvent::Removed, at(1)), requests(&[1, 2, 3], 101, 5, 0));
 }
 
 #[test]
@@ -155,14 +155,14 @@ fn responses_from_non_voters_are_ignored() {
         [RefusalReason::NewerMembership(membership(900, &[&[4]])), RefusalReason::OldRound { last: u64::MAX }, held(4, 10_000)]
     {
         let mut holder = holding();
-        assert_eq!(holder.step(HolderEvent::Tick, at(1075)), asks(&[1, 2, 3], 102, 5, 5));
+        assert_eq!(holder.step(HolderEvent::Tick, at(1075)), requests(&[1, 2, 3], 102, 5, 5));
         assert_eq!(holder.step(refuse(4, 102, lie), at(1076)), vec![]);
         assert_eq!(holder.step(grant(4, 102), at(1076)), vec![]);
         assert_eq!(holder.step(grant(1, 102), at(1077)), vec![]);
         assert_eq!(holder.step(grant(3, 102), at(1078)), vec![install(1369, false, 5)]);
         assert_eq!(
             holder.step(HolderEvent::Tick, at(1150)),
-            asks(&[1, 2, 3], 103, 5, 5),
+            requests(&[1, 2, 3], 103, 5, 5),
             "round, epoch and voters are unchanged"
         );
     }
@@ -170,19 +170,19 @@ fn responses_from_non_voters_are_ignored() {
 
 #[test]
 fn response_to_earlier_incarnation_is_ignored() {
-    let mut holder = asking();
+    let mut holder = requesting();
     for voter in [1, 3] {
-        let late = LeaseMessage::Grant { group: web(), round: 101, life: 6, lacking: BTreeSet::new(), epoch: 4 };
-        assert_eq!(holder.step(HolderEvent::Heard { from: NodeId(voter), message: late }, at(1001)), vec![]);
+        let late = LeaseMessage::Grant { group: web(), round: 101, incarnation: 6, lacking: BTreeSet::new(), epoch: 4 };
+        assert_eq!(holder.step(HolderEvent::Received { from: NodeId(voter), message: late }, at(1001)), vec![]);
     }
-    assert_eq!(holder.state(), HolderState::Asking);
+    assert_eq!(holder.state(), HolderState::Requesting);
 }
 
 #[test]
 fn handover_from_non_candidate_is_ignored() {
-    let mut holder = asking();
-    assert_eq!(holder.step(hand_over_from(4), at(1001)), vec![]);
-    assert_eq!(holder.state(), HolderState::Asking);
+    let mut holder = requesting();
+    assert_eq!(holder.step(handover_from(4), at(1001)), vec![]);
+    assert_eq!(holder.state(), HolderState::Requesting);
 }
 
 #[test]
@@ -190,13 +190,13 @@ fn worse_candidate_requests_one_step_later() {
     let mut holder = unready(&[3, 2]);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), vec![]);
     assert_eq!(holder.deadline(), Some(at(1005)));
-    assert_eq!(holder.step(HolderEvent::Tick, at(1005)), asks(&[1, 2, 3], 101, 5, 0));
+    assert_eq!(holder.step(HolderEvent::Tick, at(1005)), requests(&[1, 2, 3], 101, 5, 0));
 }
 
 #[test]
 fn renewal_extends_lease_from_its_own_t0() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), asks(&[1, 2, 3], 102, 5, 5));
+    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), requests(&[1, 2, 3], 102, 5, 5));
     assert_eq!(holder.step(grant(3, 101), at(1076)), vec![], "a late grant of the previous round changes nothing");
     assert_eq!(holder.step(grant(3, 102), at(1076)), vec![]);
     assert_eq!(holder.step(grant(1, 102), at(1077)), vec![install(1369, false, 5)]);
@@ -210,7 +210,7 @@ fn failed_renewal_releases_nothing() {
         let quiet = RefusalReason::Quiet { remaining: Duration::from_millis(300) };
         assert_eq!(holder.step(refuse(from, 102, quiet), at(1080)), vec![]);
     }
-    assert_eq!(holder.step(HolderEvent::Tick, at(1150)), asks(&[1, 2, 3], 103, 5, 5));
+    assert_eq!(holder.step(HolderEvent::Tick, at(1150)), requests(&[1, 2, 3], 103, 5, 5));
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn expiring_lease_is_removed_then_released() {
     assert_eq!(holder.step(HolderEvent::Tick, at(1279)), vec![remove("lease expired without renewal")]);
     assert_eq!(holder.state(), HolderState::Removing);
     assert_eq!(holder.step(grant(1, 102), at(1280)), vec![], "too late");
-    let expected = [releases(&[1, 2, 3], 102), questions(&[1, 2, 3], 103, 5, 5)].concat();
+    let expected = [releases(&[1, 2, 3], 102), pre_votes(&[1, 2, 3], 103, 5, 5)].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1281)), expected);
 }
 
@@ -234,25 +234,25 @@ fn late_wakeup_removes_first_on_any_event() {
 
 #[test]
 fn late_grant_installs_nothing() {
-    let mut holder = asking();
+    let mut holder = requesting();
     holder.step(grant(2, 101), at(1001));
     assert_eq!(holder.step(grant(1, 101), at(1279)), [releases(&[1, 2, 3], 101)].concat());
 }
 
 #[test]
 fn lost_round_is_released_and_closed() {
-    let mut holder = asking();
+    let mut holder = requesting();
     holder.step(grant(2, 101), at(1001));
     holder.step(refuse(1, 101, held(3, 200)), at(1002));
     assert_eq!(holder.step(refuse(3, 101, held(3, 200)), at(1003)), releases(&[2], 101), "voters that refused get no release");
     assert_eq!(holder.step(grant(1, 101), at(1004)), vec![]);
     assert_eq!(holder.step(grant(3, 101), at(1004)), vec![]);
-    assert_eq!(holder.state(), HolderState::Asking);
+    assert_eq!(holder.state(), HolderState::Requesting);
 }
 
 #[test]
 fn retry_waits_until_majority_can_be_free() {
-    let mut holder = asking();
+    let mut holder = requesting();
     for (from, remaining) in [(1, 100), (2, 150), (3, 200)] {
         holder.step(refuse(from, 101, held(3, remaining)), at(1010));
     }
@@ -261,15 +261,15 @@ fn retry_waits_until_majority_can_be_free() {
 
 #[test]
 fn round_times_out_after_quarter_ttl() {
-    let mut holder = asking();
+    let mut holder = requesting();
     assert_eq!(holder.deadline(), Some(at(1075)));
     assert_eq!(holder.step(HolderEvent::Tick, at(1075)), releases(&[1, 2, 3], 101));
-    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), questions(&[1, 2, 3], 102, 5, 0));
+    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), pre_votes(&[1, 2, 3], 102, 5, 0));
 }
 
 #[test]
 fn round_uses_membership_of_its_request() {
-    let mut holder = asking();
+    let mut holder = requesting();
     holder.step(HolderEvent::Membership(membership(6, &[&[1, 2, 3, 4, 5]])), at(1001));
     holder.step(grant(2, 101), at(1001));
     assert_eq!(holder.step(grant(1, 101), at(1002)), vec![install(1294, true, 5)]);
@@ -279,7 +279,7 @@ fn round_uses_membership_of_its_request() {
 fn joint_membership_needs_both_majorities() {
     let mut holder = unready(&[2]);
     holder.step(HolderEvent::Membership(membership(6, &[&[1, 2, 3], &[2, 3, 4]])), at(1));
-    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[1, 2, 3, 4], 101, 6, 0));
+    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), requests(&[1, 2, 3, 4], 101, 6, 0));
     holder.step(grant(1, 101), at(1001));
     assert_eq!(holder.step(grant(2, 101), at(1001)), vec![]);
     assert_eq!(holder.step(grant(4, 101), at(1002)), vec![install(1294, true, 5)]);
@@ -287,7 +287,7 @@ fn joint_membership_needs_both_majorities() {
 
 #[test]
 fn refused_duplicate_does_not_undo_grant() {
-    let mut holder = asking();
+    let mut holder = requesting();
     holder.step(grant(1, 101), at(1001));
     holder.step(refuse(1, 101, RefusalReason::OldRound { last: 101 }), at(1001));
     assert_eq!(holder.step(grant(2, 101), at(1002)), vec![install(1294, true, 5)]);
@@ -296,8 +296,8 @@ fn refused_duplicate_does_not_undo_grant() {
 #[test]
 fn retire_removes_releases_then_hands_over() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Retire, at(1010)), vec![hand_over("shutting down or group removed", 1279)]);
-    let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
+    assert_eq!(holder.step(HolderEvent::Retire, at(1010)), vec![handover("shutting down or group removed", 1279)]);
+    let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Retired);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1013)), vec![]);
@@ -308,7 +308,7 @@ fn retire_removes_releases_then_hands_over() {
 fn unready_holder_hands_over() {
     let mut holder = holding();
     assert_eq!(holder.step(HolderEvent::Ready(false), at(1010)), vec![remove("this node is not ready to forward")]);
-    let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
+    let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Idle);
 }
@@ -321,22 +321,22 @@ fn former_candidate_releases() {
 
 #[test]
 fn install_failure_backs_off() {
-    let mut holder = asking();
+    let mut holder = requesting();
     holder.step(grant(1, 101), at(1001));
     holder.step(grant(2, 101), at(1001));
     assert_eq!(holder.step(HolderEvent::InstallFailed, at(1010)), vec![remove("the kernel rejected the VIP")]);
-    let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
+    let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.deadline(), Some(at(4010)));
 }
 
 #[test]
 fn successor_retries_if_request_overtook_release() {
-    let mut holder = asking();
+    let mut holder = requesting();
     for from in [1, 2, 3] {
         holder.step(refuse(from, 101, held(3, 250)), at(1001));
     }
-    assert_eq!(holder.step(hand_over_from(3), at(1020)), asks(&[1, 2, 3], 102, 5, 4));
+    assert_eq!(holder.step(handover_from(3), at(1020)), requests(&[1, 2, 3], 102, 5, 4));
     for from in [1, 3] {
         holder.step(refuse(from, 102, held(3, 230)), at(1021));
     }
@@ -354,7 +354,7 @@ fn better_candidate_does_not_preempt() {
 fn single_node_cluster_grants_itself() {
     let mut holder = unready(&[2]);
     holder.step(HolderEvent::Membership(membership(6, &[&[2]])), at(1));
-    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[2], 101, 6, 0));
+    assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), requests(&[2], 101, 6, 0));
     assert_eq!(holder.step(grant(2, 101), at(1000)), vec![install(1294, true, 5)]);
 }
 

@@ -1,12 +1,12 @@
 //! A voter's promises. Each group name and each address is promised to at most one node.
 
-mod bundle;
+mod batch;
 
-use super::ask::ReceivedAsk;
+use super::request::LeaseRequest;
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, VipName};
-use crate::lease::{message::{Life, RefusalReason, Round}, rule_toggles::RuleToggles};
-pub use bundle::BundleAsk;
+use crate::lease::{message::{HolderIncarnation, RefusalReason, Round}, rule_toggles::RuleToggles};
+pub use batch::BatchRequest;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -14,7 +14,7 @@ use std::{
 
 /// Limit on the addresses promised for one group: one request's worth, plus as many again from
 /// earlier incarnations of its holder.
-const MOST_ADDRESSES: usize = 1024;
+const MAX_ADDRESSES: usize = 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promises {
@@ -22,7 +22,7 @@ pub(super) struct Promises {
     /// Index from an address to the groups whose promises contain it.
     by_address: BTreeMap<IpAddr, BTreeSet<VipName>>,
     /// Cached batch id per node. Removed whenever that node's promises change.
-    bundles: BTreeMap<NodeId, bundle::KnownBundle>,
+    batch_ids: BTreeMap<NodeId, batch::CachedBatch>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -37,30 +37,30 @@ struct GroupRecord {
 struct Promise {
     holder: NodeId,
     round: Round,
-    life: Life,
-    ends: Ends,
+    incarnation: HolderIncarnation,
+    expiry: Expiry,
     /// An address expires with the promise, or earlier if it has left the group.
-    addresses: BTreeMap<IpAddr, Ends>,
+    addresses: BTreeMap<IpAddr, Expiry>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Ends {
+struct Expiry {
     until: BootInstant,
     /// Expiry of grants to other incarnations of the holder. The current incarnation cannot release
     /// the promise before then.
-    other_lives_until: BootInstant,
+    other_incarnations_until: BootInstant,
 }
 
-impl Ends {
+impl Expiry {
     /// `before` is the expiry being renewed.
-    fn renewed(until: BootInstant, before: Option<Ends>, same_life: bool, toggles: RuleToggles) -> Self {
-        let Some(before) = before else { return Self { until, other_lives_until: BootInstant::default() } };
-        let other_lives_until = if same_life { before.other_lives_until } else { before.until };
-        Self { until: if toggles.max_of_until { until.max(before.until) } else { until }, other_lives_until }
+    fn renewed(until: BootInstant, before: Option<Expiry>, same_incarnation: bool, toggles: RuleToggles) -> Self {
+        let Some(before) = before else { return Self { until, other_incarnations_until: BootInstant::default() } };
+        let other_incarnations_until = if same_incarnation { before.other_incarnations_until } else { before.until };
+        Self { until: if toggles.max_of_until { until.max(before.until) } else { until }, other_incarnations_until }
     }
 
     fn released(self) -> Self {
-        Self { until: self.other_lives_until, ..self }
+        Self { until: self.other_incarnations_until, ..self }
     }
 }
 
@@ -72,17 +72,17 @@ struct Taken {
 
 impl Promises {
     /// The holder and expiry of a group's last promise, which may have expired.
-    pub fn of(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
-        self.groups.get(group)?.promise.as_ref().map(|promise| (promise.holder, promise.ends.until))
+    pub fn last_promise(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
+        self.groups.get(group)?.promise.as_ref().map(|promise| (promise.holder, promise.expiry.until))
     }
 
     /// Returns true if `node` has an unexpired promise for the group.
-    pub fn are_with(&self, node: NodeId, group: &VipName, now: BootInstant) -> bool {
-        self.of(group).is_some_and(|(holder, until)| holder == node && until > now)
+    pub fn is_promised_to(&self, node: NodeId, group: &VipName, now: BootInstant) -> bool {
+        self.last_promise(group).is_some_and(|(holder, until)| holder == node && until > now)
     }
 
     #[cfg(test)]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.by_address.is_empty()
     }
 
@@ -93,12 +93,12 @@ impl Promises {
 
     /// Drops groups and candidates that are no longer configured. Unexpired promises stay, and
     /// carry their holder's last round.
-    pub fn forget_all_but(&mut self, candidates: &BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
-        self.bundles.clear();
+    pub fn retain_configured(&mut self, candidates: &BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
+        self.batch_ids.clear();
         self.groups.retain(|group, record| {
             let allowed = candidates.get(group).map_or(&[][..], Vec::as_slice);
             record.last_rounds.retain(|node, _| allowed.contains(node));
-            record.promise.take_if(|promise| promise.ends.until <= now);
+            record.promise.take_if(|promise| promise.expiry.until <= now);
             record.promise.is_some() || !allowed.is_empty()
         });
         self.by_address.retain(|address, groups| {
@@ -109,14 +109,14 @@ impl Promises {
 
     /// Records a request's round and epoch. If `enforced`, refuses a round that is not higher than
     /// the last.
-    pub fn see(&mut self, group: &VipName, asked: &ReceivedAsk, enforced: bool) -> Result<(), RefusalReason> {
+    pub fn record_round(&mut self, group: &VipName, request: &LeaseRequest, enforced: bool) -> Result<(), RefusalReason> {
         let record = self.groups.entry(group.clone()).or_default();
-        record.epoch = record.epoch.max(asked.epoch);
-        let promised = record.promise.as_ref().filter(|promise| promise.holder == asked.from).map(|promise| promise.round);
-        let last = record.last_rounds.get(&asked.from).copied().max(promised);
-        record.last_rounds.insert(asked.from, asked.round.max(last.unwrap_or(0)));
+        record.epoch = record.epoch.max(request.epoch);
+        let promised = record.promise.as_ref().filter(|promise| promise.holder == request.from).map(|promise| promise.round);
+        let last = record.last_rounds.get(&request.from).copied().max(promised);
+        record.last_rounds.insert(request.from, request.round.max(last.unwrap_or(0)));
         match last {
-            Some(last) if asked.round <= last && enforced => Err(RefusalReason::OldRound { last }),
+            Some(last) if request.round <= last && enforced => Err(RefusalReason::OldRound { last }),
             _ => Ok(()),
         }
     }
@@ -125,30 +125,30 @@ impl Promises {
     ///
     /// During a configuration transition, current owners come first: a node that has none of the
     /// requested addresses gets nothing if another node has any.
-    pub fn make(
+    pub fn grant(
         &mut self,
         group: &VipName,
-        asked: &ReceivedAsk,
+        request: &LeaseRequest,
         in_transition: bool,
         toggles: RuleToggles,
         now: BootInstant,
     ) -> Result<BTreeSet<IpAddr>, RefusalReason> {
         let running = self.running(group, now);
-        if let Some(promise) = running.filter(|promise| promise.holder != asked.from) {
-            return Err(RefusalReason::Held { by: promise.holder, remaining: promise.ends.until - now });
+        if let Some(promise) = running.filter(|promise| promise.holder != request.from) {
+            return Err(RefusalReason::Held { by: promise.holder, remaining: promise.expiry.until - now });
         }
-        let taken = if toggles.by_address { self.taken(group, asked, now) } else { BTreeMap::new() };
-        let has_some = || asked.addresses.iter().any(|address| self.has(asked.from, *address, now));
-        let goes_first = running.is_some() || (taken.len() < asked.addresses.len() && (!in_transition || has_some()));
+        let taken = if toggles.by_address { self.taken(group, request, now) } else { BTreeMap::new() };
+        let has_some = || request.addresses.iter().any(|address| self.has_address(request.from, *address, now));
+        let goes_first = running.is_some() || (taken.len() < request.addresses.len() && (!in_transition || has_some()));
         if let Some(first_free) = taken.values().min_by_key(|taken| taken.until).filter(|_| !goes_first) {
             return Err(RefusalReason::Held { by: first_free.by, remaining: first_free.until - now });
         }
         let lacking: BTreeSet<IpAddr> = taken.into_keys().collect();
-        if !asked.dry && !self.is_renewed_in_place(group, asked, &lacking, toggles, now) {
+        if !request.pre_vote && !self.try_renew_in_place(group, request, &lacking, toggles, now) {
             let running = self.running(group, now);
-            let promise = Promise::renewed(running, asked, &lacking, toggles, now);
-            if promise.addresses.len() > MOST_ADDRESSES {
-                return Err(RefusalReason::Held { by: asked.from, remaining: promise.ends.until - now });
+            let promise = Promise::renewed(running, request, &lacking, toggles, now);
+            if promise.addresses.len() > MAX_ADDRESSES {
+                return Err(RefusalReason::Held { by: request.from, remaining: promise.expiry.until - now });
             }
             self.replace(group, promise);
         }
@@ -159,20 +159,20 @@ impl Promises {
         &mut self,
         group: &VipName,
         from: NodeId,
-        (round, life): (Round, Life),
+        (round, incarnation): (Round, HolderIncarnation),
         toggles: RuleToggles,
         now: BootInstant,
     ) {
         let Some(record) = self.groups.get_mut(group) else { return };
-        self.bundles.remove(&from);
-        let any_life = !toggles.own_life;
+        self.batch_ids.remove(&from);
+        let any_incarnation = !toggles.same_incarnation;
         let ended = record.promise.take_if(|promise| {
-            let released = promise.holder == from && promise.round <= round && (promise.life == life || any_life);
+            let released = promise.holder == from && promise.round <= round && (promise.incarnation == incarnation || any_incarnation);
             if released {
-                promise.ends = promise.ends.released();
-                promise.addresses.values_mut().for_each(|ends| *ends = ends.released());
+                promise.expiry = promise.expiry.released();
+                promise.addresses.values_mut().for_each(|expiry| *expiry = expiry.released());
             }
-            released && (promise.ends.until <= now || any_life)
+            released && (promise.expiry.until <= now || any_incarnation)
         });
         // A request of this round that arrives after its release must be refused: no holder would
         // use that promise.
@@ -185,26 +185,26 @@ impl Promises {
     }
 
     fn running(&self, group: &VipName, now: BootInstant) -> Option<&Promise> {
-        self.groups.get(group)?.promise.as_ref().filter(|promise| promise.ends.until > now)
+        self.groups.get(group)?.promise.as_ref().filter(|promise| promise.expiry.until > now)
     }
 
     /// Fast path for the usual renewal, which changes only the round and expiry.
-    fn is_renewed_in_place(
+    fn try_renew_in_place(
         &mut self,
         group: &VipName,
-        asked: &ReceivedAsk,
+        request: &LeaseRequest,
         lacking: &BTreeSet<IpAddr>,
         toggles: RuleToggles,
         now: BootInstant,
     ) -> bool {
         let is_same = |promise: &&mut Promise| {
-            let same_node = promise.holder == asked.from && promise.life == asked.life && promise.ends.until > now;
-            same_node && lacking.is_empty() && promise.addresses.keys().eq(asked.addresses.iter())
+            let same_node = promise.holder == request.from && promise.incarnation == request.incarnation && promise.expiry.until > now;
+            same_node && lacking.is_empty() && promise.addresses.keys().eq(request.addresses.iter())
         };
         let Some(promise) = self.groups.get_mut(group).and_then(|record| record.promise.as_mut()).filter(is_same) else {
             return false;
         };
-        promise.renew_in_place(asked.round, now + toggles.promised(asked.ttl), toggles);
+        promise.renew_in_place(request.round, now + toggles.promise_duration(request.ttl), toggles);
         true
     }
 
@@ -212,7 +212,7 @@ impl Promises {
         for address in promise.addresses.keys() {
             self.by_address.entry(*address).or_default().insert(group.clone());
         }
-        self.bundles.remove(&promise.holder);
+        self.batch_ids.remove(&promise.holder);
         let Some(record) = self.groups.get_mut(group) else { return };
         let gone = |before: &Promise| -> Vec<IpAddr> {
             before.addresses.keys().copied().filter(|address| !promise.addresses.contains_key(address)).collect()
@@ -234,22 +234,22 @@ impl Promises {
     }
 
     /// The requested addresses that other nodes have under other groups.
-    fn taken(&self, group: &VipName, asked: &ReceivedAsk, now: BootInstant) -> BTreeMap<IpAddr, Taken> {
+    fn taken(&self, group: &VipName, request: &LeaseRequest, now: BootInstant) -> BTreeMap<IpAddr, Taken> {
         let taken = |address: &IpAddr| {
             let others =
-                self.promised_with(*address, now).filter(|(other, promise, _)| *other != group && promise.holder != asked.from);
+                self.promises_containing(*address, now).filter(|(other, promise, _)| *other != group && promise.holder != request.from);
             let last = others.max_by_key(|(_, _, until)| *until)?;
             Some((*address, Taken { by: last.1.holder, until: last.2 }))
         };
-        asked.addresses.iter().filter_map(taken).collect()
+        request.addresses.iter().filter_map(taken).collect()
     }
 
-    fn has(&self, node: NodeId, address: IpAddr, now: BootInstant) -> bool {
-        self.promised_with(address, now).any(|(_, promise, _)| promise.holder == node)
+    fn has_address(&self, node: NodeId, address: IpAddr, now: BootInstant) -> bool {
+        self.promises_containing(address, now).any(|(_, promise, _)| promise.holder == node)
     }
 
     /// The unexpired promises that contain `address`, with its expiry.
-    fn promised_with(&self, address: IpAddr, now: BootInstant) -> impl Iterator<Item = (&VipName, &Promise, BootInstant)> {
+    fn promises_containing(&self, address: IpAddr, now: BootInstant) -> impl Iterator<Item = (&VipName, &Promise, BootInstant)> {
         let groups = self.by_address.get(&address).into_iter().flatten();
         groups.filter_map(move |group| {
             let promise = self.groups.get(group)?.promise.as_ref()?;
@@ -271,21 +271,21 @@ impl Promise {
     /// interface.
     fn renewed(
         running: Option<&Promise>,
-        asked: &ReceivedAsk,
+        request: &LeaseRequest,
         lacking: &BTreeSet<IpAddr>,
         toggles: RuleToggles,
         now: BootInstant,
     ) -> Promise {
-        let until = now + toggles.promised(asked.ttl);
-        let same_life = running.is_some_and(|promise| promise.life == asked.life);
-        let renewed = |before: Option<Ends>| Ends::renewed(until, before, same_life, toggles);
+        let until = now + toggles.promise_duration(request.ttl);
+        let same_incarnation = running.is_some_and(|promise| promise.incarnation == request.incarnation);
+        let renewed = |before: Option<Expiry>| Expiry::renewed(until, before, same_incarnation, toggles);
         let before = |address: &IpAddr| running.and_then(|promise| promise.addresses.get(address)).copied();
         let former = running.map(|promise| &promise.addresses).into_iter().flatten();
-        let left = |ends: &Ends| if same_life { ends.released() } else { Ends { other_lives_until: ends.until, ..*ends } };
-        let former = former.map(|(address, ends)| (*address, left(ends))).filter(|(_, ends)| ends.until > now);
-        let granted = asked.addresses.difference(lacking).map(|address| (*address, renewed(before(address))));
+        let left = |expiry: &Expiry| if same_incarnation { expiry.released() } else { Expiry { other_incarnations_until: expiry.until, ..*expiry } };
+        let former = former.map(|(address, expiry)| (*address, left(expiry))).filter(|(_, expiry)| expiry.until > now);
+        let granted = request.addresses.difference(lacking).map(|address| (*address, renewed(before(address))));
         let addresses = former.chain(granted).collect();
-        let ends = renewed(running.map(|promise| promise.ends));
-        Promise { holder: asked.from, round: asked.round, life: asked.life, ends, addresses }
+        let expiry = renewed(running.map(|promise| promise.expiry));
+        Promise { holder: request.from, round: request.round, incarnation: request.incarnation, expiry, addresses }
     }
 }

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 /// Returns the reason to discard an advertisement from `source`, if any. A different address list
 /// is accepted (RFC 9568 §7.1).
-pub(super) fn reason(settings: &RouterSettings, own: IpAddr, heard: &Advertisement, source: IpAddr) -> Option<DiscardReason> {
-    if heard.vrid != settings.vrid {
+pub(super) fn discard_reason(settings: &RouterSettings, own: IpAddr, received: &Advertisement, source: IpAddr) -> Option<DiscardReason> {
+    if received.vrid != settings.vrid {
         return Some(DiscardReason::Vrid);
     }
     if source.is_ipv4() != own.is_ipv4() {
@@ -16,9 +16,9 @@ pub(super) fn reason(settings: &RouterSettings, own: IpAddr, heard: &Advertiseme
     if source == own {
         return Some(DiscardReason::OwnAddress);
     }
-    match (settings.version, heard.version) {
+    match (settings.version, received.version) {
         (VrrpVersion::V2(own), VrrpVersion::V2(other)) if own != other => Some(DiscardReason::Authentication),
-        (VrrpVersion::V2(_), VrrpVersion::V2(_)) if heard.interval != settings.interval => Some(DiscardReason::Interval),
+        (VrrpVersion::V2(_), VrrpVersion::V2(_)) if received.interval != settings.interval => Some(DiscardReason::Interval),
         (VrrpVersion::V2(_), VrrpVersion::V2(_)) | (VrrpVersion::V3, VrrpVersion::V3) => None,
         (VrrpVersion::V2(_), VrrpVersion::V3) | (VrrpVersion::V3, VrrpVersion::V2(_)) => Some(DiscardReason::Version),
     }

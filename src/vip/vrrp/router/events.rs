@@ -25,25 +25,25 @@ pub enum RouterEvent {
     /// Stop participating: the agent is stopping, the interface is down, or a track failed.
     Shutdown,
     /// An advertisement was received and decoded.
-    Heard {
+    Received {
         advertisement: Advertisement,
         source: IpAddr,
     },
     /// The deadline passed. Deliver advertisements that arrived earlier first.
-    Look,
+    Tick,
     /// Sets the effective priority. As in keepalived, it is clamped to 1..=254 and an owner keeps
     /// 255.
-    PriorityIs(u8),
+    SetPriority(u8),
     /// Sets the source address of sent packets.
-    SourceIs(IpAddr),
+    SetSource(IpAddr),
     /// The kernel rejected the addresses.
-    Refused,
+    InstallFailed,
     /// Another router in the same sync group is not Master.
     StepBack,
     /// An operator or a fitter director requested a switchover.
     GiveWay,
     /// Sending to these unicast or multicast destinations failed.
-    Unsent(Vec<IpAddr>),
+    SendFailed(Vec<IpAddr>),
 }
 
 /// An action for the driver. Effects are applied in order.

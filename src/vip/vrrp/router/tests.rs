@@ -55,25 +55,25 @@ fn started(settings: RouterSettings) -> Router {
 fn master(settings: RouterSettings) -> Router {
     let mut router = Router::new(settings, ip(ME));
     router.step(STARTUP, at(-3500));
-    router.step(RouterEvent::Look, at(0));
+    router.step(RouterEvent::Tick, at(0));
     assert_eq!(router.state(), RouterState::Master);
     router
 }
 
 /// An advertisement from another router with the same settings, modified by `change`.
-fn heard(router: &Router, source: &str, priority: u8, change: impl FnOnce(&mut Advertisement)) -> RouterEvent {
+fn advert(router: &Router, source: &str, priority: u8, change: impl FnOnce(&mut Advertisement)) -> RouterEvent {
     let mut advertisement = router.settings().advertisement(priority);
     change(&mut advertisement);
-    RouterEvent::Heard { advertisement, source: ip(source) }
+    RouterEvent::Received { advertisement, source: ip(source) }
 }
 
 impl Router {
-    fn hears(&mut self, priority: u8, millis: i64) -> Vec<RouterEffect> {
-        self.step(heard(self, OTHER, priority, |_| {}), at(millis))
+    fn receives(&mut self, priority: u8, millis: i64) -> Vec<RouterEffect> {
+        self.step(advert(self, OTHER, priority, |_| {}), at(millis))
     }
 
     /// The state, and the deadline in milliseconds.
-    fn stands(&self) -> (RouterState, Option<i64>) {
+    fn status(&self) -> (RouterState, Option<i64>) {
         let millis = |deadline: BootInstant| i64::try_from(deadline.since_boot().as_millis()).unwrap() - 1_000_000;
         (self.state(), self.deadline().map(millis))
     }
@@ -81,9 +81,9 @@ impl Router {
 
 /// See `rows`.
 #[track_caller]
-fn row(mut router: Router, event: (i64, RouterEvent), effects: &[RouterEffect], stands: (RouterState, Option<i64>)) {
+fn row(mut router: Router, event: (i64, RouterEvent), effects: &[RouterEffect], status: (RouterState, Option<i64>)) {
     assert_eq!(router.step(event.1, at(event.0)), effects);
-    assert_eq!(router.stands(), stands);
+    assert_eq!(router.status(), status);
 }
 
 fn sends(priority: u8, until: i64, fresh: bool) -> [RouterEffect; 2] {
@@ -97,60 +97,60 @@ const PAUSED: RouterEffect = RouterEffect::Remove { why: "missed the advertiseme
 #[test]
 fn v2_skew_is_independent_of_interval() {
     let router = started(settings(V2).with_interval(Duration::from_secs(4)).unwrap());
-    assert_eq!(router.stands(), (RouterState::Backup, Some(12_500)));
+    assert_eq!(router.status(), (RouterState::Backup, Some(12_500)));
 }
 
 #[test]
 fn v3_skew_follows_master_interval() {
     let mut router = started(settings(V3).with_interval(Duration::from_secs(4)).unwrap());
-    assert_eq!(router.stands(), (RouterState::Backup, Some(14_000)));
-    assert_eq!(router.step(heard(&router, OTHER, 200, |it| it.interval = Duration::from_secs(2)), at(1000)), []);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(8000)));
+    assert_eq!(router.status(), (RouterState::Backup, Some(14_000)));
+    assert_eq!(router.step(advert(&router, OTHER, 200, |it| it.interval = Duration::from_secs(2)), at(1000)), []);
+    assert_eq!(router.status(), (RouterState::Backup, Some(8000)));
 }
 
 #[test]
 fn lower_master_is_preempted_when_timer_ends() {
     let mut router = started(settings(V3));
     for millis in [500, 1500, 2500, 3499] {
-        assert_eq!(router.hears(127, millis), []);
-        assert_eq!(router.stands(), (RouterState::Backup, Some(3500)));
+        assert_eq!(router.receives(127, millis), []);
+        assert_eq!(router.status(), (RouterState::Backup, Some(3500)));
     }
-    assert_eq!(router.step(RouterEvent::Look, at(3500)), sends(128, 7500, true));
+    assert_eq!(router.step(RouterEvent::Tick, at(3500)), sends(128, 7500, true));
 }
 
 #[test]
 fn install_failure_suspends_preemption() {
     let mut router = master(settings(V3));
-    router.step(RouterEvent::Refused, at(10));
+    router.step(RouterEvent::InstallFailed, at(10));
     for second in 1..35 {
-        router.hears(127, second * 1000);
-        assert_eq!(router.step(RouterEvent::Look, at(second * 1000 + 500)), [], "{second}");
+        router.receives(127, second * 1000);
+        assert_eq!(router.step(RouterEvent::Tick, at(second * 1000 + 500)), [], "{second}");
     }
-    router.hears(127, 35_100);
-    router.hears(127, 36_100);
-    assert_eq!(router.step(RouterEvent::Look, at(38_600)), sends(128, 42_600, true));
+    router.receives(127, 35_100);
+    router.receives(127, 36_100);
+    assert_eq!(router.step(RouterEvent::Tick, at(38_600)), sends(128, 42_600, true));
 }
 
 #[test]
 fn giving_way_suspends_preemption() {
     let mut router = master(settings(V3));
     let moved = RouterEffect::Remove { why: "switchover to another router" };
-    assert_eq!(router.step(RouterEvent::GiveWay, at(10)), [moved, RouterEffect::Send { priority: RESIGNS }]);
+    assert_eq!(router.step(RouterEvent::GiveWay, at(10)), [moved, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
     assert_eq!(router.step(RouterEvent::GiveWay, at(20)), [], "no longer master");
     for second in 1..35 {
-        router.hears(127, second * 1000);
-        assert_eq!(router.step(RouterEvent::Look, at(second * 1000 + 500)), [], "{second}");
+        router.receives(127, second * 1000);
+        assert_eq!(router.step(RouterEvent::Tick, at(second * 1000 + 500)), [], "{second}");
     }
-    router.hears(127, 35_100);
-    assert_eq!(router.step(RouterEvent::Look, at(37_500)), sends(128, 41_500, true));
+    router.receives(127, 35_100);
+    assert_eq!(router.step(RouterEvent::Tick, at(37_500)), sends(128, 41_500, true));
 }
 
 #[test]
 fn changed_settings_are_advertised_immediately() {
     let mut router = started(settings(V3).with_interval(Duration::from_secs(40)).unwrap());
-    router.step(RouterEvent::Look, at(140_000));
+    router.step(RouterEvent::Tick, at(140_000));
     router.set_settings(settings(V3));
-    assert_eq!(router.step(RouterEvent::Look, at(140_010)), sends(128, 144_010, false));
+    assert_eq!(router.step(RouterEvent::Tick, at(140_010)), sends(128, 144_010, false));
 }
 
 #[test]
@@ -159,8 +159,8 @@ fn higher_address_wins_priority_tie() {
     for (low, high) in pairs {
         for (own, other, stays) in [(low, high, RouterState::Backup), (high, low, RouterState::Master)] {
             let mut router = master(settings(V3));
-            router.step(RouterEvent::SourceIs(ip(own)), at(0));
-            router.step(heard(&router, other, 128, |_| {}), at(10));
+            router.step(RouterEvent::SetSource(ip(own)), at(0));
+            router.step(advert(&router, other, 128, |_| {}), at(10));
             assert_eq!(router.state(), stays, "{own} receives from {other}");
         }
     }
@@ -168,12 +168,12 @@ fn higher_address_wins_priority_tie() {
 
 #[test]
 fn owner_always_preempts_except_after_failure() {
-    let modest = settings(V3).with_preemption(false).with_preempt_delay(Duration::from_secs(60)).unwrap();
-    let mut router = started(modest.with_priority(OWNER).unwrap());
-    assert_eq!(router.step(RouterEvent::Refused, at(0)).len(), 2);
+    let no_preempt = settings(V3).with_preemption(false).with_preempt_delay(Duration::from_secs(60)).unwrap();
+    let mut router = started(no_preempt.with_priority(OWNER).unwrap());
+    assert_eq!(router.step(RouterEvent::InstallFailed, at(0)).len(), 2);
     for millis in [29_000, 31_000] {
-        assert_eq!(router.hears(254, millis), []);
-        assert_eq!(router.stands(), (RouterState::Backup, Some(32_003)));
+        assert_eq!(router.receives(254, millis), []);
+        assert_eq!(router.status(), (RouterState::Backup, Some(32_003)));
     }
 }
 
@@ -181,32 +181,32 @@ fn owner_always_preempts_except_after_failure() {
 fn higher_address_wins_between_owners() {
     let owner = settings(V3).with_priority(OWNER).unwrap();
     let mut router = started(owner);
-    assert_eq!(router.hears(OWNER, 10), [sends(OWNER, 4010, false).as_slice(), &[RouterEffect::Announce]].concat());
-    assert_eq!(router.step(heard(&router, "10.9.0.6", OWNER, |_| {}), at(20)), [BETTER]);
-    router.step(heard(&router, "10.9.0.6", OWNER, |_| {}), at(1020));
-    assert_eq!(router.stands(), (RouterState::Backup, Some(4023)));
+    assert_eq!(router.receives(OWNER, 10), [sends(OWNER, 4010, false).as_slice(), &[RouterEffect::Announce]].concat());
+    assert_eq!(router.step(advert(&router, "10.9.0.6", OWNER, |_| {}), at(20)), [BETTER]);
+    router.step(advert(&router, "10.9.0.6", OWNER, |_| {}), at(1020));
+    assert_eq!(router.status(), (RouterState::Backup, Some(4023)));
 }
 
 #[test]
 fn different_address_list_is_accepted() {
     let mut router = started(settings(V3));
-    assert_eq!(router.step(heard(&router, OTHER, 200, |it| it.addresses.push(ip("10.9.0.101"))), at(1000)), []);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(4500)));
+    assert_eq!(router.step(advert(&router, OTHER, 200, |it| it.addresses.push(ip("10.9.0.101"))), at(1000)), []);
+    assert_eq!(router.status(), (RouterState::Backup, Some(4500)));
 }
 
 #[test]
 fn mismatched_advertisements_are_discarded() {
-    let secret = VrrpVersion::V2(Authentication::SimpleText(Password::of_text("secret")));
+    let secret = VrrpVersion::V2(Authentication::SimpleText(Password::from_text("secret")));
     let change = |event, change: fn(&mut Advertisement)| match event {
-        RouterEvent::Heard { mut advertisement, source } => {
+        RouterEvent::Received { mut advertisement, source } => {
             change(&mut advertisement);
-            RouterEvent::Heard { advertisement, source }
+            RouterEvent::Received { advertisement, source }
         }
         other => other,
     };
     for mut router in [started(settings(secret)), master(settings(secret))] {
-        let stands = router.stands();
-        let from = |source| heard(&router, source, 200, |_| {});
+        let status = router.status();
+        let from = |source| advert(&router, source, 200, |_| {});
         let cases = [
             (change(from(OTHER), |it| it.vrid = 52), DiscardReason::Vrid),
             (from("fe80::4"), DiscardReason::Family),
@@ -217,7 +217,7 @@ fn mismatched_advertisements_are_discarded() {
         ];
         for (event, why) in cases {
             assert_eq!(router.step(event, at(10)), [RouterEffect::Discard { why }]);
-            assert_eq!(router.stands(), stands);
+            assert_eq!(router.status(), status);
         }
     }
 }
@@ -225,37 +225,37 @@ fn mismatched_advertisements_are_discarded() {
 #[test]
 fn preemption_waits_for_delay() {
     let mut router = started(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap());
-    for (heard_at, deadline) in [(1000, 4500), (3000, 6500), (5999, 9499), (6000, 9499), (9000, 9499)] {
-        assert_eq!(router.hears(100, heard_at), []);
-        assert_eq!(router.stands(), (RouterState::Backup, Some(deadline)));
+    for (received_at, deadline) in [(1000, 4500), (3000, 6500), (5999, 9499), (6000, 9499), (9000, 9499)] {
+        assert_eq!(router.receives(100, received_at), []);
+        assert_eq!(router.status(), (RouterState::Backup, Some(deadline)));
     }
-    assert_eq!(router.step(RouterEvent::Look, at(9499)), sends(128, 13_499, true));
+    assert_eq!(router.step(RouterEvent::Tick, at(9499)), sends(128, 13_499, true));
 }
 
 #[test]
 fn preempt_delay_restarts_and_skips_dead_master() {
     let mut router = started(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap());
-    router.hears(100, 1000);
-    router.hears(200, 2000);
-    router.hears(100, 6500);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(10_000)));
-    assert_eq!(router.step(RouterEvent::Look, at(10_000)), sends(128, 14_000, true));
+    router.receives(100, 1000);
+    router.receives(200, 2000);
+    router.receives(100, 6500);
+    assert_eq!(router.status(), (RouterState::Backup, Some(10_000)));
+    assert_eq!(router.step(RouterEvent::Tick, at(10_000)), sends(128, 14_000, true));
 }
 
 #[test]
 fn startup_can_skip_preempt_delay() {
     let mut router = Router::new(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap(), ip(ME));
     router.step(RouterEvent::Startup { preempt_now: true }, at(0));
-    router.hears(100, 1000);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(3500)));
+    router.receives(100, 1000);
+    assert_eq!(router.status(), (RouterState::Backup, Some(3500)));
 }
 
 #[test]
 fn priority_change_updates_backup_skew() {
     let mut router = started(settings(V3));
     for (priority, deadline) in [(192, 3250), (64, 3750), (0, 3996), (255, 3007)] {
-        assert_eq!(router.step(RouterEvent::PriorityIs(priority), at(100)), []);
-        assert_eq!(router.stands(), (RouterState::Backup, Some(deadline)));
+        assert_eq!(router.step(RouterEvent::SetPriority(priority), at(100)), []);
+        assert_eq!(router.status(), (RouterState::Backup, Some(deadline)));
     }
 }
 
@@ -263,9 +263,9 @@ fn priority_change_updates_backup_skew() {
 fn priority_change_is_advertised_unless_owner() {
     for (configured, sent) in [(128, 64), (OWNER, OWNER)] {
         let mut router = master(settings(V3).with_priority(configured).unwrap());
-        assert_eq!(router.step(RouterEvent::PriorityIs(64), at(100)), []);
+        assert_eq!(router.step(RouterEvent::SetPriority(64), at(100)), []);
         let next = router.deadline().unwrap();
-        assert_eq!(router.step(RouterEvent::Look, next)[0], RouterEffect::Send { priority: sent });
+        assert_eq!(router.step(RouterEvent::Tick, next)[0], RouterEffect::Send { priority: sent });
     }
 }
 
@@ -273,64 +273,64 @@ fn priority_change_is_advertised_unless_owner() {
 fn install_failure_backoff_survives_resignation() {
     let mut router = master(settings(V3));
     let refused = RouterEffect::Remove { why: "the kernel rejected the addresses" };
-    assert_eq!(router.step(RouterEvent::Refused, at(10)), [refused, RouterEffect::Send { priority: RESIGNS }]);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(3510)));
-    router.hears(RESIGNS, 1000);
-    assert_eq!(router.step(RouterEvent::Refused, at(1100)), []);
-    assert_eq!(router.step(RouterEvent::Look, at(3509)), []);
-    assert_eq!(router.step(RouterEvent::Look, at(3510)), sends(128, 7510, true));
+    assert_eq!(router.step(RouterEvent::InstallFailed, at(10)), [refused, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
+    assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
+    router.receives(RESIGN_PRIORITY, 1000);
+    assert_eq!(router.step(RouterEvent::InstallFailed, at(1100)), []);
+    assert_eq!(router.step(RouterEvent::Tick, at(3509)), []);
+    assert_eq!(router.step(RouterEvent::Tick, at(3510)), sends(128, 7510, true));
 }
 
 #[test]
 fn step_back_resigns_master_and_ignores_backup() {
     let mut router = master(settings(V3));
     let back = RouterEffect::Remove { why: "another VIP group in the sync group cannot be master here" };
-    assert_eq!(router.step(RouterEvent::StepBack, at(10)), [back, RouterEffect::Send { priority: RESIGNS }]);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(3510)));
+    assert_eq!(router.step(RouterEvent::StepBack, at(10)), [back, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
+    assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
     assert_eq!(router.step(RouterEvent::StepBack, at(20)), []);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(3510)));
+    assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
 }
 
 #[test]
 fn master_that_cannot_send_yields_to_another() {
-    let network = || RouterEvent::Unsent(vec![crate::vrrp::MULTICAST_V4.into()]);
+    let network = || RouterEvent::SendFailed(vec![crate::vrrp::MULTICAST_V4.into()]);
     let mut alone = master(settings(V3));
     assert_eq!(alone.step(network(), at(10)), []);
-    assert_eq!(alone.stands(), (RouterState::Master, Some(1000)), "no other master exists");
+    assert_eq!(alone.status(), (RouterState::Master, Some(1000)), "no other master exists");
 
     let mut router = master(settings(V3));
-    router.hears(100, 10);
-    assert_eq!(router.step(RouterEvent::Unsent(vec![ip("10.9.0.7")]), at(20)), [], "the other master is still reachable");
+    router.receives(100, 10);
+    assert_eq!(router.step(RouterEvent::SendFailed(vec![ip("10.9.0.7")]), at(20)), [], "the other master is still reachable");
     let silent = RouterEffect::Remove { why: "cannot send advertisements, and another router is master" };
     assert_eq!(router.step(network(), at(20)), [silent]);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(3520)));
+    assert_eq!(router.status(), (RouterState::Backup, Some(3520)));
     // It does not preempt for ten master-down intervals.
     for second in 1..36 {
-        router.hears(100, second * 1000);
-        assert_eq!(router.step(RouterEvent::Look, at(second * 1000 + 500)), [], "{second}");
+        router.receives(100, second * 1000);
+        assert_eq!(router.step(RouterEvent::Tick, at(second * 1000 + 500)), [], "{second}");
     }
 
     let mut router = master(settings(V3));
-    router.hears(100, 10);
-    router.hears(RESIGNS, 20);
+    router.receives(100, 10);
+    router.receives(RESIGN_PRIORITY, 20);
     assert_eq!(router.step(network(), at(30)), [], "the other master has resigned");
 }
 
 #[test]
 fn paused_master_removes_addresses_first() {
     let mut in_time = master(settings(V3));
-    assert_eq!(in_time.step(RouterEvent::Look, at(3999)), sends(128, 7999, false));
+    assert_eq!(in_time.step(RouterEvent::Tick, at(3999)), sends(128, 7999, false));
 
     let mut router = master(settings(V3));
-    assert_eq!(router.step(RouterEvent::Look, at(4000)), [PAUSED]);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(7500)));
+    assert_eq!(router.step(RouterEvent::Tick, at(4000)), [PAUSED]);
+    assert_eq!(router.status(), (RouterState::Backup, Some(7500)));
 
-    for (event, state) in [(RouterEvent::Shutdown, RouterState::Down), (RouterEvent::Refused, RouterState::Backup)] {
+    for (event, state) in [(RouterEvent::Shutdown, RouterState::Down), (RouterEvent::InstallFailed, RouterState::Backup)] {
         let mut router = master(settings(V3));
         assert_eq!(router.step(event, at(9000)), [PAUSED]);
         assert_eq!(router.state(), state);
     }
     let mut router = master(settings(V3));
-    assert_eq!(router.hears(RESIGNS, 9000), [PAUSED]);
-    assert_eq!(router.stands(), (RouterState::Backup, Some(9500)));
+    assert_eq!(router.receives(RESIGN_PRIORITY, 9000), [PAUSED]);
+    assert_eq!(router.status(), (RouterState::Backup, Some(9500)));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// `Skew_Time`: a Backup's extra wait, which lets higher priorities take over first.
 pub(super) fn skew(version: VrrpVersion, priority: u8, interval: Duration) -> Duration {
-    whole_skew(version, interval).saturating_mul(256 - u32::from(priority)) / 256
+    max_skew(version, interval).saturating_mul(256 - u32::from(priority)) / 256
 }
 
 /// `Master_Down_Interval` or `Active_Down_Interval`: silence after which the Master is considered
@@ -15,12 +15,12 @@ pub(super) fn master_down(version: VrrpVersion, priority: u8, interval: Duration
 }
 
 /// Silence after which every Backup has taken over, whatever its priority.
-pub(super) fn all_have_taken_over(version: VrrpVersion, interval: Duration) -> Duration {
-    interval.saturating_mul(3).saturating_add(whole_skew(version, interval))
+pub(super) fn max_master_down(version: VrrpVersion, interval: Duration) -> Duration {
+    interval.saturating_mul(3).saturating_add(max_skew(version, interval))
 }
 
 /// Version 2 uses one second regardless of the interval.
-fn whole_skew(version: VrrpVersion, interval: Duration) -> Duration {
+fn max_skew(version: VrrpVersion, interval: Duration) -> Duration {
     match version {
         VrrpVersion::V2(_) => Duration::from_secs(1),
         VrrpVersion::V3 => interval,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The deadline is computed on demand, because the priority can change while the timer runs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Watch {
+pub(super) struct MasterDownTimer {
     /// Time of the last reset.
     since: BootInstant,
     /// The Master's interval (`Master_Adver_Interval`, `Active_Adver_Interval`).
@@ -18,14 +18,14 @@ pub(super) struct Watch {
     preempts_at: Option<BootInstant>,
 }
 
-impl Watch {
+impl MasterDownTimer {
     /// Starts with the Master's assumed interval.
     pub fn new(interval: Duration, now: BootInstant) -> Self {
         Self { since: now, interval, has_resigned: false, preempts_at: None }
     }
 
     /// Skips the preemption delay.
-    pub fn that_preempts_now(self) -> Self {
+    pub fn without_preempt_delay(self) -> Self {
         Self { preempts_at: Some(self.since), ..self }
     }
 
@@ -35,18 +35,18 @@ impl Watch {
         self.since + wait(version, priority, self.interval)
     }
 
-    pub fn resigns(&mut self, now: BootInstant) {
+    pub fn on_resignation(&mut self, now: BootInstant) {
         (self.since, self.has_resigned) = (now, true);
     }
 
     /// Resets the timer for a Master that is not to be preempted.
-    pub fn follow(&mut self, interval: Duration, now: BootInstant) {
+    pub fn reset(&mut self, interval: Duration, now: BootInstant) {
         *self = Self::new(interval, now);
     }
 
     /// Handles a lower-priority Master. Its advertisements reset the timer only until `delay` has
     /// passed.
-    pub fn tolerate(&mut self, interval: Duration, delay: Duration, now: BootInstant) {
+    pub fn on_lower_priority(&mut self, interval: Duration, delay: Duration, now: BootInstant) {
         let preempts_at = *self.preempts_at.get_or_insert(now + delay);
         if now < preempts_at {
             *self = Self { preempts_at: Some(preempts_at), ..Self::new(interval, now) };

@@ -45,12 +45,12 @@ fn assert_same(hex: &str, source: &str, destination: IpAddr, form: ChecksumForm,
 fn changed(hex: &str, at: usize, value: u8) -> Vec<u8> {
     let mut message = bytes(hex);
     message[at] = value;
-    make_sound(&mut message);
+    fix_checksum(&mut message);
     message
 }
 
 /// Writes the IPv4 checksum without a pseudo header.
-fn make_sound(message: &mut [u8]) {
+fn fix_checksum(message: &mut [u8]) {
     message[6..8].fill(0);
     let sum = checksum(message, ChecksumForm::MessageOnly, ip("10.9.0.1"), MULTICAST_V4.into());
     message[6..8].copy_from_slice(&sum.to_be_bytes());
@@ -86,7 +86,7 @@ fn v3_ipv6_checksum_includes_pseudo_header() {
 #[test]
 fn v2_round_trips_with_and_without_password() {
     let plain = advertisement(VrrpVersion::V2(Authentication::None), 51, 100, 1000, &["10.9.0.100", "10.9.0.101"]);
-    let password = Authentication::SimpleText(Password::of_text("secret"));
+    let password = Authentication::SimpleText(Password::from_text("secret"));
     let secret = advertisement(VrrpVersion::V2(password), 51, 150, 3000, &["10.9.0.100"]);
     for form in FORMS {
         assert_same(V2_PLAIN, "10.9.0.1", MULTICAST_V4.into(), form, &plain);
@@ -96,8 +96,8 @@ fn v2_round_trips_with_and_without_password() {
 
 #[test]
 fn password_is_truncated_and_redacted() {
-    assert_eq!(Password::of_text("longpassword"), Password(*b"longpass"));
-    assert_eq!(format!("{:?}", Password::of_text("secret")), "Password(..)");
+    assert_eq!(Password::from_text("longpassword"), Password(*b"longpass"));
+    assert_eq!(format!("{:?}", Password::from_text("secret")), "Password(..)");
 }
 
 #[test]
@@ -176,13 +176,13 @@ fn any_settings() -> impl Strategy<Value = RouterSettings> {
 
 proptest! {
     #[test]
-    fn decoder_never_panics(mut message in prop::collection::vec(any::<u8>(), 0..60), is_sound: bool, v2: bool) {
+    fn decoder_never_panics(mut message in prop::collection::vec(any::<u8>(), 0..60), is_valid: bool, v2: bool) {
         // Give half of them a valid header and checksum, so that decoding reaches the fields.
-        if is_sound && message.len() >= 20 {
+        if is_valid && message.len() >= 20 {
             message.truncate(message.len() / 4 * 4);
             message[0] = if v2 { 0x21 } else { 0x31 };
             message[3] = u8::try_from(message.len() / 4).unwrap() - if v2 { 4 } else { 2 };
-            make_sound(&mut message);
+            fix_checksum(&mut message);
             prop_assert_ne!(decode_v4(&message), Err(WireError::Checksum));
         }
         let _ = decode_v4(&message);

@@ -13,12 +13,12 @@ use tokio::{
 };
 
 /// A gateway on the LAN replies within a few milliseconds, but a busy one forwards first.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns true if `gateway` replies to a request sent on `interface` from `source`, or from the
 /// kernel's choice of address. The reply goes to the MAC that the gateway has cached for the
 /// source.
-pub async fn answers(interface: &str, source: Option<IpAddr>, gateway: IpAddr) -> io::Result<bool> {
+pub async fn ping(interface: &str, source: Option<IpAddr>, gateway: IpAddr) -> io::Result<bool> {
     let (domain, protocol) = match gateway {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
@@ -35,9 +35,9 @@ pub async fn answers(interface: &str, source: Option<IpAddr>, gateway: IpAddr) -
     // SAFETY: the socket stays open, and is not replaced, while it is registered.
     let socket = unsafe { AsyncFd::register(socket) }?;
     socket.get_ref().send(&request)?;
-    let ends = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // Cancel-safe: unread packets stay in the socket.
-    while let Ok(ready) = timeout_at(ends, socket.readable()).await {
+    while let Ok(ready) = timeout_at(deadline, socket.readable()).await {
         let mut ready = ready?;
         let mut packet = [0; 128];
         if let Ok(read) = ready.try_io(|socket| socket.get_ref().read(&mut packet))

@@ -11,9 +11,9 @@ use std::{
 /// The main IPv4 routing table (proc_pid_net(5)). The default route comes first.
 const ROUTES: &str = "/proc/self/net/route";
 /// Read limit: a router may have a million routes, but has few gateways.
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 /// Maximum gateways per interface and address family.
-const MOST: usize = 4;
+const MAX_GATEWAYS: usize = 4;
 /// `RTF_UP` and `RTF_GATEWAY` (route(8)).
 const BY_GATEWAY: u32 = 0x1 | 0x2;
 
@@ -22,30 +22,30 @@ pub fn gateways(interface: &str, from: &BTreeSet<IpAddr>) -> io::Result<BTreeSet
     let mut found = BTreeSet::new();
     if from.iter().any(IpAddr::is_ipv4) {
         let mut text = String::new();
-        File::open(ROUTES)?.take(MOST_BYTES).read_to_string(&mut text)?;
-        found.extend(listed(&text, interface).into_iter().map(IpAddr::V4));
+        File::open(ROUTES)?.take(MAX_BYTES).read_to_string(&mut text)?;
+        found.extend(parse_gateways(&text, interface).into_iter().map(IpAddr::V4));
     }
     if from.iter().any(IpAddr::is_ipv6) {
         let mut routes = ipv6_routes()?;
         // Put the default route first; the kernel lists it last.
         routes.sort_by_key(|route| route.to.length);
         let gateways = routes.iter().filter(|route| route.interface == interface).filter_map(|route| route.gateway);
-        found.extend(gateways.take(MOST).map(IpAddr::V6));
+        found.extend(gateways.take(MAX_GATEWAYS).map(IpAddr::V6));
     }
     Ok(found)
 }
 
-fn listed(text: &str, interface: &str) -> BTreeSet<Ipv4Addr> {
+fn parse_gateways(text: &str, interface: &str) -> BTreeSet<Ipv4Addr> {
     let gateways = text.lines().skip(1).filter_map(|line| {
-        let words: Vec<&str> = line.split_ascii_whitespace().collect();
-        let [name, _destination, gateway, flags, ..] = words[..] else { return None };
+        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        let [name, _destination, gateway, flags, ..] = fields[..] else { return None };
         let flags = u32::from_str_radix(flags, 16).ok()?;
         // The address is printed as a native-endian number (`fib_route_seq_show` in
         // net/ipv4/fib_trie.c).
         let gateway = u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes();
         (name == interface && flags & BY_GATEWAY == BY_GATEWAY).then_some(Ipv4Addr::from(gateway))
     });
-    gateways.take(MOST).collect()
+    gateways.take(MAX_GATEWAYS).collect()
 }
 
 #[cfg(test)]
@@ -64,8 +64,8 @@ mod tests {
             + &line("eth0", [10, 0, 0, 2], "0007")
             + &line("eth0", [0, 0, 0, 0], "0001")
             + &line("eth1", [10, 0, 1, 1], "0003");
-        assert_eq!(listed(&text, "eth0"), [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()].into());
-        assert_eq!(listed(&text, "eth2"), BTreeSet::new());
+        assert_eq!(parse_gateways(&text, "eth0"), [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()].into());
+        assert_eq!(parse_gateways(&text, "eth2"), BTreeSet::new());
         let of_both = ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap()).into();
         assert!(gateways("no-such-if", &of_both).unwrap().is_empty());
     }

@@ -58,20 +58,20 @@ impl Problem for ClusterProblem {
     }
 }
 
-pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<ClusterProblem> {
-    let has_vips = !sources.state.rules.vips.is_empty();
-    let no_quorum = (!sources.raft.quorum).then_some(ClusterProblem::NoQuorum);
-    let no_director = sources.state.directors().next().is_none().then_some(ClusterProblem::NoDirector { has_vips });
-    no_quorum.into_iter().chain(no_director).chain(lost_keys(sources)).collect()
+pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
+    let has_vips = !input.state.rules.vips.is_empty();
+    let no_quorum = (!input.raft.quorum).then_some(ClusterProblem::NoQuorum);
+    let no_director = input.state.directors().next().is_none().then_some(ClusterProblem::NoDirector { has_vips });
+    no_quorum.into_iter().chain(no_director).chain(lost_keys(input)).collect()
 }
 
 /// Reports certificates that cannot be renewed, and a rotation that cannot finish, long before
 /// either causes a failure.
-fn lost_keys(sources: &StatusInput<'_>) -> Vec<ClusterProblem> {
-    let StatusInput { state, view, raft, .. } = sources;
+fn lost_keys(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
+    let StatusInput { state, view, raft, .. } = input;
     let check = RemovalCheck { state, view, voters: &raft.voters };
     let authorities = &state.security.authorities;
-    let has_inventory = |node: &NodeView| node.live && node.facts.as_ref().is_some_and(|facts| !facts.holds.keys.is_empty());
+    let has_inventory = |node: &NodeView| node.live && node.info.as_ref().is_some_and(|facts| !facts.key_inventory.keys.is_empty());
     // Nodes that have just started have not published their key inventory yet.
     if !view.nodes.iter().any(|(name, node)| state.is_director(name) && has_inventory(node)) {
         return Vec::new();

@@ -6,7 +6,7 @@ use crate::status::StatusInput;
 use std::time::Duration;
 
 /// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
-const ENDS_SOON: Duration = Duration::from_secs(5 * 86_400);
+const EXPIRES_SOON: Duration = Duration::from_secs(5 * 86_400);
 
 /// A problem that every node can derive from gossip.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -24,9 +24,9 @@ enum MemberFault {
     #[error("is slow: a Raft log write takes {0} ms, which delays elections and changes")]
     SlowDisk(u64),
     #[error("expires in {0} h")]
-    CertificateEnds(u64),
+    CertificateExpires(u64),
     #[error("has expired")]
-    CertificateEnded,
+    CertificateExpired,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ impl MemberFault {
             Self::Unreachable | Self::GossipOverflow | Self::Withdrawn => "",
             Self::StateDiffers | Self::StateBehind(_) => "the state of ",
             Self::SlowDisk(_) => "the disk of ",
-            Self::CertificateEnds(_) | Self::CertificateEnded => "the certificate of ",
+            Self::CertificateExpires(_) | Self::CertificateExpired => "the certificate of ",
         }
     }
 }
@@ -57,7 +57,7 @@ impl Problem for MemberProblem {
             MemberFault::StateDiffers => "replica_differs",
             MemberFault::StateBehind(_) => "replica_behind",
             MemberFault::SlowDisk(_) => "slow_disk",
-            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "node_certificate_expiring",
+            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => "node_certificate_expiring",
         }
     }
 
@@ -77,7 +77,7 @@ impl Problem for MemberProblem {
             MemberFault::StateDiffers => "it resynchronises automatically",
             MemberFault::StateBehind(_) => "it catches up once the leader can reach it over TCP",
             MemberFault::SlowDisk(_) => "move its `data_dir` to a faster disk",
-            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "see its log for the renewal error",
+            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => "see its log for the renewal error",
         }
         .to_owned()
     }
@@ -100,7 +100,7 @@ pub enum LocalProblem {
     #[error("{0}")]
     RenewalFailed(String),
     #[error("{receiver} {error}")]
-    MovesUndelivered { receiver: String, error: String },
+    HookFailed { receiver: String, error: String },
     #[error("{error}")]
     KernelRefuses { error: String, affects_held_vip: bool },
     #[error("the guard process runs version {guard}, but the worker runs {program}")]
@@ -118,7 +118,7 @@ impl Problem for LocalProblem {
             Self::InterfaceMissing { .. } => "interface_missing",
             Self::InterfaceUnused { .. } => "interface_key_unused",
             Self::RenewalFailed(_) => "certificate_renewal_failed",
-            Self::MovesUndelivered { .. } => "notification_failed",
+            Self::HookFailed { .. } => "notification_failed",
             Self::KernelRefuses { .. } => "kernel_not_programmed",
             Self::OldGuard { .. } => "guard_outdated",
             Self::Withdrawn => "node_withdrawn",
@@ -162,29 +162,29 @@ impl Problem for LocalProblem {
                 format!("map {} to local names under [interfaces]", unmapped.join(" and "))
             }
             Self::RenewalFailed(_) | Self::KernelRefuses { .. } => "the agent retries; see `journalctl -u lvs-agent`".to_owned(),
-            Self::MovesUndelivered { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
+            Self::HookFailed { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
             Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
             Self::Withdrawn => "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned(),
         }
     }
 }
 
-pub(super) fn problems(sources: &StatusInput<'_>, status: &Status) -> Vec<impl Problem + use<>> {
+pub(super) fn problems(input: &StatusInput<'_>, status: &Status) -> Vec<impl Problem + use<>> {
     let of_node = |node: &NodeStatus| {
         let name = node.name.clone();
-        faults(sources, node).into_iter().map(move |fault| MemberProblem { node: name.clone(), fault })
+        faults(input, node).into_iter().map(move |fault| MemberProblem { node: name.clone(), fault })
     };
     status.nodes.iter().flat_map(of_node).collect()
 }
 
-fn faults(sources: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
-    let heard = sources.view.nodes.get(&node.name);
+fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
+    let peer = input.view.nodes.get(&node.name);
     let mut faults = Vec::new();
     faults.extend((!node.reachable).then_some(MemberFault::Unreachable));
-    faults.extend(heard.is_some_and(|heard| heard.is_overgrown).then_some(MemberFault::GossipOverflow));
+    faults.extend(peer.is_some_and(|peer| peer.is_oversized).then_some(MemberFault::GossipOverflow));
     // A withdrawn node reports that itself, even without a running member.
-    faults.extend((node.withdrawn && node.name != *sources.me).then_some(MemberFault::Withdrawn));
-    if let Some(replica) = heard.filter(|heard| heard.live).and_then(|heard| heard.facts.as_ref()).map(|facts| facts.replica) {
+    faults.extend((node.withdrawn && node.name != *input.me).then_some(MemberFault::Withdrawn));
+    if let Some(replica) = peer.filter(|peer| peer.live).and_then(|peer| peer.info.as_ref()).map(|facts| facts.replica) {
         if replica.differs {
             faults.push(MemberFault::StateDiffers);
         } else if replica.behind {
@@ -192,24 +192,24 @@ fn faults(sources: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
         }
         faults.extend(replica.slow_disk_ms.map(MemberFault::SlowDisk));
     }
-    let now = sources.unix_now.as_secs();
+    let now = input.unix_now.as_secs();
     faults.extend(
-        node.certificate_expires_unix_s.filter(|ends| *ends < now + ENDS_SOON.as_secs()).map(|ends| {
-            if ends <= now { MemberFault::CertificateEnded } else { MemberFault::CertificateEnds((ends - now) / 3600) }
+        node.certificate_expires_unix_s.filter(|ends| *ends < now + EXPIRES_SOON.as_secs()).map(|ends| {
+            if ends <= now { MemberFault::CertificateExpired } else { MemberFault::CertificateExpires((ends - now) / 3600) }
         }),
     );
     faults
 }
 
 /// Problems with this node's own membership.
-pub(super) fn own_problems(sources: &StatusInput<'_>) -> Vec<LocalProblem> {
-    let StatusInput { me, state, raft, configured, .. } = *sources;
+pub(super) fn own_problems(input: &StatusInput<'_>) -> Vec<LocalProblem> {
+    let StatusInput { me, state, raft, configured, .. } = *input;
     let granted = state.nodes.get(me).map(|node| &node.roles).filter(|granted| *granted != configured);
     let roles = granted.map(|granted| LocalProblem::RolesDiffer {
         node: me.clone(),
         configured: configured.clone(),
         granted: granted.clone(),
-        has_external_ca: state.security.is_foreign(),
+        has_external_ca: state.security.uses_external_ca(),
     });
     // The CA was replaced while this node was offline, or another cluster has replaced its own. No
     // member can report that to it, because neither side trusts the other.
@@ -222,7 +222,7 @@ pub(super) fn own_problems(sources: &StatusInput<'_>) -> Vec<LocalProblem> {
 }
 
 /// The last failure to program this node's kernel.
-pub fn kernel_problem(sources: &StatusInput<'_>) -> Option<LocalProblem> {
-    let affects_held_vip = sources.report.unprogrammed.keys().any(|vip| sources.view.holds(sources.me, vip));
-    sources.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
+pub fn kernel_problem(input: &StatusInput<'_>) -> Option<LocalProblem> {
+    let affects_held_vip = input.report.unprogrammed.keys().any(|vip| input.view.holds(input.me, vip));
+    input.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
 }

@@ -1,7 +1,7 @@
 //! Problems of services and their servers, derived from the decisions on each pool.
 
 use super::LONGEST_GRACE;
-use lvs_model::{Problem, ServerName, Service, ServiceName, Severity, Subject, state::{ClusterState, Target, Verdict, listed}, verdict::{Ballot, Finding, current_down_reason}};
+use lvs_model::{Problem, ServerName, Service, ServiceName, Severity, Subject, state::{ClusterState, Target, Verdict, join_abbreviated}, verdict::{Ballot, HealthState, current_down_reason}};
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use crate::status::StatusInput;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(in crate::status) enum Outcome {
 }
 
 fn names(servers: &[ServerName]) -> String {
-    listed(&servers.iter().map(ServerName::as_str).collect::<Vec<_>>())
+    join_abbreviated(&servers.iter().map(ServerName::as_str).collect::<Vec<_>>())
 }
 
 impl Problem for ServiceProblem {
@@ -111,26 +111,26 @@ impl PoolProblems {
     /// Evaluates one service from the decisions of the director that forwards it.
     pub(in crate::status) fn add<'a>(
         &mut self,
-        sources: &StatusInput<'_>,
+        input: &StatusInput<'_>,
         service: &Service,
         decisions: &[Decision],
         ballots: impl Fn(&Target) -> Vec<Ballot<'a>>,
     ) {
         // The requested service is always named, never only counted.
-        let is_asked_for = sources.service == Some(&service.name);
-        if let Some(problem) = pool_problem(sources, service, decisions) {
-            if is_asked_for || self.services.len() < NAMED {
+        let is_requested = input.service == Some(&service.name);
+        if let Some(problem) = pool_problem(input, service, decisions) {
+            if is_requested || self.services.len() < NAMED {
                 self.services.push(problem);
             } else {
                 // A count has no grace period, so it leaves out services that are starting.
                 self.more_services += usize::from(matches!(problem, ServiceProblem::NoHealthyServer { .. }));
             }
         }
-        let limit = if is_asked_for { self.servers.len() + NAMED } else { NAMED };
+        let limit = if is_requested { self.servers.len() + NAMED } else { NAMED };
         for Decision { target, .. } in decisions {
-            let Some((Verdict::Down, reason)) = sources.state.verdicts.get(target) else { continue };
+            let Some((Verdict::Down, reason)) = input.state.verdicts.get(target) else { continue };
             // An administrator has taken it out of service, probably in order to stop it.
-            if sources.state.maintenance.get(target).is_some_and(|set| set.halt.is_some()) {
+            if input.state.maintenance.get(target).is_some_and(|set| set.halt.is_some()) {
                 continue;
             }
             if self.servers.len() < limit {
@@ -156,16 +156,16 @@ impl PoolProblems {
     }
 }
 
-fn pool_problem(sources: &StatusInput<'_>, service: &Service, decisions: &[Decision]) -> Option<ServiceProblem> {
+fn pool_problem(input: &StatusInput<'_>, service: &Service, decisions: &[Decision]) -> Option<ServiceProblem> {
     let is_dead = |decision: &&Decision| {
-        let is_down = matches!(sources.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
-        let is_unreachable = || sources.own.get(&decision.target).is_some_and(|own| own.seen == Finding::Down);
-        matches!(decision.presence, Presence::Spared { .. }) && (is_down || is_unreachable())
+        let is_down = matches!(input.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
+        let is_unreachable = || input.own.get(&decision.target).is_some_and(|own| own.state == HealthState::Down);
+        matches!(decision.presence, Presence::FailOpen { .. }) && (is_down || is_unreachable())
     };
     let takes_new = decisions.iter().filter(|decision| decision.presence.weight().is_some_and(|weight| weight.0 > 0));
     let (dead, healthy): (Vec<&Decision>, Vec<&Decision>) = takes_new.partition(is_dead);
     let is_waiting =
-        |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotJudged | OutReason::NoWord(_)));
+        |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)));
     let name = service.name.clone();
     let outcome = match (healthy.is_empty(), dead.is_empty()) {
         (false, true) => return None,

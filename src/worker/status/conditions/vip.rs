@@ -1,6 +1,6 @@
 //! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
-use lvs_api::status::{LessFitDirector, MissingVip, VipMode, VipStatus};
+use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
 use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
 use crate::status::{StatusInput, warnings::warnings};
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) enum VipProblem {
     #[error("VIP group {group} is not configured on real server {}: {}", missing.node, missing.why)]
     NotInPlace { group: VipName, missing: MissingVip },
     #[error("{} is degraded for VIP group {group} (fitness {} of 1000): {}", director.node, director.fitness, director.why)]
-    LessFit { group: VipName, director: LessFitDirector },
+    Degraded { group: VipName, director: DegradedDirector },
 }
 
 fn names(nodes: &[NodeName]) -> String {
@@ -32,7 +32,7 @@ impl VipProblem {
         | Self::Fallback { group, .. }
         | Self::SeveralHolders { group, .. }
         | Self::NotInPlace { group, .. }
-        | Self::LessFit { group, .. }) = self;
+        | Self::Degraded { group, .. }) = self;
         group
     }
 }
@@ -44,14 +44,14 @@ impl Problem for VipProblem {
             Self::Fallback { .. } => "vip_fallback",
             Self::SeveralHolders { .. } => "vip_several_holders",
             Self::NotInPlace { .. } => "vip_not_in_place",
-            Self::LessFit { .. } => "director_less_fit",
+            Self::Degraded { .. } => "director_less_fit",
         }
     }
 
     fn severity(&self) -> Severity {
         match self {
             Self::Unheld { .. } | Self::SeveralHolders { .. } => Severity::Critical,
-            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::LessFit { .. } => Severity::Warning,
+            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::Degraded { .. } => Severity::Warning,
         }
     }
 
@@ -61,7 +61,7 @@ impl Problem for VipProblem {
 
     fn fix(&self) -> String {
         match self {
-            Self::Unheld { .. } | Self::LessFit { .. } => format!("see `lvs-agent explain {}`", self.group()),
+            Self::Unheld { .. } | Self::Degraded { .. } => format!("see `lvs-agent explain {}`", self.group()),
             Self::Fallback { .. } => "restore a majority of the voters".to_owned(),
             Self::SeveralHolders { .. } => "check that these directors can reach each other".to_owned(),
             Self::NotInPlace { missing, .. } => format!("run `lvs-agent verify --node {}`", missing.node),
@@ -73,21 +73,21 @@ impl Problem for VipProblem {
             Self::Unheld { .. } | Self::SeveralHolders { .. } => None,
             Self::Fallback { holder, .. } => Some(holder.clone()),
             Self::NotInPlace { missing, .. } => Some(missing.node.clone()),
-            Self::LessFit { director, .. } => Some(director.node.clone()),
+            Self::Degraded { director, .. } => Some(director.node.clone()),
         }
     }
 
     fn grace(&self) -> Duration {
         match self {
             Self::Unheld { .. } | Self::SeveralHolders { .. } | Self::NotInPlace { .. } => GRACE,
-            Self::Fallback { .. } | Self::LessFit { .. } => Duration::ZERO,
+            Self::Fallback { .. } | Self::Degraded { .. } => Duration::ZERO,
         }
     }
 }
 
-pub(super) fn problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipProblem> {
+pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipProblem> {
     let is_withdrawn = |node: &NodeName| {
-        sources.view.nodes.get(node).and_then(|heard| heard.facts.as_ref()).is_some_and(|facts| facts.withdrawn)
+        input.view.nodes.get(node).and_then(|peer| peer.info.as_ref()).is_some_and(|facts| facts.withdrawn)
     };
     let mut problems = Vec::new();
     for vip in vips {
@@ -103,7 +103,7 @@ pub(super) fn problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Vip
         });
         let missing = vip.missing.iter().filter(|missing| !is_withdrawn(&missing.node));
         problems.extend(missing.map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }));
-        problems.extend(vip.less_fit.iter().map(|director| VipProblem::LessFit { group: group(), director: director.clone() }));
+        problems.extend(vip.less_fit.iter().map(|director| VipProblem::Degraded { group: group(), director: director.clone() }));
     }
     problems
 }
@@ -135,14 +135,14 @@ impl Problem for RuleProblem {
     }
 }
 
-pub(super) fn rule_problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<RuleProblem> {
+pub(super) fn rule_problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<RuleProblem> {
     let is_held = |name: &VipName| vips.iter().any(|vip| vip.name == *name && vip.holder.is_some());
     let problem = |warning: Warning| {
         let (code, subject) = match &warning {
             // This node reports its own missing interface, and `vip_unheld` names every director's.
             Warning::NoDirectorHasInterface { vip, directors, .. }
             | Warning::SomeDirectorsLackInterface { vip, directors, .. }
-                if is_held(vip) && directors.iter().any(|lacks| lacks.node != *sources.me) =>
+                if is_held(vip) && directors.iter().any(|lacks| lacks.node != *input.me) =>
             {
                 ("interface_missing", Subject::Vip(vip.clone()))
             }
@@ -156,5 +156,5 @@ pub(super) fn rule_problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Ve
         };
         Some(RuleProblem { code, subject, warning })
     };
-    warnings(&sources.state.rules, sources.state, sources.view).into_iter().filter_map(problem).collect()
+    warnings(&input.state.rules, input.state, input.view).into_iter().filter_map(problem).collect()
 }

@@ -8,10 +8,10 @@ const DELAY: Duration = Duration::from_secs(60);
 const DIRECTORS: [&str; 4] = ["d1", "d2", "d3", "d4"];
 
 /// A group that prefers d1, then d2. `others` could take it from `holder`.
-fn seat(holder: &str, others: &[(&str, bool)]) -> Seat {
+fn placement(holder: &str, others: &[(&str, bool)]) -> Placement {
     let preference = Preference { prefer: vec![name("d1"), name("d2")], preempt_after: Some(DELAY), ..Preference::default() };
     let others = others.iter().map(|(node, is_moved_off)| (name(node), *is_moved_off)).collect();
-    Seat { group: name("web"), preference, holder: name(holder), others }
+    Placement { group: name("web"), preference, holder: name(holder), others }
 }
 
 fn at(seconds: u64) -> BootInstant {
@@ -21,8 +21,8 @@ fn at(seconds: u64) -> BootInstant {
 #[test]
 fn group_goes_to_best_director_unless_moved_by_hand() {
     let goes_to = |holder, others: &[(&str, bool)]| {
-        let wishes = wanted_moves(&[seat(holder, others)], Rebalance::default());
-        wishes.first().map(|wish| wish.what.to.to_string())
+        let planned = wanted_moves(&[placement(holder, others)], Rebalance::default());
+        planned.first().map(|candidate| candidate.what.to.to_string())
     };
     assert_eq!(goes_to("d3", &[("d1", false), ("d2", false)]).as_deref(), Some("d1"));
     assert_eq!(goes_to("d3", &[("d2", false), ("d4", false)]).as_deref(), Some("d2"));
@@ -35,8 +35,8 @@ fn group_goes_to_best_director_unless_moved_by_hand() {
 
 #[test]
 fn move_is_due_after_uninterrupted_delay() {
-    let wanted = || wanted_moves(&[seat("d2", &[("d1", false)])], Rebalance::default());
-    let mut awaited = AwaitedMoves::default();
+    let wanted = || wanted_moves(&[placement("d2", &[("d1", false)])], Rebalance::default());
+    let mut awaited = PendingMoves::default();
     assert_eq!((awaited.step(wanted(), at(10)), awaited.deadline()), (None, Some(at(70))));
     assert_eq!(awaited.step(wanted(), at(69)), None);
     assert_eq!((awaited.step(vec![], at(69)), awaited.deadline()), (None, None), "d1 was unavailable");
@@ -50,44 +50,44 @@ fn move_is_due_after_uninterrupted_delay() {
 }
 
 /// Groups without a preference on these holders. The `able` directors can take any of them.
-fn spread(holders: &[&str], able: &[&str]) -> Vec<Seat> {
-    let seat = |(number, holder): (usize, &&str)| {
+fn spread(holders: &[&str], able: &[&str]) -> Vec<Placement> {
+    let placement = |(number, holder): (usize, &&str)| {
         let others = able.iter().filter(|node| *node != holder).map(|node| (name(node), false)).collect();
-        Seat { group: name(&format!("g{number}")), preference: Preference::default(), holder: name(holder), others }
+        Placement { group: name(&format!("g{number}")), preference: Preference::default(), holder: name(holder), others }
     };
-    holders.iter().enumerate().map(seat).collect()
+    holders.iter().enumerate().map(placement).collect()
 }
 
 /// The rebalancing move, as `group: from -> to`.
-fn evened(seats: &[Seat]) -> Option<String> {
-    let wishes = wanted_moves(seats, Rebalance { after: Some(DELAY) });
-    assert!(wishes.len() <= 1, "one at a time");
-    wishes.first().map(|WantedMove { what: Move { group, from, to }, .. }| format!("{group}: {from} -> {to}"))
+fn rebalanced(placements: &[Placement]) -> Option<String> {
+    let planned = wanted_moves(placements, Rebalance { after: Some(DELAY) });
+    assert!(planned.len() <= 1, "one at a time");
+    planned.first().map(|WantedMove { what: Move { group, from, to }, .. }| format!("{group}: {from} -> {to}"))
 }
 
 #[test]
 fn rebalancing_needs_a_difference_of_two() {
-    let evened_of = |holders: &[&str], able: &[&str]| evened(&spread(holders, able));
-    assert_eq!(evened_of(&["d1", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g0: d1 -> d2"));
-    assert_eq!(evened_of(&["d1", "d1", "d2"], &["d1", "d2"]), None, "a difference of one stays");
-    assert_eq!(evened_of(&["d1", "d2", "d2", "d2", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g1: d2 -> d3"));
-    assert_eq!(evened_of(&["d1", "d1"], &["d1"]), None);
+    let rebalanced_from = |holders: &[&str], able: &[&str]| rebalanced(&spread(holders, able));
+    assert_eq!(rebalanced_from(&["d1", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g0: d1 -> d2"));
+    assert_eq!(rebalanced_from(&["d1", "d1", "d2"], &["d1", "d2"]), None, "a difference of one stays");
+    assert_eq!(rebalanced_from(&["d1", "d2", "d2", "d2", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g1: d2 -> d3"));
+    assert_eq!(rebalanced_from(&["d1", "d1"], &["d1"]), None);
     assert_eq!(wanted_moves(&spread(&["d1", "d1"], &["d2"]), Rebalance::default()), []);
-    let mut seats = spread(&["d1", "d1", "d1"], &["d1", "d2"]);
-    seats[0].preference = Preference { prefer: vec![name("d1")], preempt_after: Some(DELAY), ..Preference::default() };
-    seats[1].preference.prefer = vec![name("d1")];
-    assert_eq!(evened(&seats).as_deref(), Some("g2: d1 -> d2"), "the others are on their preferred director");
-    seats[0].others.insert(name("d2"), true);
-    assert_eq!(evened(&seats), None, "an administrator moved a group off d2");
-    let mut seats = spread(&["d1", "d1", "d1"], &["d1", "d2", "d3"]);
-    seats[0].others.insert(name("d3"), true);
-    assert_eq!(evened(&seats).as_deref(), Some("g1: d1 -> d2"), "an administrator moved g0 from d3 to d1");
+    let mut placements = spread(&["d1", "d1", "d1"], &["d1", "d2"]);
+    placements[0].preference = Preference { prefer: vec![name("d1")], preempt_after: Some(DELAY), ..Preference::default() };
+    placements[1].preference.prefer = vec![name("d1")];
+    assert_eq!(rebalanced(&placements).as_deref(), Some("g2: d1 -> d2"), "the others are on their preferred director");
+    placements[0].others.insert(name("d2"), true);
+    assert_eq!(rebalanced(&placements), None, "an administrator moved a group off d2");
+    let mut placements = spread(&["d1", "d1", "d1"], &["d1", "d2", "d3"]);
+    placements[0].others.insert(name("d3"), true);
+    assert_eq!(rebalanced(&placements).as_deref(), Some("g1: d1 -> d2"), "an administrator moved g0 from d3 to d1");
 }
 
 #[test]
 fn rebalancing_delay_restarts_on_any_move() {
     let wanted = |holders: &[&str]| wanted_moves(&spread(holders, &["d1", "d2"]), Rebalance { after: Some(DELAY) });
-    let mut awaited = AwaitedMoves::default();
+    let mut awaited = PendingMoves::default();
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d1"]), at(0)), None);
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d2"]), at(59)), None);
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d2"]), at(61)), None);
@@ -101,36 +101,36 @@ proptest! {
         preferred in prop::collection::vec(prop::option::of(0..4_usize), 12),
     ) {
         let holders: Vec<&str> = holders.iter().map(|holder| DIRECTORS[*holder]).collect();
-        let mut seats = spread(&holders, &DIRECTORS);
-        for (seat, preferred) in seats.iter_mut().zip(preferred) {
-            seat.preference.prefer = preferred.into_iter().map(|node| name(DIRECTORS[node])).collect();
-            seat.preference.preempt_after = preferred.map(|_| DELAY);
+        let mut placements = spread(&holders, &DIRECTORS);
+        for (placement, preferred) in placements.iter_mut().zip(preferred) {
+            placement.preference.prefer = preferred.into_iter().map(|node| name(DIRECTORS[node])).collect();
+            placement.preference.preempt_after = preferred.map(|_| DELAY);
         }
         let mut moves = 0;
-        while let Some(WantedMove { what: Move { group, from, to }, .. }) = wanted_moves(&seats, Rebalance { after: Some(DELAY) }).pop() {
-            let seat = seats.iter_mut().find(|seat| seat.group == group).unwrap();
-            prop_assert_eq!(&seat.holder, &from);
-            seat.others.remove(&to);
-            seat.others.insert(from, false);
-            seat.holder = to;
+        while let Some(WantedMove { what: Move { group, from, to }, .. }) = wanted_moves(&placements, Rebalance { after: Some(DELAY) }).pop() {
+            let placement = placements.iter_mut().find(|placement| placement.group == group).unwrap();
+            prop_assert_eq!(&placement.holder, &from);
+            placement.others.remove(&to);
+            placement.others.insert(from, false);
+            placement.holder = to;
             moves += 1;
-            prop_assert!(moves <= 3 * seats.len(), "the moves do not terminate");
+            prop_assert!(moves <= 3 * placements.len(), "the moves do not terminate");
         }
-        let count = |director: &&str| seats.iter().filter(|seat| seat.holder.as_str() == *director).count();
+        let count = |director: &&str| placements.iter().filter(|placement| placement.holder.as_str() == *director).count();
         let counts: Vec<usize> = DIRECTORS.iter().map(count).collect();
         let (most, fewest) = (counts.iter().max().copied().unwrap(), counts.iter().min().copied().unwrap());
-        let is_free = |seat: &Seat| seat.preference.preempt_after.is_none() && count(&seat.holder.as_str()) == most;
-        prop_assert!(most < fewest + 2 || !seats.iter().any(is_free), "{} and {}", most, fewest);
-        prop_assert!(seats.iter().all(|seat| seat.preference.prefer.first().is_none_or(|first| *first == seat.holder)));
+        let is_free = |placement: &Placement| placement.preference.preempt_after.is_none() && count(&placement.holder.as_str()) == most;
+        prop_assert!(most < fewest + 2 || !placements.iter().any(is_free), "{} and {}", most, fewest);
+        prop_assert!(placements.iter().all(|placement| placement.preference.prefer.first().is_none_or(|first| *first == placement.holder)));
     }
 
     #[test]
     fn each_director_return_causes_at_most_one_move(history in prop::collection::vec((0..4_usize, 0..100_u64), 0..60)) {
         let (mut is_up, mut holder, mut now) = ([true; 4], 0, 0);
-        let (mut awaited, mut returns, mut moves, mut last) = (AwaitedMoves::default(), 0, 0, None::<u64>);
+        let (mut awaited, mut returns, mut moves, mut last) = (PendingMoves::default(), 0, 0, None::<u64>);
         let wanted = |holder: usize, is_up: [bool; 4]| {
             let others: Vec<_> = (0..4).filter(|n| *n != holder && is_up[*n]).map(|n| (DIRECTORS[n], false)).collect();
-            wanted_moves(&[seat(DIRECTORS[holder], &others)], Rebalance::default())
+            wanted_moves(&[placement(DIRECTORS[holder], &others)], Rebalance::default())
         };
         // End with a quiet period.
         for (director, seconds) in history.into_iter().map(|(director, seconds)| (Some(director), seconds)).chain([(None, 200)]) {

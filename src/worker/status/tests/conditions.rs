@@ -20,14 +20,14 @@ impl World {
 
 #[test]
 fn healthy_cluster_is_ok() {
-    let world = World::well();
+    let world = World::healthy();
     assert_eq!((world.status().health, world.alarms()), (Health::Ok, Vec::new()));
 }
 
 #[test]
 fn down_server_is_a_warning_but_no_line_of_problems() {
-    let mut world = World::well();
-    world.judges("r1", Verdict::Down);
+    let mut world = World::healthy();
+    world.set_verdict("r1", Verdict::Down);
     assert_eq!(world.alarms(), ["warning server_down http/r1"]);
     assert_eq!((world.status().health, world.status().problems), (Health::Warning, Vec::new()));
 }
@@ -35,9 +35,9 @@ fn down_server_is_a_warning_but_no_line_of_problems() {
 #[test]
 fn dead_pool_is_critical_with_and_without_a_floor() {
     for floor in [0, 1] {
-        let mut world = World::well();
+        let mut world = World::healthy();
         service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(floor));
-        ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
+        ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
         assert_eq!(world.alarms(), ["critical service_down http", "warning server_down http/r1", "warning server_down http/r2"]);
         let status = world.status();
         assert_eq!((status.health, status.problems.len(), status.counts.servers_in), (Health::Critical, 1, floor as usize));
@@ -46,23 +46,23 @@ fn dead_pool_is_critical_with_and_without_a_floor() {
 
 #[test]
 fn dead_server_kept_beside_a_healthy_one_is_critical() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(2));
-    world.judges("r1", Verdict::Down);
+    world.set_verdict("r1", Verdict::Down);
     assert_eq!(world.alarms()[0], "critical dead_server_in_pool http");
 }
 
 #[test]
 fn pool_without_weight_is_critical() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     ["r1", "r2"].into_iter().for_each(|server| server_of(&mut world.state.rules, server).weight = Weight(0));
     assert_eq!(world.alarms(), ["critical service_down http"]);
 }
 
 #[test]
 fn path_fault_is_critical_only_on_the_holder() {
-    let mut world = World::well();
-    ["r1", "r2"].into_iter().for_each(|server| world.decides(server, Presence::Out(OutReason::PathFault(String::new()))));
+    let mut world = World::healthy();
+    ["r1", "r2"].into_iter().for_each(|server| world.set_decision(server, Presence::Out(OutReason::PathFault(String::new()))));
     assert_eq!(world.alarms(), ["critical service_down http"]);
     world.node("d1").holding.clear();
     world.holds("d2", 2, 5_000);
@@ -71,7 +71,7 @@ fn path_fault_is_critical_only_on_the_holder() {
 
 #[test]
 fn failover_is_critical_only_once_it_lasts() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("d1").holding.clear();
     world.raft.quorum = false;
     world.lasts(2_000);
@@ -83,7 +83,7 @@ fn failover_is_critical_only_once_it_lasts() {
 
 #[test]
 fn condition_of_another_node_counts_while_it_is_reachable() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("d2").conditions = vec![Condition {
         code: "of_a_later_release".to_owned(),
         severity: Severity::Critical,
@@ -105,8 +105,8 @@ fn condition_of_another_node_counts_while_it_is_reachable() {
 
 #[test]
 fn summary_has_the_conditions_of_the_full_status() {
-    let mut world = World::well();
-    ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
-    let summary = world.look(summary);
+    let mut world = World::healthy();
+    ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
+    let summary = world.with_input(summary);
     assert_eq!((summary.conditions, summary.services.len()), (world.status().conditions, 0));
 }

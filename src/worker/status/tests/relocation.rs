@@ -1,12 +1,12 @@
 //! Tests of the status of a group that is not on its preferred director.
 
 use super::*;
-use lvs_model::{Fitness, LessFit, VrrpInstance};
-use crate::status::relocation::{reliefs, remembers_move, seats, wanted_moves};
+use lvs_model::{Fitness, Degraded, VrrpInstance};
+use crate::status::relocation::{degraded_master_moves, remembers_move, placements, wanted_moves};
 
 /// `front` prefers d2, and d1 holds it.
 fn misplaced() -> World {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.prefer = vec![name("d2")];
     world.node("d2").holding.insert(name("front"), Holding::NotHeld);
     world
@@ -20,8 +20,8 @@ fn note(world: &World) -> String {
 }
 
 fn goes_to(world: &World) -> Vec<String> {
-    let wishes = wanted_moves(&seats(&world.state, &world.view), world.state.rules.rebalance);
-    wishes.into_iter().map(|wish| wish.what.to.to_string()).collect()
+    let planned = wanted_moves(&placements(&world.state, &world.view), world.state.rules.rebalance);
+    planned.into_iter().map(|candidate| candidate.what.to.to_string()).collect()
 }
 
 #[test]
@@ -36,11 +36,11 @@ fn note_explains_why_group_is_not_on_preferred() {
     let by_hand = "an administrator moved it away: `lvs-agent switchover front --to d2` moves it back";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (by_hand, vec![]));
     world.node("d2").moved_off.clear();
-    let less = LessFit { fitness: Fitness(500), why: "open connections are not synced yet".to_owned() };
-    world.node("d2").less_fit.insert(name("front"), less);
-    let unfilled = "fitness 500 of 1000, open connections are not synced yet";
-    assert_eq!((note(&world).as_str(), goes_to(&world)), (unfilled, vec![]));
-    world.node("d2").less_fit.clear();
+    let less = Degraded { fitness: Fitness(500), reason: "open connections are not synced yet".to_owned() };
+    world.node("d2").degraded.insert(name("front"), less);
+    let unsynced = "fitness 500 of 1000, open connections are not synced yet";
+    assert_eq!((note(&world).as_str(), goes_to(&world)), (unsynced, vec![]));
+    world.node("d2").degraded.clear();
     world.node("d2").live = false;
     assert_eq!((note(&world).as_str(), goes_to(&world)), ("unreachable", vec![]));
     world.holds("d1", 1, 4_000);
@@ -50,7 +50,7 @@ fn note_explains_why_group_is_not_on_preferred() {
 
 #[test]
 fn degraded_vrrp_master_yields_without_preempt() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.state.rules.vips.insert(name("inner"), fixture::vip("inner", 9));
     let instance = VrrpInstance { preempt: false, sync: Some(name("both")), ..VrrpInstance::new(5) };
     for group in ["front", "inner"] {
@@ -59,16 +59,16 @@ fn degraded_vrrp_master_yields_without_preempt() {
         world.node("d2").holding.insert(name(group), Holding::Backup { priority: 140, master: None });
     }
     let goes = |world: &World| -> Vec<String> {
-        let moves = reliefs(&world.state, &world.view).into_iter().map(|wish| wish.what);
+        let moves = degraded_master_moves(&world.state, &world.view).into_iter().map(|candidate| candidate.what);
         moves.map(|it| format!("{}: {} -> {}", it.group, it.from, it.to)).collect()
     };
     assert_eq!(goes(&world), [""; 0], "the MASTER is healthy");
-    let less = LessFit { fitness: Fitness(1), why: "reaches 0 of 3 servers of http".to_owned() };
-    world.node("d1").less_fit.insert(name("inner"), less.clone());
+    let less = Degraded { fitness: Fitness(1), reason: "reaches 0 of 3 servers of http".to_owned() };
+    world.node("d1").degraded.insert(name("inner"), less.clone());
     assert_eq!(goes(&world), ["front: d1 -> d2"], "the other group moves along");
-    world.node("d2").less_fit.insert(name("front"), less);
+    world.node("d2").degraded.insert(name("front"), less);
     assert_eq!(goes(&world), [""; 0], "both are degraded");
-    world.node("d2").less_fit.clear();
+    world.node("d2").degraded.clear();
     for group in ["front", "inner"] {
         world.state.rules.vips.get_mut(&name(group)).unwrap().vrrp.as_mut().unwrap().preempt = true;
     }
@@ -92,11 +92,11 @@ fn note_lists_directors_up_to_the_first_ready_one() {
     let mut world = misplaced();
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.prefer = names(&["d9", "r1", "d2", "d3"]);
     let none = "(not a director of this cluster)";
-    let said = format!(
+    let message = format!(
         "VIP group front is on d1, but prefers d9 {none}, r1 {none}, d2 (ready: `lvs-agent switchover front --to d2`)"
     );
     let notes: Vec<String> = world.status().conditions.into_iter().map(|note| note.message).collect();
-    assert!(notes.contains(&said), "{notes:?}");
+    assert!(notes.contains(&message), "{notes:?}");
 }
 
 #[test]

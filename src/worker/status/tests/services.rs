@@ -1,15 +1,15 @@
 //! Tests of the status of services, their servers and votes.
 
 use super::*;
-use lvs_api::status::{LocalView, ObservationStatus, Pool, PoolCounts, VerdictStatus, VoteStatus};
+use lvs_api::status::{LocalView, ObservationStatus, Rotation, PoolCounts, VerdictStatus, VoteStatus};
 use lvs_model::{Floor, PoolQuorum, Weight, WhenDown};
 use lvs_dataplane::reconcile::OutReason;
 
 #[test]
 fn votes_show_each_observers_result_and_age() {
-    let mut world = World::well();
-    world.says("d1", Sight::Up, 7_500);
-    world.says("d2", Sight::Down, NOW_MS + 500);
+    let mut world = World::healthy();
+    world.reports("d1", Sight::Up, 7_500);
+    world.reports("d2", Sight::Down, NOW_MS + 500);
     world.node("d2").live = false;
     let vote = |observer: &str, state, reason: &str, age_ms, fresh| VoteStatus {
         observer: name(observer),
@@ -29,7 +29,7 @@ fn votes_show_each_observers_result_and_age() {
             vote("r2", ObservationStatus::Unknown, "no probe finished yet", None, true),
         ]
     );
-    world.says("d1", Sight::Suspect, 9_999);
+    world.reports("d1", Sight::Suspect, 9_999);
     let suspicion = world.server("r1").votes.remove(0);
     assert_eq!((suspicion.state, suspicion.age_ms), (ObservationStatus::Suspect, Some(1)));
     // A result for a former check does not count for the current one.
@@ -39,29 +39,29 @@ fn votes_show_each_observers_result_and_age() {
 
 #[test]
 fn unable_observer_is_replaced_but_late_one_is_not() {
-    let mut world = World::well();
-    world.says("d1", Sight::Up, 7_500);
-    world.says("d2", Sight::Unable, 7_500);
-    world.says("r2", Sight::Late, 7_500);
+    let mut world = World::healthy();
+    world.reports("d1", Sight::Up, 7_500);
+    world.reports("d2", Sight::Unable, 7_500);
+    world.reports("r2", Sight::Late, 7_500);
     let votes = world.server("r1").votes;
-    let told: Vec<_> = votes.iter().map(|vote| (vote.observer.as_str(), vote.state, vote.replaced)).collect();
+    let shown: Vec<_> = votes.iter().map(|vote| (vote.observer.as_str(), vote.state, vote.replaced)).collect();
     let (up, unable) = (ObservationStatus::Up, ObservationStatus::Unable);
-    assert_eq!(told, [("d1", up, false), ("d2", unable, true), ("r2", unable, false)]);
+    assert_eq!(shown, [("d1", up, false), ("d2", unable, true), ("r2", unable, false)]);
 }
 
 #[test]
 fn own_vote_has_details_that_the_bitmap_lacks() {
-    let mut world = World::well();
-    let (r1, numbering) = (target("http", "r1"), std::sync::Arc::new(verdict::Numbering::of(&world.state.rules)));
+    let mut world = World::healthy();
+    let (r1, numbering) = (target("http", "r1"), std::sync::Arc::new(verdict::TargetIndex::from_rules(&world.state.rules)));
     let service = &world.state.rules.services[&r1.service];
-    let fingerprint = verdict::asked_if_checked(service, &service.servers[&r1.server]);
+    let fingerprint = verdict::fingerprint_or_zero(service, &service.servers[&r1.server]);
     for node in ["d1", "d2"] {
         let view = world.node(node);
-        assert!(view.found_up.insert(&numbering, &r1, fingerprint));
-        view.numbering = Some(numbering.clone());
+        assert!(view.up_bitmap.insert(&numbering, &r1, fingerprint));
+        view.target_index = Some(numbering.clone());
     }
     let reason = "200 in 1 ms".to_owned();
-    world.own.insert(r1, Observation { seen: Sight::Up, reason: reason.into(), weight: None, since_unix_ms: 7_500, fingerprint });
+    world.own.insert(r1, Observation { state: Sight::Up, reason: reason.into(), weight: None, since_unix_ms: 7_500, fingerprint });
     let votes = world.server("r1").votes;
     let votes: Vec<_> = votes.iter().map(|vote| (vote.state, vote.reason.as_str(), vote.age_ms)).collect();
     let up = ObservationStatus::Up;
@@ -71,56 +71,56 @@ fn own_vote_has_details_that_the_bitmap_lacks() {
 
 #[test]
 fn status_shows_the_committed_verdict() {
-    let mut world = World::well();
-    world.judges("r1", Verdict::Down);
+    let mut world = World::healthy();
+    world.set_verdict("r1", Verdict::Down);
     let r1 = world.server("r1");
     assert_eq!(
         (r1.verdict, r1.state, r1.why.as_str()),
-        (VerdictStatus::Down, Pool::Out, "no current result; at the last verdict: 2 of 3")
+        (VerdictStatus::Down, Rotation::Out, "no current result; at the last verdict: 2 of 3")
     );
     world.state.verdicts.clear();
     let r1 = world.server("r1");
-    assert_eq!((r1.verdict, r1.state, r1.why.as_str()), (VerdictStatus::Undecided, Pool::Out, "waiting for its first verdict"));
+    assert_eq!((r1.verdict, r1.state, r1.why.as_str()), (VerdictStatus::Undecided, Rotation::Out, "waiting for its first verdict"));
     service(&mut world.state.rules).check = None;
     let r1 = world.server("r1");
-    assert_eq!((r1.verdict, r1.state, r1.votes), (VerdictStatus::Unchecked, Pool::In, Vec::new()));
+    assert_eq!((r1.verdict, r1.state, r1.votes), (VerdictStatus::Unchecked, Rotation::In, Vec::new()));
 }
 
 #[test]
 fn server_without_vip_is_out_unless_agentless() {
-    let mut world = World::well();
-    world.places("r1", Err("no right".to_owned()));
-    assert_eq!((world.server("r1").state, world.server("r1").in_place), (Pool::Out, false));
+    let mut world = World::healthy();
+    world.set_vip_ready("r1", Err("no right".to_owned()));
+    assert_eq!((world.server("r1").state, world.server("r1").in_place), (Rotation::Out, false));
     server_of(&mut world.state.rules, "r1").agentless = true;
-    assert_eq!((world.server("r1").state, world.server("r1").in_place), (Pool::In, false));
+    assert_eq!((world.server("r1").state, world.server("r1").in_place), (Rotation::In, false));
 }
 
 #[test]
 fn local_decisions_override_derived_ones() {
-    let mut world = World::well();
-    world.decides("r1", Presence::Out(OutReason::NotHolder));
-    world.decides("r2", Presence::In { weight: Weight(1) });
-    world.judges("r2", Verdict::Down);
-    for (server, verdict, state) in [("r1", VerdictStatus::Up, Pool::Out), ("r2", VerdictStatus::Down, Pool::In)] {
+    let mut world = World::healthy();
+    world.set_decision("r1", Presence::Out(OutReason::NotHolder));
+    world.set_decision("r2", Presence::In { weight: Weight(1) });
+    world.set_verdict("r2", Verdict::Down);
+    for (server, verdict, state) in [("r1", VerdictStatus::Up, Rotation::Out), ("r2", VerdictStatus::Down, Rotation::In)] {
         let status = world.server(server);
         assert_eq!((status.verdict, status.state, status.why.as_str()), (verdict, state, "as decided"));
     }
-    let word = Observation { seen: Sight::Down, reason: "refused".into(), weight: None, since_unix_ms: 0, fingerprint: 0 };
-    world.own.insert(target("http", "r1"), word);
+    let result = Observation { state: Sight::Down, reason: "refused".into(), weight: None, since_unix_ms: 0, fingerprint: 0 };
+    world.own.insert(target("http", "r1"), result);
     assert_eq!(world.server("r1").local, Some(LocalView { state: ObservationStatus::Down, reason: "refused".to_owned() }));
     assert_eq!(world.server("r2").local, None);
 }
 
 #[test]
 fn non_forwarding_nodes_show_the_sorry_server() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let sorry_server = Some(server_of(&mut world.state.rules, "r1").clone());
     let quorum = Some(PoolQuorum { weight: 2, hysteresis: 0 });
     service(&mut world.state.rules).when_down = WhenDown { quorum, sorry_server, ..WhenDown::default() };
-    assert_eq!(world.server("r1").state, Pool::In);
-    world.judges("r2", Verdict::Down);
+    assert_eq!(world.server("r1").state, Rotation::In);
+    world.set_verdict("r2", Verdict::Down);
     let (r1, r2) = (world.server("r1"), world.server("r2"));
-    assert_eq!((r1.state, r1.verdict), (Pool::Out, VerdictStatus::Up));
+    assert_eq!((r1.state, r1.verdict), (Rotation::Out, VerdictStatus::Up));
     let why = "its service has lost its quorum: its servers that take traffic have weight 1 of 2 together, and its quorum is 2";
     let answers = "; the sorry server 192.0.2.21 answers";
     assert_eq!([r1.why, r2.why], [format!("{why}{answers}"), format!("no current result; at the last verdict: 2 of 3{answers}")]);
@@ -128,29 +128,29 @@ fn non_forwarding_nodes_show_the_sorry_server() {
 
 #[test]
 fn non_forwarding_nodes_show_the_floor() {
-    let mut world = World::well();
-    ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
+    let mut world = World::healthy();
+    ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
     let chosen = "; each director chooses which of the failed servers stay";
-    let told = ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
+    let shown = ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
     let kept = format!(
         "no current result; at the last verdict: 2 of 3; kept in, or too few servers of this pool would remain (`floor`){chosen}"
     );
-    assert_eq!(told, [(Pool::In, kept), (Pool::Out, format!("no current result; at the last verdict: 2 of 3{chosen}"))]);
+    assert_eq!(shown, [(Rotation::In, kept), (Rotation::Out, format!("no current result; at the last verdict: 2 of 3{chosen}"))]);
     assert_eq!(world.status().conditions[0].message, "service http has no healthy server; `floor` keeps a failed one in rotation");
 }
 
 #[test]
 fn empty_pool_is_a_problem() {
     let empty = ["service http has no healthy server, and none in rotation: see `lvs-agent status --service http`"];
-    let mut world = World::well();
+    let mut world = World::healthy();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(0));
-    world.judges("r1", Verdict::Down);
+    world.set_verdict("r1", Verdict::Down);
     assert_eq!(world.problems(), [""; 0]);
-    world.judges("r2", Verdict::Down);
+    world.set_verdict("r2", Verdict::Down);
     assert_eq!(world.problems(), empty);
-    world.judges("r1", Verdict::Up);
+    world.set_verdict("r1", Verdict::Up);
     assert_eq!(world.problems(), [""; 0]);
-    ["r1", "r2"].into_iter().for_each(|server| world.decides(server, Presence::Out(OutReason::NotHolder)));
+    ["r1", "r2"].into_iter().for_each(|server| world.set_decision(server, Presence::Out(OutReason::NotHolder)));
     assert_eq!(world.problems(), empty);
     service(&mut world.state.rules).servers.clear();
     assert_eq!(world.problems(), empty);
@@ -158,7 +158,7 @@ fn empty_pool_is_a_problem() {
 
 #[test]
 fn large_cluster_lists_only_affected_services() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let like = service(&mut world.state.rules).clone();
     for n in 0..5001 {
         let of_name = name::<ServiceName>(&format!("s{n:04}"));
@@ -166,15 +166,15 @@ fn large_cluster_lists_only_affected_services() {
         let more = lvs_model::Service { name: of_name.clone(), check: None, ..like.clone() };
         world.state.rules.services.insert(of_name, more.into());
     }
-    world.judges("r1", Verdict::Down);
+    world.set_verdict("r1", Verdict::Down);
     let status = world.status();
     assert_eq!(status.counts, PoolCounts { services: 5002, servers: 10_004, servers_in: 10_003 });
     assert_eq!(status.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>(), ["http"]);
-    let asked = world.status_of(Some(&name("s4711")));
-    assert_eq!((asked.services.len(), asked.services[0].name.as_str(), asked.counts), (1, "s4711", status.counts));
+    let requested = world.status_of(Some(&name("s4711")));
+    assert_eq!((requested.services.len(), requested.services[0].name.as_str(), requested.counts), (1, "s4711", status.counts));
     // When all are out, as many as fit are listed, and `problems` stays short.
-    world.places("r1", Err("no right".to_owned()));
-    world.places("r2", Err("no right".to_owned()));
+    world.set_vip_ready("r1", Err("no right".to_owned()));
+    world.set_vip_ready("r2", Err("no right".to_owned()));
     let status = world.status();
     assert_eq!((status.services.len(), status.counts.servers_in), (5000, 0));
     assert!(status.problems.len() < 30, "{} problems", status.problems.len());
@@ -195,7 +195,7 @@ fn protocol_and_port_follow_the_listener() {
         (Listener::Ports(Protocol::Tcp, Ports::all()), Some(Protocol::Tcp), Some(0)),
         (Listener::Mark(8), None, None),
     ] {
-        let mut world = World::well();
+        let mut world = World::healthy();
         world.state.rules.services.get_mut(&name("http")).unwrap().listener = listener;
         let service = world.status().services.remove(0);
         assert_eq!((service.protocol, service.port), (protocol, port));

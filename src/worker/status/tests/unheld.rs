@@ -5,11 +5,11 @@ use lvs_model::NodeNetwork;
 
 #[test]
 fn unheld_vip_lists_each_directors_blocker() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     assert_eq!(world.vip().why_unheld, None);
     for node in ["d1", "d2"] {
         world.node(node).holding.insert(name("front"), Holding::NotHeld);
-        world.node(node).obstacles.insert(name("front"), "no interface eth9".to_owned());
+        world.node(node).hold_blockers.insert(name("front"), "no interface eth9".to_owned());
     }
     assert_eq!(
         world.problems(),
@@ -21,7 +21,7 @@ fn unheld_vip_lists_each_directors_blocker() {
 
 #[test]
 fn standby_without_the_interface_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     for (node, interface) in [("d1", "eth0"), ("d2", "eth1")] {
         world.node(node).network = Some(NodeNetwork { interfaces: [interface.to_owned()].into(), ..NodeNetwork::default() });
     }
@@ -31,17 +31,17 @@ fn standby_without_the_interface_is_a_problem() {
 
 #[test]
 fn standby_without_a_kernel_module_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
     world.node("d2").network = Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
     let problems = world.problems();
-    let told = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load: install the package";
-    assert!(matches!(&problems[..], [one] if one.starts_with(told)), "{problems:?}");
+    let expected = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load: install the package";
+    assert!(matches!(&problems[..], [one] if one.starts_with(expected)), "{problems:?}");
 }
 
 #[test]
 fn unheld_vip_names_lost_quorum_or_missing_director() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("d1").holding.insert(name("front"), Holding::NotHeld);
     for node in ["d2", "r1"] {
         world.node(node).live = false;
@@ -56,7 +56,7 @@ fn unheld_vip_names_lost_quorum_or_missing_director() {
 
 #[test]
 fn vip_equal_to_a_member_address_is_a_problem() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let front = world.state.rules.vips.get_mut(&name("front")).unwrap();
     front.addresses = [host(22)].into();
     let problems = world.problems();
@@ -65,17 +65,17 @@ fn vip_equal_to_a_member_address_is_a_problem() {
 
 #[test]
 fn could_hold_needs_a_reachable_unblocked_director() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     let could = |world: &World| world.vip().could_hold.unwrap().iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(could(&world), [""; 0], "d1 holds it, and d2 has not reported on it yet");
     world.node("d2").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(could(&world), ["d2"]);
-    world.node("d2").obstacles.insert(name("front"), "the kernel is not programmed yet".to_owned());
+    world.node("d2").hold_blockers.insert(name("front"), "the kernel is not programmed yet".to_owned());
     assert_eq!(could(&world), [""; 0]);
-    world.node("d2").obstacles.clear();
-    world.node("d2").facts.as_mut().unwrap().withdrawn = true;
+    world.node("d2").hold_blockers.clear();
+    world.node("d2").info.as_mut().unwrap().withdrawn = true;
     assert_eq!(could(&world), [""; 0]);
-    world.node("d2").facts.as_mut().unwrap().withdrawn = false;
+    world.node("d2").info.as_mut().unwrap().withdrawn = false;
     world.node("d2").live = false;
     world.node("r1").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(could(&world), [""; 0], "r1 is not a director");
@@ -83,15 +83,15 @@ fn could_hold_needs_a_reachable_unblocked_director() {
 
 #[test]
 fn fallback_is_a_problem_and_a_lease_outranks_it() {
-    let mut world = World::well();
+    let mut world = World::healthy();
     world.node("d1").holding.clear();
     world.node("d2").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 4_000 });
-    let said = world.status();
-    let vip = &said.vips[0];
+    let status = world.status();
+    let vip = &status.vips[0];
     assert_eq!((vip.mode, vip.holder.clone(), vip.epoch, vip.held_ms), (VipMode::Fallback, Some(name("d2")), None, Some(6_000)));
-    let told =
+    let expected =
         "VIP group front has been active on d2 in fallback mode (without quorum) for 6 s: restore a majority of the voters";
-    assert_eq!(said.problems, [told]);
+    assert_eq!(status.problems, [expected]);
     world.holds("d1", 1, 1_000);
     assert_eq!((world.status().vips[0].mode, world.status().vips[0].holder.clone()), (VipMode::Lease, Some(name("d1"))));
 }

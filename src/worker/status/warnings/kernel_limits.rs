@@ -1,6 +1,6 @@
 //! Warns about settings that IPVS cannot implement as written.
 
-use lvs_model::state::LOOKED_AT;
+use lvs_model::state::MAX_EXAMINED;
 use super::WarningInput;
 use lvs_model::{RealServer, Service, state::{RuleSet, Warning}};
 
@@ -8,15 +8,15 @@ impl WarningInput<'_> {
     /// At most one warning of each kind for a service.
     pub(super) fn kernel_limits(&self, rules: &RuleSet) -> Vec<Warning> {
         let of_service = |service: &Service| one_packet(service).into_iter().chain(self.outside_vrf(rules, service));
-        rules.services.values().flat_map(|service| of_service(service)).take(LOOKED_AT).collect()
+        rules.services.values().flat_map(|service| of_service(service)).take(MAX_EXAMINED).collect()
     }
 
     /// The agent routes IPVS traffic into a VRF only for servers on the director's own networks.
     fn outside_vrf(&self, rules: &RuleSet, service: &Service) -> Option<Warning> {
         let group = rules.vips.get(&service.vip)?;
         self.directors().filter(|name| group.preference.allows(name)).find_map(|name| {
-            let (network, lans) = (self.network(name)?, &self.heard(name)?.neighbours.lans);
-            let mut interfaces = group.interfaces().into_iter().map(|called| network.places(called, self.one_interface));
+            let (network, lans) = (self.network(name)?, &self.peer(name)?.neighbours.lans);
+            let mut interfaces = group.interfaces().into_iter().map(|configured| network.local_interface(configured, self.one_interface));
             let interface = interfaces.find(|interface| network.in_vrf.contains(*interface) && lans.contains_key(*interface))?;
             let is_near = |server: &RealServer| {
                 server.address.is_loopback()
@@ -37,7 +37,7 @@ impl WarningInput<'_> {
 /// engine is the exception (`ip_vs_sip_conn_out` in net/netfilter/ipvs/ip_vs_pe_sip.c).
 fn one_packet(service: &Service) -> Option<Warning> {
     let has_engine = service.persistence.as_ref().is_some_and(|persistence| persistence.engine.is_some());
-    let is_affected = service.one_packet && !has_engine && servers(service).any(|server| server.forward.translates());
+    let is_affected = service.one_packet && !has_engine && servers(service).any(|server| server.forward.is_nat());
     is_affected.then(|| Warning::OnePacketWithNat { service: service.name.clone() })
 }
 
@@ -48,27 +48,27 @@ fn servers(service: &Service) -> impl Iterator<Item = &RealServer> {
 #[cfg(test)]
 mod tests {
     use lvs_model::{ForwardMethod, Lan, Mac, state::fixture::{name, web}};
-    use crate::status::warnings::tests::{network, said, well};
+    use crate::status::warnings::tests::{network, messages, healthy};
 
     #[test]
     fn one_packet_warns_with_nat_only() {
-        let ((state, view), mut rules) = (well(), web());
+        let ((state, view), mut rules) = (healthy(), web());
         for (forward, warnings) in [(ForwardMethod::Dr, 0), (ForwardMethod::Nat, 1), (ForwardMethod::SourceNat, 1)] {
             let service = rules.services.values_mut().next().unwrap();
             service.one_packet = true;
             service.servers.values_mut().for_each(|server| server.forward = forward);
-            assert_eq!(said(&rules, &state, &view).iter().filter(|text| text.contains("`one_packet`")).count(), warnings);
+            assert_eq!(messages(&rules, &state, &view).iter().filter(|text| text.contains("`one_packet`")).count(), warnings);
         }
     }
 
     #[test]
     fn vrf_warns_of_servers_behind_a_router() {
-        let (state, mut view) = well();
+        let (state, mut view) = healthy();
         network(&mut view, "d1").in_vrf = ["eth0".to_owned()].into();
         for (lan, warns) in [("0.0.0.0/0", false), ("203.0.113.0/24", true)] {
             let lan = Lan { mac: Mac([2; 6]), networks: [lan.parse().unwrap()].into() };
             view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans.insert("eth0".to_owned(), lan);
-            assert_eq!(said(&web(), &state, &view).iter().any(|text| text.contains("eth0 of d1 is in a VRF")), warns);
+            assert_eq!(messages(&web(), &state, &view).iter().any(|text| text.contains("eth0 of d1 is in a VRF")), warns);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Tests of configuration warnings and their wording.
 
 use super::*;
-use lvs_cluster::gossip::{Facts, KeyInventory};
+use lvs_cluster::gossip::{NodeInfo, KeyInventory};
 use lvs_model::{ConnectionSync, Lan, Mac, NodeNetwork, Roles, Scheduler, Tunnel, TunnelChecksum, state::fixture::{cluster, host, joined, name, server_of, service, web}};
 
 /// d1 and d2 with eth0, plus r1 and r2. All are reachable, and d1 holds `front`.
-pub(super) fn well() -> (ClusterState, ClusterView) {
+pub(super) fn healthy() -> (ClusterState, ClusterView) {
     let state = cluster();
     let node = |name: &NodeName| {
         let network = NodeNetwork { interfaces: ["eth0".to_owned(), "lo".to_owned()].into(), ..NodeNetwork::default() };
@@ -27,87 +27,87 @@ fn on(interface: &str) -> RuleSet {
     rules
 }
 
-pub(super) fn said(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
+pub(super) fn messages(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
     warnings(rules, state, view).iter().map(ToString::to_string).collect()
 }
 
 #[test]
 fn matching_configuration_has_no_warnings() {
-    let (state, view) = well();
-    assert_eq!(said(&web(), &state, &view), [""; 0]);
+    let (state, view) = healthy();
+    assert_eq!(messages(&web(), &state, &view), [""; 0]);
 }
 
 #[test]
 fn unknown_directors_in_prefer_or_only_warn() {
-    let (state, view) = well();
+    let (state, view) = healthy();
     let mut rules = web();
     let group = rules.vips.get_mut(&name("front")).unwrap();
     group.preference.prefer = vec![name("d2"), name("r1"), name("d9")];
     let todo = "; correct `prefer` or `only`, or let it join as one";
-    assert_eq!(said(&rules, &state, &view), [format!("vip front: the cluster has no director d9, r1{todo}")]);
+    assert_eq!(messages(&rules, &state, &view), [format!("vip front: the cluster has no director d9, r1{todo}")]);
     let group = rules.vips.get_mut(&name("front")).unwrap();
     (group.preference.prefer, group.preference.only) = (vec![], [name("d9")].into());
     let nobody = "and as it is for nobody else, nobody can hold it";
-    assert_eq!(said(&rules, &state, &view), [format!("vip front: the cluster has no director d9, {nobody}{todo}")]);
+    assert_eq!(messages(&rules, &state, &view), [format!("vip front: the cluster has no director d9, {nobody}{todo}")]);
 }
 
 #[test]
 fn director_without_sync_interface_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let mut rules = web();
     rules.ipvs.sync = Some(ConnectionSync::default());
-    assert_eq!(said(&rules, &state, &view), [""; 0]);
+    assert_eq!(messages(&rules, &state, &view), [""; 0]);
     for node in ["d2", "r1"] {
         network(&mut view, node).off_network = true;
     }
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert!(found.len() == 1 && found[0].starts_with("[ipvs.sync] does nothing on d2: "), "{found:?}");
     rules.ipvs.sync = Some(ConnectionSync { interface: Some("eth0".to_owned()), ..ConnectionSync::default() });
-    assert_eq!(said(&rules, &state, &view), [""; 0]);
+    assert_eq!(messages(&rules, &state, &view), [""; 0]);
 }
 
 #[test]
 fn server_without_member_warns_unless_agentless() {
-    let (state, view) = well();
+    let (state, view) = healthy();
     let mut rules = web();
     server_of(&mut rules, "r2").address = host(99);
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert_eq!(found.len(), 1);
     assert!(found[0].starts_with("server http/r2: no member of the cluster is at 192.0.2.99, so"), "{found:?}");
     server_of(&mut rules, "r2").agentless = true;
-    assert_eq!(said(&rules, &state, &view), [""; 0]);
+    assert_eq!(messages(&rules, &state, &view), [""; 0]);
 }
 
 #[test]
 fn server_on_node_without_the_role_warns() {
-    let (mut state, view) = well();
+    let (mut state, view) = healthy();
     state.apply(&joined("w1", 23, Role::Witness)).unwrap();
     let mut rules = web();
     server_of(&mut rules, "r2").address = host(23);
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert!(found[0].contains("w1 is no real server (witness)"), "{found:?}");
     assert!(found[0].ends_with("`lvs-agent node set-roles w1 --roles witness,real-server`"), "{found:?}");
 }
 
 #[test]
 fn interface_missing_on_all_directors_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
     assert_eq!(
-        said(&on("eth9"), &state, &view),
+        messages(&on("eth9"), &state, &view),
         [
             "vip front: no director that is heard has its interface: d1 has no eth9, it has eth0; d2 has no eth9, it has eth0, eth1; \
           d1 holds it now and gives it up, then nobody holds it; correct `interface`, or make that interface"
         ]
     );
     view.nodes.get_mut(&name("d1")).unwrap().live = false;
-    let found = said(&on("eth9"), &state, &view);
+    let found = messages(&on("eth9"), &state, &view);
     assert!(found[0].contains("of d1 it is not known; nobody can hold it;"), "{found:?}");
 }
 
 #[test]
 fn unknown_director_state_causes_no_warning() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     network(&mut view, "d1").more = true;
     let found = warnings(&on("eth9"), &state, &view);
     assert!(matches!(&found[..], [Warning::SomeDirectorsLackInterface { directors, .. }] if directors.len() == 1), "{found:?}");
@@ -119,31 +119,31 @@ fn unknown_director_state_causes_no_warning() {
 
 #[test]
 fn interface_missing_on_one_director_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
-    let found = said(&on("eth1"), &state, &view);
+    let found = messages(&on("eth1"), &state, &view);
     assert!(found[0].starts_with("vip front: d2 has no eth1, it has eth0; it cannot be taken over there;"), "{found:?}");
     network(&mut view, "d1").interfaces.remove("eth1");
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
-    let found = said(&on("eth1"), &state, &view);
+    let found = messages(&on("eth1"), &state, &view);
     assert!(found[0].contains("d1 has no eth1, it has eth0; d1 holds it now and gives it up;"), "{found:?}");
 }
 
 #[test]
 fn interface_mapping_overrides_the_cluster_file() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     for node in ["d1", "d2"] {
         network(&mut view, node).vips_on = Some("eth0".to_owned());
     }
-    assert_eq!(said(&on("eth9"), &state, &view), [""; 0]);
+    assert_eq!(messages(&on("eth9"), &state, &view), [""; 0]);
     network(&mut view, "d2").called = [("eth0".to_owned(), "ens3".to_owned())].into();
-    let found = said(&on("eth0"), &state, &view);
+    let found = messages(&on("eth0"), &state, &view);
     assert!(found[0].contains("d2 has no ens3 (as its agent.toml says), it has eth0;"), "{found:?}");
 }
 
 #[test]
 fn vip_equal_to_a_host_address_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let mut rules = web();
     rules.vips.get_mut(&name("front")).unwrap().addresses = [host(21), host(77)].into();
     let hosts = |view: &ClusterView| -> Vec<String> {
@@ -172,20 +172,20 @@ fn long_lists_are_cut() {
         let network = Some(NodeNetwork { interfaces: (0..20).map(|n| format!("eth{n:02}")).collect(), ..NodeNetwork::default() });
         view.nodes.insert(name(&node), NodeView { live: true, network, ..NodeView::default() });
     }
-    let found = said(&RuleSet { services: Default::default(), ..on("eth9") }, &state, &view);
+    let found = messages(&RuleSet { services: Default::default(), ..on("eth9") }, &state, &view);
     assert!(found[0].contains("eth07 and 12 more; and 12 more; nobody"), "{found:?}");
 }
 
 #[test]
 fn vip_outside_the_interface_networks_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let lan = |networks: &[&str]| Lan {
         mac: Mac([2, 0, 0, 0, 0, 11]),
         networks: networks.iter().map(|text| text.parse().unwrap()).collect(),
     };
     let mut found = |networks| {
         view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans = [("eth0".to_owned(), lan(networks))].into();
-        said(&web(), &state, &view)
+        messages(&web(), &state, &view)
     };
     assert_eq!(found(&["192.0.2.0/24"]), [""; 0]);
     let outside = found(&["10.0.0.0/24", "10.1.0.0/24"]);
@@ -199,7 +199,7 @@ fn vip_outside_the_interface_networks_warns() {
     rules.vips.get_mut(&name("front")).unwrap().addresses = [vip].into();
     let mut found = |networks| {
         view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans = [("eth0".to_owned(), lan(networks))].into();
-        said(&rules, &state, &view)
+        messages(&rules, &state, &view)
     };
     assert_eq!(found(&["192.0.2.0/24", "2001:db8::/64"]), [""; 0]);
     assert!(
@@ -210,15 +210,15 @@ fn vip_outside_the_interface_networks_warns() {
 
 #[test]
 fn missing_kernel_module_warns_once() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).missing_modules = ["ip_vs_mh".to_owned(), "ipip".to_owned()].into();
     }
-    assert_eq!(said(&web(), &state, &view), [""; 0], "no service needs them");
+    assert_eq!(messages(&web(), &state, &view), [""; 0], "no service needs them");
     let mut rules = web();
     rules.services.values_mut().for_each(|service| service.scheduler = Scheduler::Mh);
     server_of(&mut rules, "r1").forward = ForwardMethod::Tun(Tunnel::Ipip);
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert_eq!(found.len(), 2);
     assert!(
         found[0].starts_with("service http: it needs the kernel module ip_vs_mh, which d1, d2 cannot load; install"),
@@ -228,32 +228,32 @@ fn missing_kernel_module_warns_once() {
     // GUE needs the same device, and also the fou module.
     server_of(&mut rules, "r1").forward = ForwardMethod::Tun(Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None });
     network(&mut view, "r1").missing_modules = ["fou", "ip_gre", "ipip"].map(str::to_owned).into();
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     let named: Vec<_> = found.iter().filter_map(|line| line.split("kernel module ").nth(1)?.split(',').next()).collect();
     assert_eq!(named, ["fou", "ip_vs_mh", "ipip"]);
 }
 
 #[test]
 fn observers_without_scripts_warn() {
-    let (mut state, mut view) = well();
+    let (mut state, mut view) = healthy();
     let mut rules = web();
     let kind = CheckKind::script(name("up"), Vec::new(), false);
     service(&mut rules).check.as_mut().unwrap().kind = kind;
-    assert_eq!(said(&rules, &state, &view), [""; 0], "agents are assumed to run scripts by default");
+    assert_eq!(messages(&rules, &state, &view), [""; 0], "agents are assumed to run scripts by default");
     let lacks = |view: &mut ClusterView, node: &str| {
-        let facts = Facts {
+        let facts = NodeInfo {
             roles: Roles::new([Role::Witness]).unwrap(),
             addr: "192.0.2.1:7400".parse().unwrap(),
             version: String::new(),
             kernel: Vec::new(),
-            holds: KeyInventory::default(),
+            key_inventory: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: true,
             build: Default::default(),
             replica: Default::default(),
         };
         let node = view.nodes.entry(name(node)).or_default();
-        (node.live, node.facts) = (true, Some(facts));
+        (node.live, node.info) = (true, Some(facts));
     };
     lacks(&mut view, "d2");
     let found = warnings(&rules, &state, &view);
@@ -265,16 +265,16 @@ fn observers_without_scripts_warn() {
     for node in ["r1", "r2", "w1"] {
         lacks(&mut view, node);
     }
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert!(found[0].contains("the other observers decide without") && found.len() == 1, "d1 alone can: {found:?}");
     lacks(&mut view, "d1");
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert!(found[0].starts_with("service http: no observer of some server can run its script") && found.len() == 1, "{found:?}");
 }
 
 #[test]
 fn missing_probe_source_interface_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let mut rules = web();
     service(&mut rules).check.as_mut().unwrap().source.interface = Some("eth1".to_owned());
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
@@ -288,7 +288,7 @@ fn missing_probe_source_interface_warns() {
 
 #[test]
 fn missing_probe_source_address_warns_unless_replaced() {
-    let (mut state, mut view) = well();
+    let (mut state, mut view) = healthy();
     let mut rules = web();
     let lacking = |rules: &RuleSet, state: &ClusterState, view: &ClusterView| -> Vec<String> {
         let named = |warning| match warning {
@@ -320,24 +320,24 @@ fn missing_probe_source_address_warns_unless_replaced() {
 
 #[test]
 fn missing_ipvs_sysctl_warns_once() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let mut rules = web();
     rules.ipvs.all =
         [("conntrack", "1"), ("est_nice", "5"), ("tcp_timeout", "900")].map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-    assert_eq!(said(&rules, &state, &view), [""; 0], "no director has reported its sysctls");
+    assert_eq!(messages(&rules, &state, &view), [""; 0], "no director has reported its sysctls");
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).ipvs_sysctls = ["conntrack".to_owned()].into();
     }
     let named = "ipvs: the kernel of d1, d2 has no sysctl net.ipv4.vs.est_nice and does without it";
-    assert_eq!(said(&rules, &state, &view), [format!("{named}; correct the name, or use a newer kernel there")]);
+    assert_eq!(messages(&rules, &state, &view), [format!("{named}; correct the name, or use a newer kernel there")]);
     rules.ipvs.all = [("contrack".to_owned(), "1".to_owned())].into();
-    let found = said(&rules, &state, &view);
+    let found = messages(&rules, &state, &view);
     assert!(found.len() == 1 && found[0].contains("correct the name (did you mean `conntrack`?), or "), "{found:?}");
 }
 
 #[test]
 fn ipvs_settings_for_unknown_director_warn() {
-    let (state, view) = well();
+    let (state, view) = healthy();
     let mut rules = web();
     rules.ipvs.nodes = ["d2", "d22", "r1"].map(|node| (name(node), [("conntrack".to_owned(), "1".to_owned())].into())).into();
     let none = |node: &str, meant: &str| {
@@ -345,24 +345,24 @@ fn ipvs_settings_for_unknown_director_warn() {
             "ipvs: the cluster has no director {node}, so that [ipvs.node.{node}] does nothing; correct the name{meant}, or let it join as one"
         )
     };
-    assert_eq!(said(&rules, &state, &view), [none("d22", " (did you mean `d2`?)"), none("r1", " (did you mean `d1`?)")]);
+    assert_eq!(messages(&rules, &state, &view), [none("d22", " (did you mean `d2`?)"), none("r1", " (did you mean `d1`?)")]);
 }
 
 #[test]
 fn small_tunnel_mtu_warns() {
-    let (state, mut view) = well();
+    let (state, mut view) = healthy();
     let mut rules = web();
     for node in ["d1", "d2", "r1", "r2"] {
         network(&mut view, node).mtu = Some(if node == "r2" { 1400 } else { 1500 });
     }
-    assert_eq!(said(&rules, &state, &view), [""; 0], "direct routing adds nothing");
+    assert_eq!(messages(&rules, &state, &view), [""; 0], "direct routing adds nothing");
     for service in rules.services.values_mut() {
         service.servers.values_mut().for_each(|server| server.forward = ForwardMethod::Tun(Tunnel::Ipip));
     }
     let found = warnings(&rules, &state, &view);
-    let told = |warning: &Warning| match warning {
+    let describe = |warning: &Warning| match warning {
         Warning::TunnelIsNarrow { node, mtu, directors_mtu, .. } => format!("{node} {mtu} {directors_mtu}"),
         other => other.to_string(),
     };
-    assert_eq!(found.iter().map(told).collect::<Vec<_>>(), ["r2 1400 1500"]);
+    assert_eq!(found.iter().map(describe).collect::<Vec<_>>(), ["r2 1400 1500"]);
 }

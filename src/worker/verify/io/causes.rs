@@ -14,7 +14,7 @@ pub async fn causes(me: &NodeName, state: &ClusterState) -> Causes {
         tracing::debug!(error = with_sources(&error), "cannot read the firewall");
         Firewall { computes_marks: true, ..Firewall::default() }
     });
-    Causes::of(me, state, &firewall, &strict_interfaces())
+    Causes::detect(me, state, &firewall, &strict_interfaces())
 }
 
 /// The routed interfaces with a strict reverse path filter. With only one, the filter is harmless.

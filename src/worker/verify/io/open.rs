@@ -8,25 +8,25 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Kernels before 6.13 take a minute to list 100,000 connections, newer ones 0.1 s. A count is not
 /// worth a long wait.
-const WITHIN: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum CountError {
     #[error(transparent)]
     Table(#[from] DataPlaneError),
-    #[error("the kernel takes longer than {} s to list its connections", WITHIN.as_secs())]
+    #[error("the kernel takes longer than {} s to list its connections", TIMEOUT.as_secs())]
     TooSlow,
 }
 
 /// Counts on another thread. Fails if the table cannot be read in time.
 pub async fn open_connections(mut count: OpenCount) -> Result<BTreeMap<VipName, OpenConnections>, CountError> {
-    let look = move || {
-        let until = BootClock.now() + WITHIN;
+    let scan = move || {
+        let until = BootClock.now() + TIMEOUT;
         connections(|connection| {
-            count.take(&connection);
+            count.add(&connection);
             if BootClock.now() < until { Ok(()) } else { Err(CountError::TooSlow) }
         })?;
         Ok(count.into_groups())
     };
-    blocking(look).await
+    blocking(scan).await
 }

@@ -12,7 +12,7 @@ use std::{
 use tokio::time::Instant;
 
 /// Cache lifetime of the local addresses.
-const ADDRESSES_LAST: Duration = Duration::from_secs(5);
+const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(5);
 /// An unused bypass is removed after this time, because its hooks cost every forwarded packet
 /// something. It outlasts `verify`, and keeps the transaction out of a failover.
 const LINGER: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ impl Host {
     /// Gets ready to probe these families. Also restores a bypass that `nft flush ruleset` removed.
     pub async fn prepare(&mut self, rules: &RuleSet, is_director: bool, families: &BTreeSet<Family>) {
         let now = Instant::now();
-        if !families.is_empty() && self.listed_at.is_none_or(|at| now >= at + ADDRESSES_LAST) {
+        if !families.is_empty() && self.listed_at.is_none_or(|at| now >= at + ADDRESS_CACHE_TTL) {
             self.list_addresses(rules).await;
         }
         if is_director && !self.origin.is_director {

@@ -5,7 +5,7 @@ use super::{
     host::Origin,
 };
 use lvs_base::clock::{BootClock, Clock, unix_ms};
-use lvs_health::{hysteresis::Grade, io::script::ScriptRunner};
+use lvs_health::{hysteresis::ProbeOutcome, io::script_client::ScriptRunner};
 use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
 use lvs_model::{Check, ProbeSource, Protocol, RealServer, vip_probe::{Layer, ProbeFailure, ProbeObstacle, Symptom}, verdict::check_address};
 use crate::vip_probe::{diagnosis::{Attempt, Conclusion, Control, Diagnosis, End, TICK}, plan::{Endpoint, target}, route::Route, tracker::Job};
@@ -148,7 +148,7 @@ impl<'a> Probe<'a> {
     async fn control(&self, control: Control) -> Attempted {
         let (Control::Check(index) | Control::Connect(index)) = control;
         let (service, server) = (&self.endpoint.service, self.server(index));
-        let own = self.endpoint.check().or_else(|| service.checks_of(server).find(|check| check.kind.is_exchange()));
+        let own = self.endpoint.check().or_else(|| service.checks_of(server).find(|check| check.kind.uses_network()));
         match own.filter(|_| matches!(control, Control::Check(_))) {
             Some(check) => self.check(server, check_address(service, server, check), check).await,
             None => {
@@ -166,10 +166,10 @@ impl<'a> Probe<'a> {
     async fn check(&self, server: &RealServer, address: SocketAddr, check: &Check) -> Attempted {
         // Scripts never run here, and only they and file checks use the target.
         let result = lvs_health::io::probe(&ScriptRunner::off(), &target(&self.endpoint.service, server), address, check).await;
-        match result.grade {
-            Grade::Passed => Ok(Ok(())),
-            Grade::Failed => Ok(Err(Symptom::Check(result.what.to_string().chars().take(MAX_REASON_CHARS).collect()))),
-            Grade::NotAsked | Grade::Unable => Err(ProbeObstacle::Local),
+        match result.outcome {
+            ProbeOutcome::Passed => Ok(Ok(())),
+            ProbeOutcome::Failed => Ok(Err(Symptom::Check(result.reason.to_string().chars().take(MAX_REASON_CHARS).collect()))),
+            ProbeOutcome::Skipped | ProbeOutcome::Unable => Err(ProbeObstacle::Local),
         }
     }
 }

@@ -5,7 +5,7 @@ use lvs_model::{Floor, Persistence, PortRange, Ports, Weight, state::fixture::{s
 use crate::vip_probe::fixture::healthy;
 
 /// The probes of `http` after an edit: `PORT check|connect[ guess]` for each.
-fn planned(occasion: Occasion, edit: impl FnOnce(&mut ClusterState)) -> Result<Vec<String>, Unprobed> {
+fn planned(mode: ProbeMode, edit: impl FnOnce(&mut ClusterState)) -> Result<Vec<String>, Unprobed> {
     let (mut state, view) = healthy();
     service(&mut state.rules).check = Some(check(http("/")));
     edit(&mut state);
@@ -13,11 +13,11 @@ fn planned(occasion: Occasion, edit: impl FnOnce(&mut ClusterState)) -> Result<V
         let method = if endpoint.check().is_some() { "check" } else { "connect" };
         format!("{} {method}{}", endpoint.address.port(), if endpoint.is_guess { " guess" } else { "" })
     };
-    Ok(endpoints(&state, &view, &state.rules.services[&name("http")], occasion)?.iter().map(describe).collect())
+    Ok(endpoints(&state, &view, &state.rules.services[&name("http")], mode)?.iter().map(describe).collect())
 }
 
 fn with(edit: impl FnOnce(&mut Service)) -> Result<Vec<String>, Unprobed> {
-    planned(Occasion::Continuous, |state| edit(service(&mut state.rules)))
+    planned(ProbeMode::Continuous, |state| edit(service(&mut state.rules)))
 }
 
 fn http_at(port: u16) -> Option<Check> {
@@ -42,7 +42,7 @@ fn other_checks_fall_back_to_connecting() {
     for other in [None, http_at(9000), Some(check(script("up"))), Some(check(CheckKind::Ping)), Some(elsewhere)] {
         assert_eq!(with(|service| service.check = other).unwrap(), ["80 connect"]);
     }
-    let own = planned(Occasion::Continuous, |state| server_of(&mut state.rules, "r1").checks = vec![check(http("/r1"))]);
+    let own = planned(ProbeMode::Continuous, |state| server_of(&mut state.rules, "r1").checks = vec![check(http("/r1"))]);
     assert_eq!(own.unwrap(), ["80 connect"]);
 }
 
@@ -60,8 +60,8 @@ fn mark_uses_the_port_of_its_check() {
         let service = service(&mut state.rules);
         (service.listener, service.check) = (Listener::Mark(1), None);
     };
-    assert_eq!(planned(Occasion::Continuous, unchecked), Err(Unprobed::NoPort));
-    assert_eq!(planned(Occasion::OnDemand, unchecked).unwrap(), ["80 connect guess", "443 connect guess"]);
+    assert_eq!(planned(ProbeMode::Continuous, unchecked), Err(Unprobed::NoPort));
+    assert_eq!(planned(ProbeMode::OnDemand, unchecked).unwrap(), ["80 connect guess", "443 connect guess"]);
 }
 
 #[test]
@@ -72,14 +72,14 @@ fn udp_needs_a_udp_check() {
 #[test]
 fn probes_that_would_distort_the_pool_run_only_on_demand() {
     let limited = |state: &mut ClusterState| server_of(&mut state.rules, "r1").thresholds.upper = 10;
-    assert_eq!(planned(Occasion::Continuous, limited), Err(Unprobed::Thresholds));
-    assert!(planned(Occasion::OnDemand, limited).is_ok());
+    assert_eq!(planned(ProbeMode::Continuous, limited), Err(Unprobed::Thresholds));
+    assert!(planned(ProbeMode::OnDemand, limited).is_ok());
     let draining = |state: &mut ClusterState| {
         server_of(&mut state.rules, "r1").weight = Weight(0);
         service(&mut state.rules).persistence =
             Some(Persistence { timeout: Duration::from_secs(60), ipv4_prefix: 32, ipv6_prefix: 128, engine: None });
     };
-    assert_eq!(planned(Occasion::Continuous, draining), Err(Unprobed::Draining));
+    assert_eq!(planned(ProbeMode::Continuous, draining), Err(Unprobed::Draining));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn unhealthy_pools_are_not_probed() {
         with(|service| service.servers.values_mut().for_each(|server| server.weight = Weight(0))),
         Err(Unprobed::NoServer)
     );
-    let kept_in = planned(Occasion::Continuous, |state| {
+    let kept_in = planned(ProbeMode::Continuous, |state| {
         service(&mut state.rules).when_down.floor = Some(Floor::Servers(2));
         state.verdicts.get_mut(&fixture::target("http", "r1")).unwrap().0 = Verdict::Down;
     });

@@ -1,10 +1,10 @@
 //! A director's reaction to failing probes: it gathers evidence, and gives the VIP up.
 
 use super::inputs::{CachedRosters, ProbeInputs};
-use lvs_base::{rest::rest, clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
+use lvs_base::{debounce::debounce_interval, clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{kernel::{DataPlaneError, io::connections, listing::Connection}, reconcile::ReconcileReport};
-use lvs_model::{Listener, Service, ServiceName, VipName, vip_probe::{HolderEvidence, Layer, Working}, state::ClusterState};
+use lvs_model::{Listener, Service, ServiceName, VipName, vip_probe::{HolderEvidence, Layer, WorkingShare}, state::ClusterState};
 use crate::vip_probe::{clients::{ClientWatch, Filter, SAMPLE}, outcome::{Doubt, Outcome, Outcomes}, roster::Rosters, suspicion::{Situation, Suspicions}};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,7 +50,7 @@ pub async fn run_holder(mut inputs: ProbeInputs, reconciled: watch::Receiver<Rec
         // Cancel-safe: a change that is not taken stays, and the instants are fixed.
         tokio::select! {
             () = shutdown.cancelled() => return,
-            () = inputs.changed(now + DEBOUNCE + rest(state.rules.services.len() * 10)) => {}
+            () = inputs.changed(now + DEBOUNCE + debounce_interval(state.rules.services.len() * 10)) => {}
             () = sleep_until_some(due) => {}
         }
     }
@@ -86,11 +86,11 @@ impl Director {
                 }
             }
         }
-        let (mut evidence, mut failing) = (BTreeMap::new(), BTreeMap::<&VipName, (ServiceName, Working)>::new());
+        let (mut evidence, mut failing) = (BTreeMap::new(), BTreeMap::<&VipName, (ServiceName, WorkingShare)>::new());
         for (key, service) in &suspects {
             let Some((clients, probes_arrive)) = self.watches[key].result() else { continue };
             let report = reconciled.borrow();
-            let mut weights = report.decisions.of(&service.name).iter().filter_map(|decision| decision.presence.weight());
+            let mut weights = report.decisions.for_service(&service.name).iter().filter_map(|decision| decision.presence.weight());
             let is_pool_empty = weights.all(|weight| weight.0 == 0);
             let found = HolderEvidence { clients, probes_arrive, passed_before: has_passed(service), is_pool_empty };
             evidence.insert(service.name.clone(), found);
@@ -141,9 +141,9 @@ fn publish(
 ) {
     let suspicions = own.report(&inputs.me, state, view);
     inputs.report.send_if_modified(|report| {
-        let is_news = (&report.evidence, &report.suspicions) != (&evidence, &suspicions);
+        let changed = (&report.evidence, &report.suspicions) != (&evidence, &suspicions);
         (report.evidence, report.suspicions) = (evidence, suspicions);
-        is_news
+        changed
     });
 }
 

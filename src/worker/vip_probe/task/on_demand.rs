@@ -2,7 +2,7 @@
 
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, ServiceName, state::ClusterState};
-use crate::vip_probe::{diagnosis::Conclusion, io::{host::Origin, probe}, plan::{Occasion, endpoints}, probers::{duties, may_probe}, roster::shape, tracker::{Job, Key}};
+use crate::vip_probe::{diagnosis::Conclusion, io::{host::Origin, probe}, plan::{ProbeMode, endpoints}, probers::{duties, may_probe}, roster::shape, tracker::{Job, Key}};
 use futures_util::{StreamExt, stream};
 use std::{
     net::SocketAddr,
@@ -15,9 +15,9 @@ use tokio::{
 };
 
 /// Members must answer `verify` within 10 s.
-const WITHIN: Duration = Duration::from_secs(7);
+const DEADLINE: Duration = Duration::from_secs(7);
 /// Maximum concurrent probes.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 /// Maximum concurrent diagnoses.
 const DIAGNOSES: usize = 16;
 /// A node serves two `verify` requests at a time.
@@ -72,7 +72,7 @@ pub(super) fn jobs(me: &NodeName, state: &ClusterState, view: &ClusterView) -> V
     for service in state.rules.services.values() {
         let may_probe = || state.nodes.get(me).is_some_and(|node| may_probe(state, node, service));
         let Some(duty) = duties.get(&service.vip).filter(|_| may_probe()) else { continue };
-        for endpoint in endpoints(state, view, service, Occasion::OnDemand).unwrap_or_default() {
+        for endpoint in endpoints(state, view, service, ProbeMode::OnDemand).unwrap_or_default() {
             let (key, endpoint) = (Key::of(&endpoint, shape(&state.rules, service)), Arc::new(endpoint));
             // As if it had been failing for long: there is no time to wait for health checks.
             let job =
@@ -94,7 +94,7 @@ pub(super) async fn run(jobs: Vec<(NodeName, Job)>, origin: Origin) -> Vec<Probe
     let (origin, slots) = (&origin, &Semaphore::new(DIAGNOSES));
     let probes = stream::iter(jobs.into_iter().enumerate())
         .map(|(index, (_, job))| async move { (index, probe::run(&job, origin, slots, drop).await) });
-    let finished: Vec<_> = probes.buffer_unordered(AT_ONCE).take_until(sleep(WITHIN)).collect().await;
+    let finished: Vec<_> = probes.buffer_unordered(MAX_CONCURRENT).take_until(sleep(DEADLINE)).collect().await;
     for (index, conclusion) in finished {
         results[index].conclusion = conclusion;
     }

@@ -102,8 +102,8 @@ impl Prober {
     async fn replan(&mut self) {
         let ((state, view), me, started) = (self.inputs.latest(), self.inputs.me.clone(), Instant::now());
         let duties = if state.rules.services.is_empty() { Duties::new() } else { duties(&me, &state, &view) };
-        let places = view.nodes.iter().filter(|_| !duties.is_empty()).flat_map(|(node, heard)| {
-            heard.in_place.iter().filter(|(_, place)| place.is_err()).map(move |(vip, _)| (node.clone(), vip.clone()))
+        let places = view.nodes.iter().filter(|_| !duties.is_empty()).flat_map(|(node, peer)| {
+            peer.in_place.iter().filter(|(_, place)| place.is_err()).map(move |(vip, _)| (node.clone(), vip.clone()))
         });
         let places: Vec<_> = places.collect();
         let is_current = self.basis.as_ref().is_some_and(|(old_duties, old_state, old_places)| {
@@ -126,12 +126,12 @@ impl Prober {
             });
             self.publish();
         }
-        self.tracker.alarms(view.others(&me).flat_map(|(_, heard)| heard.vip_probes.failures.keys().cloned()).collect());
+        self.tracker.alarms(view.others(&me).flat_map(|(_, peer)| peer.vip_probes.failures.keys().cloned()).collect());
         self.replan_at = Instant::now() + REPLAN.max(started.elapsed() * 20);
         if !is_current {
-            let former = std::mem::take(&mut self.families);
+            let previous = std::mem::take(&mut self.families);
             self.families = self.tracker.addresses().map(|address| Family::of(&address.ip())).collect();
-            if self.families != former || self.host.is_idle() {
+            if self.families != previous || self.host.is_idle() {
                 self.prepare(&BTreeSet::new()).await;
             }
         }
@@ -174,9 +174,9 @@ impl Prober {
         self.publish_at = None;
         let VipProbeReport { groups, failures, obstacles, .. } = self.tracker.report();
         self.inputs.report.send_if_modified(|report| {
-            let is_news = (&report.groups, &report.failures, &report.obstacles) != (&groups, &failures, &obstacles);
+            let changed = (&report.groups, &report.failures, &report.obstacles) != (&groups, &failures, &obstacles);
             (report.groups, report.failures, report.obstacles) = (groups, failures, obstacles);
-            is_news
+            changed
         });
     }
 

@@ -77,9 +77,9 @@ fn only_passes_after_the_fault_count_as_working() {
     let working = |tracker: &Tracker| tracker.report().groups[&name("front")].working;
     probe(&mut tracker, 0, Conclusion::Passed);
     probe(&mut tracker, 500, failed());
-    assert_eq!(working(&tracker), Working::Nothing);
+    assert_eq!(working(&tracker), WorkingShare::Nothing);
     probe(&mut tracker, 1000, Conclusion::Passed);
-    assert_eq!(working(&tracker), Working::Most);
+    assert_eq!(working(&tracker), WorkingShare::Most);
 }
 
 #[test]

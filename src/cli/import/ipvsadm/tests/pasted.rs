@@ -16,13 +16,13 @@ TCP  198.51.100.5:443 wrr
 ";
 
 /// The three rules, each after `prefix`.
-fn each(prefix: &str) -> String {
+fn prefixed_rules(prefix: &str) -> String {
     [SERVICE, FIRST, SECOND].map(|rule| format!("{prefix}{rule}\n")).concat()
 }
 
 #[test]
 fn every_form_gives_the_same_table() {
-    let (rules, commands) = (each(""), each("ipvsadm "));
+    let (rules, commands) = (prefixed_rules(""), prefixed_rules("ipvsadm "));
     let texts = [
         format!("\u{feff}{rules}"),
         rules.replace('\n', "\r\n"),
@@ -30,16 +30,16 @@ fn every_form_gives_the_same_table() {
         rules.replace("wrr", "WRR"),
         rules.replace(' ', "\u{a0}"),
         rules.replace("-a -t ", "-at").replace("-w ", "--weight="),
-        each("[root@edge2 sysconfig]# ipvsadm "),
-        each("$ sudo ipvsadm "),
+        prefixed_rules("[root@edge2 sysconfig]# ipvsadm "),
+        prefixed_rules("$ sudo ipvsadm "),
         format!("ipvsadm {SERVICE}\nipvsadm {FIRST}\nops@edge2:~$ sudo /sbin/ipvsadm {SECOND}\n"),
         LISTING.to_owned(),
-        format!("{}edge2:~ # ipvsadm -nL\n{LISTING}edge2:~ # ", each("edge2:~ # ipvsadm ")),
+        format!("{}edge2:~ # ipvsadm -nL\n{LISTING}edge2:~ # ", prefixed_rules("edge2:~ # ipvsadm ")),
         format!("ipvsadm -A -u 198.51.100.5:53\nipvsadm -C\n{commands}"),
         format!("{commands}ipvsadm {}\nipvsadm -d -t 198.51.100.5:443 -r 198.51.100.33\n", FIRST.replace("31", "33")),
         format!("#!/bin/sh\nipvsadm --restore <<END\n{rules}END\necho done\n"),
-        format!("V=198.51.100.5\ncat <<-END | ipvsadm -R\n{}\tEND\n", each("\t").replace("198.51.100.5", "$V")),
-        format!("$ ipvsadm-restore << 'END'\n{}> END\n", each("> ")),
+        format!("V=198.51.100.5\ncat <<-END | ipvsadm -R\n{}\tEND\n", prefixed_rules("\t").replace("198.51.100.5", "$V")),
+        format!("$ ipvsadm-restore << 'END'\n{}> END\n", prefixed_rules("> ")),
         format!("echo \"\n{rules}\" | ipvsadm -R\n"),
         format!("printf -- \"{}\" | ipvsadm -R\n", rules.replace('\n', "\\n")),
         format!("ipvsadm -R <<<'{rules}'\n"),
@@ -57,7 +57,7 @@ fn every_form_gives_the_same_table() {
         format!("\u{feff}{rules}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
     for text in texts.map(String::into_bytes).into_iter().chain(encoded).map(|bytes| decode(bytes).content) {
-        assert_eq!(read_here("t", &text).map(|read| read.table), Ok(table(&rules)), "{text}");
+        assert_eq!(parse("t", &text).map(|read| read.table), Ok(table(&rules)), "{text}");
     }
 }
 
@@ -68,7 +68,7 @@ fn lost_rule_is_one_error() {
         (String::new(), "t: no rules found"),
         ("ipvsadm --set 1 2 3\nipvsadm -Ln\n".to_owned(), "t: no rules found"),
         (LISTING.lines().take(3).collect::<Vec<_>>().join("\n"), "t: no rules found"),
-        (each("# ipvsadm "), "t:1: no rules found: if the `#` here is root's prompt"),
+        (prefixed_rules("# ipvsadm "), "t:1: no rules found: if the `#` here is root's prompt"),
         (
             "! it's edge2\nvirtual_server 198.51.100.5 443 {\n}\n".to_owned(),
             "this is keepalived.conf; use the output of `ipvsadm -Sn`",
@@ -86,13 +86,13 @@ fn lost_rule_is_one_error() {
         (after("ipvsadm -R </etc/more.rules"), "t:3: this command reads its rules from another file"),
         (after(&SECOND.replacen("-a", "-A", 1)), "t:3: -A adds a service and takes no -r"),
         (after(&format!("case $1 in reload) ipvsadm {SECOND};; esac")), "t:3: this rule under `reload` differs"),
-        (each("").replace("wrr", "w/r"), "t:1: `w/r` is not a valid scheduler name"),
+        (prefixed_rules("").replace("wrr", "w/r"), "t:1: `w/r` is not a valid scheduler name"),
         (format!("{LISTING}  -> 198.51.100.33:443  Rou"), "t:7: this line of a listing is incomplete"),
         (LISTING.replace("Scheduler Flags", "Conns InPkts"), "t:2: this listing has no schedulers"),
         ("TCP  C6336405:01BB wrr\n".to_owned(), "t:1: this is /proc/net/ip_vs"),
         ("if a; then\n".repeat(200), "nested too deeply"),
     ] {
-        let problems = read_here("t", &text).expect_err(&text);
+        let problems = parse("t", &text).expect_err(&text);
         assert!(problems.len() == 1 && problems[0].contains(cause), "{text}\n{problems:?}");
     }
 }
@@ -116,17 +116,17 @@ FWM  9 IPv6 rr
 
 #[test]
 fn live_table_gets_a_warning() {
-    let warnings = |text: &str| read_here("t", text).unwrap().warnings;
-    assert_eq!(warnings(&each("")), [LIVE_TABLE]);
+    let warnings = |text: &str| parse("t", text).unwrap().warnings;
+    assert_eq!(warnings(&prefixed_rules("")), [LIVE_TABLE]);
     assert_eq!(warnings(&LISTING.replace("Masq", "Tunnel")), [LIVE_TABLE, TUNNEL_TYPE]);
-    assert!(warnings(&each("ipvsadm ")).is_empty());
+    assert!(warnings(&prefixed_rules("ipvsadm ")).is_empty());
 }
 
 #[test]
 fn script_names_the_interface() {
     let interface = |command: &str, given: Option<&str>| {
-        let read = read_here("t", &format!("V=198.51.100.5\n{command}\n{}", each("ipvsadm "))).unwrap();
-        let origin = Origin { interface: given.map(str::to_owned), vips: [].into(), group_size: 64 };
+        let read = parse("t", &format!("V=198.51.100.5\n{command}\n{}", prefixed_rules("ipvsadm "))).unwrap();
+        let origin = ImportOptions { interface: given.map(str::to_owned), vips: [].into(), group_size: 64 };
         rules(&read, &origin).unwrap().vips.into_values().next().unwrap().interface
     };
     assert_eq!(interface("/sbin/ifconfig bond0:1 $V netmask 255.255.255.255 up", None), "bond0");

@@ -5,7 +5,7 @@ use super::*;
 /// Run with `cargo test --release --lib gossip::task -- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures"]
-async fn how_long_a_change_travels() {
+async fn change_propagation_time() {
     for interval_ms in [50, 100, 500] {
         measure(Duration::from_millis(interval_ms)).await;
     }
@@ -15,25 +15,25 @@ async fn measure(interval: Duration) {
     let addrs: Vec<SocketAddr> = (0..5).map(|_| free_addr()).collect();
     let members: Vec<_> = ["n0", "n1", "n2", "n3", "n4"].into_iter().zip(addrs.iter().copied()).collect();
     let start = |(name, addr): &(&str, SocketAddr)| {
-        Node::start(settings(name, "blue", *addr, 1, interval), &addrs[..1], speakers(&members))
+        Node::start(settings(name, "blue", *addr, 1, interval), &addrs[..1], peer_keys(&members))
     };
     let mut nodes: Vec<Node> = members.iter().map(start).collect();
     for node in &mut nodes {
-        node.sees("all", live("n0 n1 n2 n3 n4")).await;
+        node.wait_for("all", live("n0 n1 n2 n3 n4")).await;
     }
     let (first, others) = nodes.split_first_mut().unwrap();
     let mut took = Vec::new();
     for round in 0..100_u64 {
         let start = Instant::now();
-        first.say(|word| {
-            word.observations.insert(target("r1"), seen(Finding::Up, round));
+        first.update_state(|word| {
+            word.observations.insert(target("r1"), observation(HealthState::Up, round));
         });
         let waits = others.iter_mut().map(|node| async {
             let told = |view: &ClusterView| {
                 let view = &view.nodes[&"n0".parse::<NodeName>().unwrap()];
                 view.observations.get(&target("r1")).is_some_and(|seen| seen.since_unix_ms == round)
             };
-            node.sees("the change", told).await;
+            node.wait_for("the change", told).await;
             start.elapsed()
         });
         took.extend(futures_util::future::join_all(waits).await);
@@ -49,7 +49,7 @@ async fn measure(interval: Duration) {
     let start = Instant::now();
     nodes.pop().unwrap().kill();
     for node in &mut nodes {
-        node.sees("the death", live("n0 n1 n2 n3")).await;
+        node.wait_for("the death", live("n0 n1 n2 n3")).await;
     }
     println!("death seen by all after {:?}", start.elapsed());
 }

@@ -14,31 +14,31 @@ use tokio::sync::mpsc;
 /// chitchat's `MAX_UDP_DATAGRAM_PAYLOAD_SIZE`, plus the three prefix bytes that it does not count.
 const LONGEST: usize = 65_507 + 3;
 
-type Heard = (SocketAddr, ChitchatMessage);
-type Ends = (mpsc::Receiver<Heard>, mpsc::Sender<Vec<u8>>);
+type Received = (SocketAddr, ChitchatMessage);
+type Ends = (mpsc::Receiver<Received>, mpsc::Sender<Vec<u8>>);
 
 /// A transport connected to the test by channels.
-struct Wire(Mutex<Option<Ends>>);
+struct ChannelTransport(Mutex<Option<Ends>>);
 
-struct End(mpsc::Receiver<Heard>, mpsc::Sender<Vec<u8>>);
+struct ChannelSocket(mpsc::Receiver<Received>, mpsc::Sender<Vec<u8>>);
 
 #[async_trait::async_trait]
-impl Transport for Wire {
+impl Transport for ChannelTransport {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let (heard, said) = self.0.lock().unwrap().take().unwrap();
-        Ok(Box::new(End(heard, said)))
+        let (heard, sent) = self.0.lock().unwrap().take().unwrap();
+        Ok(Box::new(ChannelSocket(heard, sent)))
     }
 }
 
 #[async_trait::async_trait]
-impl Socket for End {
+impl Socket for ChannelSocket {
     async fn send(&mut self, _: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let mut bytes = Vec::new();
         message.serialize(&mut bytes);
         Ok(self.1.send(bytes).await?)
     }
 
-    async fn recv(&mut self) -> anyhow::Result<Heard> {
+    async fn recv(&mut self) -> anyhow::Result<Received> {
         self.0.recv().await.ok_or_else(|| anyhow::anyhow!("the test has ended"))
     }
 }
@@ -66,36 +66,36 @@ fn config(me: &ChitchatId) -> ChitchatConfig {
 #[tokio::test]
 async fn largest_digest_fits_and_cannot_grow() {
     let now = BootInstant::from_boot(Duration::from_secs(9));
-    let voice = |number: usize, session| Voice { node: NodeId(number as u64), session, now };
+    let sender = |number: usize, session| Sender { node: NodeId(number as u64), session, now };
     let me = id(0, 1);
-    let mut validation = Validation::new(me.clone(), "0123456789abcdef".to_owned(), Duration::from_secs(300));
-    let mut speakers = PeerKeys::default();
+    let mut validator = Validator::new(me.clone(), "0123456789abcdef".to_owned(), Duration::from_secs(300));
+    let mut peer_keys = PeerKeys::default();
     for number in 0..MAX_MEMBERS {
-        speakers.members.insert(NodeId(number as u64), (id(number, 1).gossip_advertise_addr, PublicKey([1; 32])));
-        speakers.names.insert(id(number, 1).node_id.parse().unwrap(), NodeId(number as u64));
+        peer_keys.members.insert(NodeId(number as u64), (id(number, 1).gossip_advertise_addr, PublicKey([1; 32])));
+        peer_keys.names.insert(id(number, 1).node_id.parse().unwrap(), NodeId(number as u64));
     }
-    validation.update(&speakers);
-    validation.own_numbers(1 << 20, 1);
-    let (ear, heard) = mpsc::channel(1);
-    let (said, mut mouth) = mpsc::channel(64);
-    let word = (0..40).map(|key| (format!("obs/web/r{key}"), "x".repeat(1500))).collect();
-    let victim = spawn_chitchat(config(&me), word, &Wire(Mutex::new(Some((heard, said))))).await.unwrap();
+    validator.update(&peer_keys);
+    validator.set_own_counters(1 << 20, 1);
+    let (to_victim, heard) = mpsc::channel(1);
+    let (sent, mut from_victim) = mpsc::channel(64);
+    let entries = (0..40).map(|key| (format!("obs/web/r{key}"), "x".repeat(1500))).collect();
+    let victim = spawn_chitchat(config(&me), entries, &ChannelTransport(Mutex::new(Some((heard, sent))))).await.unwrap();
 
     // One member mentions all others, then each announces its next incarnation.
     let first: Vec<ChitchatId> = (1..MAX_MEMBERS).map(|number| id(number, 1)).collect();
     let asked = syn("0123456789abcdef", &digest(&first.iter().map(|id| (id, 5, 0, 0)).collect::<Vec<_>>()));
-    let mut bodies = vec![(voice(1, 1), asked)];
+    let mut bodies = vec![(sender(1, 1), asked)];
     bodies.extend(
-        (1..MAX_MEMBERS).map(|number| (voice(number, 2), syn("0123456789abcdef", &digest(&[(&id(number, 2), 5, 0, 0)])))),
+        (1..MAX_MEMBERS).map(|number| (sender(number, 2), syn("0123456789abcdef", &digest(&[(&id(number, 2), 5, 0, 0)])))),
     );
     let longest_of = |bytes: &[u8]| assert!(bytes.len() <= LONGEST, "{} bytes", bytes.len());
     let mut last = Vec::new();
     for (by, body) in bodies {
-        let heard = validation.hear(by, &body).unwrap();
-        assert!(heard.doubts.is_empty(), "{:?} of {by:?}", heard.doubts);
-        ear.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+        let heard = validator.validate(by, &body).unwrap();
+        assert!(heard.dropped.is_empty(), "{:?} of {by:?}", heard.dropped);
+        to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
         // Skip the SYN of chitchat's own first round.
-        while let Some(bytes) = mouth.recv().await {
+        while let Some(bytes) = from_victim.recv().await {
             longest_of(&bytes);
             let answers = Message::read(&bytes).unwrap().cluster_id.is_none();
             last = bytes;
@@ -108,30 +108,30 @@ async fn largest_digest_fits_and_cannot_grow() {
     assert_eq!(known, (MAX_MEMBERS - 1) * 2 + 1);
     // SYN, SYN-ACK and ACK still fit, with a full delta and with none.
     victim.gossip(id(1, 1).gossip_advertise_addr).unwrap();
-    longest_of(&mouth.recv().await.unwrap());
-    for said_of_me in [0, 40] {
-        let answer = syn_ack(&digest(&[(&me, 1, 0, said_of_me)]), &[]);
-        let heard = validation.hear(voice(1, 2), &answer).unwrap();
-        ear.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
-        longest_of(&mouth.recv().await.unwrap());
+    longest_of(&from_victim.recv().await.unwrap());
+    for known_version in [0, 40] {
+        let answer = syn_ack(&digest(&[(&me, 1, 0, known_version)]), &[]);
+        let heard = validator.validate(sender(1, 2), &answer).unwrap();
+        to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+        longest_of(&from_victim.recv().await.unwrap());
     }
     let changes = ack(&[node(&id(1, 2), 0, 0), set("rev", "7", 1)]);
-    let heard = validation.hear(voice(1, 2), &changes).unwrap();
-    ear.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+    let heard = validator.validate(sender(1, 2), &changes).unwrap();
+    to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
 
     // Neither third incarnations nor replacements for departed members fit until the old ones
     // expire.
-    let third = |validation: &mut Validation, number, start, now| {
+    let third = |validator: &mut Validator, number, start, now| {
         let body = syn("0123456789abcdef", &digest(&[(&id(number, start), 5, 0, 0)]));
-        validation.hear(Voice { now, ..voice(number, start) }, &body).unwrap().doubts
+        validator.validate(Sender { now, ..sender(number, start) }, &body).unwrap().dropped
     };
-    assert_eq!(third(&mut validation, 1, 3, now), [Refusal::Crowd].into());
-    speakers.names.retain(|_, id| [0, 2].contains(&id.0));
-    speakers.members.retain(|id, _| [0, 2].contains(&id.0));
-    validation.update(&speakers);
-    let let_in = (3..50).take_while(|start| third(&mut validation, 2, *start, now).is_empty()).count();
-    assert_eq!(let_in, 1);
+    assert_eq!(third(&mut validator, 1, 3, now), [Invalid::TooManyIncarnations].into());
+    peer_keys.names.retain(|_, id| [0, 2].contains(&id.0));
+    peer_keys.members.retain(|id, _| [0, 2].contains(&id.0));
+    validator.update(&peer_keys);
+    let admitted = (3..50).take_while(|start| third(&mut validator, 2, *start, now).is_empty()).count();
+    assert_eq!(admitted, 1);
     let later = now + Duration::from_secs(301);
-    assert_eq!(third(&mut validation, 2, 60, later), BTreeSet::new());
+    assert_eq!(third(&mut validator, 2, 60, later), BTreeSet::new());
     victim.shutdown().await.expect("it did not panic");
 }

@@ -5,10 +5,10 @@
 //! one of the two formats, so the next start either converts again or finds the work done.
 
 use super::{
-    Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged, entry_place, failure,
+    Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged, entry_key, store_error,
     open_database, seal_entry, seal_snapshot,
 };
-use lvs_base::io::durable::{if_there, sync_parent};
+use lvs_base::io::durable::{ignore_not_found, sync_parent};
 use lvs_model::{codec::{self, CodecError}, packed, state::{ClusterState, Command, CommandRefusal}};
 use crate::raft::{format3::{self, OldCommand, OldState}, io::store_error::StoreError, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES}, packed_command::PackedCommand, record, types::Entry, wire::{Wire, WireLogId, WireMembership, WirePayload}};
 use redb::{ReadableDatabase, ReadableTable};
@@ -54,7 +54,7 @@ fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
 
     let io = |source| StoreError::Io { path: path.to_owned(), doing: "convert", source };
     let [kept, unfinished] = MIGRATION_FILES.map(|name| path.with_file_name(name));
-    if_there(fs::remove_file(&unfinished)).map_err(io)?;
+    ignore_not_found(fs::remove_file(&unfinished)).map_err(io)?;
     Disk::create(&unfinished, owner)?;
     Disk::open(&unfinished, owner)?.0.write(&changes)?;
     Disk::open(&unfinished, owner).map_err(|error| match error {
@@ -62,7 +62,7 @@ fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
         other => other,
     })?;
 
-    if_there(fs::remove_file(&kept)).map_err(io)?;
+    ignore_not_found(fs::remove_file(&kept)).map_err(io)?;
     fs::hard_link(path, &kept).and_then(|()| sync_parent(path)).map_err(io)?;
     fs::rename(&unfinished, path).and_then(|()| sync_parent(path)).map_err(io)?;
     tracing::info!(from_format = format3::FORMAT, old_log = %kept.display(), "raft log converted");
@@ -72,7 +72,7 @@ fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
 /// Everything in the old log, as changes to an empty new one.
 fn convert(old: &Disk, owner: &LogOwner) -> Result<Vec<DiskChange>, StoreError> {
     let path = &old.path;
-    let failed = |error: redb::Error| failure(path, "read", error);
+    let failed = |error: redb::Error| store_error(path, "read", error);
     let unconvertible = |why: String| StoreError::Unconvertible { path: path.clone(), why };
     let transaction = old.database.begin_read().map_err(|e| failed(e.into()))?;
     let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
@@ -99,7 +99,7 @@ fn convert(old: &Disk, owner: &LogOwner) -> Result<Vec<DiskChange>, StoreError> 
     for row in log.iter().map_err(|e| failed(e.into()))? {
         let (index, sealed) = row.map_err(|e| failed(e.into()))?;
         let index = index.value();
-        let (id, payload) = record::open(&entry_place(index), sealed.value(), MAX_ENTRY_BYTES).map_err(|e| old.bad(e))?;
+        let (id, payload) = record::open(&entry_key(index), sealed.value(), MAX_ENTRY_BYTES).map_err(|e| old.corrupt_record(e))?;
         let state = (Some(index) > snapshot_end).then_some(&mut state);
         let sealed = convert_entry(id, payload, state).map_err(|why| unconvertible(format!("entry {index}: {why}")))?;
         changes.push(DiskChange::Append { index, sealed });
@@ -128,7 +128,7 @@ fn convert_entry(id: WireLogId, payload: OldPayload, state: Option<&mut ClusterS
             {
                 return Err(format!("this version refuses \"{command}\": {refusal}"));
             }
-            WirePayload::Command(PackedCommand::of(&command).map_err(|error| error.to_string())?)
+            WirePayload::Command(PackedCommand::pack(&command).map_err(|error| error.to_string())?)
         }
     };
     seal_entry(&Entry::from_wire((id, payload))?).map_err(|error| error.to_string())

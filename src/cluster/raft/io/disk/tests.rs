@@ -30,7 +30,7 @@ fn append(entry: Entry) -> DiskChange {
 
 fn entry(index: u64) -> Entry {
     let change = Command::NodeLeft(format!("node-{index}").parse().unwrap());
-    Entry { payload: EntryPayload::Normal(PackedCommand::of(&change).unwrap()), ..blank_ent::<TypeConfig>(1, 1, index) }
+    Entry { payload: EntryPayload::Normal(PackedCommand::pack(&change).unwrap()), ..blank_ent::<TypeConfig>(1, 1, index) }
 }
 
 /// A log of 40 entries, written in several commits.
@@ -183,7 +183,7 @@ struct FullDisk {
 }
 
 impl FullDisk {
-    fn room(&self) -> io::Result<()> {
+    fn check_space(&self) -> io::Result<()> {
         if self.full.load(Ordering::Relaxed) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
@@ -198,7 +198,7 @@ impl redb::StorageBackend for FullDisk {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.room().and_then(|()| self.file.set_len(len))
+        self.check_space().and_then(|()| self.file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -206,7 +206,7 @@ impl redb::StorageBackend for FullDisk {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.room().and_then(|()| self.file.write(offset, data))
+        self.check_space().and_then(|()| self.file.write(offset, data))
     }
 
     fn close(&self) -> io::Result<()> {

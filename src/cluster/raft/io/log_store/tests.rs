@@ -61,35 +61,35 @@ async fn openrafts_own_suite_passes() {
 }
 
 /// A fake guard that records the memberships reported to it.
-struct Witness {
+struct FakeGuard {
     path: PathBuf,
-    told: Mutex<Vec<(u64, Vec<BTreeSet<u64>>)>>,
-    silent: bool,
-    deaf: Mutex<bool>,
+    reported: Mutex<Vec<(u64, Vec<BTreeSet<u64>>)>>,
+    hangs: bool,
+    fails: Mutex<bool>,
 }
 
-impl Witness {
+impl FakeGuard {
     fn new(scratch: &Scratch) -> Arc<Self> {
-        Arc::new(Self { path: scratch.path().join(FILE), told: Mutex::default(), silent: false, deaf: Mutex::new(false) })
+        Arc::new(Self { path: scratch.path().join(FILE), reported: Mutex::default(), hangs: false, fails: Mutex::new(false) })
     }
 
-    fn heard(&self) -> Vec<(u64, Vec<BTreeSet<u64>>)> {
-        std::mem::take(&mut self.told.lock().unwrap())
+    fn take_reported(&self) -> Vec<(u64, Vec<BTreeSet<u64>>)> {
+        std::mem::take(&mut self.reported.lock().unwrap())
     }
 }
 
 #[async_trait::async_trait]
-impl MembershipObserver for Witness {
+impl MembershipObserver for FakeGuard {
     async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError> {
-        if *self.deaf.lock().unwrap() {
+        if *self.fails.lock().unwrap() {
             return Err(MembershipObserverError("the guard failed".to_owned()));
         }
-        if self.silent {
+        if self.hangs {
             std::future::pending::<()>().await;
         }
         assert!(self.path.exists());
         let sets = membership.voters.iter().map(|set| set.iter().map(|id| id.0).collect()).collect();
-        self.told.lock().unwrap().push((membership.id.index, sets));
+        self.reported.lock().unwrap().push((membership.id.index, sets));
         Ok(())
     }
 }
@@ -97,23 +97,23 @@ impl MembershipObserver for Witness {
 #[tokio::test]
 async fn guard_gets_each_membership_before_it_is_stored() {
     let scratch = Scratch::new();
-    let witness = Witness::new(&scratch);
-    let mut log = fresh(&scratch, witness.clone()).await;
-    assert_eq!(witness.heard(), [(0, vec![])], "an empty log has no voters");
+    let guard = FakeGuard::new(&scratch);
+    let mut log = fresh(&scratch, guard.clone()).await;
+    assert_eq!(guard.take_reported(), [(0, vec![])], "an empty log has no voters");
 
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1])), blank_ent::<TypeConfig>(1, 1, 1)]).await.unwrap();
-    assert_eq!(witness.heard(), [(0, voters(&[1]))]);
+    assert_eq!(guard.take_reported(), [(0, voters(&[1]))]);
     append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.unwrap();
-    assert_eq!(witness.heard(), [], "the membership is unchanged");
+    assert_eq!(guard.take_reported(), [], "the membership is unchanged");
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 3, voters(&[1, 2]))]).await.unwrap();
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 4, voters(&[1, 2, 3]))]).await.unwrap();
-    assert_eq!(witness.heard(), [(3, voters(&[1, 2])), (4, voters(&[1, 2, 3]))]);
+    assert_eq!(guard.take_reported(), [(3, voters(&[1, 2])), (4, voters(&[1, 2, 3]))]);
     log.truncate_after(Some(id(3))).await.unwrap();
-    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "truncation reverts the membership");
+    assert_eq!(guard.take_reported(), [(3, voters(&[1, 2]))], "truncation reverts the membership");
 
     log.close().await.unwrap();
-    let (log, _) = open(&scratch, witness.clone()).await;
-    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "the membership is reported at startup");
+    let (log, _) = open(&scratch, guard.clone()).await;
+    assert_eq!(guard.take_reported(), [(3, voters(&[1, 2]))], "the membership is reported at startup");
 
     let membership = openraft::Membership::new_with_defaults(voters(&[1, 2, 3, 4]), []);
     let meta = crate::raft::types::SnapshotMeta {
@@ -121,35 +121,35 @@ async fn guard_gets_each_membership_before_it_is_stored() {
         last_membership: StoredMembership::new(Some(id(8)), membership),
     };
     log.save_snapshot(&StoredSnapshot { meta, data: vec![] }).await.unwrap();
-    assert_eq!(witness.heard(), [(8, voters(&[1, 2, 3, 4]))]);
+    assert_eq!(guard.take_reported(), [(8, voters(&[1, 2, 3, 4]))]);
     log.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn guard_failure_stops_storage() {
     let scratch = Scratch::new();
-    let witness = Witness::new(&scratch);
-    let mut log = fresh(&scratch, witness.clone()).await;
+    let guard = FakeGuard::new(&scratch);
+    let mut log = fresh(&scratch, guard.clone()).await;
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1]))]).await.unwrap();
-    *witness.deaf.lock().unwrap() = true;
+    *guard.fails.lock().unwrap() = true;
     let error = append(&mut log, [membership_ent::<TypeConfig>(1, 1, 1, voters(&[1, 2]))]).await.unwrap_err();
     assert!(error.to_string().contains("the guard failed"), "{error}");
-    *witness.deaf.lock().unwrap() = false;
+    *guard.fails.lock().unwrap() = false;
     assert!(append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(), "later writes fail too");
-    assert!(matches!(log.failure().borrow().as_deref(), Some(StoreError::Untold { .. })));
+    assert!(matches!(log.failure().borrow().as_deref(), Some(StoreError::GuardUnavailable { .. })));
     let _ = log.close().await;
-    let (mut log, _) = open(&scratch, witness).await;
+    let (mut log, _) = open(&scratch, guard).await;
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(0)));
 }
 
 #[tokio::test]
 async fn guard_timeout_stops_the_log() {
     let scratch = Scratch::new();
-    let silent = Witness { silent: true, ..Arc::into_inner(Witness::new(&scratch)).unwrap() };
+    let hangs = FakeGuard { hangs: true, ..Arc::into_inner(FakeGuard::new(&scratch)).unwrap() };
     let path = scratch.path().join(FILE);
     Disk::create(&path, &stamp()).unwrap();
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
-    let started = LogStore::start(disk, contents, path, Arc::new(silent), Duration::from_millis(50)).await;
+    let started = LogStore::start(disk, contents, path, Arc::new(hangs), Duration::from_millis(50)).await;
     let Err(error) = started else { panic!("the log opened") };
     assert!(error.to_string().contains("did not respond"), "{error}");
 }
@@ -200,7 +200,7 @@ async fn follower_batches_fit_a_frame() {
         let change =
             Command::Verdicts(vec![lvs_model::state::VerdictChange { target, to: lvs_model::state::Verdict::Up, why: why.into() }]);
         Entry {
-            payload: openraft::EntryPayload::Normal(PackedCommand::of(&change).unwrap()),
+            payload: openraft::EntryPayload::Normal(PackedCommand::pack(&change).unwrap()),
             ..blank_ent::<TypeConfig>(1, 1, index)
         }
     };
@@ -226,7 +226,7 @@ async fn snapshot_and_later_entries_are_restored() {
         token: None,
     });
     let entry =
-        Entry { payload: openraft::EntryPayload::Normal(PackedCommand::of(&join).unwrap()), ..blank_ent::<TypeConfig>(1, 1, 5) };
+        Entry { payload: openraft::EntryPayload::Normal(PackedCommand::pack(&join).unwrap()), ..blank_ent::<TypeConfig>(1, 1, 5) };
     machine.apply(futures_util::stream::iter([Ok((entry, None))])).await.unwrap();
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     log.purge(id(5)).await.unwrap();

@@ -20,13 +20,13 @@ proptest! {
             let (id, alive) = (NodeId(n as u64), *alive || n < core);
             let precedence = if n >= core { Precedence::RealServer } else if n < 2 { Precedence::Director } else { Precedence::Witness };
             let zone = zones.get(*zone).map_or(Zone::Own(id), Zone::Named);
-            VoterCandidate { id, is_me: n == 0, precedence, zone, present: alive, able: alive, steady: *steady }
+            VoterCandidate { id, is_me: n == 0, precedence, zone, present: alive, usable: alive, steady: *steady }
         }).collect();
         let mut voting: Vec<NodeId> = all.iter().filter(|node| node.is_me || nodes[node.id.0 as usize].1).map(|node| node.id).take(MAX_VOTERS).collect();
         let mut was_safe = false;
         for _ in 0..30 {
             let (voters, others): (Vec<_>, Vec<_>) = all.iter().partition(|node| voting.contains(&node.id));
-            if !decides(&voters) {
+            if !has_usable_majority(&voters) {
                 return Ok(());
             }
             prop_assert!(can_lose_all_servers(&voters) || !was_safe, "{voting:?}");

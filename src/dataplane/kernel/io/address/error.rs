@@ -55,7 +55,7 @@ pub enum AddressError {
     },
     /// A route or rule that follows a VIP could not be changed.
     #[error("cannot {what}: see `ip rule` and `ip route show proto 76`")]
-    Way {
+    RoutingEntry {
         what: String,
         source: io::Error,
     },
@@ -65,7 +65,7 @@ pub enum AddressError {
 
 impl AddressError {
     /// Returns true if the lease expired before all requests were sent.
-    pub fn is_lapsed(&self) -> bool {
+    pub fn is_lease_expired(&self) -> bool {
         matches!(self, AddressError::Kernel { source, .. } if source.kind() == io::ErrorKind::Interrupted)
     }
 }

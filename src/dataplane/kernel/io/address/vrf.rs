@@ -48,8 +48,8 @@ impl Addresses {
         }
         let mut named = LinkMessage::default();
         named.attributes.push(LinkAttribute::IfName(interface.to_owned()));
-        let answer = self.request(RouteNetlinkMessage::GetLink(named), 0).await.ok()?;
-        let Some(RouteNetlinkMessage::NewLink(link)) = answer.first() else { return None };
+        let response = self.request(RouteNetlinkMessage::GetLink(named), 0).await.ok()?;
+        let Some(RouteNetlinkMessage::NewLink(link)) = response.first() else { return None };
         let (mut index, mut table) = (None, None);
         for attribute in &link.attributes {
             match attribute {
@@ -148,7 +148,7 @@ fn network_of(rule: &RuleMessage) -> Option<VrfNetwork> {
     let (mut network, mut table) = (None, None);
     for attribute in &rule.attributes {
         match attribute {
-            RuleAttribute::Destination(address) => network = IpPrefix::of(*address, rule.header.dst_len),
+            RuleAttribute::Destination(address) => network = IpPrefix::new(*address, rule.header.dst_len),
             RuleAttribute::Table(number) => table = Some(*number),
             _ => {}
         }

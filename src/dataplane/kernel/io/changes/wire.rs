@@ -92,7 +92,7 @@ fn link(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError> {
         }
     }
     let name = name.ok_or(DataPlaneError::Malformed("an interface without a name"))?;
-    Ok(Some(Change::Link { index, name, other_names, state: state(flags), has_arp: flags & IFF_NOARP == 0 }))
+    Ok(Some(Change::Link { index, name, alt_names: other_names, state: state(flags), has_arp: flags & IFF_NOARP == 0 }))
 }
 
 /// `IFF_RUNNING` means that the RFC 2863 operational state is up or unknown.
@@ -147,7 +147,7 @@ mod tests {
         bytes
     }
 
-    fn a_link(family: u8, flags: u32, list: &[(u16, &[u8])]) -> Vec<u8> {
+    fn link_payload(family: u8, flags: u32, list: &[(u16, &[u8])]) -> Vec<u8> {
         let mut bytes = vec![family, 0, 0, 0];
         bytes.extend(7_u32.to_ne_bytes());
         bytes.extend(flags.to_ne_bytes());
@@ -165,36 +165,36 @@ mod tests {
             (IFF_UP, LinkState::NoCarrier),
             (IFF_LOWER_UP | IFF_RUNNING | IFF_NOARP, LinkState::SetDown),
         ] {
-            let bytes = a_link(0, flags, &[(IFLA_IFNAME, b"eth1\0"), (IFLA_PROP_LIST | 0x8000, &properties)]);
+            let bytes = link_payload(0, flags, &[(IFLA_IFNAME, b"eth1\0"), (IFLA_PROP_LIST | 0x8000, &properties)]);
             let names = ["uplink", "enp3s0f1"].map(str::to_owned).into();
             let has_arp = flags & IFF_NOARP == 0;
-            let told = Change::Link { index: 7, name: "eth1".to_owned(), other_names: names, state, has_arp };
-            assert_eq!(read(RTM_NEWLINK, &bytes).unwrap(), Some(told));
+            let expected = Change::Link { index: 7, name: "eth1".to_owned(), alt_names: names, state, has_arp };
+            assert_eq!(read(RTM_NEWLINK, &bytes).unwrap(), Some(expected));
         }
     }
 
     #[test]
     fn bridge_port_removal_is_ignored() {
         let name: &[(u16, &[u8])] = &[(IFLA_IFNAME, b"eth1\0")];
-        assert_eq!(read(RTM_DELLINK, &a_link(7, IFF_UP, name)).unwrap(), None);
-        assert_eq!(read(RTM_DELLINK, &a_link(0, IFF_UP, name)).unwrap(), Some(Change::LinkGone { index: 7 }));
+        assert_eq!(read(RTM_DELLINK, &link_payload(7, IFF_UP, name)).unwrap(), None);
+        assert_eq!(read(RTM_DELLINK, &link_payload(0, IFF_UP, name)).unwrap(), Some(Change::LinkGone { index: 7 }));
     }
 
     #[test]
     fn local_address_is_preferred_over_peer() {
         let header = |prefix| [&[2, prefix, 0, 0][..], &3_u32.to_ne_bytes()].concat();
         let both = [header(24), attributes(&[(IFA_ADDRESS, &[10, 0, 0, 1]), (IFA_LOCAL, &[10, 0, 0, 2])])].concat();
-        let told =
+        let expected =
             |address: &str, prefix, gone| Some(Change::Address { index: 3, address: address.parse().unwrap(), prefix, gone });
-        assert_eq!(read(RTM_NEWADDR, &both).unwrap(), told("10.0.0.2", 24, false));
+        assert_eq!(read(RTM_NEWADDR, &both).unwrap(), expected("10.0.0.2", 24, false));
         let v6 = [header(64), attributes(&[(IFA_ADDRESS, &[0x20; 16])])].concat();
-        assert_eq!(read(RTM_DELADDR, &v6).unwrap(), told("2020:2020:2020:2020:2020:2020:2020:2020", 64, true));
+        assert_eq!(read(RTM_DELADDR, &v6).unwrap(), expected("2020:2020:2020:2020:2020:2020:2020:2020", 64, true));
     }
 
     #[test]
     fn truncated_messages_fail_and_unrelated_ones_are_ignored() {
         assert!(read(RTM_NEWLINK, &[0; 9]).is_err());
-        assert!(read(RTM_NEWLINK, &a_link(0, IFF_UP, &[])).is_err());
+        assert!(read(RTM_NEWLINK, &link_payload(0, IFF_UP, &[])).is_err());
         assert!(read(RTM_NEWADDR, &[2, 24, 0]).is_err());
         let cut = [&[2, 24, 0, 0, 3, 0, 0, 0][..], &[200, 0, 2, 0]].concat();
         assert!(read(RTM_NEWADDR, &cut).is_err());

@@ -4,40 +4,40 @@ use super::{
     renewal::{RenewalError, Renewer},
     wire::{self, Lease},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::Repeat};
-use crate::kernel::{fence::{Closed, Families, FenceChange, Openings, Packets}, io::nft::{Batch, NftError, Socket}};
+use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottle};
+use crate::kernel::{fence::{Closed, Families, FenceChange, FenceState, Packets}, io::nft::{Batch, NftError, Socket}};
 use std::{error::Error, net::IpAddr, time::Duration};
 
 /// Retry interval after the kernel has refused. Each attempt may trigger a module search.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// A signal can interrupt a transaction, and a concurrent transaction can force a retry.
 const ATTEMPTS: u32 = 4;
 /// The kernel counts timeouts from the commit. A renewal transaction that took longer than this is
 /// repeated, so that the fence does not stay open past the lease.
-const LATE: Duration = Duration::from_millis(10);
+const MAX_COMMIT_DELAY: Duration = Duration::from_millis(10);
 
 /// The fence of this network namespace.
 #[derive(Default)]
 pub struct Fence {
     socket: Option<Socket>,
-    openings: Openings,
+    state: FenceState,
     /// Renewal packets carry it. Each change draws a new one, so a saved ruleset that is loaded
     /// later rejects renewals and is replaced.
     secret: u64,
     renewer: Option<Renewer>,
     /// Set while the kernel has no fence.
-    trouble: Option<Trouble>,
+    failure: Option<Failure>,
     /// Set while renewals use transactions instead of packets.
-    fallback: Option<Trouble>,
+    fallback: Option<Failure>,
     /// True once this node may hold VIPs. Other nodes never touch nftables.
     in_use: bool,
     /// Throttles the warning that another program removed the tables.
-    taken_away: Repeat,
+    rebuild_log: LogThrottle,
 }
 
-struct Trouble {
-    why: String,
-    again: BootInstant,
+struct Failure {
+    reason: String,
+    retry_at: BootInstant,
 }
 
 impl Fence {
@@ -45,70 +45,70 @@ impl Fence {
     /// the address by `guarded_until`. Takes effect at the next [`Fence::sync`].
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets) {
         self.in_use = true;
-        self.openings.open(vip, until, guarded_until, packets, BootClock.now());
+        self.state.open(vip, until, guarded_until, packets, BootClock.now());
     }
 
     /// Sets the earliest lease end of all open VIPs. Takes effect at the next [`Fence::sync`].
     pub fn renew(&mut self, until: BootInstant) {
-        self.openings.renew(until, BootClock.now());
+        self.state.renew(until, BootClock.now());
     }
 
     /// Blocks a released VIP that may still be configured. Takes effect at the next
     /// [`Fence::sync`].
     pub fn close(&mut self, vip: IpAddr, closed: Closed) {
-        self.openings.close(vip, closed);
+        self.state.close(vip, closed);
     }
 
     /// Forgets a VIP that is on no interface. Takes effect at the next [`Fence::sync`].
     pub fn forget(&mut self, vip: IpAddr) {
-        self.openings.forget(vip);
+        self.state.forget(vip);
     }
 
     /// The reason why there is no fence, in one line.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_ref().map(|trouble| trouble.why.as_str())
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_ref().map(|failure| failure.reason.as_str())
     }
 
     /// The reason why renewals use transactions instead of packets, in one line.
     pub fn fallback(&self) -> Option<&str> {
-        self.fallback.as_ref().filter(|_| !self.openings.is_empty()).map(|fallback| fallback.why.as_str())
+        self.fallback.as_ref().filter(|_| !self.state.is_empty()).map(|fallback| fallback.reason.as_str())
     }
 
     /// Brings the kernel up to date and rebuilds missing tables. A failure is logged, and leaves
     /// address lifetimes as the only protection.
-    pub fn settle(&mut self) {
+    pub fn sync(&mut self) {
         let now = BootClock.now();
-        if !self.in_use || self.trouble.as_ref().is_some_and(|trouble| now < trouble.again) {
+        if !self.in_use || self.failure.as_ref().is_some_and(|failure| now < failure.retry_at) {
             return;
         }
-        match self.try_to_settle(now) {
+        match self.try_sync(now) {
             Ok(()) => {
-                if self.trouble.take().is_some() {
+                if self.failure.take().is_some() {
                     tracing::info!("nftables fence is working again");
                 }
             }
-            Err(error) => self.do_without(&error, now),
+            Err(error) => self.disable(&error, now),
         }
     }
 
     /// Removes the tables if this instance created them. All VIPs must already be removed.
-    pub fn end(&mut self) {
+    pub fn remove(&mut self) {
         if std::mem::take(&mut self.in_use) {
-            remove_left();
+            remove_stale_fence();
         }
         *self = Self::default();
     }
 
-    fn try_to_settle(&mut self, now: BootInstant) -> Result<(), NftError> {
-        self.openings.sweep(now);
+    fn try_sync(&mut self, now: BootInstant) -> Result<(), NftError> {
+        self.state.sweep(now);
         self.update_tables()?;
-        if !self.openings.needs_renewal() {
+        if !self.state.needs_renewal() {
             return Ok(());
         }
         match &self.fallback {
             None => self.renew_or_fall_back()?,
             Some(fallback) => {
-                let retries = now >= fallback.again;
+                let retries = now >= fallback.retry_at;
                 self.renew_by_transaction()?;
                 if retries {
                     let result = self.renew_by_packets();
@@ -116,14 +116,14 @@ impl Fence {
                 }
             }
         }
-        self.openings.renewed(now);
+        self.state.renewed(now);
         Ok(())
     }
 
     /// The likely cause of a failed renewal is that a firewall has flushed the tables.
     fn renew_or_fall_back(&mut self) -> Result<(), NftError> {
         let Err(first) = self.renew_by_packets() else { return Ok(()) };
-        self.openings.lost();
+        self.state.mark_lost();
         self.update_tables()?;
         match self.renew_by_packets() {
             Ok(()) => self.log_rebuild(&first),
@@ -137,7 +137,7 @@ impl Fence {
 
     fn renew_by_packets(&mut self) -> Result<(), RenewalError> {
         let mut renewer = self.renewer.take().map_or_else(Renewer::open, Ok)?;
-        let result = renewer.renew(self.openings.layout(), self.secret, self.openings.lease_end());
+        let result = renewer.renew(self.state.layout(), self.secret, self.state.lease_end());
         // After a failed query, a stale response may be waiting in the socket.
         if !matches!(result, Err(RenewalError::Query(_))) {
             self.renewer = Some(renewer);
@@ -147,15 +147,15 @@ impl Fence {
 
     fn renew_by_transaction(&mut self) -> Result<(), NftError> {
         for attempt in 1..=ATTEMPTS {
-            let (layout, lease) = (self.openings.layout(), self.lease());
+            let (layout, lease) = (self.state.layout(), self.lease());
             match self.commit(|first| wire::renew(layout, lease, first)) {
-                Ok(()) if BootClock.now() - lease.now > LATE => (),
+                Ok(()) if BootClock.now() - lease.now > MAX_COMMIT_DELAY => (),
                 Ok(()) => break,
                 Err(error) if attempt == ATTEMPTS => return Err(error),
                 Err(error) if is_transient(&error) => (),
                 Err(error) => {
                     self.log_rebuild(&error);
-                    self.openings.lost();
+                    self.state.mark_lost();
                     self.update_tables()?;
                 }
             }
@@ -166,9 +166,9 @@ impl Fence {
     /// Commits a transaction if a VIP was added or removed, or if the tables are lost.
     fn update_tables(&mut self) -> Result<(), NftError> {
         let mut attempts = 0;
-        while let Some(change) = self.openings.change() {
+        while let Some(change) = self.state.change() {
             attempts += 1;
-            let (layout, secret, lease) = (self.openings.layout(), rand::random(), self.lease());
+            let (layout, secret, lease) = (self.state.layout(), rand::random(), self.lease());
             match self.commit(|first| wire::change(&change, layout, secret, lease, first)) {
                 Ok(()) => {
                     self.secret = secret;
@@ -178,29 +178,29 @@ impl Fence {
                 Err(error) if is_transient(&error) => (),
                 Err(error) if matches!(change, FenceChange::Edit { .. }) => {
                     self.log_rebuild(&error);
-                    self.openings.lost();
+                    self.state.mark_lost();
                 }
                 Err(error) => return Err(error),
             }
         }
-        self.openings.done();
+        self.state.mark_applied();
         Ok(())
     }
 
     fn lease(&self) -> Lease {
-        Lease { until: self.openings.lease_end(), now: BootClock.now() }
+        Lease { until: self.state.lease_end(), now: BootClock.now() }
     }
 
     fn log_rebuild(&mut self, cause: &(dyn Error + 'static)) {
-        if let Some(times) = self.taken_away.due(BootClock.now()) {
+        if let Some(times) = self.rebuild_log.due(BootClock.now()) {
             tracing::warn!(error = %with_sources(cause), times, "nftables table lvs-agent was removed or changed, rebuilding it");
         }
     }
 
     fn set_fallback(&mut self, cause: Option<RenewalError>) {
-        let fallback = cause.map(|error| Trouble { why: with_sources(&error), again: BootClock.now() + AGAIN });
+        let fallback = cause.map(|error| Failure { reason: with_sources(&error), retry_at: BootClock.now() + RETRY_INTERVAL });
         match (&self.fallback, &fallback) {
-            (None, Some(Trouble { why, .. })) => tracing::warn!(error = why, "renewing the fence by nftables transactions"),
+            (None, Some(Failure { reason, .. })) => tracing::warn!(error = reason, "renewing the fence by nftables transactions"),
             (Some(_), None) => tracing::info!("renewing the fence by packets again"),
             (None, None) | (Some(_), Some(_)) => (),
         }
@@ -208,14 +208,14 @@ impl Fence {
     }
 
     /// Disables the fence: one that cannot be opened must not stay closed.
-    fn do_without(&mut self, error: &NftError, now: BootInstant) {
-        let why = with_sources(error);
-        self.openings.lost();
+    fn disable(&mut self, error: &NftError, now: BootInstant) {
+        let reason = with_sources(error);
+        self.state.mark_lost();
         let removed = remove_all(|make| self.commit(make)).is_ok();
-        if self.trouble.as_ref().is_none_or(|trouble| trouble.why != why) {
-            tracing::warn!(error = why, removed, "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds");
+        if self.failure.as_ref().is_none_or(|failure| failure.reason != reason) {
+            tracing::warn!(error = reason, removed, "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds");
         }
-        self.trouble = Some(Trouble { why, again: now + AGAIN });
+        self.failure = Some(Failure { reason, retry_at: now + RETRY_INTERVAL });
     }
 
     /// Discards the socket after an ambiguous response.
@@ -238,7 +238,7 @@ fn is_transient(error: &NftError) -> bool {
 
 /// Removes the tables left by a previous guard. Call it after removing that guard's VIPs. If it
 /// fails, the set elements expire on their own.
-pub fn remove_left() {
+pub fn remove_stale_fence() {
     if let Err(error) = Socket::open().and_then(|mut socket| remove_all(|make| socket.commit(make))) {
         tracing::debug!(error = %with_sources(&error), "cannot remove the nftables fence");
     }

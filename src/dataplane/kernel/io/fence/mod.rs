@@ -6,4 +6,4 @@ mod renewal;
 mod tables;
 mod wire;
 
-pub use calls::{Fence, remove_left};
+pub use calls::{Fence, remove_stale_fence};

@@ -75,8 +75,8 @@ impl Renewer {
                 self.send(table, &table.renewal_packet(secret, ticket, step))?;
             }
             // Without a step, an earlier renewal must at least not outlast this lease.
-            let is_confirmed = |rest: Option<Duration>| match rest {
-                Some(rest) => now + rest <= deadline && BootClock.now() + rest + TICK >= now + step.unwrap_or_default(),
+            let is_confirmed = |remaining: Option<Duration>| match remaining {
+                Some(remaining) => now + remaining <= deadline && BootClock.now() + remaining + TICK >= now + step.unwrap_or_default(),
                 None => step.is_none(),
             };
             if self.poll(table, RENEWED, &table.ether_type(), is_confirmed)? {
@@ -91,7 +91,7 @@ impl Renewer {
         self.last_ticket = self.last_ticket.wrapping_add(1);
         let ticket = self.last_ticket;
         self.send(table, &table.renewal_packet(secret, ticket, Duration::ZERO))?;
-        Ok(self.poll(table, TICKETS, &table.ticket_key(ticket), |rest| rest.is_some())?.then_some(ticket))
+        Ok(self.poll(table, TICKETS, &table.ticket_key(ticket), |remaining| remaining.is_some())?.then_some(ticket))
     }
 
     /// Whether `accepts` the remaining time of an element. An IP packet passes its hook within

@@ -34,7 +34,7 @@ use super::tables::{
     ARMED, CLOSED, Field, GUARDED, LOOPBACK_INDEX, MARK, ND, Protocol, RENEWED, TICKETS, Table, tables, timeout_bytes,
 };
 use lvs_base::clock::BootInstant;
-use crate::kernel::{fence::{Element, Elements, Families, FenceChange, Layout, Stops, TICK, TICKET_LIFETIME, Timeouts}, io::{ipvs::frame::{Attributes, attributes_of}, nft::{batch::{Batch, DELETE_ELEMENTS, DROP, LIST_ELEM, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule, verdict}, register::{equals, icmp, meta}}}};
+use crate::kernel::{fence::{Element, Elements, Families, FenceChange, Layout, Stops, TICK, TICKET_LIFETIME, Timeouts}, io::{ipvs::frame::{Attributes, attributes_of}, nft::{batch::{Batch, DELETE_ELEMENTS, DROP, LIST_ELEM, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict}, register::{equals, icmp, meta}}}};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ const RENEW: &str = "renew";
 
 const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
 /// The number of elements per message, which fits a 64 KiB attribute.
-const ELEMENTS_IN_A_MESSAGE: usize = 1000;
+const ELEMENTS_PER_MESSAGE: usize = 1000;
 /// Expired elements count until the kernel collects them, once a second.
 const DYNAMIC_SET_SIZE: u32 = 1024;
 const DYNAMIC_SET_FLAGS: u32 = 0x30; // NFT_SET_TIMEOUT | NFT_SET_EVAL
@@ -85,7 +85,7 @@ pub fn change(change: &FenceChange, layout: Layout, secret: u64, lease: Lease, f
     for &table in tables(layout.families) {
         let mut writer = Writer { batch: &mut batch, table };
         match change {
-            FenceChange::Anew(elements) => {
+            FenceChange::Replace(elements) => {
                 writer.replace_table();
                 writer.renewal_rules(layout.timeouts);
                 writer.elements(NEW_ELEMENTS, elements);
@@ -116,7 +116,7 @@ pub fn renew(layout: Layout, lease: Lease, first: u32) -> Batch {
         let mut writer = Writer { batch: &mut batch, table };
         for (set, timeout) in [(RENEWED, table.stops.deadline(lease.until) - lease.now), (ARMED, layout.timeouts.armed())] {
             // Before Linux 6.12 an existing element would keep its timeout.
-            writer.message(DELETE_ELEMENTS, 0, &named(table.name).put_text(2, set));
+            writer.message(DELETE_ELEMENTS, 0, &in_table(table.name).put_text(2, set));
             writer.start_timer(set, timeout);
         }
     }
@@ -158,14 +158,14 @@ impl Writer<'_> {
     }
 
     fn flush_chain(&mut self, chain: &str) {
-        self.message(DELETE_RULES, 0, &named(self.table.name).put_text(2, chain));
+        self.message(DELETE_RULES, 0, &in_table(self.table.name).put_text(2, chain));
     }
 
     /// Creates the table with its sets and chains, and fills the chain `fence`.
     fn replace_table(&mut self) {
         let table @ Table { name, vip, .. } = self.table;
         self.batch.remove_table(table.family(), name);
-        self.batch.make_table(table.family(), name);
+        self.batch.create_table(table.family(), name);
         let ((hook, priority), control_hook) = match (table.protocol, table.stops) {
             (Protocol::Arp, _) => ((ARP_OUT, 0), ARP_IN),
             (_, Stops::Claims) => ((LOCAL_OUT, 0), LOCAL_OUT),
@@ -173,7 +173,7 @@ impl Writer<'_> {
         };
         self.message(NEW_CHAIN, NLM_F_CREATE, &chain(name, FENCE, "filter", hook, priority));
         self.message(NEW_CHAIN, NLM_F_CREATE, &chain(name, CONTROL, "filter", control_hook, FIRST_PRIORITY));
-        self.message(NEW_CHAIN, NLM_F_CREATE, &named(name).put_text(3, RENEW));
+        self.message(NEW_CHAIN, NLM_F_CREATE, &in_table(name).put_text(3, RENEW));
         for set in [GUARDED, CLOSED] {
             self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, 0, [vip.kind, vip.length]));
         }
@@ -231,8 +231,8 @@ impl Writer<'_> {
         };
         for (set, elements) in [(GUARDED, guarded), (CLOSED, closed)] {
             let elements: Vec<&Element> = elements.iter().filter(belongs).collect();
-            for some in elements.chunks(ELEMENTS_IN_A_MESSAGE) {
-                let list = element_list(table, set, some.iter().map(|one| element(&octets(one.vip))));
+            for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
+                let list = element_list(table, set, chunk.iter().map(|one| element(&octets(one.vip))));
                 self.message(kind, if kind == NEW_ELEMENTS { NLM_F_CREATE } else { 0 }, &list);
             }
         }
@@ -250,14 +250,14 @@ impl Writer<'_> {
 /// `NFTA_SET_*`: name, flags, key type and length, an unused id (the kernel looks a set up by name
 /// first), and nft's user data that marks keys as network byte order.
 fn new_set(table: Table, name: &str, flags: u32, [kind, length]: [u32; 2]) -> Attributes {
-    let attributes = number(named(table.name).put_text(2, name), 3, flags);
+    let attributes = number(in_table(table.name).put_text(2, name), 3, flags);
     number(number(number(attributes, 4, kind), 5, length), 10, 0).put(13, &[0, 4, 2, 0, 0, 0])
 }
 
 /// `NFTA_SET_ELEM_LIST_*`
 fn element_list(table: Table, set: &str, elements: impl IntoIterator<Item = Attributes>) -> Attributes {
     let list = elements.into_iter().fold(Attributes::default(), |list, element| list.nest(LIST_ELEM, &element));
-    named(table.name).put_text(2, set).nest(3, &list)
+    in_table(table.name).put_text(2, set).nest(3, &list)
 }
 
 /// `NFTA_SET_ELEM_KEY`
@@ -300,8 +300,8 @@ mod tests {
     use crate::kernel::io::ipvs::frame::frames;
     use std::net::Ipv4Addr;
 
-    fn lease(rest_ms: u64) -> Lease {
-        Lease { until: BootInstant::from_boot(Duration::from_millis(rest_ms)), now: BootInstant::default() }
+    fn lease(remaining_ms: u64) -> Lease {
+        Lease { until: BootInstant::from_boot(Duration::from_millis(remaining_ms)), now: BootInstant::default() }
     }
 
     /// The families of the messages that add elements to `set`.
@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn new_tables_pass_packets_but_no_claims() {
         let layout = Layout { families: Families::Both, ..Layout::default() };
-        let batch = change(&FenceChange::Anew(Elements::default()), layout, 1, lease(294), 0);
+        let batch = change(&FenceChange::Replace(Elements::default()), layout, 1, lease(294), 0);
         assert_eq!((filled(&batch, RENEWED), filled(&batch, ARMED)), (vec![2, 10], vec![2, 3, 10, 10]));
     }
 
@@ -328,7 +328,7 @@ mod tests {
     fn many_vips_are_split_into_messages() {
         let guarded = (0..2500).map(|bits| Element { vip: Ipv4Addr::from_bits(bits).into(), stops_packets: bits < 1000 });
         let elements = Elements { guarded: guarded.collect(), closed: Vec::new() };
-        assert_eq!(filled(&change(&FenceChange::Anew(elements), Layout::default(), 1, lease(294), 0), GUARDED), [2, 3, 3, 3]);
+        assert_eq!(filled(&change(&FenceChange::Replace(elements), Layout::default(), 1, lease(294), 0), GUARDED), [2, 3, 3, 3]);
     }
 
     #[test]

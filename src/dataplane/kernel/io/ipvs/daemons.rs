@@ -1,7 +1,7 @@
 //! Lists, starts and stops the IPVS connection sync daemons (`include/uapi/linux/ip_vs.h`).
 
 use super::{
-    calls::{Ipvs, refused},
+    client::{Ipvs, refused},
     frame::{Attributes, Request, attributes_of, text_of, u16_at, u32_at},
     wire::{attribute, command, nested, read_address},
 };
@@ -35,26 +35,26 @@ impl Ipvs {
             Ok(())
         };
         socket.dump(&request, listed).await?;
-        self.keep(socket, family);
+        self.put_back(socket, family);
         Ok(daemons)
     }
 
     /// Makes `wanted` the master or backup daemon, or stops that daemon if `None`. The kernel
     /// cannot reconfigure a running daemon, so a different one is stopped first.
-    pub async fn run_daemon(&mut self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
+    pub async fn set_daemon(&mut self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
         let running = self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
         if running.as_ref() == wanted {
             return Ok(());
         }
         let (mut socket, family) = self.connect().await?;
         if running.is_some() {
-            let stopped = socket.ask(&stop(family, is_master), |_| Ok(())).await?;
+            let stopped = socket.request(&stop(family, is_master), |_| Ok(())).await?;
             stopped.map_err(refused("stop a sync daemon"))?;
         }
         if let Some(daemon) = wanted {
-            socket.ask(&start(family, daemon), |_| Ok(())).await?.map_err(refused("start a sync daemon"))?;
+            socket.request(&start(family, daemon), |_| Ok(())).await?.map_err(refused("start a sync daemon"))?;
         }
-        self.keep(socket, family);
+        self.put_back(socket, family);
         Ok(())
     }
 }

@@ -41,7 +41,7 @@ impl Request {
     }
 
     /// The bytes to send, with the sequence number filled in.
-    pub fn numbered(&self, sequence: u32) -> impl Iterator<Item = u8> + '_ {
+    pub fn with_sequence(&self, sequence: u32) -> impl Iterator<Item = u8> + '_ {
         self.0[..8].iter().copied().chain(sequence.to_ne_bytes()).chain(self.0[12..].iter().copied())
     }
 
@@ -116,12 +116,12 @@ pub fn frames(datagram: &[u8]) -> impl Iterator<Item = Result<Frame<'_>, DataPla
 }
 
 fn split_frame(bytes: &[u8]) -> Result<(Frame<'_>, &[u8]), DataPlaneError> {
-    const CUT: DataPlaneError = DataPlaneError::Malformed("truncated message");
-    let length = u32_at(bytes, 0).ok_or(CUT)? as usize;
-    let kind = u16_at(bytes, 4).ok_or(CUT)?;
-    let flags = u16_at(bytes, 6).ok_or(CUT)?;
-    let sequence = u32_at(bytes, 8).ok_or(CUT)?;
-    let payload = bytes.get(HEADER_BYTES..length).ok_or(CUT)?;
+    const TRUNCATED: DataPlaneError = DataPlaneError::Malformed("truncated message");
+    let length = u32_at(bytes, 0).ok_or(TRUNCATED)? as usize;
+    let kind = u16_at(bytes, 4).ok_or(TRUNCATED)?;
+    let flags = u16_at(bytes, 6).ok_or(TRUNCATED)?;
+    let sequence = u32_at(bytes, 8).ok_or(TRUNCATED)?;
+    let payload = bytes.get(HEADER_BYTES..length).ok_or(TRUNCATED)?;
     // The last message of a datagram may come without its padding.
     let rest = bytes.get(length.next_multiple_of(4)..).unwrap_or(&[]);
     Ok((Frame { kind, flags, sequence, payload }, rest))
@@ -165,10 +165,10 @@ impl Frame<'_> {
 /// Iterates over attribute types and values. Flag bits are masked out of the type.
 pub fn attributes_of(bytes: &[u8]) -> impl Iterator<Item = Result<(u16, &[u8]), DataPlaneError>> {
     NlasIterator::new(bytes).map(|attribute| {
-        let cut = DataPlaneError::Malformed("truncated attribute");
-        let Ok(attribute) = attribute else { return Err(cut) };
+        let truncated = DataPlaneError::Malformed("truncated attribute");
+        let Ok(attribute) = attribute else { return Err(truncated) };
         let (kind, end) = (attribute.kind() & NLA_TYPE_MASK, usize::from(attribute.length()));
-        let value = attribute.into_inner().get(NLA_HEADER_SIZE..end).ok_or(cut)?;
+        let value = attribute.into_inner().get(NLA_HEADER_SIZE..end).ok_or(truncated)?;
         Ok((kind, value))
     })
 }

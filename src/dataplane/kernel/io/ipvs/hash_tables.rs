@@ -4,7 +4,7 @@
 //! object from its trash, so its connections stay bound to it, unless `expire_nodest_conn` ends
 //! them in between. That sysctl is therefore off while destinations move.
 
-use super::calls::Ipvs;
+use super::client::Ipvs;
 use crate::kernel::{
     DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, ServiceKey, StepFailure,
     hash_order::{HashedServices, to_reinsert},
@@ -33,7 +33,7 @@ pub struct HashTables {
 
 impl HashTables {
     /// Records executed steps.
-    pub fn note(&mut self, steps: &[&IpvsStep]) {
+    pub fn record(&mut self, steps: &[&IpvsStep]) {
         for step in steps {
             match step {
                 IpvsStep::AddDest(key, dest, _) | IpvsStep::EditDest(key, dest, _) => {
@@ -53,7 +53,7 @@ impl HashTables {
     }
 
     /// Makes these services canonical. `tables` is the kernel's present state.
-    pub async fn settle(
+    pub async fn normalize(
         &mut self,
         ipvs: &mut Ipvs,
         hashed: &HashedServices,
@@ -71,12 +71,12 @@ impl HashTables {
             let order: Vec<DestKey> = listed.iter().map(|(dest, _)| *dest).collect();
             let properties: BTreeMap<DestKey, Dest> = listed.into_iter().collect();
             for dest in to_reinsert(&order) {
-                let is = properties[&dest];
-                steps.extend([IpvsStep::RemoveDest(*key, dest, is), IpvsStep::AddDest(*key, dest, is)]);
+                let current = properties[&dest];
+                steps.extend([IpvsStep::RemoveDest(*key, dest, current), IpvsStep::AddDest(*key, dest, current)]);
             }
         }
         if !steps.is_empty() {
-            failures.extend(keeping_connections(ipvs, &steps).await?);
+            failures.extend(change_keeping_connections(ipvs, &steps).await?);
             tracing::info!(moved = steps.len() / 2, "restored the order of servers for hash schedulers");
         }
         self.suspect.clear();
@@ -94,8 +94,8 @@ impl HashTables {
         let wanted: BTreeMap<(ServiceKey, DestKey), u32> = idle.collect();
         let mut steps = Vec::new();
         for (&(key, dest), &weight) in wanted.iter().filter(|(at, weight)| self.remembered.get(at) != Some(weight)) {
-            if let Some(is) = tables.get(&key).and_then(|service| service.dests.get(&dest)) {
-                steps.extend([IpvsStep::EditDest(key, dest, Dest { weight, ..*is }), IpvsStep::EditDest(key, dest, *is)]);
+            if let Some(current) = tables.get(&key).and_then(|service| service.dests.get(&dest)) {
+                steps.extend([IpvsStep::EditDest(key, dest, Dest { weight, ..*current }), IpvsStep::EditDest(key, dest, *current)]);
             }
         }
         self.remembered = wanted;
@@ -103,8 +103,8 @@ impl HashTables {
     }
 }
 
-async fn keeping_connections(ipvs: &mut Ipvs, steps: &[IpvsStep]) -> Result<Vec<StepFailure>, DataPlaneError> {
-    let failed = |doing| move |source| DataPlaneError::File { doing, path: EXPIRE_NODEST.into(), source };
+async fn change_keeping_connections(ipvs: &mut Ipvs, steps: &[IpvsStep]) -> Result<Vec<StepFailure>, DataPlaneError> {
+    let failed = |action| move |source| DataPlaneError::File { action, path: EXPIRE_NODEST.into(), source };
     let former = fs::read_to_string(EXPIRE_NODEST).map_err(failed("read"))?;
     let expires = former.trim() != "0";
     if expires {

@@ -2,13 +2,13 @@
 //! (`include/uapi/linux/ip_vs.h`).
 
 use super::{
-    calls::{Ipvs, refused},
+    client::{Ipvs, refused},
     frame::{Attributes, Request, attributes_of, u32_at, u64_at},
     wire::{self, Listed, attribute, body, command, nested},
 };
 use crate::kernel::{
     DataPlaneError, ServiceKey,
-    listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts, place},
+    listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts, sort_key},
 };
 use std::{
     fs::{self, File},
@@ -39,17 +39,17 @@ impl Ipvs {
             socket.dump(&wire::dump_dests(family, &key), listed).await?;
             service.dests.sort_by_key(|dest| dest.key);
         }
-        services.sort_by_key(|service| place(&service.key));
-        self.keep(socket, family);
+        services.sort_by_key(|service| sort_key(&service.key));
+        self.put_back(socket, family);
         let stands_still = fs::read_to_string(ESTIMATION).is_ok_and(|value| value.trim() == "0");
-        Ok(Some(Listing { version: info.version, table_size: info.table_size, services, stands_still }))
+        Ok(Some(Listing { version: info.version, table_size: info.table_size, services, counters_frozen: stands_still }))
     }
 
     /// Lists the services with their counters but without servers. `None` if IPVS is not loaded.
     pub async fn list_services(&mut self) -> Result<Option<Vec<ListedService>>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let services = services_with_counters(&mut socket, family).await?;
-        self.keep(socket, family);
+        self.put_back(socket, family);
         Ok(Some(services))
     }
 
@@ -57,22 +57,22 @@ impl Ipvs {
     pub async fn timeouts(&mut self) -> Result<Option<Timeouts>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let request = Request::new(family, command::GET_CONFIG, &Attributes::default());
-        let answer = socket.ask(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
-        self.keep(socket, family);
-        answer.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
+        let response = socket.request(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
+        self.put_back(socket, family);
+        response.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
     }
 
     /// Resets the counters of one service and its servers, or of all services. Returns false if
     /// IPVS is not loaded.
     pub async fn zero(&mut self, service: Option<&ServiceKey>) -> Result<bool, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(false) };
-        let answer = socket.ask(&wire::zero(family, service), |_| Ok(())).await?;
-        self.keep(socket, family);
-        match answer {
+        let response = socket.request(&wire::zero(family, service), |_| Ok(())).await?;
+        self.put_back(socket, family);
+        match response {
             Ok(_) => Ok(true),
             Err(refusal) if refusal.errno == libc::ESRCH => {
                 let source = io::Error::new(ErrorKind::NotFound, "IPVS has no such service");
-                Err(DataPlaneError::Netlink { doing: ZERO, source })
+                Err(DataPlaneError::Netlink { action: ZERO, source })
             }
             Err(refusal) => Err(refused(ZERO)(refusal)),
         }
@@ -81,9 +81,9 @@ impl Ipvs {
     /// Sets one timeout. `attribute` is one of [`TIMEOUT_ATTRIBUTES`].
     pub async fn set_timeout(&mut self, attribute: u16, seconds: u32) -> Result<(), DataPlaneError> {
         let (mut socket, family) = self.connect().await?;
-        let answer = socket.ask(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
-        answer.map_err(refused("set a timeout"))?;
-        self.keep(socket, family);
+        let response = socket.request(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
+        response.map_err(refused("set a timeout"))?;
+        self.put_back(socket, family);
         Ok(())
     }
 }
@@ -103,19 +103,19 @@ async fn services_with_counters(socket: &mut super::socket::Socket, family: u16)
 }
 
 /// The first `limit` connections. The table is in hash order, so they are a random sample.
-pub fn sample_connections(most: usize) -> Result<Vec<Connection>, DataPlaneError> {
+pub fn sample_connections(limit: usize) -> Result<Vec<Connection>, DataPlaneError> {
     let mut sample = Vec::new();
     let read = connections::<Option<DataPlaneError>>(|connection| {
         sample.push(connection);
-        if sample.len() < most { Ok(()) } else { Err(None) }
+        if sample.len() < limit { Ok(()) } else { Err(None) }
     });
     read.err().flatten().map_or(Ok(sample), Err)
 }
 
 /// Streams the connection table, which may have millions of entries.
-pub fn connections<E: From<DataPlaneError>>(mut take: impl FnMut(Connection) -> Result<(), E>) -> Result<(), E> {
+pub fn connections<E: From<DataPlaneError>>(mut visit: impl FnMut(Connection) -> Result<(), E>) -> Result<(), E> {
     let path = Path::new(CONNECTIONS);
-    let failed = |source| DataPlaneError::File { doing: "read", path: path.to_owned(), source };
+    let failed = |source| DataPlaneError::File { action: "read", path: path.to_owned(), source };
     let file = match File::open(path) {
         // IPVS is not loaded.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -123,7 +123,7 @@ pub fn connections<E: From<DataPlaneError>>(mut take: impl FnMut(Connection) -> 
     };
     for line in BufReader::new(file).lines().skip(1) {
         if let Ok(connection) = line.map_err(failed)?.parse() {
-            take(connection)?;
+            visit(connection)?;
         }
     }
     Ok(())

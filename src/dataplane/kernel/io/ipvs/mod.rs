@@ -1,9 +1,9 @@
 //! Reads and changes IPVS tables over generic netlink.
 
-mod beside;
-mod calls;
+mod runtime_state;
+mod client;
 mod daemons;
-mod filling;
+mod import;
 pub mod frame;
 mod hash_tables;
 mod listing;
@@ -13,11 +13,11 @@ mod summary;
 mod tracked;
 pub mod wire;
 
-pub use calls::Ipvs;
-pub use calls::load_modules;
-pub use filling::{Filled, connections_to};
+pub use client::Ipvs;
+pub use client::load_modules;
+pub use import::{ImportResult, connections_to};
 pub(crate) use hash_tables::HashTables;
 pub use listing::sample_connections;
 pub use listing::{TIMEOUT_ATTRIBUTES, connections};
-pub(crate) use slices::{LEAST_SLICE, Slices, size};
+pub(crate) use slices::{MIN_SLICE, Slices, size};
 pub(crate) use summary::Summary;

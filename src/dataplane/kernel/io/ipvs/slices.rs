@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, ops::Bound};
 
 /// Every service is read within this many checks. Slices stay small so that most of a check goes to
 /// /proc/net/ip_vs, which reveals most changes.
-const ROUND: usize = 40;
+const CHECKS_PER_ROUND: usize = 40;
 /// The minimum number of services and destinations per slice, about 4 ms of reading. Smaller tables
 /// are read in full at every check.
-pub const LEAST_SLICE: usize = 250;
+pub const MIN_SLICE: usize = 250;
 
 /// Counts services plus destinations.
 pub fn size(tables: &BTreeMap<ServiceKey, IpvsService>) -> usize {
@@ -25,7 +25,7 @@ pub struct Slices {
 impl Slices {
     /// Returns the services to read next.
     pub fn next(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<ServiceKey> {
-        let share = size(tables).div_ceil(ROUND).max(LEAST_SLICE);
+        let share = size(tables).div_ceil(CHECKS_PER_ROUND).max(MIN_SLICE);
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = tables.range((after, Bound::Unbounded)).peekable();
         let (mut slice, mut entries) = (Vec::new(), 0);
@@ -60,10 +60,10 @@ mod tests {
 
     #[test]
     fn round_covers_every_service_within_forty_checks() {
-        for (services, dests, looks) in [(1, 0, 1), (100, 4, 2), (200, 4, 4), (1000, 10, 40), (7, 1000, 7), (999, 0, 4)] {
+        for (services, dests, checks) in [(1, 0, 1), (100, 4, 2), (200, 4, 4), (1000, 10, 40), (7, 1000, 7), (999, 0, 4)] {
             let (tables, mut slices) = (tables(services, dests), Slices::default());
             for _ in 0..3 {
-                let round: Vec<ServiceKey> = (0..looks).flat_map(|_| slices.next(&tables)).collect();
+                let round: Vec<ServiceKey> = (0..checks).flat_map(|_| slices.next(&tables)).collect();
                 assert_eq!(round, tables.keys().copied().collect::<Vec<_>>(), "{services} services of {dests} servers");
             }
         }

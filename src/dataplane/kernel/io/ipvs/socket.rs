@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, io, time::Duration};
 use tokio::time::timeout;
 
 /// The kernel responds within the send call, but may have to load a scheduler module from disk.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum bytes per `send`.
 const BATCH_BYTES: usize = 64 * 1024;
 /// An acknowledgement takes under 1 KiB, so those of a batch fit even the default 208 KiB receive
@@ -32,8 +32,8 @@ pub enum RequestResult {
 
 /// The consistency of a dump.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Dumped {
-    Whole,
+pub enum DumpStatus {
+    Complete,
     /// The table changed during the dump (`NLM_F_DUMP_INTR`) and must be read again.
     Interrupted,
 }
@@ -45,8 +45,8 @@ pub struct Socket {
     buffer: Vec<u8>,
 }
 
-fn failed(doing: &'static str) -> impl FnOnce(io::Error) -> DataPlaneError {
-    move |source| DataPlaneError::Netlink { doing, source }
+fn failed(action: &'static str) -> impl FnOnce(io::Error) -> DataPlaneError {
+    move |source| DataPlaneError::Netlink { action, source }
 }
 
 impl Socket {
@@ -67,14 +67,14 @@ impl Socket {
     /// Sends the requests in batches and returns their results in order. The kernel processes every
     /// request even if others fail.
     pub async fn pipeline(&mut self, requests: &[Request]) -> Vec<RequestResult> {
-        let mut answers = Vec::with_capacity(requests.len());
+        let mut results = Vec::with_capacity(requests.len());
         let mut rest = requests;
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_length(rest));
-            answers.extend(self.send_batch(batch).await);
+            results.extend(self.send_batch(batch).await);
             rest = later;
         }
-        answers
+        results
     }
 
     async fn send_batch(&mut self, batch: &[Request]) -> Vec<RequestResult> {
@@ -82,15 +82,15 @@ impl Socket {
         let mut bytes = Vec::with_capacity(batch.iter().map(Request::len).sum());
         for request in batch {
             self.sequence = self.sequence.wrapping_add(1);
-            bytes.extend(request.numbered(self.sequence));
+            bytes.extend(request.with_sequence(self.sequence));
         }
         let mut received = BTreeMap::new();
-        let silence = match self.send(&bytes).await {
+        let error_text = match self.send(&bytes).await {
             Ok(()) => self.collect(first, batch.len(), &mut received).await.err(),
             Err(error) => Some(error),
         };
-        let silence = silence.map_or_else(|| "lost".to_owned(), |error| with_sources(&error));
-        (0..batch.len()).map(|index| received.remove(&index).unwrap_or_else(|| RequestResult::Unknown(silence.clone()))).collect()
+        let error_text = error_text.map_or_else(|| "lost".to_owned(), |error| with_sources(&error));
+        (0..batch.len()).map(|index| received.remove(&index).unwrap_or_else(|| RequestResult::Unknown(error_text.clone()))).collect()
     }
 
     /// Reads acknowledgements until the batch is complete.
@@ -103,14 +103,14 @@ impl Socket {
         let mut overflowed = None;
         while into.len() < wanted {
             // After an overflow, all surviving acknowledgements are already buffered.
-            let patience = if overflowed.is_some() { Duration::ZERO } else { ANSWER_DEADLINE };
-            let datagram = match (self.receive(patience, "receive an acknowledgement").await, overflowed.take()) {
+            let wait = if overflowed.is_some() { Duration::ZERO } else { RESPONSE_TIMEOUT };
+            let datagram = match (self.receive(wait, "receive an acknowledgement").await, overflowed.take()) {
                 (Ok(datagram), former) => {
                     overflowed = former;
                     datagram
                 }
                 (Err(DataPlaneError::Netlink { source, .. }), _) if source.raw_os_error() == Some(libc::ENOBUFS) => {
-                    overflowed = Some(DataPlaneError::Netlink { doing: "keep up with acknowledgements", source });
+                    overflowed = Some(DataPlaneError::Netlink { action: "keep up with acknowledgements", source });
                     continue;
                 }
                 (Err(_), Some(former)) => return Err(former),
@@ -120,8 +120,8 @@ impl Socket {
                 let frame = frame?;
                 // Late responses to an earlier batch fall outside this batch's range.
                 let index = frame.sequence.wrapping_sub(first) as usize;
-                if let Some(answer) = frame.acknowledgement().filter(|_| index < wanted) {
-                    into.insert(index, answer?.map_or_else(RequestResult::Refused, |()| RequestResult::Done));
+                if let Some(response) = frame.acknowledgement().filter(|_| index < wanted) {
+                    into.insert(index, response?.map_or_else(RequestResult::Refused, |()| RequestResult::Done));
                 }
             }
         }
@@ -130,7 +130,7 @@ impl Socket {
 
     /// Sends a request that has at most one response. Yields `None` if it is acknowledged without
     /// one.
-    pub async fn ask<T>(
+    pub async fn request<T>(
         &mut self,
         request: &Request,
         read: impl Fn(&[u8]) -> Result<T, DataPlaneError> + Send,
@@ -139,14 +139,14 @@ impl Socket {
         T: Send,
     {
         let sequence = self.send_one(request).await?;
-        let mut answer = None;
+        let mut response = None;
         loop {
-            let datagram = self.receive(ANSWER_DEADLINE, "receive a response").await?;
-            for frame in own(datagram, sequence) {
+            let datagram = self.receive(RESPONSE_TIMEOUT, "receive a response").await?;
+            for frame in frames_for(datagram, sequence) {
                 let frame = frame?;
                 match frame.acknowledgement() {
-                    Some(acknowledged) => return Ok(acknowledged?.map(|()| answer)),
-                    None => answer = Some(read(frame.payload)?),
+                    Some(acknowledged) => return Ok(acknowledged?.map(|()| response)),
+                    None => response = Some(read(frame.payload)?),
                 }
             }
         }
@@ -157,24 +157,24 @@ impl Socket {
         &mut self,
         request: &Request,
         mut entry: impl FnMut(&[u8]) -> Result<(), DataPlaneError> + Send,
-    ) -> Result<Dumped, DataPlaneError> {
+    ) -> Result<DumpStatus, DataPlaneError> {
         let sequence = self.send_one(request).await?;
-        let mut dumped = Dumped::Whole;
+        let mut status = DumpStatus::Complete;
         loop {
-            let datagram = self.receive(ANSWER_DEADLINE, "read a table").await?;
-            for frame in own(datagram, sequence) {
+            let datagram = self.receive(RESPONSE_TIMEOUT, "read a table").await?;
+            for frame in frames_for(datagram, sequence) {
                 let frame = frame?;
                 if frame.flags & NLM_F_DUMP_INTR != 0 {
-                    dumped = Dumped::Interrupted;
+                    status = DumpStatus::Interrupted;
                 }
                 match frame.acknowledgement() {
                     Some(acknowledged) => {
                         return match acknowledged? {
-                            Ok(()) => Ok(dumped),
+                            Ok(()) => Ok(status),
                             Err(refusal) => Err(failed("read a table")(io::Error::from_raw_os_error(refusal.errno))),
                         };
                     }
-                    None if frame.kind == NLMSG_DONE => return Ok(dumped),
+                    None if frame.kind == NLMSG_DONE => return Ok(status),
                     None => entry(frame.payload)?,
                 }
             }
@@ -183,27 +183,27 @@ impl Socket {
 
     async fn send_one(&mut self, request: &Request) -> Result<u32, DataPlaneError> {
         self.sequence = self.sequence.wrapping_add(1);
-        let bytes: Vec<u8> = request.numbered(self.sequence).collect();
+        let bytes: Vec<u8> = request.with_sequence(self.sequence).collect();
         self.send(&bytes).await?;
         Ok(self.sequence)
     }
 
     async fn send(&mut self, bytes: &[u8]) -> Result<(), DataPlaneError> {
-        const DOING: &str = "send a request";
+        const ACTION: &str = "send a request";
         let sending = self.inner.send(bytes);
-        match timeout(ANSWER_DEADLINE, sending).await {
+        match timeout(RESPONSE_TIMEOUT, sending).await {
             Ok(Ok(sent)) if sent == bytes.len() => Ok(()),
-            Ok(Ok(_)) => Err(failed(DOING)(io::ErrorKind::WriteZero.into())),
-            Ok(Err(source)) => Err(failed(DOING)(source)),
-            Err(_) => Err(DataPlaneError::Deadline(ANSWER_DEADLINE, DOING)),
+            Ok(Ok(_)) => Err(failed(ACTION)(io::ErrorKind::WriteZero.into())),
+            Ok(Err(source)) => Err(failed(ACTION)(source)),
+            Err(_) => Err(DataPlaneError::Timeout(RESPONSE_TIMEOUT, ACTION)),
         }
     }
 
-    async fn receive(&mut self, patience: Duration, doing: &'static str) -> Result<&[u8], DataPlaneError> {
+    async fn receive(&mut self, wait: Duration, action: &'static str) -> Result<&[u8], DataPlaneError> {
         self.buffer.clear();
-        match timeout(patience, self.inner.recv(&mut self.buffer)).await {
-            Ok(received) => received.map_err(failed(doing))?,
-            Err(_) => return Err(DataPlaneError::Deadline(patience, doing)),
+        match timeout(wait, self.inner.recv(&mut self.buffer)).await {
+            Ok(received) => received.map_err(failed(action))?,
+            Err(_) => return Err(DataPlaneError::Timeout(wait, action)),
         }
         Ok(&self.buffer)
     }
@@ -220,6 +220,6 @@ fn batch_length(requests: &[Request]) -> usize {
 }
 
 /// The frames that respond to request `sequence`. Late responses to abandoned requests are skipped.
-fn own(datagram: &[u8], sequence: u32) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
+fn frames_for(datagram: &[u8], sequence: u32) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
     frames(datagram).filter(move |frame| !matches!(frame, Ok(frame) if frame.sequence != sequence))
 }

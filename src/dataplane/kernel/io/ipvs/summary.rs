@@ -15,11 +15,11 @@ use std::{
 use tokio::task::yield_now;
 
 /// Bytes read before yielding to other tasks.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Services hashed before yielding to other tasks.
-const AT_ONCE: usize = 1000;
+const SERVICES_PER_YIELD: usize = 1000;
 /// The fields of a destination line before its connection counts: address and port, method, weight.
-const LASTING_WORDS: usize = 3;
+const STABLE_FIELDS: usize = 3;
 
 /// A hash of each service and its destinations as `/proc/net/ip_vs` shows them, ignoring order and
 /// connection counts. The file omits thresholds and rarer service options, so equal summaries do
@@ -35,10 +35,10 @@ impl Summary {
     /// duplicated.
     pub async fn read(file: &Path) -> io::Result<Self> {
         let file = File::open(file)?;
-        let (mut text, mut services) = (String::with_capacity(2 * PIECE), Vec::new());
+        let (mut text, mut services) = (String::with_capacity(2 * CHUNK_BYTES), Vec::new());
         loop {
             // The kernel returns one page per read, whatever the buffer size.
-            let read = (&file).take(PIECE as u64).read_to_string(&mut text)?;
+            let read = (&file).take(CHUNK_BYTES as u64).read_to_string(&mut text)?;
             let whole = if read == 0 { text.len() } else { text.rfind('\n').map_or(0, |end| end + 1) };
             text[..whole].lines().for_each(|line| add_line(line, &mut services));
             text.drain(..whole);
@@ -48,10 +48,10 @@ impl Summary {
             yield_now().await;
         }
         let mut summary = Self::default();
-        for (key, number) in services {
+        for (key, hash) in services {
             if let Some(key) = key {
                 let sum = summary.0.entry(key).or_default();
-                *sum = sum.wrapping_add(number);
+                *sum = sum.wrapping_add(hash);
             }
         }
         Ok(summary)
@@ -60,20 +60,20 @@ impl Summary {
     /// Computes the summary that the kernel's file would have for these tables.
     pub async fn of(tables: &BTreeMap<ServiceKey, IpvsService>) -> Self {
         let mut summary = Self::default();
-        summary.follow(tables, tables.keys().copied().collect()).await;
+        summary.update(tables, tables.keys().copied().collect()).await;
         summary
     }
 
     /// Recomputes the hashes of the `changed` services from `tables`.
-    pub async fn follow(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>, changed: BTreeSet<ServiceKey>) {
+    pub async fn update(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>, changed: BTreeSet<ServiceKey>) {
         for (done, key) in changed.into_iter().enumerate() {
-            if done % AT_ONCE == AT_ONCE - 1 {
+            if done % SERVICES_PER_YIELD == SERVICES_PER_YIELD - 1 {
                 yield_now().await;
             }
-            let services = alike(key);
-            let numbers = services.iter().filter_map(|key| Some(number_of_service(key, tables.get(key)?)));
-            match numbers.reduce(u64::wrapping_add) {
-                Some(number) => self.0.insert(services[0], number),
+            let services = keys_sharing_hash(key);
+            let hashes = services.iter().filter_map(|key| Some(hash_service(key, tables.get(key)?)));
+            match hashes.reduce(u64::wrapping_add) {
+                Some(hash) => self.0.insert(services[0], hash),
                 None => self.0.remove(&services[0]),
             };
         }
@@ -86,12 +86,12 @@ impl Summary {
             return BTreeSet::new();
         }
         let all = self.0.keys().chain(other.0.keys());
-        all.filter(|key| self.0.get(key) != other.0.get(key)).flat_map(|key| alike(*key)).collect()
+        all.filter(|key| self.0.get(key) != other.0.get(key)).flat_map(|key| keys_sharing_hash(*key)).collect()
     }
 }
 
 /// The services that share a hash with `key`, including `key`. The hash is stored under the first.
-fn alike(key: ServiceKey) -> Vec<ServiceKey> {
+fn keys_sharing_hash(key: ServiceKey) -> Vec<ServiceKey> {
     match key {
         ServiceKey::Mark { mark, .. } => [Family::V4, Family::V6].map(|family| ServiceKey::Mark { mark, family }).to_vec(),
         ServiceKey::Address { .. } => vec![key],
@@ -101,47 +101,47 @@ fn alike(key: ServiceKey) -> Vec<ServiceKey> {
 /// Folds a line into the list of services and hashes. The key is `None` for the header and for
 /// unknown kinds of service.
 fn add_line(line: &str, services: &mut Vec<(Option<ServiceKey>, u64)>) {
-    let mut words = line.split_ascii_whitespace();
-    let Some(first) = words.next() else { return };
+    let mut fields = line.split_ascii_whitespace();
+    let Some(first) = fields.next() else { return };
     if first != "->" {
-        let key = words.next().and_then(|listener| key_of(first, listener));
-        services.push((key, number_of(words)));
-    } else if let Some((_, number)) = services.last_mut() {
-        *number = number.wrapping_add(number_of(words.take(LASTING_WORDS)));
+        let key = fields.next().and_then(|listener| parse_key(first, listener));
+        services.push((key, hash_fields(fields)));
+    } else if let Some((_, hash)) = services.last_mut() {
+        *hash = hash.wrapping_add(hash_fields(fields.take(STABLE_FIELDS)));
     }
 }
 
-fn number_of<'a>(words: impl Iterator<Item = &'a str>) -> u64 {
+fn hash_fields<'a>(fields: impl Iterator<Item = &'a str>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    words.for_each(|word| word.hash(&mut hasher));
+    fields.for_each(|field| field.hash(&mut hasher));
     hasher.finish()
 }
 
 /// Parses the first two fields of a service line.
-fn key_of(kind: &str, listener: &str) -> Option<ServiceKey> {
+fn parse_key(kind: &str, listener: &str) -> Option<ServiceKey> {
     if kind == "FWM" {
         return Some(ServiceKey::Mark { mark: u32::from_str_radix(listener, 16).ok()?, family: Family::V4 });
     }
-    let protocol = Protocol::ALL.into_iter().find(|protocol| name_of(*protocol) == kind)?;
+    let protocol = Protocol::ALL.into_iter().find(|protocol| protocol_name(*protocol) == kind)?;
     let (address, port) = listener.rsplit_once(':')?;
-    let end = listing::end(address, port)?;
+    let end = listing::parse_endpoint(address, port)?;
     Some(ServiceKey::Address { protocol, address: end.ip(), port: end.port() })
 }
 
 /// The hash that [`add_line`] computes from the kernel's lines for this service
 /// (`ip_vs_info_seq_show`).
-fn number_of_service(key: &ServiceKey, IpvsService { options, dests }: &IpvsService) -> u64 {
-    let mut own = options.scheduler.clone();
+fn hash_service(key: &ServiceKey, IpvsService { options, dests }: &IpvsService) -> u64 {
+    let mut service_line = options.scheduler.clone();
     // The kernel omits `ops` for services with an IPv6 address.
     if options.is_one_packet() && !matches!(key, ServiceKey::Address { address: IpAddr::V6(_), .. }) {
-        own += " ops";
+        service_line += " ops";
     }
     if options.flags & FLAG_PERSISTENT != 0 {
         let ticks = u64::from(options.timeout_s) * ticks_per_second();
-        own += &format!(" persistent {ticks} {:08X}", u32::from_be(options.netmask));
+        service_line += &format!(" persistent {ticks} {:08X}", u32::from_be(options.netmask));
     }
-    let dests = dests.iter().map(|(dest, to)| format!("{} {} {}", place(dest.address, dest.port), method(to.forward), to.weight));
-    dests.chain([own]).map(|line| number_of(line.split_ascii_whitespace())).fold(0, u64::wrapping_add)
+    let dests = dests.iter().map(|(dest, to)| format!("{} {} {}", format_endpoint(dest.address, dest.port), method(to.forward), to.weight));
+    dests.chain([service_line]).map(|line| hash_fields(line.split_ascii_whitespace())).fold(0, u64::wrapping_add)
 }
 
 /// `HZ`. The kernel prints timeouts in jiffies.
@@ -151,7 +151,7 @@ fn ticks_per_second() -> u64 {
 }
 
 /// `ip_vs_proto_name`
-fn name_of(protocol: Protocol) -> &'static str {
+fn protocol_name(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::Tcp => "TCP",
         Protocol::Udp => "UDP",
@@ -169,7 +169,7 @@ fn method(forward: Forward) -> &'static str {
     }
 }
 
-fn place(address: IpAddr, port: u16) -> String {
+fn format_endpoint(address: IpAddr, port: u16) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08X}:{port:04X}", address.to_bits()),
         IpAddr::V6(address) => {

@@ -1,7 +1,7 @@
 //! Encodes IPVS requests and decodes responses (`include/uapi/linux/ip_vs.h`).
 
 use super::frame::{Attributes, GENERIC_HEADER_BYTES, Request, attributes_of, text_of, u16_at, u32_at};
-use crate::kernel::{DataPlaneError, Dest, DestKey, Family, Forward, IpvsStep, ServiceKey, ServiceOptions, state::{tunnel_numbers, tunnel_of_numbers}};
+use crate::kernel::{DataPlaneError, Dest, DestKey, Family, Forward, IpvsStep, ServiceKey, ServiceOptions, state::{tunnel_numbers, tunnel_from_numbers}};
 use lvs_model::{Protocol, Tunnel};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -100,28 +100,28 @@ pub fn dump_dests(family: u16, service: &ServiceKey) -> Request {
 
 /// Resets the counters of one service, or of all.
 pub fn zero(family: u16, service: Option<&ServiceKey>) -> Request {
-    let of_all = Attributes::default();
-    let attributes = service.map_or(of_all, |key| Attributes::default().nest(attribute::SERVICE, &service_key(key)));
+    let empty = Attributes::default();
+    let attributes = service.map_or(empty, |key| Attributes::default().nest(attribute::SERVICE, &service_key(key)));
     Request::new(family, command::ZERO, &attributes)
 }
 
 /// The requests for a step, in order.
 pub fn change(family: u16, step: &IpvsStep) -> Vec<Request> {
-    let whole =
+    let service_request =
         |command, service: Attributes| Request::new(family, command, &Attributes::default().nest(attribute::SERVICE, &service));
-    let part = |command, key: &ServiceKey, dest: Attributes| {
+    let dest_request = |command, key: &ServiceKey, dest: Attributes| {
         let attributes = Attributes::default().nest(attribute::SERVICE, &service_key(key)).nest(attribute::DEST, &dest);
         Request::new(family, command, &attributes)
     };
-    let edit = |key, dest, to: &Dest| part(command::SET_DEST, key, dest_properties(dest_key(dest), to));
+    let edit = |key, dest, to: &Dest| dest_request(command::SET_DEST, key, dest_properties(dest_key(dest), to));
     match step {
-        IpvsStep::AddService(key, options) => vec![whole(command::NEW_SERVICE, service_options(service_key(key), options))],
-        IpvsStep::EditService(key, options) => vec![whole(command::SET_SERVICE, service_options(service_key(key), options))],
-        IpvsStep::RemoveService(key) => vec![whole(command::DEL_SERVICE, service_key(key))],
-        IpvsStep::AddDest(key, dest, to) => vec![part(command::NEW_DEST, key, dest_properties(dest_key(dest), to))],
+        IpvsStep::AddService(key, options) => vec![service_request(command::NEW_SERVICE, service_options(service_key(key), options))],
+        IpvsStep::EditService(key, options) => vec![service_request(command::SET_SERVICE, service_options(service_key(key), options))],
+        IpvsStep::RemoveService(key) => vec![service_request(command::DEL_SERVICE, service_key(key))],
+        IpvsStep::AddDest(key, dest, to) => vec![dest_request(command::NEW_DEST, key, dest_properties(dest_key(dest), to))],
         IpvsStep::EditDest(key, dest, to) => vec![edit(key, dest, to)],
-        IpvsStep::RemoveDest(key, dest, is) => {
-            vec![edit(key, dest, &Dest { weight: 0, ..*is }), part(command::DEL_DEST, key, dest_key(dest))]
+        IpvsStep::RemoveDest(key, dest, current) => {
+            vec![edit(key, dest, &Dest { weight: 0, ..*current }), dest_request(command::DEL_DEST, key, dest_key(dest))]
         }
     }
 }
@@ -317,8 +317,8 @@ pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest)
 
 /// An unknown tunnel cannot be ours. Its type is kept so that it compares unequal to all others.
 fn read_forward(number: u32, (kind, port, flags): (u8, u16, u16)) -> Forward {
-    match tunnel_of_numbers(kind, port, flags) {
-        Some(tunnel) => Forward::of_kernel(number, tunnel),
+    match tunnel_from_numbers(kind, port, flags) {
+        Some(tunnel) => Forward::from_kernel(number, tunnel),
         None => Forward::Other(u32::from(kind) << 8 | number),
     }
 }

@@ -16,7 +16,7 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{ACCEPT, DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, load, lookup, named, number, octets, rule, verdict},
+    batch::{ACCEPT, DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, load, lookup, in_table, number, octets, rule, verdict},
     keys::{add_keys, address, keys},
     register::icmp,
 };
@@ -32,7 +32,7 @@ const AFTER_IPVS: i32 = 110; // NF_IP_PRI_NAT_SRC + 10
 const REGISTER: u32 = 1; // NFT_REG_1
 
 /// Per-family constants.
-struct Shape {
+struct FamilyInfo {
     /// `NFPROTO_*`
     protocol: u8,
     /// Offset and length of the destination address (RFC 791, RFC 8200).
@@ -43,19 +43,19 @@ struct Shape {
     control: (u8, &'static [u8]),
 }
 
-const fn shape(family: Family) -> Shape {
+const fn family_info(family: Family) -> FamilyInfo {
     match family {
         // Echo reply (RFC 792): the holder pings its gateways from the VIP to confirm that they
         // reach it.
-        Family::V4 => Shape { protocol: 2, address: [16, 4], kind: 7, control: (1, &[0]) },
+        Family::V4 => FamilyInfo { protocol: 2, address: [16, 4], kind: 7, control: (1, &[0]) },
         // RFC 9568 §6.1: neighbour solicitations and advertisements.
-        Family::V6 => Shape { protocol: 10, address: [24, 16], kind: 8, control: (58, &[135, 136]) },
+        Family::V6 => FamilyInfo { protocol: 10, address: [24, 16], kind: 8, control: (58, &[135, 136]) },
     }
 }
 
 /// The VIPs in the table. Empty if there is no table.
 pub fn vips(family: Family) -> Result<BTreeSet<IpAddr>, NftError> {
-    Ok(keys(shape(family).protocol, TABLE, VIPS)?.iter().filter_map(|key| address(key)).collect())
+    Ok(keys(family_info(family).protocol, TABLE, VIPS)?.iter().filter_map(|key| address(key)).collect())
 }
 
 /// Replaces the VIPs in the table. An empty set removes the table.
@@ -64,20 +64,20 @@ pub fn set_vips(family: Family, vips: &BTreeSet<IpAddr>) -> Result<(), NftError>
 }
 
 fn batch(family: Family, vips: &BTreeSet<IpAddr>, first: u32) -> Batch {
-    let Shape { protocol, address: [offset, length], kind, control: (of_control, taken) } = shape(family);
+    let FamilyInfo { protocol, address: [offset, length], kind, control: (icmp_protocol, icmp_type) } = family_info(family);
     let mut batch = Batch::begin(first);
     batch.remove_table(protocol, TABLE);
     if vips.is_empty() {
         return batch.end();
     }
-    batch.make_table(protocol, TABLE);
+    batch.create_table(protocol, TABLE);
     let mut message = |kind, flags, attributes: &Attributes| batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes);
     message(NEW_CHAIN, NLM_F_CREATE, &chain(TABLE, CHAIN, "filter", LOCAL_IN, AFTER_IPVS));
-    let set = number(number(number(named(TABLE).put_text(2, VIPS), 3, 0), 4, kind), 5, length);
+    let set = number(number(number(in_table(TABLE).put_text(2, VIPS), 3, 0), 4, kind), 5, length);
     message(NEW_SET, NLM_F_CREATE, &number(set, 10, 1));
-    let takes = taken.iter().map(|taken| [icmp(REGISTER, of_control, *taken), vec![verdict(ACCEPT)]].concat());
+    let accepts = icmp_type.iter().map(|icmp_type| [icmp(REGISTER, icmp_protocol, *icmp_type), vec![verdict(ACCEPT)]].concat());
     let drops = vec![load(REGISTER, 1, offset, length), lookup(REGISTER, VIPS, 1, false), verdict(DROP)];
-    for expressions in takes.chain([drops]) {
+    for expressions in accepts.chain([drops]) {
         message(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, &rule(TABLE, CHAIN, &expressions));
     }
     add_keys(&mut batch, protocol, TABLE, VIPS, &vips.iter().map(|vip| octets(*vip)).collect::<Vec<_>>());
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn batch_has_icmp_rules_and_the_vips() {
-        for (family, of, rules) in [(Family::V4, "10.0.0.100 10.0.0.101", 2), (Family::V6, "2001:db8::100", 3)] {
-            let vips: BTreeSet<IpAddr> = of.split(' ').map(|vip| vip.parse().unwrap()).collect();
+        for (family, addresses, rules) in [(Family::V4, "10.0.0.100 10.0.0.101", 2), (Family::V6, "2001:db8::100", 3)] {
+            let vips: BTreeSet<IpAddr> = addresses.split(' ').map(|vip| vip.parse().unwrap()).collect();
             let batch = batch(family, &vips, 1);
             let of_kind = |kind: u16| frames(&batch.bytes).map(Result::unwrap).filter(move |frame| frame.kind == kind);
             assert_eq!(of_kind(NEW_RULE).count(), rules);

@@ -71,18 +71,18 @@ impl Batch {
         self.add(kind, flags, (family, 0), attributes);
     }
 
-    pub fn make_table(&mut self, family: u8, table: &str) {
-        self.put(NEW_TABLE, NLM_F_REQUEST, family, &named(table).put(2, &[0; 4]));
+    pub fn create_table(&mut self, family: u8, table: &str) {
+        self.put(NEW_TABLE, NLM_F_REQUEST, family, &in_table(table).put(2, &[0; 4]));
     }
 
     /// Deletes a table if it exists. Deleting a missing table fails, so it is created first.
     pub fn remove_table(&mut self, family: u8, table: &str) {
-        self.make_table(family, table);
-        self.put(DELETE_TABLE, NLM_F_REQUEST, family, &named(table));
+        self.create_table(family, table);
+        self.put(DELETE_TABLE, NLM_F_REQUEST, family, &in_table(table));
     }
 
-    fn add(&mut self, kind: u16, flags: u16, of: (u8, u16), attributes: &Attributes) {
-        write_message(&mut self.bytes, kind, flags, self.next, of, attributes);
+    fn add(&mut self, kind: u16, flags: u16, target: (u8, u16), attributes: &Attributes) {
+        write_message(&mut self.bytes, kind, flags, self.next, target, attributes);
         self.next = self.next.wrapping_add(1);
     }
 }
@@ -96,20 +96,20 @@ pub fn octets(address: IpAddr) -> Vec<u8> {
 }
 
 /// Starts with `NFTA_*_TABLE`, which is attribute 1 in every message.
-pub fn named(table: &str) -> Attributes {
+pub fn in_table(table: &str) -> Attributes {
     Attributes::default().put_text(1, table)
 }
 
 /// `NFTA_CHAIN_*`: table, name, type, policy, hook with its number and priority.
 pub fn chain(table: &str, name: &str, kind: &str, hook: u32, priority: i32) -> Attributes {
     let hook = number(Attributes::default(), 1, hook).put(2, &priority.to_be_bytes());
-    number(named(table).put_text(3, name).put_text(7, kind), 5, ACCEPT).nest(4, &hook)
+    number(in_table(table).put_text(3, name).put_text(7, kind), 5, ACCEPT).nest(4, &hook)
 }
 
 /// `NFTA_RULE_*`: table, chain, expressions.
 pub fn rule(table: &str, chain: &str, expressions: &[Attributes]) -> Attributes {
     let list = expressions.iter().fold(Attributes::default(), |list, expression| list.nest(LIST_ELEM, expression));
-    named(table).put_text(2, chain).nest(4, &list)
+    in_table(table).put_text(2, chain).nest(4, &list)
 }
 
 /// `NFTA_LOOKUP_*`: matches if the register is in the set, or with `inverted` if it is not. `id`

@@ -21,7 +21,7 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule, verdict},
+    batch::{DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict},
     keys::add_keys,
     register::{bitwise, equals, meta, set_meta},
 };
@@ -72,14 +72,14 @@ impl HandoverTable {
         let used = |family: &Family| rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family);
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
         // On error the socket is dropped, which removes the tables in whatever state they are.
-        let (socket, former) = (self.socket.take(), std::mem::take(&mut self.families));
-        if former.is_empty() && families.is_empty() {
+        let (socket, previous) = (self.socket.take(), std::mem::take(&mut self.families));
+        if previous.is_empty() && families.is_empty() {
             return Ok(());
         }
         let mut socket = socket.map_or_else(Socket::open, Ok)?;
         socket.commit(|first| {
             let mut batch = Batch::begin(first);
-            former.iter().for_each(|family| batch.put(DELETE_TABLE, NLM_F_REQUEST, shape(*family).protocol, &named(TABLE)));
+            previous.iter().for_each(|family| batch.put(DELETE_TABLE, NLM_F_REQUEST, family_info(*family).protocol, &in_table(TABLE)));
             families.iter().for_each(|family| add_table(&mut batch, *family, rules));
             batch.end()
         })?;
@@ -88,7 +88,7 @@ impl HandoverTable {
     }
 }
 
-struct Shape {
+struct FamilyInfo {
     /// `NFPROTO_*`
     protocol: u8,
     /// Offset of the source address; the destination follows it.
@@ -100,16 +100,16 @@ struct Shape {
     unknown_protocol: (u8, [u8; 2]),
 }
 
-const fn shape(family: Family) -> Shape {
+const fn family_info(family: Family) -> FamilyInfo {
     match family {
-        Family::V4 => Shape { protocol: 2, source: 12, address_bytes: 4, kind: 7, unknown_protocol: (1, [3, 2]) },
-        Family::V6 => Shape { protocol: 10, source: 8, address_bytes: 16, kind: 8, unknown_protocol: (58, [4, 1]) },
+        Family::V4 => FamilyInfo { protocol: 2, source: 12, address_bytes: 4, kind: 7, unknown_protocol: (1, [3, 2]) },
+        Family::V6 => FamilyInfo { protocol: 10, source: 8, address_bytes: 16, kind: 8, unknown_protocol: (58, [4, 1]) },
     }
 }
 
 fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
-    let Shape { protocol, source, address_bytes, kind, unknown_protocol } = shape(family);
-    batch.put(NEW_TABLE, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(named(TABLE), 2, OWNER));
+    let FamilyInfo { protocol, source, address_bytes, kind, unknown_protocol } = family_info(family);
+    batch.put(NEW_TABLE, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(in_table(TABLE), 2, OWNER));
     let keys = |vips: &BTreeSet<IpAddr>| vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect();
     let (quiet, local): (Vec<Vec<u8>>, Vec<Vec<u8>>) = (keys(&rules.quiet), keys(&rules.local));
     let mut table = Table { batch, protocol, sets: 0 };
@@ -159,7 +159,7 @@ impl Table<'_> {
     fn set(&mut self, name: &str, kind: u32, keys: &[Vec<u8>]) -> Attributes {
         self.sets += 1;
         let key_bytes = u32::try_from(keys[0].len()).expect("a key is at most 20 bytes");
-        let set = number(number(number(named(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
+        let set = number(number(number(in_table(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
         self.batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, self.protocol, &number(set, 10, self.sets));
         add_keys(self.batch, self.protocol, TABLE, name, keys);
         lookup(REGISTER, name, self.sets, false)

@@ -2,7 +2,7 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{GET_ELEMENTS, LIST_ELEM, NEW_ELEMENTS, named},
+    batch::{GET_ELEMENTS, LIST_ELEM, NEW_ELEMENTS, in_table},
 };
 use crate::kernel::{
     DataPlaneError,
@@ -12,12 +12,12 @@ use netlink_packet_core::{NLM_F_CREATE, NLM_F_REQUEST};
 use std::net::IpAddr;
 
 /// Elements per message, to fit a 64 KiB attribute.
-const AT_A_TIME: usize = 1000;
+const KEYS_PER_MESSAGE: usize = 1000;
 
 /// The keys of a set. `family` is an `NFPROTO_*`. Empty if the set does not exist.
 pub fn keys(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>, NftError> {
     let mut found = Vec::new();
-    let set = named(table).put_text(2, set);
+    let set = in_table(table).put_text(2, set);
     let listed = Socket::open()?.list(GET_ELEMENTS, family, &set, |message| read(message, &mut found));
     match listed {
         Err(error) if error.errno() == Some(libc::ENOENT) => Ok(Vec::new()),
@@ -27,11 +27,11 @@ pub fn keys(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>, NftError
 
 /// Adds keys to a set.
 pub fn add_keys(batch: &mut Batch, family: u8, table: &str, set: &str, keys: &[Vec<u8>]) {
-    for some in keys.chunks(AT_A_TIME) {
-        let list = some.iter().fold(Attributes::default(), |list, key| {
+    for chunk in keys.chunks(KEYS_PER_MESSAGE) {
+        let list = chunk.iter().fold(Attributes::default(), |list, key| {
             list.nest(LIST_ELEM, &Attributes::default().nest(1, &Attributes::default().put(1, key)))
         });
-        let elements = named(table).put_text(2, set).nest(3, &list);
+        let elements = in_table(table).put_text(2, set).nest(3, &list);
         batch.put(NEW_ELEMENTS, NLM_F_REQUEST | NLM_F_CREATE, family, &elements);
     }
 }

@@ -9,7 +9,7 @@ mod keys;
 pub mod probe_bypass;
 pub mod register;
 pub mod reply;
-pub mod segments;
+pub mod mss;
 mod socket;
 pub mod source_nat;
 

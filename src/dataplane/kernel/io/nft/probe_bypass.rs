@@ -15,7 +15,7 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, chain, expression, load, named, number, rule},
+    batch::{NEW_CHAIN, NEW_RULE, chain, expression, load, in_table, number, rule},
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
@@ -32,7 +32,7 @@ const NETWORK_HEADER: u32 = 1; // NFT_PAYLOAD_NETWORK_HEADER
 const META_MARK: u32 = 3; // NFT_META_MARK
 
 /// `NFPROTO_*`, and the offset and length of the destination address.
-const fn shape(family: Family) -> (u8, u32, u8) {
+const fn family_info(family: Family) -> (u8, u32, u8) {
     match family {
         Family::V4 => (2, 16, 4),
         Family::V6 => (10, 24, 16),
@@ -42,7 +42,7 @@ const fn shape(family: Family) -> (u8, u32, u8) {
 /// Installs or removes the table. Commits nothing if it is already in the wanted state.
 pub fn set(family: Family, is_wanted: bool) -> Result<(), NftError> {
     let (mut socket, mut rules) = (Socket::open()?, 0);
-    socket.list(GET_RULE, shape(family).0, &named(TABLE), |_| {
+    socket.list(GET_RULE, family_info(family).0, &in_table(TABLE), |_| {
         rules += 1;
         Ok(())
     })?;
@@ -51,11 +51,11 @@ pub fn set(family: Family, is_wanted: bool) -> Result<(), NftError> {
 }
 
 fn batch(family: Family, is_wanted: bool, first: u32) -> Batch {
-    let protocol = shape(family).0;
+    let protocol = family_info(family).0;
     let mut batch = Batch::begin(first);
     batch.remove_table(protocol, TABLE);
     if is_wanted {
-        batch.make_table(protocol, TABLE);
+        batch.create_table(protocol, TABLE);
         for (name, priority) in CHAINS {
             let create = NLM_F_REQUEST | NLM_F_CREATE;
             batch.put(NEW_CHAIN, create, protocol, &chain(TABLE, name, "filter", OUTPUT, priority));
@@ -67,7 +67,7 @@ fn batch(family: Family, is_wanted: bool, first: u32) -> Batch {
 
 /// Checksums are left alone: the second inversion makes them right again.
 fn invert_destination(family: Family) -> [Attributes; 5] {
-    let (_, offset, length) = shape(family);
+    let (_, offset, length) = family_info(family);
     let numbers = |pairs: &[(u16, u32)]| pairs.iter().fold(Attributes::default(), |all, (kind, n)| number(all, *kind, *n));
     let data = |bytes: &[u8]| Attributes::default().put(1, bytes);
     let (ones, length) = (data(&vec![0xff; length.into()]), u32::from(length));

@@ -8,8 +8,8 @@ use crate::kernel::io::ipvs::frame::Attributes;
 pub enum Operator {
     Equal = 0,
     NotEqual = 1,
-    AtMost = 3,
-    AtLeast = 5,
+    LessOrEqual = 3,
+    GreaterOrEqual = 5,
 }
 
 /// Loads the packet's `NFT_META_*` key.

@@ -5,7 +5,7 @@ mod ruleset;
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, named, number, rule},
+    batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, in_table, number, rule},
     keys::add_keys,
 };
 use crate::kernel::{DataPlaneError, Family, ReplyFilter, io::ipvs::frame::{Attributes, attributes_of, text_of}};
@@ -28,7 +28,7 @@ const DYNAMIC: u32 = 0x30;
 /// The size limit of a flow set. An element takes about 100 bytes.
 const MAX_FLOWS: u32 = 1_000_000;
 /// Garbage collection walks the whole set, so it should not run every second.
-const COLLECT_MS: u32 = 10_000;
+const GC_INTERVAL_MS: u32 = 10_000;
 
 /// Identifies the rules of a table: a digest in the comment of one rule, and their number.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ const fn protocol(family: Family) -> u8 {
 /// One attribute of each of the table's objects of a kind; empty for an object without it.
 fn list(socket: &mut Socket, kind: u16, family: Family, wanted: u16) -> Result<Vec<Vec<u8>>, NftError> {
     let mut found = Vec::new();
-    let listed = socket.list(kind, protocol(family), &named(TABLE), |message| {
+    let listed = socket.list(kind, protocol(family), &in_table(TABLE), |message| {
         let attributes = attributes_of(message).collect::<Result<Vec<_>, DataPlaneError>>()?;
         let value = |kind| attributes.iter().find(|(found, _)| *found == kind).map_or(&[][..], |(_, value)| value);
         // The kernel lists the chains of all tables.
@@ -106,13 +106,13 @@ fn list(socket: &mut Socket, kind: u16, family: Family, wanted: u16) -> Result<V
 
 fn replacement(mut batch: Batch, family: u8, ruleset: &Ruleset, old_chains: &[String], old_sets: &[String]) -> Batch {
     const CREATE: u16 = NLM_F_REQUEST | NLM_F_CREATE;
-    batch.make_table(family, TABLE);
-    batch.put(DELETE_RULES, NLM_F_REQUEST, family, &named(TABLE));
+    batch.create_table(family, TABLE);
+    batch.put(DELETE_RULES, NLM_F_REQUEST, family, &in_table(TABLE));
     for name in old_chains.iter().filter(|name| ruleset.chains.iter().all(|chain| chain.name != **name)) {
-        batch.put(DELETE_CHAIN, NLM_F_REQUEST, family, &named(TABLE).put_text(CHAIN_NAME, name));
+        batch.put(DELETE_CHAIN, NLM_F_REQUEST, family, &in_table(TABLE).put_text(CHAIN_NAME, name));
     }
     for name in old_sets.iter().filter(|name| !ruleset.sets.contains_key(*name)) {
-        batch.put(DELETE_SET, NLM_F_REQUEST, family, &named(TABLE).put_text(SET_NAME, name));
+        batch.put(DELETE_SET, NLM_F_REQUEST, family, &in_table(TABLE).put_text(SET_NAME, name));
     }
     for (id, (name, set)) in (1..).zip(&ruleset.sets) {
         if !old_sets.contains(name) {
@@ -125,7 +125,7 @@ fn replacement(mut batch: Batch, family: u8, ruleset: &Ruleset, old_chains: &[St
     for new in ruleset.chains.iter().filter(|chain| !old_chains.contains(&chain.name)) {
         let attributes = match new.hook {
             Some(hook) => chain(TABLE, &new.name, hook.kind, hook.number, hook.priority),
-            None => named(TABLE).put_text(CHAIN_NAME, &new.name),
+            None => in_table(TABLE).put_text(CHAIN_NAME, &new.name),
         };
         batch.put(NEW_CHAIN, CREATE, family, &attributes);
     }
@@ -144,10 +144,10 @@ fn replacement(mut batch: Batch, family: u8, ruleset: &Ruleset, old_chains: &[St
 
 /// `NFTA_SET_*`: name, key type, key length, id, flags, size and interval of garbage collection.
 fn definition(name: &str, id: u32, set: &Set) -> Attributes {
-    let keyed = number(number(named(TABLE).put_text(SET_NAME, name), 4, set.key_type), 5, set.key_bytes);
+    let keyed = number(number(in_table(TABLE).put_text(SET_NAME, name), 4, set.key_type), 5, set.key_bytes);
     let keyed = number(keyed, 10, id);
     match set.content {
         Content::Fixed(_) => number(keyed, 3, 0),
-        Content::Flows => number(number(keyed, 3, DYNAMIC), 12, COLLECT_MS).nest(9, &number(Attributes::default(), 1, MAX_FLOWS)),
+        Content::Flows => number(number(keyed, 3, DYNAMIC), 12, GC_INTERVAL_MS).nest(9, &number(Attributes::default(), 1, MAX_FLOWS)),
     }
 }

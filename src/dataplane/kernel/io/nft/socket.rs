@@ -15,12 +15,12 @@ const SEND_BUFFER_BYTES: usize = 1 << 20;
 /// Room for an error response to every message of a batch.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// An acknowledgement is under 1 KiB, since it echoes only the request's header.
-const ANSWER_BYTES: usize = 8 * 1024;
+const ACK_BYTES: usize = 8 * 1024;
 /// The largest datagram of a dump.
-const PART_BYTES: usize = 32 * 1024;
+const DUMP_BYTES: usize = 32 * 1024;
 const NLMSG_DONE: u16 = 3;
 /// The limit on datagrams read per batch or dump, stale ones included.
-const MOST_ANSWERS: usize = 4096;
+const MAX_RESPONSES: usize = 4096;
 
 /// An nftables operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +32,7 @@ pub enum NftError {
     Refused(KernelRefusal, #[source] io::Error),
     /// The response was missing or could not be parsed.
     #[error("no valid response from the kernel to an nftables request")]
-    Unanswered(#[source] Option<DataPlaneError>),
+    NoResponse(#[source] Option<DataPlaneError>),
 }
 
 fn said(refusal: &KernelRefusal) -> String {
@@ -45,7 +45,7 @@ impl NftError {
         match self {
             NftError::Refused(refusal, _) => Some(refusal.errno),
             NftError::Socket(_, source) => source.raw_os_error(),
-            NftError::Unanswered(_) => None,
+            NftError::NoResponse(_) => None,
         }
     }
 }
@@ -71,7 +71,7 @@ impl Socket {
         // of VIPs.
         rustix::net::sockopt::set_socket_send_buffer_size_force(&inner, SEND_BUFFER_BYTES).ok();
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&inner, RECEIVE_BUFFER_BYTES).ok();
-        Ok(Self { inner, sequence: 1, buffer: Vec::with_capacity(ANSWER_BYTES) })
+        Ok(Self { inner, sequence: 1, buffer: Vec::with_capacity(ACK_BYTES) })
     }
 
     /// Commits the batch that `make` builds from a starting sequence number.
@@ -95,31 +95,31 @@ impl Socket {
         kind: u16,
         family: u8,
         attributes: &Attributes,
-        mut take: impl FnMut(&[u8]) -> Result<(), DataPlaneError>,
+        mut visit: impl FnMut(&[u8]) -> Result<(), DataPlaneError>,
     ) -> Result<(), NftError> {
-        let (mut request, asked) = (Vec::new(), self.sequence);
-        write_message(&mut request, kind, NLM_F_REQUEST | NLM_F_DUMP, asked, (family, 0), attributes);
-        self.sequence = asked.wrapping_add(1);
+        let (mut request, sequence) = (Vec::new(), self.sequence);
+        write_message(&mut request, kind, NLM_F_REQUEST | NLM_F_DUMP, sequence, (family, 0), attributes);
+        self.sequence = sequence.wrapping_add(1);
         self.inner.send(&request, 0).map_err(|source| NftError::Socket("request a list", source))?;
-        let unread = |error| NftError::Unanswered(Some(error));
-        for _ in 0..MOST_ANSWERS {
-            let mut part = Vec::with_capacity(PART_BYTES);
+        let malformed = |error| NftError::NoResponse(Some(error));
+        for _ in 0..MAX_RESPONSES {
+            let mut part = Vec::with_capacity(DUMP_BYTES);
             self.inner.recv(&mut part, 0).map_err(|source| NftError::Socket("read a list", source))?;
             for frame in frames(&part) {
-                let frame = frame.map_err(unread)?;
+                let frame = frame.map_err(malformed)?;
                 match frame.acknowledgement() {
-                    _ if frame.sequence != asked => continue,
+                    _ if frame.sequence != sequence => continue,
                     _ if frame.kind == NLMSG_DONE => return Ok(()),
                     Some(refused) => {
-                        let Err(refused) = refused.map_err(unread)? else { return Ok(()) };
+                        let Err(refused) = refused.map_err(malformed)? else { return Ok(()) };
                         let source = io::Error::from_raw_os_error(refused.errno);
                         return Err(NftError::Refused(refused, source));
                     }
-                    None => take(frame.payload.get(4..).unwrap_or(&[])).map_err(unread)?,
+                    None => visit(frame.payload.get(4..).unwrap_or(&[])).map_err(malformed)?,
                 }
             }
         }
-        Err(NftError::Unanswered(None))
+        Err(NftError::NoResponse(None))
     }
 
     /// Fetches one object and returns its attributes; `None` if it does not exist. The kernel
@@ -127,17 +127,17 @@ impl Socket {
     pub fn get(&mut self, kind: u16, family: u8, attributes: &Attributes) -> Result<Option<&[u8]>, NftError> {
         let mut request = Vec::new();
         write_message(&mut request, kind, NLM_F_REQUEST, self.sequence, (family, 0), attributes);
-        let asked = self.sequence;
-        self.sequence = asked.wrapping_add(1);
+        let sequence = self.sequence;
+        self.sequence = sequence.wrapping_add(1);
         self.inner.send(&request, 0).map_err(|source| NftError::Socket("send a query", source))?;
         self.buffer.clear();
         self.inner.recv(&mut self.buffer, 0).map_err(|source| NftError::Socket("read a response", source))?;
-        let unread = |error| NftError::Unanswered(Some(error));
-        let frame = frames(&self.buffer).next().transpose().map_err(unread)?;
-        let frame = frame.filter(|frame| frame.sequence == asked).ok_or(NftError::Unanswered(None))?;
-        match frame.acknowledgement().transpose().map_err(unread)? {
+        let malformed = |error| NftError::NoResponse(Some(error));
+        let frame = frames(&self.buffer).next().transpose().map_err(malformed)?;
+        let frame = frame.filter(|frame| frame.sequence == sequence).ok_or(NftError::NoResponse(None))?;
+        match frame.acknowledgement().transpose().map_err(malformed)? {
             None => Ok(frame.payload.get(4..)),
-            Some(Ok(())) => Err(NftError::Unanswered(None)),
+            Some(Ok(())) => Err(NftError::NoResponse(None)),
             Some(Err(refused)) if refused.errno == libc::ENOENT => Ok(None),
             Some(Err(refused)) => {
                 let source = io::Error::from_raw_os_error(refused.errno);
@@ -149,7 +149,7 @@ impl Socket {
     /// Returns the first error, or success if the last message was acknowledged.
     fn result(&mut self, batch: &Batch) -> Result<(), NftError> {
         let (mut refusal, mut is_done) = (None, false);
-        for _ in 0..MOST_ANSWERS {
+        for _ in 0..MAX_RESPONSES {
             self.buffer.clear();
             match self.inner.recv(&mut self.buffer, 0) {
                 Ok(_) => (),
@@ -158,13 +158,13 @@ impl Socket {
                 Err(source) => return Err(NftError::Socket("receive an acknowledgement", source)),
             }
             for frame in frames(&self.buffer) {
-                let frame = frame.map_err(|error| NftError::Unanswered(Some(error)))?;
+                let frame = frame.map_err(|error| NftError::NoResponse(Some(error)))?;
                 if frame.sequence.wrapping_sub(batch.first) > batch.last.wrapping_sub(batch.first).wrapping_add(1) {
                     continue; // from an abandoned batch
                 }
                 match frame.acknowledgement() {
                     None => (),
-                    Some(Err(error)) => return Err(NftError::Unanswered(Some(error))),
+                    Some(Err(error)) => return Err(NftError::NoResponse(Some(error))),
                     Some(Ok(Err(refused))) => drop(refusal.get_or_insert(refused)),
                     Some(Ok(Ok(()))) => is_done |= frame.sequence == batch.last,
                 }
@@ -176,7 +176,7 @@ impl Socket {
                 Err(NftError::Refused(refusal, source))
             }
             None if is_done => Ok(()),
-            None => Err(NftError::Unanswered(None)),
+            None => Err(NftError::NoResponse(None)),
         }
     }
 }

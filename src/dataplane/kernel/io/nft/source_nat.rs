@@ -112,7 +112,7 @@ fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
     if sets.is_empty() {
         return batch.end();
     }
-    batch.make_table(protocol, TABLE);
+    batch.create_table(protocol, TABLE);
     for (name, keys) in sets {
         batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &definition(TABLE, name, id(name), layouts[name], family));
         add_keys(&mut batch, protocol, TABLE, name, keys);

@@ -1,7 +1,7 @@
 //! Reads and writes a director's tables and policy rules. They belong to the agent alone, so
 //! restoring one removes it.
 
-use super::{Settings, listed, unchanged, values};
+use super::{Settings, joined, nft_error, values};
 use lvs_base::errors::with_sources;
 use crate::kernel::{DataPlaneError, Family, io::nft::source_nat::{self, local_clients, sets::Sets}, settings::{director::{LOCAL_CLIENTS, LOCAL_CLIENTS_REFUSED, VRF_NETWORKS, VRF_TABLES}, source_nat::SOURCE_NAT}};
 use std::{
@@ -44,7 +44,7 @@ impl Settings {
 
     pub(super) async fn director_value(&self, name: &str, setting: DirectorSetting) -> Result<String, DataPlaneError> {
         match setting {
-            DirectorSetting::SourceNat(family) => source_nat::read(family).map_err(unchanged("read the source NAT table")),
+            DirectorSetting::SourceNat(family) => source_nat::read(family).map_err(nft_error("read the source NAT table")),
             // Forwarding works without this table, so do not keep retrying on a kernel that rejects
             // it.
             DirectorSetting::LocalClients(_) if self.local_clients_error().is_some() => {
@@ -53,7 +53,7 @@ impl Settings {
             DirectorSetting::LocalClients(own) => Ok(local_clients::read(own).unwrap_or_default()),
             DirectorSetting::VrfNetworks(family) => {
                 let networks = self.addresses.vrf_networks(family).await.map_err(DataPlaneError::Addresses)?;
-                Ok(networks.map_or_else(|| "incomplete".to_owned(), |networks| listed(&networks)))
+                Ok(networks.map_or_else(|| "incomplete".to_owned(), |networks| joined(&networks)))
             }
         }
     }
@@ -62,7 +62,7 @@ impl Settings {
         match setting {
             DirectorSetting::SourceNat(family) => {
                 let sets = Sets::parse(&source_nat::layouts(), family, value).ok_or(MALFORMED)?;
-                source_nat::write(family, &sets).map_err(unchanged("write the source NAT table"))
+                source_nat::write(family, &sets).map_err(nft_error("write the source NAT table"))
             }
             DirectorSetting::LocalClients(own) => {
                 let sets = Sets::parse(&local_clients::layouts(), Family::of(&own), value).ok_or(MALFORMED)?;

@@ -9,7 +9,7 @@
 //! ignores router advertisements. Those values are therefore restored at once, so that every
 //! interface, including later ones, keeps learning routes.
 
-use super::{Former, Settings, failed};
+use super::{SettingsRecord, Settings, failed};
 use crate::kernel::{DataPlaneError, Family, settings::forwarding::FORWARDING};
 use std::{collections::BTreeMap, fs, io};
 
@@ -25,7 +25,7 @@ pub(super) fn switched_by(name: &str) -> Option<Family> {
     FORWARDING.into_iter().find(|(_, switch)| *switch == name).map(|(family, _)| family)
 }
 
-impl Former {
+impl SettingsRecord {
     /// Returns true if the agent has left all IPv6 interfaces as routers, as an older release or a
     /// crash while switching does.
     pub(super) fn has_unwanted_routers(&self) -> bool {
@@ -45,7 +45,7 @@ impl Settings {
     }
 
     /// Turns forwarding on. `record` has the switch's former value and is saved first.
-    pub(super) fn start_forwarding(&self, family: Family, name: &str, mut record: Former) -> Result<(), DataPlaneError> {
+    pub(super) fn start_forwarding(&self, family: Family, name: &str, mut record: SettingsRecord) -> Result<(), DataPlaneError> {
         let is_off = self.sysctl(name)?.as_deref() == Some("0");
         let mut affected = self.affected(family)?;
         match family {
@@ -53,11 +53,11 @@ impl Settings {
                 if is_off {
                     record.side_effects.entry(name.to_owned()).or_insert(affected);
                 }
-                self.keep(&record)?;
-                self.put(name, "1")
+                self.save_record(&record)?;
+                self.write_sysctl(name, "1")
             }
             // Even writing the same value would make every interface a router.
-            Family::V6 if !is_off && !record.has_unwanted_routers() => self.keep(&record),
+            Family::V6 if !is_off && !record.has_unwanted_routers() => self.save_record(&record),
             Family::V6 => {
                 if !is_off {
                     affected.retain(|name, _| name.ends_with("/forwarding"));
@@ -66,7 +66,7 @@ impl Settings {
                 record.side_effects.remove(name);
                 self.switch_ipv6("1", &affected, &record)?;
                 record.side_effects.insert(name.to_owned(), Values::new());
-                self.keep(&record)
+                self.save_record(&record)
             }
         }
     }
@@ -78,7 +78,7 @@ impl Settings {
         family: Family,
         name: &str,
         former: &str,
-        record: &Former,
+        record: &SettingsRecord,
     ) -> Result<(), DataPlaneError> {
         if self.sysctl(name)?.is_none_or(|present| present == former || present == "0") {
             return Ok(());
@@ -86,7 +86,7 @@ impl Settings {
         let mut affected = self.affected(family)?;
         match (family, record.side_effects.get(name)) {
             // Recorded by an older version: the kernel's result is the best guess.
-            (_, None) => self.put(name, former),
+            (_, None) => self.write_sysctl(name, former),
             (Family::V6, Some(_)) => self.switch_ipv6(former, &affected, record),
             (Family::V4, Some(before)) => {
                 for (name, value) in &mut affected {
@@ -96,8 +96,8 @@ impl Settings {
                         value.clone_from(former);
                     }
                 }
-                self.put(name, former)?;
-                self.put_all(&affected)
+                self.write_sysctl(name, former)?;
+                self.write_sysctls(&affected)
             }
         }
     }
@@ -107,16 +107,16 @@ impl Settings {
     /// Each write of a 1 drops the advertised routes of all interfaces whose `accept_ra` is not 2
     /// (`rt6_purge_dflt_routers` in net/ipv6/route.c), so it is 2 for that moment. These values are
     /// in the record meanwhile, and the next pass restores them after a crash or an error.
-    fn switch_ipv6(&self, value: &str, affected: &Values, record: &Former) -> Result<(), DataPlaneError> {
-        let mut listening = self.of_interfaces("net/ipv6/conf", "accept_ra")?;
-        listening.retain(|name, value| value == "1" && !name.contains("/default/"));
-        let mut meanwhile = record.clone();
-        meanwhile.values.extend(listening.keys().map(|name| (name.clone(), ("1".to_owned(), "2".to_owned()))));
-        self.keep(&meanwhile)?;
-        listening.keys().try_for_each(|name| self.put(name, "2"))?;
-        self.put(IPV6, value)?;
-        self.put_all(affected)?;
-        self.put_all(&listening)
+    fn switch_ipv6(&self, value: &str, affected: &Values, record: &SettingsRecord) -> Result<(), DataPlaneError> {
+        let mut accepting_ra = self.per_interface("net/ipv6/conf", "accept_ra")?;
+        accepting_ra.retain(|name, value| value == "1" && !name.contains("/default/"));
+        let mut interim = record.clone();
+        interim.values.extend(accepting_ra.keys().map(|name| (name.clone(), ("1".to_owned(), "2".to_owned()))));
+        self.save_record(&interim)?;
+        accepting_ra.keys().try_for_each(|name| self.write_sysctl(name, "2"))?;
+        self.write_sysctl(IPV6, value)?;
+        self.write_sysctls(affected)?;
+        self.write_sysctls(&accepting_ra)
     }
 
     /// The present values of the sysctls that the family's switch overwrites.
@@ -124,10 +124,10 @@ impl Settings {
         let (mut values, more) = match family {
             Family::V4 => {
                 let redirects = self.sysctl(ACCEPT_REDIRECTS)?.map(|value| (ACCEPT_REDIRECTS.to_owned(), value));
-                (self.of_interfaces("net/ipv4/conf", "forwarding")?, Values::from_iter(redirects))
+                (self.per_interface("net/ipv4/conf", "forwarding")?, Values::from_iter(redirects))
             }
             Family::V6 => {
-                (self.of_interfaces("net/ipv6/conf", "forwarding")?, self.of_interfaces("net/ipv6/conf", "force_forwarding")?)
+                (self.per_interface("net/ipv6/conf", "forwarding")?, self.per_interface("net/ipv6/conf", "force_forwarding")?)
             }
         };
         values.extend(more);
@@ -135,7 +135,7 @@ impl Settings {
     }
 
     /// One sysctl of every interface and of `default`, but not of `all`.
-    fn of_interfaces(&self, directory: &str, sysctl: &str) -> Result<Values, DataPlaneError> {
+    fn per_interface(&self, directory: &str, sysctl: &str) -> Result<Values, DataPlaneError> {
         let path = self.directory.join(directory);
         let mut values = Values::new();
         for entry in fs::read_dir(&path).map_err(failed("list", &path))?.flatten().filter(|entry| entry.file_name() != "all") {
@@ -145,17 +145,17 @@ impl Settings {
         Ok(values)
     }
 
-    fn put_all(&self, values: &Values) -> Result<(), DataPlaneError> {
+    fn write_sysctls(&self, values: &Values) -> Result<(), DataPlaneError> {
         for (name, value) in values {
             if self.sysctl(name)?.is_some_and(|present| present != *value) {
-                self.put(name, value)?;
+                self.write_sysctl(name, value)?;
             }
         }
         Ok(())
     }
 
     /// Writes a sysctl, unless its interface has just disappeared.
-    fn put(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
+    fn write_sysctl(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
         let path = self.directory.join(name);
         match fs::write(&path, value) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -3,8 +3,8 @@
 //! They are read together with `former-settings.json`, and removed when that is next written. No
 //! migration step has to run first, and a crash in between loses no value.
 
-use super::Former;
-use lvs_base::io::durable::{self, FileFault};
+use super::SettingsRecord;
+use lvs_base::io::durable::{self, FileIoError};
 use serde::Deserialize;
 use std::{collections::BTreeMap, path::Path};
 
@@ -31,7 +31,7 @@ fn value_set(name: &str) -> Option<&'static str> {
 
 /// The files' contents in the current format. A file that cannot be decoded is ignored, as in
 /// 2ff94a5.
-pub(super) fn read(data_dir: &Path) -> Result<Vec<Former>, FileFault> {
+pub(super) fn read(data_dir: &Path) -> Result<Vec<SettingsRecord>, FileIoError> {
     let mut records = Vec::new();
     for (file, directory) in FILES {
         let Some(bytes) = durable::read(&data_dir.join(file), MAX_BYTES)? else { continue };
@@ -39,12 +39,12 @@ pub(super) fn read(data_dir: &Path) -> Result<Vec<Former>, FileFault> {
         let convert = |(name, original): (String, i64)| {
             Some((format!("{directory}/{name}"), (original.to_string(), value_set(&name)?.to_owned())))
         };
-        records.push(Former { version, boot, values: values.into_iter().filter_map(convert).collect(), ..Former::default() });
+        records.push(SettingsRecord { version, boot, values: values.into_iter().filter_map(convert).collect(), ..SettingsRecord::default() });
     }
     Ok(records)
 }
 
 /// Removes both files.
-pub(super) fn remove(data_dir: &Path) -> Result<(), FileFault> {
+pub(super) fn remove(data_dir: &Path) -> Result<(), FileIoError> {
     FILES.iter().map(|(file, _)| data_dir.join(file)).filter(|path| path.exists()).try_for_each(|path| durable::remove(&path))
 }

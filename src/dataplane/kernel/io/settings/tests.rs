@@ -26,18 +26,18 @@ impl Machine {
 
     fn boot(&self, id: &str) {
         fs::write(&self.settings.boot_id, format!("{id}\n")).unwrap();
-        ARP_SILENCE.iter().for_each(|setting| self.by_hand(&setting.name, 0));
+        ARP_SILENCE.iter().for_each(|setting| self.write(&setting.name, 0));
     }
 
-    fn by_hand(&self, name: &str, value: i64) {
+    fn write(&self, name: &str, value: i64) {
         fs::write(self.settings.directory.join(name), value.to_string()).unwrap();
     }
 
     /// The current and the original value of a sysctl.
-    async fn of(&self, name: &str) -> (i64, Option<i64>) {
+    async fn values(&self, name: &str) -> (i64, Option<i64>) {
         let number = |text: &String| text.parse().unwrap();
-        let former = self.settings.former().unwrap();
-        (number(&self.settings.present(&former).await.unwrap()[name]), former.get(name).map(number))
+        let former = self.settings.original_values().unwrap();
+        (number(&self.settings.current_values(&former).await.unwrap()[name]), former.get(name).map(number))
     }
 }
 
@@ -52,33 +52,33 @@ async fn restore_affects_only_its_setting() {
     let machine = Machine::new("comes-and-goes");
     machine.settings.set(IGNORE, "1").await.unwrap();
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
-    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((1, Some(0)), (2, Some(0))));
+    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((1, Some(0)), (2, Some(0))));
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((0, None), (2, Some(0))));
+    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(0))));
     machine.settings.restore(ANNOUNCE).await.unwrap();
-    assert_eq!(machine.of(ANNOUNCE).await, (0, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (0, None));
     assert!(!machine.settings.record.exists());
 }
 
 #[tokio::test]
 async fn own_values_never_become_the_original() {
     let machine = Machine::new("own");
-    machine.by_hand(ANNOUNCE, 1);
+    machine.write(ANNOUNCE, 1);
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
-    machine.by_hand(ANNOUNCE, 0); // drift, corrected below
+    machine.write(ANNOUNCE, 0); // drift, corrected below
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.settings.restore(ANNOUNCE).await.unwrap();
-    assert_eq!(machine.of(ANNOUNCE).await, (1, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
 #[tokio::test]
 async fn restore_keeps_an_operators_later_value() {
     let machine = Machine::new("chosen");
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
-    machine.by_hand(ANNOUNCE, 1);
+    machine.write(ANNOUNCE, 1);
     machine.settings.restore(ANNOUNCE).await.unwrap();
-    assert_eq!(machine.of(ANNOUNCE).await, (1, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
 #[tokio::test]
@@ -86,45 +86,45 @@ async fn value_switched_by_the_kernel_is_still_restored() {
     let machine = Machine::new("switched");
     let drop_entry = "net/ipv4/vs/drop_entry";
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
-    machine.by_hand(drop_entry, 0);
+    machine.write(drop_entry, 0);
     machine.settings.set(drop_entry, "1").await.unwrap();
-    machine.by_hand(drop_entry, 2);
-    assert_eq!(machine.of(drop_entry).await, (2, Some(0)));
+    machine.write(drop_entry, 2);
+    assert_eq!(machine.values(drop_entry).await, (2, Some(0)));
     machine.settings.restore(drop_entry).await.unwrap();
-    assert_eq!(machine.of(drop_entry).await, (0, None));
+    assert_eq!(machine.values(drop_entry).await, (0, None));
 }
 
 #[tokio::test]
 async fn record_of_an_earlier_boot_is_ignored() {
     let machine = Machine::new("reboot");
-    machine.by_hand(ANNOUNCE, 1);
+    machine.write(ANNOUNCE, 1);
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.boot("second");
-    assert_eq!(machine.of(ANNOUNCE).await, (0, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (0, None));
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.settings.restore(ANNOUNCE).await.unwrap();
-    assert_eq!(machine.of(ANNOUNCE).await, (0, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (0, None));
 }
 
 #[tokio::test]
 async fn set_fails_if_the_original_cannot_be_saved() {
     let machine = Machine::new("disk");
     let settings = Settings { record: machine.root.join("no-such-directory").join(RECORD), ..machine.settings.clone() };
-    assert!(matches!(settings.set(IGNORE, "1").await, Err(DataPlaneError::File { doing: "write", .. })));
-    assert_eq!(machine.of(IGNORE).await, (0, None));
+    assert!(matches!(settings.set(IGNORE, "1").await, Err(DataPlaneError::File { action: "write", .. })));
+    assert_eq!(machine.values(IGNORE).await, (0, None));
 }
 
 #[tokio::test]
 async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     let machine = Machine::new("ipvs");
-    assert!(matches!(machine.settings.set("net/ipv4/vs/conntrack", "1").await, Err(DataPlaneError::File { doing: "find", .. })));
+    assert!(matches!(machine.settings.set("net/ipv4/vs/conntrack", "1").await, Err(DataPlaneError::File { action: "find", .. })));
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
-    machine.by_hand("net/ipv4/vs/of_a_newer_kernel", 7);
+    machine.write("net/ipv4/vs/of_a_newer_kernel", 7);
     fs::write(machine.settings.directory.join(IPVS_SYSCTLS).join("sync_threshold"), "3\t50\n").unwrap();
-    let present = machine.settings.present(&BTreeMap::new()).await.unwrap();
-    let of_ipvs: Vec<_> = present.into_iter().filter(|(name, _)| name.starts_with(IPVS_SYSCTLS)).collect();
+    let present = machine.settings.current_values(&BTreeMap::new()).await.unwrap();
+    let ipvs: Vec<_> = present.into_iter().filter(|(name, _)| name.starts_with(IPVS_SYSCTLS)).collect();
     let expected = [("of_a_newer_kernel", "7"), ("sync_threshold", "3 50")];
-    assert_eq!(of_ipvs, expected.map(|(name, value)| (format!("{IPVS_SYSCTLS}/{name}"), value.to_owned())));
+    assert_eq!(ipvs, expected.map(|(name, value)| (format!("{IPVS_SYSCTLS}/{name}"), value.to_owned())));
     machine.settings.set("net/ipv4/vs/of_a_newer_kernel", "8").await.unwrap();
     fs::remove_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap(); // the module is unloaded
     machine.settings.restore("net/ipv4/vs/of_a_newer_kernel").await.unwrap();
@@ -134,9 +134,9 @@ async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
 async fn interface_names_may_contain_dots() {
     let (machine, redirects) = (Machine::new("vlan"), "net/ipv4/conf/eth0.100/send_redirects");
     fs::create_dir_all(machine.settings.directory.join("net/ipv4/conf/eth0.100")).unwrap();
-    machine.by_hand(redirects, 1);
+    machine.write(redirects, 1);
     machine.settings.set(redirects, "0").await.unwrap();
-    assert_eq!(machine.of(redirects).await, (0, Some(1)));
+    assert_eq!(machine.values(redirects).await, (0, Some(1)));
 }
 
 /// A machine on which release 2ff94a5 has changed two sysctls.
@@ -144,8 +144,8 @@ fn with_legacy_record(name: &str) -> Machine {
     let machine = Machine::new(name);
     let record = r#"{"version": 1, "boot": "first", "values": {"all/arp_ignore": 0, "all/arp_announce": 1}}"#;
     fs::write(machine.root.join("arp-former.json"), record).unwrap();
-    machine.by_hand(IGNORE, 1);
-    machine.by_hand(ANNOUNCE, 2);
+    machine.write(IGNORE, 1);
+    machine.write(ANNOUNCE, 2);
     machine
 }
 
@@ -153,10 +153,10 @@ fn with_legacy_record(name: &str) -> Machine {
 async fn a_legacy_record_is_restored_and_removed() {
     let machine = with_legacy_record("legacy");
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((0, None), (2, Some(1))));
+    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(1))));
     assert!(!machine.root.join("arp-former.json").exists());
     machine.settings.restore(ANNOUNCE).await.unwrap();
-    assert_eq!(machine.of(ANNOUNCE).await, (1, None));
+    assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
 #[tokio::test]
@@ -167,14 +167,14 @@ async fn a_crash_before_the_legacy_record_is_removed_loses_nothing() {
     machine.settings.set(IGNORE, "2").await.unwrap();
     fs::write(&path, legacy).unwrap();
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((0, None), (2, Some(1))));
+    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(1))));
 }
 
 #[tokio::test]
 async fn a_legacy_record_of_an_earlier_boot_is_ignored() {
     let machine = with_legacy_record("legacy-reboot");
     machine.boot("second");
-    assert_eq!(machine.settings.former().unwrap(), BTreeMap::new());
+    assert_eq!(machine.settings.original_values().unwrap(), BTreeMap::new());
 }
 
 #[tokio::test]
@@ -184,7 +184,7 @@ async fn every_release_keeps_its_original_sysctls() {
     let mut checked = 0;
     for state in releases.flat_map(|release| folders(release.join("states"))) {
         let settings = Settings::open(&state.join("data"), Addresses::open().unwrap());
-        let former = Settings { boot_id: state.join("boot_id"), ..settings }.former().unwrap();
+        let former = Settings { boot_id: state.join("boot_id"), ..settings }.original_values().unwrap();
         for line in fs::read_to_string(state.join("original-sysctls")).unwrap().lines() {
             let (name, value) = line.split_once(" = ").unwrap();
             assert_eq!(former.get(&name.replace('.', "/")).map(String::as_str), Some(value), "{name} in {}", state.display());

@@ -3,8 +3,8 @@
 use super::lab::{lab, run};
 use crate::kernel::io::{
     address::{Addresses, interface_index},
-    changes::{Change, Changes, LinkState, Taken, list},
-    secondaries::Secondaries,
+    changes::{Change, LinkEvents, LinkState, Drained, list},
+    secondaries::PromoteSecondaries,
 };
 use std::{fs, net::IpAddr, time::Duration};
 
@@ -12,20 +12,20 @@ fn vip() -> IpAddr {
     IpAddr::from([192, 0, 2, 100])
 }
 
-fn taken(changes: &mut Changes) -> Vec<Change> {
+fn drain(changes: &mut LinkEvents) -> Vec<Change> {
     match changes.take() {
-        Taken::All(all) => all,
+        Drained::All(all) => all,
         other => panic!("{other:?}"),
     }
 }
 
 /// Waits until the interface reaches the wanted state.
-async fn becomes(changes: &mut Changes, interface: u32, wanted: LinkState) {
-    let is_told =
+async fn wait_for_state(changes: &mut LinkEvents, interface: u32, wanted: LinkState) {
+    let is_wanted =
         |change: &Change| matches!(change, Change::Link { index, state, .. } if *index == interface && *state == wanted);
     loop {
         tokio::time::timeout(Duration::from_secs(3), changes.readable()).await.expect("the kernel sends an event").unwrap();
-        if taken(changes).iter().rfind(|change| matches!(change, Change::Link { .. })).is_some_and(is_told) {
+        if drain(changes).iter().rfind(|change| matches!(change, Change::Link { .. })).is_some_and(is_wanted) {
             return;
         }
     }
@@ -38,30 +38,30 @@ async fn address_and_link_changes_produce_events() {
     }
     run("ip link add one type veth peer name two");
     run("ip link property add dev one altname uplink");
-    let (mut changes, addresses) = (Changes::open().unwrap(), Addresses::open().unwrap());
+    let (mut changes, addresses) = (LinkEvents::open().unwrap(), Addresses::open().unwrap());
     let index = interface_index("one").unwrap();
-    let told = |gone| [Change::Address { index, address: vip(), prefix: 32, gone }];
+    let expected = |gone| [Change::Address { index, address: vip(), prefix: 32, gone }];
     addresses.install("one", vip(), None).await.unwrap();
-    assert_eq!(taken(&mut changes), told(false));
+    assert_eq!(drain(&mut changes), expected(false));
     addresses.remove("uplink", vip()).await.unwrap();
-    assert_eq!(taken(&mut changes), told(true));
+    assert_eq!(drain(&mut changes), expected(true));
 
     run("ip link set one up");
-    becomes(&mut changes, index, LinkState::NoCarrier).await;
+    wait_for_state(&mut changes, index, LinkState::NoCarrier).await;
     run("ip link set two up");
-    becomes(&mut changes, index, LinkState::Up).await;
+    wait_for_state(&mut changes, index, LinkState::Up).await;
     let listed = list().unwrap();
     let names = ["uplink".to_owned()].into();
     assert!(
-        listed.contains(&Change::Link { index, name: "one".to_owned(), other_names: names, state: LinkState::Up, has_arp: true }),
+        listed.contains(&Change::Link { index, name: "one".to_owned(), alt_names: names, state: LinkState::Up, has_arp: true }),
         "{listed:?}"
     );
     run("ip link set two down");
-    becomes(&mut changes, index, LinkState::NoCarrier).await;
+    wait_for_state(&mut changes, index, LinkState::NoCarrier).await;
     run("ip link set one down");
-    becomes(&mut changes, index, LinkState::SetDown).await;
+    wait_for_state(&mut changes, index, LinkState::SetDown).await;
     run("ip link del one");
-    assert!(taken(&mut changes).contains(&Change::LinkGone { index }));
+    assert!(drain(&mut changes).contains(&Change::LinkGone { index }));
 }
 
 #[tokio::test]
@@ -70,13 +70,13 @@ async fn overflow_is_reported_as_lost() {
         return;
     }
     run("ip link add many type veth peer name many-peer");
-    let mut changes = Changes::open().unwrap();
+    let mut changes = LinkEvents::open().unwrap();
     let lines: String = (0..20_000).map(|n| format!("addr add 10.9.{}.{}/32 dev many\n", n / 250, n % 250 + 1)).collect();
     let file = std::env::temp_dir().join(format!("lvs-agent-many-{}", std::process::id()));
     fs::write(&file, lines).unwrap();
     run(&format!("ip -batch {}", file.display()));
     fs::remove_file(file).unwrap();
-    assert_eq!(changes.take(), Taken::Lost);
+    assert_eq!(changes.take(), Drained::Lost);
     let listed = list().unwrap();
     assert!(listed.iter().filter(|change| matches!(change, Change::Address { prefix: 32, .. })).count() >= 20_000);
     run("ip link del many");
@@ -93,7 +93,7 @@ async fn secondary_address_survives_vip_removal() {
     run("ip addr add 192.0.2.100/24 dev three");
     run("ip addr add 192.0.2.21/24 dev three");
     {
-        let _kept = Secondaries::keep("three").unwrap();
+        let _kept = PromoteSecondaries::enable("three").unwrap();
         addresses.remove("three", vip()).await.unwrap();
     }
     let listed = addresses.list().await.unwrap();

@@ -21,7 +21,7 @@ pub fn lab(test: &str) -> Option<PathBuf> {
 }
 
 /// Prints a measurement.
-pub fn say(line: &str) {
+pub fn print_figure(line: &str) {
     println!("LAB {line}");
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_base::clock::BootInstant;
-use crate::{kernel::{RouteStep, Step}, reconcile::{KnownServices, ReconcileInputs, SlowStart, claims::Claims, fixture::{cluster, host, name, real_server, vip, vip_name}, plan}};
+use crate::{kernel::{RouteStep, Step}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, claims::Claims, fixture::{cluster, host, name, real_server, vip, vip_name}, plan}};
 use lvs_model::{ForwardMethod, Lan, Listener, Mac, Ports, ServiceName, VipGroup};
 
 fn tcp(port: u16) -> Listener {
@@ -28,7 +28,7 @@ fn server(listeners: &[Listener]) -> ReconcileInputs {
         groups.push(group);
     }
     let link = |number, holds: &[VipName]| DirectorLink {
-        lans: vec![Lan { mac: Mac([2, 0, 0, 0, 0, number]), networks: IpPrefix::of(host(0), 24).into_iter().collect() }],
+        lans: vec![Lan { mac: Mac([2, 0, 0, 0, 0, number]), networks: IpPrefix::new(host(0), 24).into_iter().collect() }],
         addresses: [host(number)].into(),
         holds: holds.iter().cloned().collect(),
         is_in_service: true,
@@ -42,7 +42,7 @@ fn kernel() -> KernelState {
 }
 
 fn decide(inputs: &ReconcileInputs, kernel: &KernelState) -> Desired {
-    KnownServices::default().desired(inputs, kernel, &SlowStart::default(), BootInstant::default())
+    ServiceCache::default().desired(inputs, kernel, &SlowStart::default(), BootInstant::default())
 }
 
 fn installed(desired: &Desired) -> KernelState {
@@ -147,7 +147,7 @@ fn upgrade_removes_port_rules_last() {
     let steps = plan(&desired, &old, &Claims::default());
     let [.., Step::Route(RouteStep::Add(_)), set, first, second] = &steps[..] else { panic!("{steps:?}") };
     assert!(matches!(set, Step::Route(RouteStep::SetFilter(..))));
-    assert!(first.is_voided_by(set) && second.is_voided_by(set), "{steps:?}");
+    assert!(first.depends_on(set) && second.depends_on(set), "{steps:?}");
 }
 
 #[test]

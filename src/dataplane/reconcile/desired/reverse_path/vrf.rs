@@ -2,7 +2,7 @@
 
 use crate::reconcile::desired::{DesiredInput, with_sorry_server};
 use crate::kernel::settings::{Setting, director::{VRF_TABLES, VrfNetwork, vrf_networks}};
-use lvs_model::{IpPrefix, Role, is_one_network};
+use lvs_model::{IpPrefix, Role, is_same_network};
 use std::net::IpAddr;
 
 /// The policy rules that IPVS needs for them.
@@ -14,9 +14,9 @@ pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     }
     // A server that is also in a network outside the VRFs is reached there.
     let in_vrf = |server: IpAddr| {
-        let networks = kernel.networks.iter().filter(|((own, prefix), _)| is_one_network(*own, server, *prefix));
+        let networks = kernel.networks.iter().filter(|((own, prefix), _)| is_same_network(*own, server, *prefix));
         let found = networks.map(|((own, prefix), interface)| {
-            Some(VrfNetwork { network: IpPrefix::of(*own, *prefix)?, table: table_of(interface)? })
+            Some(VrfNetwork { network: IpPrefix::new(*own, *prefix)?, table: table_of(interface)? })
         });
         found.collect::<Option<Vec<_>>>()?.first().copied()
     };

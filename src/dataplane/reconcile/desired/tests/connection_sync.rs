@@ -11,7 +11,7 @@ fn wanted(inputs: &ReconcileInputs, name: &str) -> Option<String> {
     Some(desired.settings.iter().find(|setting| setting.name == name)?.value.to_string())
 }
 
-fn synchronised(inputs: ReconcileInputs) -> ReconcileInputs {
+fn with_sync(inputs: ReconcileInputs) -> ReconcileInputs {
     with_state(inputs, |state| state.rules.ipvs.sync = Some(ConnectionSync::default()))
 }
 
@@ -19,7 +19,7 @@ fn synchronised(inputs: ReconcileInputs) -> ReconcileInputs {
 fn daemons_use_the_agent_or_configured_interface() {
     let daemons = |inputs: &ReconcileInputs| SYNC_DAEMONS.map(|name| wanted(inputs, name));
     assert_eq!(daemons(&director()), [None, None]);
-    let inputs = synchronised(director());
+    let inputs = with_sync(director());
     let on = |interface| Some(format!("mcast={interface} syncid=1 maxlen=1472 group=224.0.0.81:8848 ttl=1"));
     assert_eq!(daemons(&inputs), [on("eth0"), on("eth0")]);
     assert_eq!(daemons(&ReconcileInputs { sync_interface: Some("eth7".to_owned()), ..inputs }), [on("eth7"), on("eth7")]);
@@ -32,23 +32,23 @@ fn daemons_need_services_and_the_director_role() {
         state.rules.services.clear();
     });
     assert_eq!(wanted(&without, SYNC_DAEMONS[1]), None);
-    let server = ReconcileInputs { roles: roles(&[Role::RealServer]), ..synchronised(director()) };
+    let server = ReconcileInputs { roles: roles(&[Role::RealServer]), ..with_sync(director()) };
     assert_eq!(wanted(&server, SYNC_DAEMONS[1]), None);
 }
 
 #[test]
 fn configured_refresh_period_overrides_the_default() {
-    assert_eq!(wanted(&synchronised(director()), "net/ipv4/vs/sync_refresh_period").as_deref(), Some("30"));
-    let chosen = with_state(director(), |state| {
+    assert_eq!(wanted(&with_sync(director()), "net/ipv4/vs/sync_refresh_period").as_deref(), Some("30"));
+    let configured = with_state(director(), |state| {
         state.rules.ipvs.sync = Some(ConnectionSync::default());
         state.rules.ipvs.all.insert("sync_refresh_period".to_owned(), "10".to_owned());
     });
-    assert_eq!(wanted(&chosen, "net/ipv4/vs/sync_refresh_period").as_deref(), Some("10"));
+    assert_eq!(wanted(&configured, "net/ipv4/vs/sync_refresh_period").as_deref(), Some("10"));
 }
 
 #[test]
 fn sync_protocol_version_is_one() {
-    assert_eq!(wanted(&synchronised(director()), "net/ipv4/vs/sync_version").as_deref(), Some("1"));
+    assert_eq!(wanted(&with_sync(director()), "net/ipv4/vs/sync_version").as_deref(), Some("1"));
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn serving_standby_in_transit_has_services_without_daemons() {
         ownership: [(vip_name(), Holding::NotHeld)].into(),
         in_transit: [vip_name()].into(),
         sync_interface: Some("eth0".to_owned()),
-        ..synchronised(serving)
+        ..with_sync(serving)
     };
     assert_eq!(decide_with(&standby, &KernelState::default()).services.len(), 1);
     assert_eq!(wanted(&standby, SYNC_DAEMONS[1]), None);

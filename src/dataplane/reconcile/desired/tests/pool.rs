@@ -1,6 +1,6 @@
 //! Checks pool decisions against a simple reference model, and tests the sorry server below quorum.
 
-use super::{maintenance::say, *};
+use super::{maintenance::set_maintenance, *};
 use lvs_model::{MaintenanceChange, NodeName, PoolQuorum};
 use proptest::prelude::*;
 
@@ -11,9 +11,9 @@ const SORRY: u8 = 99;
 
 /// The inputs for one server.
 #[derive(Clone, Debug)]
-struct Known {
+struct ServerInputs {
     verdict: Option<Verdict>,
-    said: Option<MaintenanceChange>,
+    maintenance: Option<MaintenanceChange>,
     /// The VIP readiness that its agent reports, or `None` before the first report.
     is_ready: Option<bool>,
     /// True if this director's own check passes.
@@ -23,19 +23,19 @@ struct Known {
 
 /// A service's failure settings.
 #[derive(Clone, Debug)]
-struct Keys {
+struct FailureSettings {
     floor: Option<u16>,
     has_sorry_server: bool,
     quorum: Option<u32>,
 }
 
 /// The reference model: destinations and weights, computed step by step as documented.
-fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
+fn reference_model(known: &[ServerInputs], keys: &FailureSettings) -> BTreeMap<u8, u32> {
     // Each server's weight after administrative changes, or `None` if it is disabled.
     let weights: Vec<Option<u32>> = known
         .iter()
         .zip(NUMBERS)
-        .map(|(server, number)| match server.said {
+        .map(|(server, number)| match server.maintenance {
             Some(MaintenanceChange::Disable) => None,
             Some(MaintenanceChange::Drain) => Some(0),
             Some(MaintenanceChange::Weight(weight)) => Some(weight.0.into()),
@@ -48,8 +48,8 @@ fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
 
     // A server that is up and ready is in. One with an unknown state stays as it is.
     let mut is_in = [0, 1, 2].map(|n| {
-        let is_well = !is_down(n) && !is_unknown(n) && known[n].is_ready == Some(true);
-        weights[n].is_some() && (is_well || (is_unknown(n) && known[n].is_in_kernel))
+        let is_healthy = !is_down(n) && !is_unknown(n) && known[n].is_ready == Some(true);
+        weights[n].is_some() && (is_healthy || (is_unknown(n) && known[n].is_in_kernel))
     });
     let mut is_waited_for = [0, 1, 2].map(|n| weights[n].is_some() && is_unknown(n) && !is_in[n]);
 
@@ -65,18 +65,18 @@ fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
     // Below the quorum all servers yield to the sorry server.
     let in_traffic: u32 = (0..3).filter(|n| !is_down(*n)).map(weight).sum();
     let floor = keys.floor.unwrap_or(if keys.has_sorry_server { 0 } else { 1 });
-    let gives_way = keys.has_sorry_server && floor == 0 && keys.quorum.is_some_and(|quorum| in_traffic < quorum);
-    if gives_way {
+    let below_quorum = keys.has_sorry_server && floor == 0 && keys.quorum.is_some_and(|quorum| in_traffic < quorum);
+    if below_quorum {
         is_in = [0, 1, 2].map(|n| is_in[n] && weight(n) == 0);
         is_waited_for = [false; 3];
     }
 
     // Failed servers come back until the floor is reached, starting with those that have
     // connections.
-    let most = (0..3).filter(|n| weight(*n) > 0).count().min(floor.into());
+    let target_count = (0..3).filter(|n| weight(*n) > 0).count().min(floor.into());
     for is_in_kernel in [true, false] {
         for n in 0..3 {
-            let is_short = (0..3).filter(|n| is_in[*n] && weight(*n) > 0).count() < most;
+            let is_short = (0..3).filter(|n| is_in[*n] && weight(*n) > 0).count() < target_count;
             let could = has_failed[n] && weight(n) > 0 && known[n].is_ready == Some(true);
             is_in[n] |= is_short && could && known[n].is_in_kernel == is_in_kernel;
         }
@@ -93,15 +93,15 @@ fn sorry_server() -> RealServer {
     RealServer { address: host(SORRY), agentless: true, weight: Weight(1), ..server(&mut cluster(), "r1").clone() }
 }
 
-fn decided(known: &[Known], keys: &Keys) -> Desired {
-    let of = |known: &Known, server: &str| -> Option<(NodeName, VipsReady)> {
-        let word = if known.is_ready? { Ok(()) } else { Err("no right".to_owned()) };
-        Some((name(server), [(vip_name(), word)].into()))
+fn decided(known: &[ServerInputs], keys: &FailureSettings) -> Desired {
+    let of = |known: &ServerInputs, server: &str| -> Option<(NodeName, VipsReady)> {
+        let readiness = if known.is_ready? { Ok(()) } else { Err("no right".to_owned()) };
+        Some((name(server), [(vip_name(), readiness)].into()))
     };
     let unreached = known.iter().zip(SERVERS).filter(|(known, _)| !known.is_reached);
     let inputs = ReconcileInputs {
-        in_place: Arc::new(known.iter().zip(SERVERS).filter_map(|(known, server)| of(known, server)).collect()),
-        own: Arc::new(unreached.map(|(_, server)| own(server, Finding::Down)).collect()),
+        vips_ready: Arc::new(known.iter().zip(SERVERS).filter_map(|(known, server)| of(known, server)).collect()),
+        own: Arc::new(unreached.map(|(_, server)| own(server, HealthState::Down)).collect()),
         ..director()
     };
     let inputs = with_state(inputs, |state| {
@@ -114,8 +114,8 @@ fn decided(known: &[Known], keys: &Keys) -> Desired {
                 Some(Verdict::Down) => drop(state.verdicts.insert(target(server), down())),
                 None => drop(state.verdicts.remove(&target(server))),
             }
-            if let Some(change) = known.said {
-                say(state, server, change);
+            if let Some(change) = known.maintenance {
+                set_maintenance(state, server, change);
             }
         }
     });
@@ -131,22 +131,22 @@ fn weights(desired: &Desired) -> BTreeMap<u8, u32> {
 prop_compose! {
     fn some_server()(
         verdict in prop::sample::select(vec![Some(Verdict::Up), Some(Verdict::Up), Some(Verdict::Down), None]),
-        said in prop::sample::select(vec![
+        maintenance in prop::sample::select(vec![
             None, None, None, Some(MaintenanceChange::Drain), Some(MaintenanceChange::Disable), Some(MaintenanceChange::Weight(Weight(5))),
         ]),
         is_ready in prop::sample::select(vec![Some(true), Some(true), Some(false), None]),
         is_reached: bool,
         is_in_kernel: bool,
-    ) -> Known {
-        Known { verdict, said, is_ready, is_reached, is_in_kernel }
+    ) -> ServerInputs {
+        ServerInputs { verdict, maintenance, is_ready, is_reached, is_in_kernel }
     }
 }
 
 prop_compose! {
     fn some_keys()(
         floor in prop::option::of(0_u16..4), has_sorry_server: bool, quorum in prop::option::of(1_u32..70),
-    ) -> Keys {
-        Keys { floor, has_sorry_server, quorum }
+    ) -> FailureSettings {
+        FailureSettings { floor, has_sorry_server, quorum }
     }
 }
 
@@ -155,15 +155,15 @@ proptest! {
 
     #[test]
     fn pool_matches_the_reference_model(known in prop::collection::vec(some_server(), 3), keys in some_keys()) {
-        prop_assert_eq!(weights(&decided(&known, &keys)), twin(&known, &keys));
+        prop_assert_eq!(weights(&decided(&known, &keys)), reference_model(&known, &keys));
     }
 }
 
 #[test]
 fn sorry_server_takes_over_below_quorum() {
     let known =
-        |verdict| Known { verdict: Some(verdict), said: None, is_ready: Some(true), is_reached: true, is_in_kernel: true };
-    let keys = Keys { floor: None, has_sorry_server: true, quorum: Some(45) };
+        |verdict| ServerInputs { verdict: Some(verdict), maintenance: None, is_ready: Some(true), is_reached: true, is_in_kernel: true };
+    let keys = FailureSettings { floor: None, has_sorry_server: true, quorum: Some(45) };
     let wanted = decided(&[known(Verdict::Down), known(Verdict::Up), known(Verdict::Up)], &keys);
     assert_eq!(servers(&wanted), [22, 23], "their weights add up to 45");
     let wanted = decided(&[known(Verdict::Up), known(Verdict::Up), known(Verdict::Down)], &keys);

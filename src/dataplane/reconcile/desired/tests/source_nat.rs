@@ -77,7 +77,7 @@ fn an_operators_conntrack_is_not_bypassed() {
     let bypasses =
         |kernel: &KernelState| value(&decide_with(&beside_ipv6_source_nat(|_| {}), kernel), "source-nat/ipv4").is_some();
     assert!(!bypasses(&kernel));
-    kernel.former_settings.insert(CONNTRACK.to_owned(), "0".to_owned());
+    kernel.original_settings.insert(CONNTRACK.to_owned(), "0".to_owned());
     assert!(bypasses(&kernel), "the agent turned it on itself");
 }
 

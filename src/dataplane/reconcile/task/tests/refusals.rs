@@ -23,57 +23,57 @@ async fn until_pool(fake: &FakeDataPlane, size: usize) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, changed).await.expect("timed out waiting for the pool to change");
+    tokio::time::timeout(TIMEOUT, changed).await.expect("timed out waiting for the pool to change");
 }
 
 #[tokio::test]
 async fn missing_scheduler_blocks_no_other_service() {
     let fake = FakeDataPlane::default();
-    fake.set_missing(Some(Scheduler::Mh));
+    fake.set_missing_scheduler(Some(Scheduler::Mh));
     let mut rig = Rig::new("refused", &fake, with_mail(Scheduler::Mh));
     let report = rig.until(|report| !report.unprogrammed.is_empty()).await;
-    let of_group = &report.unprogrammed[&vip_name()];
-    assert_eq!((of_group.failed, of_group.services, report.ready), (1, 2, true));
+    let group = &report.unprogrammed[&vip_name()];
+    assert_eq!((group.failed, group.services, report.ready), (1, 2, true));
     assert!(report.error.is_some_and(|error| error.contains("and 3 more steps failed")));
     // Longer than any timeout in this test.
-    fake.set_slowness(PATIENCE * 2);
+    fake.set_read_delay(TIMEOUT * 2);
     rig.change_state(|state| drop(state.verdicts.insert(target("r1"), down())));
     until_pool(&fake, 2).await;
-    rig.looks(2).await;
-    assert_eq!(fake.looks(), 1, "only the agent has changed the kernel");
+    rig.reads(2).await;
+    assert_eq!(fake.full_reads(), 1, "only the agent has changed the kernel");
 
-    fake.set_slowness(Duration::ZERO);
+    fake.set_read_delay(Duration::ZERO);
     fake.edit(|kernel| {
         kernel.services.get_mut(&http()).unwrap().dests.remove(&dest(22)).unwrap();
     });
-    let report = rig.until(|report| report.drifts > 0).await;
-    assert_eq!((pool(&fake), report.drifted.len()), (2, 1), "the rejected service is not drift");
-    fake.set_missing(None);
+    let report = rig.until(|report| report.drift_count > 0).await;
+    assert_eq!((pool(&fake), report.recent_drift.len()), (2, 1), "the rejected service is not drift");
+    fake.set_missing_scheduler(None);
     let report = rig.until(|report| report.error.is_none()).await;
-    assert_eq!((report.unprogrammed.len(), report.drifts, fake.state().services.len()), (0, 1, 2));
+    assert_eq!((report.unprogrammed.len(), report.drift_count, fake.state().services.len()), (0, 1, 2));
     rig.stop().await;
 }
 
 #[tokio::test]
 async fn failed_setting_blocks_no_service() {
     let fake = FakeDataPlane::default();
-    fake.break_steps(vec![set(&RESCHEDULING[0])]);
+    fake.fail_steps(vec![set(&RESCHEDULING[0])]);
     let mut rig = Rig::new("read-only-sysctl", &fake, director());
     rig.until(|report| report.error.is_some()).await;
-    fake.set_slowness(PATIENCE * 2);
+    fake.set_read_delay(TIMEOUT * 2);
     rig.change_state(|state| drop(state.verdicts.insert(target("r1"), down())));
     until_pool(&fake, 2).await;
-    rig.looks(2).await;
-    assert_eq!((fake.looks(), rig.reports.borrow().drifts), (1, 0));
+    rig.reads(2).await;
+    assert_eq!((fake.full_reads(), rig.reports.borrow().drift_count), (1, 0));
     rig.stop().await;
 }
 
 #[tokio::test]
 async fn cancel_does_not_wait_for_a_full_read() {
     let fake = FakeDataPlane::default();
-    fake.set_slowness(PATIENCE * 2);
+    fake.set_read_delay(TIMEOUT * 2);
     let rig = Rig::new("ended", &fake, director());
     sleep(Duration::from_millis(50)).await;
-    tokio::time::timeout(PATIENCE, rig.stop()).await.expect("the read was not cancelled");
-    assert_eq!(fake.looks(), 0);
+    tokio::time::timeout(TIMEOUT, rig.stop()).await.expect("the read was not cancelled");
+    assert_eq!(fake.full_reads(), 0);
 }

@@ -10,22 +10,22 @@ const IMPLICIT_TLS_PORT: u16 = 465;
 /// Every server must take this many recipients (RFC 5321 §4.5.3.1.8).
 const MAX_RECIPIENTS: usize = 100;
 
-pub(super) fn read(table: &mut Table<'_>, ca: String, findings: &mut ProblemCollector<'_>) -> Option<Email> {
-    let server = table.optional("smtp", text(server), findings);
-    let from = table.required("from", text(mailbox), findings);
-    let to = table.required_list("to", text(mailbox), findings);
-    let tls = table.optional("tls", text(encryption), findings);
-    let user = table.optional("user", text(user), findings);
-    let password_file = table.optional("password_file", text(file), findings);
-    let helo = table.optional("helo", text(host_name), findings).map(inner);
+pub(super) fn read(table: &mut Table<'_>, ca: String, problems: &mut ProblemCollector<'_>) -> Option<Email> {
+    let server = table.optional("smtp", text(server), problems);
+    let from = table.required("from", text(mailbox), problems);
+    let to = table.required_list("to", text(mailbox), problems);
+    let tls = table.optional("tls", text(encryption), problems);
+    let user = table.optional("user", text(user), problems);
+    let password_file = table.optional("password_file", text(file), problems);
+    let helo = table.optional("helo", text(host_name), problems).map(inner);
     if table.has("user") != table.has("password_file") {
-        findings.add(table.at, "[[notify]] needs both `user` and `password_file`, or neither");
+        problems.add(table.at, "[[notify]] needs both `user` and `password_file`, or neither");
     }
     if let Some(tls) = tls.filter(|tls| tls.value == SmtpTls::None && table.has("user")) {
-        findings.add(tls.at, "`tls`: the password would be sent in plain text: use \"starttls\" or \"implicit\"");
+        problems.add(tls.at, "`tls`: the password would be sent in plain text: use \"starttls\" or \"implicit\"");
     }
     if let Some(to) = to.as_ref().filter(|to| to.is_empty || to.items.len() > MAX_RECIPIENTS) {
-        findings.add(to.at, format!("`to`: name 1 to {MAX_RECIPIENTS} recipients"));
+        problems.add(to.at, format!("`to`: name 1 to {MAX_RECIPIENTS} recipients"));
     }
     let login = user.zip(password_file).map(|(user, file)| SmtpLogin { user: user.value, password_file: file.value });
     let (host, port) = server?.value;

@@ -1,18 +1,18 @@
 //! Keys of `dns` checks.
 
-use super::{protocol::transport, texts};
+use super::{protocol::transport, strings};
 use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector}, CheckKind, check::{dns::{DEFAULT_RECORD, DnsCheck}, steps::Transport}};
 
 const RECORDS: [&str; 11] = ["A", "AAAA", "CAA", "CNAME", "MX", "NAPTR", "NS", "PTR", "SOA", "SRV", "TXT"];
 
-pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
     if !table.has("name") {
-        findings.add(table.at, format!("{} of type \"dns\" needs `name`: the name to query", table.title));
+        problems.add(table.at, format!("{} of type \"dns\" needs `name`: the name to query", table.title));
     }
-    let transport = table.with_default("transport", text(transport), Transport::Udp, findings);
-    let name = table.optional("name", text(name), findings);
-    let record = table.with_default("record", text(record), DEFAULT_RECORD.to_owned(), findings);
-    let answer = table.optional("answer", text(texts::name), findings);
+    let transport = table.with_default("transport", text(transport), Transport::Udp, problems);
+    let name = table.optional("name", text(name), problems);
+    let record = table.with_default("record", text(record), DEFAULT_RECORD.to_owned(), problems);
+    let answer = table.optional("answer", text(strings::name), problems);
     Some(CheckKind::Dns(DnsCheck {
         transport: transport?,
         name: name?.value,

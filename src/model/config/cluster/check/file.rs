@@ -1,18 +1,18 @@
 //! Keys of `file` checks.
 
-use super::texts;
+use super::strings;
 use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector}, CheckKind};
 
-pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
     if !table.has("path") {
         let what = "needs `path`: the file on each checker, for example \"/run/shop/{server}\"";
-        findings.add(table.at, format!("{} of type \"file\" {what}", table.title));
+        problems.add(table.at, format!("{} of type \"file\" {what}", table.title));
     }
-    let path = table.optional("path", text(path), findings);
+    let path = table.optional("path", text(path), problems);
     Some(CheckKind::File { path: path?.value })
 }
 
 fn path(text: &str) -> Decoded<String> {
-    let path = texts::file(text)?;
+    let path = strings::file(text)?;
     if path.ends_with(['/', '.']) { Err(format!("`{}` is a directory: name a file in it", clip(text))) } else { Ok(path) }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     secret::{Source, inline_or_file, unredacted},
-    texts::{host, regex},
+    strings::{host, regex},
     tls,
 };
 use crate::{config::{document::{Decoded, List, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector}, CheckKind, StatusRange, check::{http::{DEFAULT_METHOD, DEFAULT_STATUS, HttpCheck, HttpRequest, HttpVersion, MAX_REQUESTS, authority}, secret::redacted_path}};
@@ -16,36 +16,36 @@ const MAX_HEADERS: usize = 32;
 const MAX_HEADER_BYTES: usize = 1024;
 const MAX_SENT_BYTES: usize = 4096;
 /// Headers that the agent sets itself.
-const OWN_HEADERS: [&str; 4] = ["connection", "content-length", "host", "transfer-encoding"];
+const RESERVED_HEADERS: [&str; 4] = ["connection", "content-length", "host", "transfer-encoding"];
 
-pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
-    let request = request(table, findings);
-    let version = table.with_default("version", text(version), HttpVersion::default(), findings);
-    let tls = tls::read(table, false, findings);
-    let (at, tables) = (table.at, table.tables("url", "[[service.check.url]]", findings));
+pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+    let request = request(table, problems);
+    let version = table.with_default("version", text(version), HttpVersion::default(), problems);
+    let tls = tls::read(table, false, problems);
+    let (at, tables) = (table.at, table.tables("url", "[[service.check.url]]", problems));
     let count = tables.len();
     if count >= MAX_REQUESTS {
-        findings.add(at, format!("`url`: a check makes at most {MAX_REQUESTS} requests"));
+        problems.add(at, format!("`url`: a check makes at most {MAX_REQUESTS} requests"));
     }
     let further = tables.into_iter().filter_map(|mut table| {
-        let request = self::request(&mut table, findings);
-        table.finish(findings);
+        let request = self::request(&mut table, problems);
+        table.finish(problems);
         request
     });
     let further: Vec<HttpRequest> = further.collect();
     (further.len() == count).then_some(CheckKind::Http(HttpCheck { tls, version: version?, request: request?, further }))
 }
 
-fn request(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<HttpRequest> {
-    let method = table.with_default("method", text(method), DEFAULT_METHOD.to_owned(), findings);
-    let path = table.with_default("path", text(path), "/".to_owned(), findings);
-    let host = table.optional("host", text(host), findings);
-    let status = table.list("status", status_range, findings);
-    let headers = table.table("headers", "[service.check.headers]", findings);
+fn request(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<HttpRequest> {
+    let method = table.with_default("method", text(method), DEFAULT_METHOD.to_owned(), problems);
+    let path = table.with_default("path", text(path), "/".to_owned(), problems);
+    let host = table.optional("host", text(host), problems);
+    let status = table.list("status", status_range, problems);
+    let headers = table.table("headers", "[service.check.headers]", problems);
     let at = headers.as_ref().map_or(table.at, |headers| headers.at);
-    let headers = headers.map(|headers| headers.each(header_name, inline_or_file(header_value), findings)).unwrap_or_default();
+    let headers = headers.map(|headers| headers.each(header_name, inline_or_file(header_value), problems)).unwrap_or_default();
     if headers.len() > MAX_HEADERS {
-        findings.add(at, format!("`headers`: at most {MAX_HEADERS}"));
+        problems.add(at, format!("`headers`: at most {MAX_HEADERS}"));
     }
     let (mut inline_headers, mut header_files) = (BTreeMap::new(), BTreeMap::new());
     for (name, value) in headers {
@@ -54,17 +54,17 @@ fn request(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
             Source::File(file) => drop(header_files.insert(name, file)),
         }
     }
-    let (send, send_file) = match table.optional("send", inline_or_file(sent), findings).map(|sent| sent.value) {
+    let (send, send_file) = match table.optional("send", inline_or_file(sent), problems).map(|sent| sent.value) {
         Some(Source::Inline(body)) => (Some(body), None),
         Some(Source::File(file)) => (None, Some(file)),
         None => (None, None),
     };
-    let follow_redirects = table.with_default("follow_redirects", boolean, false, findings);
+    let follow_redirects = table.with_default("follow_redirects", boolean, false, problems);
     let mut optional =
-        |key, read: fn(&str) -> Decoded<String>| table.optional(key, text(read), findings).map(|found| found.value);
+        |key, read: fn(&str) -> Decoded<String>| table.optional(key, text(read), problems).map(|found| found.value);
     let (body, body_not) = (optional("body", regex), optional("body_not", regex));
     let (md5, sha256) = (optional("md5", digest::<32>), optional("sha256", digest::<64>));
-    let status = accepted(status, findings);
+    let status = accepted(status, problems);
     let request = HttpRequest {
         method: method?,
         path: path?,
@@ -80,22 +80,22 @@ fn request(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
         send_file,
         follow_redirects: follow_redirects?,
     };
-    if request.method == "HEAD" && request.wants_body() {
-        findings.add(table.at, "a response to HEAD has no body: use another `method`");
+    if request.method == "HEAD" && request.needs_body() {
+        problems.add(table.at, "a response to HEAD has no body: use another `method`");
     }
     if (request.send.is_some() || request.send_file.is_some()) && matches!(&*request.method, "GET" | "HEAD") {
-        findings.add(table.at, format!("`send`: {} takes no body: set `method = \"POST\"`", request.method));
+        problems.add(table.at, format!("`send`: {} takes no body: set `method = \"POST\"`", request.method));
     }
     Some(request)
 }
 
-fn accepted(listed: Option<List<StatusRange>>, findings: &mut ProblemCollector<'_>) -> Vec<StatusRange> {
+fn accepted(listed: Option<List<StatusRange>>, problems: &mut ProblemCollector<'_>) -> Vec<StatusRange> {
     let Some(listed) = listed else { return vec![DEFAULT_STATUS] };
     if listed.is_empty {
-        findings.add(listed.at, "`status`: an empty list accepts no response");
+        problems.add(listed.at, "`status`: an empty list accepts no response");
     }
     if listed.items.len() > MAX_STATUS_RANGES {
-        findings.add(listed.at, format!("`status`: at most {MAX_STATUS_RANGES} entries"));
+        problems.add(listed.at, format!("`status`: at most {MAX_STATUS_RANGES} entries"));
     }
     listed.items.into_iter().map(|range| range.value).collect()
 }
@@ -117,8 +117,8 @@ fn path(text: &str) -> Decoded<String> {
     if text.split('/').nth(2).is_some_and(|authority| authority.contains('@')) && !text.starts_with('/') {
         return Err("a URL cannot have a user and password: send them in the header `authorization`".to_owned());
     }
-    let begins_well = text.starts_with('/') || authority(text).is_some_and(|authority| host(authority).is_ok());
-    if begins_well && text.len() <= MAX_PATH_BYTES && text.chars().all(|c| c.is_ascii_graphic() && c != '#') {
+    let has_valid_prefix = text.starts_with('/') || authority(text).is_some_and(|authority| host(authority).is_ok());
+    if has_valid_prefix && text.len() <= MAX_PATH_BYTES && text.chars().all(|c| c.is_ascii_graphic() && c != '#') {
         return Ok(text.to_owned());
     }
     Err(format!(
@@ -133,7 +133,7 @@ fn sent(text: &str) -> Decoded<String> {
 
 fn header_name(text: &str) -> Decoded<String> {
     let name = text.to_ascii_lowercase();
-    if OWN_HEADERS.contains(&name.as_str()) {
+    if RESERVED_HEADERS.contains(&name.as_str()) {
         return Err(format!("the agent sets `{name}` itself{}", if name == "host" { ": use the key `host`" } else { "" }));
     }
     if (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
@@ -164,9 +164,9 @@ fn status_range(value: &DeValue<'_>) -> Decoded<StatusRange> {
             StatusRange { first: code, last: code }
         }
         _ => {
-            let words: String = parsed(value)?;
-            let (first, last) = words.split_once('-').unwrap_or((&words, &words));
-            let code = |text: &str| text.trim().parse::<u16>().map_err(|_| bad(&format!("`{}`", clip(&words))));
+            let spelled: String = parsed(value)?;
+            let (first, last) = spelled.split_once('-').unwrap_or((&spelled, &spelled));
+            let code = |text: &str| text.trim().parse::<u16>().map_err(|_| bad(&format!("`{}`", clip(&spelled))));
             StatusRange { first: code(first)?, last: code(last)? }
         }
     };

@@ -1,51 +1,51 @@
 //! Keys of the built-in protocol checks.
 
-use super::{texts, tls};
+use super::{strings, tls};
 use crate::{config::{document::{Decoded, Table, boolean, clip, text}, problem::ProblemCollector}, CheckKind, check::{protocol::{AppProtocol, ProtocolCheck}, steps::Transport}};
 
-pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
-    let mut check = ProtocolCheck::of(protocol);
+pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+    let mut check = ProtocolCheck::new(protocol);
     if protocol == AppProtocol::Sip {
-        check.transport = table.with_default("transport", text(transport), check.transport, findings)?;
+        check.transport = table.with_default("transport", text(transport), check.transport, problems)?;
     }
     if matches!(protocol, AppProtocol::Smtp | AppProtocol::Grpc) {
-        check.name = table.optional("name", text(texts::name), findings).map(|name| name.value);
+        check.name = table.optional("name", text(strings::name), problems).map(|name| name.value);
     }
     let (with_user, with_password) = protocol.login();
     if with_user {
-        check.user = table.optional("user", text(texts::name), findings).map(|user| user.value);
+        check.user = table.optional("user", text(strings::name), problems).map(|user| user.value);
     }
     if with_password {
-        check.password_file = table.optional("password_file", text(texts::file), findings).map(|file| file.value);
+        check.password_file = table.optional("password_file", text(strings::file), problems).map(|file| file.value);
     }
     if protocol == AppProtocol::Radius {
-        check.secret_file = table.optional("secret_file", text(texts::file), findings).map(|file| file.value);
+        check.secret_file = table.optional("secret_file", text(strings::file), problems).map(|file| file.value);
         if check.secret_file.is_none() {
             let what = "needs `secret_file`: the file that holds the shared secret";
-            findings.add(table.at, format!("{} of type \"radius\" {what}", table.title));
+            problems.add(table.at, format!("{} of type \"radius\" {what}", table.title));
         }
     }
     if protocol.has_starttls() {
-        check.starttls = table.with_default("starttls", boolean, false, findings)?;
+        check.starttls = table.with_default("starttls", boolean, false, problems)?;
     }
     if check.transport == Transport::Tcp {
-        check.tls = tls::read(table, check.starttls, findings);
+        check.tls = tls::read(table, check.starttls, problems);
     }
     if protocol.has_queries() {
-        check.database = table.optional("database", text(texts::name), findings).map(|database| database.value);
-        check.query = table.optional("query", text(texts::query), findings).map(|query| query.value);
+        check.database = table.optional("database", text(strings::name), problems).map(|database| database.value);
+        check.query = table.optional("query", text(strings::query), problems).map(|query| query.value);
         if check.tls.is_some() && !check.starttls {
-            findings.add(table.at, format!("\"{protocol}\" starts without TLS: use `starttls = true` instead of `tls = true`"));
+            problems.add(table.at, format!("\"{protocol}\" starts without TLS: use `starttls = true` instead of `tls = true`"));
         }
         let logs_in = check.password_file.is_some() || check.database.is_some() || check.query.is_some();
         if logs_in && check.user.is_none() {
-            findings.add(table.at, "`password_file`, `database` and `query` need `user`");
+            problems.add(table.at, "`password_file`, `database` and `query` need `user`");
         }
     }
     match (protocol, &check.user, &check.password_file) {
         (AppProtocol::Redis | AppProtocol::Mysql | AppProtocol::Postgresql, ..) => {}
         (_, Some(_), None) | (_, None, Some(_)) => {
-            findings.add(table.at, "`user` and `password_file` go together: set both or neither");
+            problems.add(table.at, "`user` and `password_file` go together: set both or neither");
         }
         (_, None, None) | (_, Some(_), Some(_)) => {}
     }

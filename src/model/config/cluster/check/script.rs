@@ -4,25 +4,25 @@ use super::secret::{Source, inline_or_file};
 use crate::{config::{document::{Decoded, List, Table, boolean, parsed}, problem::ProblemCollector}, CheckKind, ScriptName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, secret_file::SecretFile}};
 use std::collections::BTreeMap;
 
-pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
     if !table.has("script") {
-        findings.add(table.at, format!("{} of type \"script\" needs `script`", table.title));
+        problems.add(table.at, format!("{} of type \"script\" needs `script`", table.title));
     }
-    let script = table.optional("script", parsed::<ScriptName>, findings);
-    let args = table.list("args", inline_or_file(arg), findings);
-    let (args, arg_files) = args_of(args, findings);
-    let dynamic_weight = table.with_default("dynamic_weight", boolean, false, findings);
+    let script = table.optional("script", parsed::<ScriptName>, problems);
+    let args = table.list("args", inline_or_file(arg), problems);
+    let (args, arg_files) = split_args(args, problems);
+    let dynamic_weight = table.with_default("dynamic_weight", boolean, false, problems);
     Some(CheckKind::Script { script: script?.value, args, dynamic_weight: dynamic_weight?, arg_files })
 }
 
-fn args_of(
+fn split_args(
     listed: Option<List<Source<String>>>,
-    findings: &mut ProblemCollector<'_>,
+    problems: &mut ProblemCollector<'_>,
 ) -> (Vec<String>, BTreeMap<usize, SecretFile>) {
     let (mut args, mut files) = (Vec::new(), BTreeMap::new());
     let Some(listed) = listed else { return (args, files) };
     if listed.items.len() > MAX_ARGS {
-        findings.add(listed.at, format!("`args`: at most {MAX_ARGS}"));
+        problems.add(listed.at, format!("`args`: at most {MAX_ARGS}"));
     }
     for arg in listed.items {
         match arg.value {

@@ -2,29 +2,29 @@
 
 use super::{
     secret::{Source, inline_or_file},
-    texts::regex,
+    strings::regex,
     tls,
 };
-use crate::{config::{document::{Decoded, Table, boolean, parsed, text}, problem::ProblemCollector}, CheckKind, check::{pattern::{BadBytes, BytePattern, MAX_BYTES}, steps::{MAX_STEPS, Step, StepsCheck, Transport}}};
+use crate::{config::{document::{Decoded, Table, boolean, parsed, text}, problem::ProblemCollector}, CheckKind, check::{pattern::{InvalidHexBytes, BytePattern, MAX_BYTES}, steps::{MAX_STEPS, Step, StepsCheck, Transport}}};
 
-pub(super) fn read(table: &mut Table<'_>, transport: Transport, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
-    let (at, tables) = (table.at, table.tables("steps", "[[service.check.steps]]", findings));
+pub(super) fn read(table: &mut Table<'_>, transport: Transport, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+    let (at, tables) = (table.at, table.tables("steps", "[[service.check.steps]]", problems));
     if tables.len() > MAX_STEPS {
-        findings.add(at, format!("`steps`: at most {MAX_STEPS}"));
+        problems.add(at, format!("`steps`: at most {MAX_STEPS}"));
     }
     let count = tables.len();
-    let steps: Vec<Step> = tables.into_iter().filter_map(|table| step(table, findings)).collect();
+    let steps: Vec<Step> = tables.into_iter().filter_map(|table| step(table, problems)).collect();
     let upgrades = steps.iter().filter(|step| **step == Step::StartTls).count();
     if upgrades > 1 || (upgrades == 1 && transport == Transport::Udp) {
-        findings.add(at, "`steps`: `starttls` is allowed once, and only with type = \"tcp\"");
+        problems.add(at, "`steps`: `starttls` is allowed once, and only with type = \"tcp\"");
     }
     let tls = match transport {
-        Transport::Tcp => tls::read(table, upgrades > 0, findings),
+        Transport::Tcp => tls::read(table, upgrades > 0, problems),
         Transport::Udp => None,
     };
     if transport == Transport::Udp && !matches!(steps.first(), Some(Step::Send(_) | Step::SendFile(_))) && steps.len() == count {
         let what = "needs `steps` that start with a send: a UDP server only responds to requests";
-        findings.add(at, format!("{} of type \"udp\" {what}", table.title));
+        problems.add(at, format!("{} of type \"udp\" {what}", table.title));
     }
     if steps.len() < count {
         return None;
@@ -33,30 +33,30 @@ pub(super) fn read(table: &mut Table<'_>, transport: Transport, findings: &mut P
     Some(if is_plain { CheckKind::Tcp } else { CheckKind::Steps(StepsCheck { transport, tls, steps }) })
 }
 
-fn step(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Step> {
+fn step(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Step> {
     let at = table.at;
     let steps = [
-        table.optional("send", inline_or_file(send), findings).map(|sent| match sent.value {
+        table.optional("send", inline_or_file(send), problems).map(|sent| match sent.value {
             Source::Inline(bytes) => Step::Send(bytes),
             Source::File(file) => Step::SendFile(file),
         }),
-        table.optional("send_hex", text(send_hex), findings).map(|sent| Step::Send(sent.value)),
-        table.optional("expect", text(regex), findings).map(|expected| Step::Expect { pattern: expected.value, unless: None }),
-        table.optional("expect_hex", parsed::<BytePattern>, findings).map(|expected| Step::ExpectBytes(expected.value)),
-        table.optional("starttls", boolean, findings).filter(|upgrade| upgrade.value).map(|_| Step::StartTls),
+        table.optional("send_hex", text(send_hex), problems).map(|sent| Step::Send(sent.value)),
+        table.optional("expect", text(regex), problems).map(|expected| Step::Expect { pattern: expected.value, unless: None }),
+        table.optional("expect_hex", parsed::<BytePattern>, problems).map(|expected| Step::ExpectBytes(expected.value)),
+        table.optional("starttls", boolean, problems).filter(|upgrade| upgrade.value).map(|_| Step::StartTls),
     ];
-    let unless = table.optional("unless", text(regex), findings);
+    let unless = table.optional("unless", text(regex), problems);
     let given = ["send", "send_hex", "expect", "expect_hex", "starttls"].into_iter().filter(|key| table.has(key)).count();
-    table.finish(findings);
+    table.finish(problems);
     if given != 1 {
-        findings.add(at, "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
+        problems.add(at, "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
         return None;
     }
     let step = steps.into_iter().flatten().next();
     match (step, unless) {
         (Some(Step::Expect { pattern, .. }), unless) => Some(Step::Expect { pattern, unless: unless.map(|unless| unless.value) }),
         (Some(_), Some(unless)) => {
-            findings.add(unless.at, "`unless` needs `expect`");
+            problems.add(unless.at, "`unless` needs `expect`");
             None
         }
         (step, _) => step,
@@ -71,6 +71,6 @@ fn send(text: &str) -> Decoded<Vec<u8>> {
 }
 
 fn send_hex(text: &str) -> Decoded<Vec<u8>> {
-    let pattern: BytePattern = text.parse().map_err(|error: BadBytes| error.to_string())?;
-    pattern.exactly().ok_or_else(|| "`?` wildcards are only allowed in `expect_hex`".to_owned())
+    let pattern: BytePattern = text.parse().map_err(|error: InvalidHexBytes| error.to_string())?;
+    pattern.as_literal().ok_or_else(|| "`?` wildcards are only allowed in `expect_hex`".to_owned())
 }

@@ -1,42 +1,42 @@
 //! TLS keys of a check.
 
-use super::texts::{file, host};
-use crate::{config::{document::{At, Table, boolean, text}, problem::ProblemCollector, value}, check::tls::{ClientCertificate, TlsCheck}};
+use super::strings::{file, host};
+use crate::{config::{document::{Located, Table, boolean, text}, problem::ProblemCollector, value}, check::tls::{ClientCertificate, TlsCheck}};
 use std::{ops::RangeInclusive, time::Duration};
 
 const EXPIRY: RangeInclusive<Duration> = Duration::from_secs(3600)..=Duration::from_secs(3600 * 24 * 366);
 
 /// Parses `tls` and related keys. `upgrades` means that STARTTLS is used, so `tls = true` is not
 /// needed.
-pub(super) fn read(table: &mut Table<'_>, upgrades: bool, findings: &mut ProblemCollector<'_>) -> Option<TlsCheck> {
-    let at_once = table.optional("tls", boolean, findings);
-    if let Some(at_once) = at_once.as_ref().filter(|at_once| at_once.value && upgrades) {
-        findings.add(at_once.at, "`tls`: omit it, since this check uses STARTTLS");
+pub(super) fn read(table: &mut Table<'_>, upgrades: bool, problems: &mut ProblemCollector<'_>) -> Option<TlsCheck> {
+    let implicit = table.optional("tls", boolean, problems);
+    if let Some(implicit) = implicit.as_ref().filter(|implicit| implicit.value && upgrades) {
+        problems.add(implicit.at, "`tls`: omit it, since this check uses STARTTLS");
     }
-    let wanted = upgrades || at_once.is_some_and(|at_once| at_once.value);
+    let wanted = upgrades || implicit.is_some_and(|implicit| implicit.value);
     if !wanted {
         for key in ["server_name", "ca", "verify_name", "certificate", "key", "expiry"] {
             if let Some(at) = table.unread(key) {
-                findings.add(at, format!("`{key}` needs `tls = true`"));
+                problems.add(at, format!("`{key}` needs `tls = true`"));
             }
         }
         return None;
     }
-    let server_name = table.optional("server_name", text(host), findings);
-    let ca = table.optional("ca", text(file), findings);
+    let server_name = table.optional("server_name", text(host), problems);
+    let ca = table.optional("ca", text(file), problems);
     let any_name =
-        table.optional("verify_name", boolean, findings).map(|verifies| At { value: !verifies.value, at: verifies.at });
+        table.optional("verify_name", boolean, problems).map(|verifies| Located { value: !verifies.value, at: verifies.at });
     if let Some(given) = any_name.filter(|_| !table.has("ca")) {
-        findings.add(given.at, "`verify_name` needs `ca`: without it any certificate is accepted");
+        problems.add(given.at, "`verify_name` needs `ca`: without it any certificate is accepted");
     }
-    let certificate = table.optional("certificate", text(file), findings);
-    let key = table.optional("key", text(file), findings);
-    let expiry = table.optional("expiry", text(value::duration(EXPIRY)), findings);
+    let certificate = table.optional("certificate", text(file), problems);
+    let key = table.optional("key", text(file), problems);
+    let expiry = table.optional("expiry", text(value::duration(EXPIRY)), problems);
     let client = match (certificate, key) {
         (Some(certificate), Some(key)) => Some(ClientCertificate { certificate: certificate.value, key: key.value }),
         (None, None) => None,
         (Some(alone), None) | (None, Some(alone)) => {
-            findings.add(alone.at, "`certificate` and `key` go together: set both");
+            problems.add(alone.at, "`certificate` and `key` go together: set both");
             None
         }
     };

@@ -31,9 +31,9 @@ fn request() -> impl Strategy<Value = HttpRequest> {
     let status = prop_oneof![Just(vec![StatusRange { first: 200, last: 299 }]), collection::vec(status, 1..5)];
     let headers = collection::btree_map("x-[a-z0-9-]{1,9}", "([!-~]([ -~]{0,9}[!-~])?)?", 0..3);
     let path = "(http://[a-z.]{1,9}(:[0-9]{1,4})?)?/[!-\"$-~]{0,30}";
-    let asked = (select(vec!["GET", "POST"]), path, option::of("[a-z0-9.-]{1,20}"), headers, status);
+    let request_parts = (select(vec!["GET", "POST"]), path, option::of("[a-z0-9.-]{1,20}"), headers, status);
     let text = || option::of("[ a-z\"\\r\\n\t\u{7f}é']{0,9}".prop_map(|text: String| regex::escape(&text)));
-    (asked, text(), text(), option::of("[0-9a-f]{32}"), option::of("[0-9a-f]{64}"), option::of(secret_file()), any::<bool>())
+    (request_parts, text(), text(), option::of("[0-9a-f]{32}"), option::of("[0-9a-f]{64}"), option::of(secret_file()), any::<bool>())
         .prop_map(|((method, path, host, headers, status), body, body_not, md5, sha256, file, follow_redirects)| HttpRequest {
             header_files: file.iter().map(|file| ("cookie".to_owned(), file.clone())).collect(),
             send_file: file.filter(|_| method == "POST" && body.is_none()),
@@ -75,7 +75,7 @@ fn steps() -> impl Strategy<Value = StepsCheck> {
 fn protocol() -> impl Strategy<Value = ProtocolCheck> {
     (select(AppProtocol::ALL.to_vec()), option::of(tls()), any::<bool>(), any::<bool>(), "[ -~é]{1,9}").prop_map(
         |(protocol, tls, starttls, full, text)| {
-            let plain = ProtocolCheck::of(protocol);
+            let plain = ProtocolCheck::new(protocol);
             let (with_user, with_password) = protocol.login();
             let tls = tls.filter(|_| plain.transport == Transport::Tcp && (starttls || !protocol.has_queries()));
             ProtocolCheck {
@@ -126,7 +126,7 @@ fn kind() -> impl Strategy<Value = CheckKind> {
 
 /// An arbitrary check, without `connect_address`, which depends on the servers.
 pub(super) fn check() -> impl Strategy<Value = Check> {
-    let rhythm = duration(100..=3_600_000).prop_flat_map(|interval| {
+    let timing = duration(100..=3_600_000).prop_flat_map(|interval| {
         let ms = interval.as_millis().try_into().unwrap();
         let timeout = prop_oneof![duration(10..=ms), Just(interval.min(Duration::from_millis(500)))];
         (Just(interval), timeout, option::of(duration(10..=ms)))
@@ -135,7 +135,7 @@ pub(super) fn check() -> impl Strategy<Value = Check> {
     let source = (option::of(bind), option::of("[a-km-z][a-z0-9]{0,9}"), option::of(1_u32..), any::<bool>()).prop_map(
         |(bind, interface, mark, leaves_out_vip)| ProbeSource { bind, interface, mark, leaves_out_vip, proxy_protocol: None },
     );
-    (kind(), option::of(1u16..), source, rhythm, 1u8..=10, 1u8..=10, 0u8..=20).prop_map(
+    (kind(), option::of(1u16..), source, timing, 1u8..=10, 1u8..=10, 0u8..=20).prop_map(
         |(kind, port, source, (interval, timeout, retry), fall, rise, witnesses)| Check {
             port,
             source,
@@ -145,7 +145,7 @@ pub(super) fn check() -> impl Strategy<Value = Check> {
             fall,
             rise,
             witnesses,
-            ..Check::of(kind)
+            ..Check::new(kind)
         },
     )
 }
@@ -159,7 +159,7 @@ fn file(lines: &str) -> String {
 }
 
 /// The problems of a `[service.check]` with these lines, without positions.
-fn said(lines: &str) -> Vec<String> {
+fn messages(lines: &str) -> Vec<String> {
     let lines = parse("c.toml", &file(lines)).err().map(|problems| problems.lines()).unwrap_or_default();
     lines.into_iter().map(|line| line.splitn(4, ':').last().unwrap_or_default().trim().to_owned()).collect()
 }
@@ -213,7 +213,7 @@ fn errors_do_not_quote_credentials() {
 
 #[test]
 fn every_key_is_in_the_document() {
-    let line = said("type = \"tcp\"\nqqqqqqqqqqqqqqqqqq = 1").remove(0);
+    let line = messages("type = \"tcp\"\nqqqqqqqqqqqqqqqqqq = 1").remove(0);
     let keys: Vec<&str> = line.split_once("it may have ").expect(&line).1.split(", ").collect();
     assert!(keys.len() >= 12, "{line}");
     let document = include_str!("../../../../../docs/checks.md");
@@ -227,7 +227,7 @@ fn every_key_is_in_the_document() {
 }
 
 /// The effective checks of server `r1`, given lines for its service and for itself.
-fn of_server(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
+fn server_checks(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
     let text = format!(
         "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n\
          {service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}\n"
@@ -241,25 +241,25 @@ fn of_server(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
 fn server_checks_replace_or_inherit_the_services() {
     let http = "[service.check]\ntype = \"http\"\npath = \"/up\"\ninterval = \"2s\"\nconnect_address = { r1 = \"10.1.0.21\" }";
     let both = "[[service.check]]\ntype = \"tcp\"\n[[service.check]]\ntype = \"ping\"";
-    let (tcp, ping) = (Check::of(CheckKind::Tcp), Check::of(CheckKind::Ping));
+    let (tcp, ping) = (Check::new(CheckKind::Tcp), Check::new(CheckKind::Ping));
     let at = |last: u8| BTreeMap::from([("r1".parse::<ServerName>().unwrap(), IpAddr::from([10, 1, 0, last]))]);
-    assert_eq!(of_server(both, ""), Ok(vec![tcp.clone(), ping.clone()]));
-    assert_eq!(of_server(both, "check = { type = \"ping\" }"), Ok(vec![ping.clone()]));
+    assert_eq!(server_checks(both, ""), Ok(vec![tcp.clone(), ping.clone()]));
+    assert_eq!(server_checks(both, "check = { type = \"ping\" }"), Ok(vec![ping.clone()]));
     assert_eq!(
-        of_server("", "[[service.server.check]]\ntype = \"ping\"\n[[service.server.check]]\ntype = \"tcp\""),
+        server_checks("", "[[service.server.check]]\ntype = \"ping\"\n[[service.server.check]]\ntype = \"tcp\""),
         Ok(vec![ping, tcp.clone()])
     );
     let other = "check = { type = \"tcp\", connect_address = \"10.1.0.9\" }";
-    assert_eq!(of_server(http, other), Ok(vec![Check { connect: at(9), ..tcp }]));
-    let by_http = Check::of(CheckKind::Http(HttpRequest::get("/r1").into()));
+    assert_eq!(server_checks(http, other), Ok(vec![Check { connect: at(9), ..tcp }]));
+    let by_http = Check::new(CheckKind::Http(HttpRequest::get("/r1").into()));
     let expected = Check { port: Some(8080), interval: Duration::from_secs(2), connect: at(21), ..by_http };
     assert_eq!(
-        of_server(http, "check = { port = 8080, path = \"/r1\" }"),
+        server_checks(http, "check = { port = 8080, path = \"/r1\" }"),
         Ok(vec![expected]),
         "other keys are inherited"
     );
     let untyped = "c.toml:16:9: [service.server.check] needs `type`".to_owned();
-    assert_eq!(of_server(both, "check = { port = 8080 }"), Err(vec![untyped]), "there is no single check to inherit from");
+    assert_eq!(server_checks(both, "check = { port = 8080 }"), Err(vec![untyped]), "there is no single check to inherit from");
 }
 
 #[test]
@@ -337,6 +337,6 @@ fn check_errors_name_the_fix() {
         ("type = \"tcp\"\nbind = \"10.1.0.0/33\"", "`bind`: `10.1.0.0/33` is neither an address nor a network like 10.1.0.0/24"),
         ("type = \"tcp\"\nconnect_address = { r9 = \"10.0.0.9\" }", "`connect_address`: this service has no server called `r9`"),
     ] {
-        assert_eq!(said(lines), [expected], "{lines}");
+        assert_eq!(messages(lines), [expected], "{lines}");
     }
 }

@@ -31,7 +31,7 @@ fn all_keys_round_trip() {
 
 #[test]
 fn unsupported_settings_are_rejected() {
-    for (lines, said) in [
+    for (lines, expected) in [
         ("id = 0", "`id`: 0 is out of range: use 1 to 255"),
         ("group = \"10.0.0.1\"", "`group`: `10.0.0.1` is no multicast group like 224.0.0.81 or ff02::81"),
         ("maxlen = 100", "`maxlen`: 100 is out of range: use 1024 to 65487"),
@@ -39,15 +39,15 @@ fn unsupported_settings_are_rejected() {
         ("[ipvs.sysctl]\nbackup_only = 1", "with [ipvs.sync], `backup_only` keeps directors from forwarding"),
         ("[ipvs.node.d1.sysctl]\nbackup_only = true", "with [ipvs.sync], `backup_only` keeps directors from forwarding"),
     ] {
-        let found = problems(&file(lines));
-        assert!(found.len() == 1 && found[0].contains(said), "{lines}: {found:?}");
+        let errors = problems(&file(lines));
+        assert!(errors.len() == 1 && errors[0].contains(expected), "{lines}: {errors:?}");
     }
     let crossing = "[[service]]\nname = \"six\"\nvip = \"web\"\nport = 81\nforward = \"tun\"\ntunnel = \"gre\"\n\
                     [[service.server]]\nname = \"r6\"\naddress = \"2001:db8::21\"";
     let sorry = "[service.sorry_server]\naddress = \"2001:db8::21\"\nforward = \"tun\"\ntunnel = \"gre\"";
     for crossing in [crossing, sorry] {
         assert!(parse("f", &format!("{WEB}\n{crossing}")).is_ok());
-        let found = problems(&file(crossing));
-        assert!(found.len() == 1 && found[0].contains("2001:db8::21 is of another family than the VIPs"), "{found:?}");
+        let errors = problems(&file(crossing));
+        assert!(errors.len() == 1 && errors[0].contains("2001:db8::21 is of another family than the VIPs"), "{errors:?}");
     }
 }

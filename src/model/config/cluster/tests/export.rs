@@ -65,7 +65,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
         collection::vec(("[a-z][a-z0-9]{0,8}", any::<u16>(), method(), 0_u32..9, 0_u32..9, any::<bool>()), 0..5),
     );
     (vips, collection::vec(service, 0..6), ipvs()).prop_map(|(vips, services, ipvs)| {
-        let mut made = BTreeMap::new();
+        let mut all_services = BTreeMap::new();
         let uses = (1u16..).map(|number| number * 100);
         for (
             first,
@@ -91,9 +91,9 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                     name: name.clone(),
                     // NAT servers get separate addresses, so that no VIP on `lo` breaks their
                     // return path.
-                    address: ip(if forward.translates() { 3 } else { 2 }, number),
+                    address: ip(if forward.is_nat() { 3 } else { 2 }, number),
                     node: agentless.then(|| "r1".parse().unwrap()),
-                    port: (forward.translates() && !has_one).then_some(number),
+                    port: (forward.is_nat() && !has_one).then_some(number),
                     weight: Weight(weight),
                     forward,
                     thresholds: Thresholds { upper, lower: lower.min(upper) },
@@ -129,11 +129,11 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                 check,
                 servers: servers.collect(),
             };
-            made.insert(name, service.into());
+            all_services.insert(name, service.into());
         }
-        let rebalance = Rebalance { after: (made.len() > 3).then(|| Duration::from_secs(300)) };
-        let remove_servers_after = (made.len() == 2).then(|| Duration::from_secs(7200));
-        RuleSet { vips, services: made, ipvs, rebalance, remove_servers_after }
+        let rebalance = Rebalance { after: (all_services.len() > 3).then(|| Duration::from_secs(300)) };
+        let remove_servers_after = (all_services.len() == 2).then(|| Duration::from_secs(7200));
+        RuleSet { vips, services: all_services, ipvs, rebalance, remove_servers_after }
     })
 }
 

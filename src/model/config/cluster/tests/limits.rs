@@ -26,18 +26,18 @@ fn address_ranges_are_bounded() {
         let addresses = &rules.vips.values().next().unwrap().addresses;
         assert_eq!((addresses.len(), addresses.last().unwrap().to_string().as_str()), (MAX_ADDRESSES, last));
     }
-    let said = "c.toml:3:14: there are 65 addresses in this VIP group: 64 at most";
-    assert_eq!(problems(&file("10.0.0.100-10.0.0.164")), [said]);
+    let expected = "c.toml:3:14: there are 65 addresses in this VIP group: 64 at most";
+    assert_eq!(problems(&file("10.0.0.100-10.0.0.164")), [expected]);
     for range in ["10.0.0.1-10.0.1.1", "2001:db8::-2001:db8:1::"] {
-        let said = format!(
+        let expected = format!(
             "c.toml:3:14: `addresses`: `{range}` has more addresses than a VIP group, which has 64 at most, or 256 with [vip.vrrp]"
         );
-        assert_eq!(problems(&file(range)), [said]);
+        assert_eq!(problems(&file(range)), [expected]);
     }
     for range in ["10.0.0.101-10.0.0.100", "10.0.0.100-2001:db8::100"] {
-        let said =
+        let expected =
             format!("c.toml:3:14: `addresses`: `{range}` is no range: write two addresses of one family, the lowest first");
-        assert_eq!(problems(&file(range)), [said]);
+        assert_eq!(problems(&file(range)), [expected]);
     }
 }
 
@@ -48,8 +48,8 @@ fn scattered_addresses_overflow_a_lease_message() {
         format!("[[vip]]\nname = \"web\"\naddresses = [{}]\ninterface = \"eth0\"\n", addresses.join(", "))
     };
     assert_eq!(parse("c.toml", &file(50)).unwrap().vips.len(), 1);
-    let said = "c.toml:1:1: the addresses of this VIP group are of too many networks for one lease: make two groups";
-    assert_eq!(problems(&file(60)), [said]);
+    let expected = "c.toml:1:1: the addresses of this VIP group are of too many networks for one lease: make two groups";
+    assert_eq!(problems(&file(60)), [expected]);
 }
 
 #[test]

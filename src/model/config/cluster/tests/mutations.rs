@@ -116,10 +116,10 @@ const WORDS: [&str; 16] = [
 ];
 
 /// Minimum per file. `PROPTEST_CASES` can raise it; 10,000 take half a minute.
-const SLIPS: usize = 1_000;
+const MUTATIONS: usize = 1_000;
 
 /// Deletes, duplicates or swaps a line, truncates the text, or inserts a token.
-fn slip(text: &mut String, random: &mut SmallRng) {
+fn mutate(text: &mut String, random: &mut SmallRng) {
     let mut lines: Vec<&str> = text.lines().collect();
     let (one, other) = (random.random_range(0..lines.len()), random.random_range(0..lines.len()));
     *text = match random.random_range(0..6) {
@@ -151,22 +151,22 @@ fn slip(text: &mut String, random: &mut SmallRng) {
 #[test]
 fn mutated_files_parse_or_fail_with_positions() {
     let mut random = SmallRng::seed_from_u64(11);
-    let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let slips = asked.unwrap_or(SLIPS).max(SLIPS);
+    let requested = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
+    let mutations = requested.unwrap_or(MUTATIONS).max(MUTATIONS);
     for (name, file) in FILES {
         assert!(parse(name, file).is_ok(), "{name}: {:?}", parse(name, file));
         let mut refused = 0;
-        for _ in 0..slips {
+        for _ in 0..mutations {
             let mut text = file.to_owned();
-            (0..random.random_range(1..4)).for_each(|_| slip(&mut text, &mut random));
+            (0..random.random_range(1..4)).for_each(|_| mutate(&mut text, &mut random));
             let Err(problems) = parse(name, &text) else { continue };
             refused += 1;
             let lines = text.lines().count() + 1;
-            let placed = |problem: &crate::config::Problem| {
+            let has_position = |problem: &crate::config::Problem| {
                 (1..=lines).contains(&problem.line) && problem.column > 0 && !problem.message.is_empty()
             };
-            assert!(!problems.list.is_empty() && problems.list.iter().all(placed), "{problems}\n{text}");
+            assert!(!problems.list.is_empty() && problems.list.iter().all(has_position), "{problems}\n{text}");
         }
-        assert!(refused > slips / 10, "{name}: only {refused} mutations were rejected");
+        assert!(refused > mutations / 10, "{name}: only {refused} mutations were rejected");
     }
 }

@@ -22,9 +22,9 @@ fn keys_that_need_an_address_are_rejected() {
         ("vrrp", "[vip.vrrp]\nvrid = 1"),
         ("rule", "[[vip.rule]]\ntable = 7"),
     ] {
-        let found = problems(&format!("{CLOUD}{lines}\n"));
-        let said = format!("`{key}` is of no use to a group without `addresses`: leave it off, or add one");
-        assert!(found.len() == 1 && found[0].ends_with(&said), "{found:?}");
+        let errors = problems(&format!("{CLOUD}{lines}\n"));
+        let expected = format!("`{key}` is of no use to a group without `addresses`: leave it off, or add one");
+        assert!(errors.len() == 1 && errors[0].ends_with(&expected), "{errors:?}");
     }
     let service = format!("{CLOUD}[[service]]\nname = \"http\"\nvip = \"cloud\"\nport = 80\n");
     assert_eq!(problems(&service), ["c.toml:6:7: VIP group `cloud` has no address by which clients could reach a service"]);

@@ -25,8 +25,8 @@ fn headers_inside_values_do_not_split() {
 
 #[test]
 fn inline_list_cannot_be_continued() {
-    let said = "c.toml:10:1: `server` is a list already (line 9): write all of them in one form";
-    assert_eq!(problems(&[VIP, SERVICE, "server = []\n", SERVER].concat()), [said]);
+    let expected = "c.toml:10:1: `server` is a list already (line 9): write all of them in one form";
+    assert_eq!(problems(&[VIP, SERVICE, "server = []\n", SERVER].concat()), [expected]);
     assert!(problems(&["service = []\n", VIP, SERVICE].concat())[0].contains("`service` is a list already"));
 }
 
@@ -42,13 +42,13 @@ fn every_large_shape_meets_a_limit() {
     let ranges = format!("addresses = [{}]\n", "\"10.0.0.1-10.0.0.255\",".repeat(1000));
     let headers: String = (0..32).map(|n| format!("h{n} = \"{}\"\n", "x".repeat(1000))).collect();
     let urls = format!("[[service.check.url]]\n[service.check.url.headers]\n{headers}").repeat(15);
-    let heirs = format!("{SERVER}check = {{}}\n").repeat(2000);
+    let inheriting_servers = format!("{SERVER}check = {{}}\n").repeat(2000);
     for (text, limit) in [
         (format!("{VIP}{SERVICE}{}", "[[service.server]]\n".repeat(MAX_SERVERS + 1)), "262145 servers: 262144 at most"),
         (format!("a = [{}]", "{},".repeat(300_000)), "over the limit of 6 million tokens"),
         (format!("{VIP}prefer = [{}]", "\"a\",".repeat(2000)), "2000 entries: 1024 at most"),
         (format!("{SERVICE}{ranges}").repeat(20), "limit of 512 MiB"),
-        (format!("{VIP}{SERVICE}[service.check]\ntype = \"http\"\n{urls}{heirs}"), "limit of 512 MiB"),
+        (format!("{VIP}{SERVICE}[service.check]\ntype = \"http\"\n{urls}{inheriting_servers}"), "limit of 512 MiB"),
         (format!("a = {}", "[".repeat(50_000)), "nested more than 12 deep"),
         (format!("a = {}1{}", format!("{{{}a = ", "a.".repeat(77)).repeat(78), "}".repeat(78)), "nested more than 12 deep"),
     ] {

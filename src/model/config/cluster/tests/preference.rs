@@ -31,7 +31,7 @@ fn preference_and_delay_round_trip() {
 
 #[test]
 fn ineffective_placement_keys_are_rejected() {
-    for (lines, said) in [
+    for (lines, expected) in [
         ("prefer = []", "5:10: `prefer`: name at least one director, or leave it out"),
         ("only = [\"d1\", \"d1\"]", "5:15: `only`: d1 is there twice"),
         ("preempt = true", "5:11: `preempt`: without `prefer` no director is better than another: name those that are"),
@@ -48,8 +48,8 @@ fn ineffective_placement_keys_are_rejected() {
         ),
         ("prefer = [\"d1\"]\npreempt = 2\npreempt_delay = \"5m\"", "6:11: `preempt`: expected true or false, found a number"),
     ] {
-        let found = problems(&file(lines));
-        assert!(found.len() == 1 && found[0].ends_with(said), "{lines}: {found:?}");
+        let errors = problems(&file(lines));
+        assert!(errors.len() == 1 && errors[0].ends_with(expected), "{lines}: {errors:?}");
     }
 }
 
@@ -62,6 +62,6 @@ fn rebalance_round_trips() {
     };
     assert_eq!(rebalance(""), Rebalance::default());
     assert_eq!(rebalance("[placement]\nrebalance = \"5m\"\n"), Rebalance { after: Some(Duration::from_secs(300)) });
-    let said = "c.toml:2:13: `rebalance`: 1s is out of range: use 5s to 24h";
-    assert_eq!(problems("[placement]\nrebalance = \"1s\"\n"), [said]);
+    let expected = "c.toml:2:13: `rebalance`: 1s is out of range: use 5s to 24h";
+    assert_eq!(problems("[placement]\nrebalance = \"1s\"\n"), [expected]);
 }

@@ -62,11 +62,11 @@ fn ipv6_advertises_link_local_first() {
 fn vrrp_groups_allow_more_addresses() {
     let lines = "vrid = 1\nexcluded = [\"10.0.1.1-10.0.1.255\"]";
     assert_eq!(read("\"10.0.0.100\", \"10.0.1.1-10.0.1.255\"", lines).excluded.unwrap().len(), 255);
-    let said = said_of("\"10.0.0.100-10.0.0.101\", \"10.0.1.1-10.0.1.255\"", lines);
-    assert_eq!(said, ["there are 257 addresses in this VIP group: 256 at most"]);
-    let said =
+    let expected = messages("\"10.0.0.100-10.0.0.101\", \"10.0.1.1-10.0.1.255\"", lines);
+    assert_eq!(expected, ["there are 257 addresses in this VIP group: 256 at most"]);
+    let expected =
         "virtual router has 90 addresses; an advertisement carries 1 to 255, of IPv6 1 to 89: name the others in `excluded`";
-    assert_eq!(said_of("\"2001:db8::1-2001:db8::5a\"", "vrid = 1"), [said]);
+    assert_eq!(messages("\"2001:db8::1-2001:db8::5a\"", "vrid = 1"), [expected]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn auth_hmac_follows_keepalived() {
 fn auth_hmac_errors_never_show_the_key() {
     let one = format!("keys = {{ 1 = \"{HEX}\" }}");
     let with = |line: &str| format!("{one}\n{line}");
-    for (lines, said) in [
+    for (lines, expected) in [
         (
             String::new(),
             "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: `openssl rand -hex 32` makes the digits of one",
@@ -128,21 +128,21 @@ fn auth_hmac_errors_never_show_the_key() {
             "`time_window`: with `anti_replay = \"monotonic\"` clocks do not count: leave one of them off",
         ),
     ] {
-        assert_eq!(said_of("\"10.0.0.100\"", &format!("vrid = 1\n[vip.vrrp.auth_hmac]\n{lines}")), [said], "{lines}");
+        assert_eq!(messages("\"10.0.0.100\"", &format!("vrid = 1\n[vip.vrrp.auth_hmac]\n{lines}")), [expected], "{lines}");
     }
     let both = format!("vrid = 1\nversion = 2\npassword = \"secret\"\n[vip.vrrp.auth_hmac]\n{one}");
-    assert_eq!(said_of("\"10.0.0.100\"", &both), ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]);
+    assert_eq!(messages("\"10.0.0.100\"", &both), ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]);
 }
 
 /// The error messages, without positions.
-fn said_of(addresses: &str, lines: &str) -> Vec<String> {
+fn messages(addresses: &str, lines: &str) -> Vec<String> {
     problems(&file(addresses, lines)).iter().map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned()).collect()
 }
 
 #[test]
 fn invalid_vrrp_settings_are_rejected() {
     let one = "\"10.0.0.100\"";
-    for (addresses, lines, said) in [
+    for (addresses, lines, expected) in [
         (one, "", "[vip.vrrp] needs `vrid`"),
         (one, "vrid = 0", "`vrid`: 0 is out of range: use 1 to 255"),
         (one, "vrid = 1\nversion = 4", "`version`: 4 is out of range: use 2 to 3"),
@@ -196,7 +196,7 @@ fn invalid_vrrp_settings_are_rejected() {
             "VRRP needs an address to advertise: one on the group's own `interface`, or one on another that `excluded` does not name, like `excluded = []`",
         ),
     ] {
-        assert_eq!(said_of(addresses, lines), [said], "{lines}");
+        assert_eq!(messages(addresses, lines), [expected], "{lines}");
     }
 }
 
@@ -207,32 +207,32 @@ fn sync_groups_need_a_partner_and_equal_priorities() {
     let rules = parse("f", &(one.clone() + &other)).unwrap_or_else(|problems| panic!("{:?}", problems.lines()));
     assert!(rules.vips.values().all(|group| group.vrrp.as_ref().unwrap().sync == Some("pair".parse().unwrap())));
     assert_eq!(parse("f", &to_toml(&rules)).ok(), Some(rules));
-    let found = problems(&one);
-    assert!(found.len() == 1 && found[0].contains("`sync`: no other VIP group is of `pair`"), "{found:?}");
-    let found = problems(&(one + &other.replace("200", "100")));
+    let errors = problems(&one);
+    assert!(errors.len() == 1 && errors[0].contains("`sync`: no other VIP group is of `pair`"), "{errors:?}");
+    let errors = problems(&(one + &other.replace("200", "100")));
     assert!(
-        found.len() == 1
-            && found[0].ends_with("`priorities`: groups of `pair` move together, so that they need the same ones as in line 5"),
-        "{found:?}"
+        errors.len() == 1
+            && errors[0].ends_with("`priorities`: groups of `pair` move together, so that they need the same ones as in line 5"),
+        "{errors:?}"
     );
 }
 
 #[test]
 fn address_owner_cannot_be_in_a_sync_group() {
     let one = file("\"10.0.0.100\"", "vrid = 7\nsync = \"pair\"\npriorities = { d1 = 255 }");
-    let found = problems(&(one.clone() + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")));
-    let said = "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
-    assert!(found.len() == 2 && found.iter().all(|line| line.ends_with(said)), "{found:?}");
+    let errors = problems(&(one.clone() + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")));
+    let expected = "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
+    assert!(errors.len() == 2 && errors.iter().all(|line| line.ends_with(expected)), "{errors:?}");
 }
 
 #[test]
 fn duplicate_vrid_and_lease_keys_are_rejected() {
     let two = file("\"10.0.0.100\"", "vrid = 7") + &file("\"10.0.0.101\"", "vrid = 7").replace("web", "db");
-    let found = problems(&two);
+    let errors = problems(&two);
     assert!(
-        found.len() == 1
-            && found[0].ends_with("another VIP group on this interface has the virtual router id 7 already (line 5)"),
-        "{found:?}"
+        errors.len() == 1
+            && errors[0].ends_with("another VIP group on this interface has the virtual router id 7 already (line 5)"),
+        "{errors:?}"
     );
     let lease = file("\"10.0.0.100\"", "vrid = 7").replace("[vip.vrrp]", "on_quorum_loss = \"release\"\n[vip.vrrp]");
     assert!(problems(&lease)[0].contains("`on_quorum_loss` is for groups that are held by a lease"), "{:?}", problems(&lease));

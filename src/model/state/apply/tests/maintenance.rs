@@ -7,7 +7,7 @@ pub(super) fn maintain(of: &str, change: MaintenanceChange, at_unix_s: u64) -> C
     Command::Maintenance { of: of.parse().unwrap(), change, at_unix_s }
 }
 
-pub(super) fn some() -> impl Strategy<Value = MaintenanceChange> {
+pub(super) fn arb_change() -> impl Strategy<Value = MaintenanceChange> {
     use MaintenanceChange::{Disable, Drain, Enable, ResetWeight};
     prop::sample::select(vec![Drain, Disable, Enable, MaintenanceChange::Weight(Weight(3)), ResetWeight])
 }
@@ -39,7 +39,7 @@ fn cleared_overrides_vanish_and_unknown_servers_fail() {
     }
     state.apply(&maintain("http/r1", MaintenanceChange::ResetWeight, 1)).unwrap();
     assert_eq!(state, cluster());
-    is_refused(
+    assert_refused(
         &mut state,
         &maintain("mail/r1", MaintenanceChange::Drain, 1),
         &CommandRefusal::NoSuchServer("mail/r1".parse().unwrap()),

@@ -14,7 +14,7 @@ fn names_and_reasons_are_shared_after_restore() {
         (Target { service: service.clone(), server: server.as_str().parse().unwrap() }, (*to, VerdictReason::clone(why).into()))
     });
     read.verdicts = verdicts.collect::<Verdicts>().into();
-    let read = read.restored();
+    let read = read.deduplicated();
     assert_eq!(read, state);
     for state in [state, read] {
         let (service, why) = (&state.rules.services[&"http".parse().unwrap()], &state.verdicts[&target("http", "r1")].1);

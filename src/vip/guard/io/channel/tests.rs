@@ -9,7 +9,7 @@ fn pair() -> (GuardChannel, UnixStream) {
     (GuardChannel::serve(worker, &Tasks::default()).unwrap(), UnixStream::from_std(guard).unwrap())
 }
 
-async fn heard(guard: &mut UnixStream) -> ToGuard {
+async fn receive(guard: &mut UnixStream) -> ToGuard {
     loop {
         match frame::read_frame(guard, MAX_FRAME_BYTES).await.unwrap().unwrap() {
             ToGuard::Beat => (),
@@ -18,8 +18,8 @@ async fn heard(guard: &mut UnixStream) -> ToGuard {
     }
 }
 
-async fn say(guard: &mut UnixStream, what: ToWorker) {
-    frame::write_frame(guard, &what, MAX_FRAME_BYTES).await.unwrap();
+async fn send(guard: &mut UnixStream, message: ToWorker) {
+    frame::write_frame(guard, &message, MAX_FRAME_BYTES).await.unwrap();
 }
 
 #[tokio::test]
@@ -27,28 +27,28 @@ async fn membership_waits_for_matching_ack() {
     let (channel, mut guard) = pair();
     let membership = LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index: 7 }, ..LeaseMembership::default() };
     let other = MembershipId { index: 6, ..membership.id };
-    let asked = tokio::spawn({
+    let call = tokio::spawn({
         let (handle, membership) = (channel.handle.clone(), membership.clone());
         async move { handle.membership_known(membership).await }
     });
-    assert_eq!(heard(&mut guard).await, ToGuard::Membership(membership.clone()));
-    say(&mut guard, ToWorker::MembershipKnown(other)).await;
+    assert_eq!(receive(&mut guard).await, ToGuard::Membership(membership.clone()));
+    send(&mut guard, ToWorker::MembershipKnown(other)).await;
     tokio::task::yield_now().await;
-    assert!(!asked.is_finished());
-    say(&mut guard, ToWorker::MembershipKnown(membership.id)).await;
-    assert_eq!(asked.await.unwrap(), Ok(()));
+    assert!(!call.is_finished());
+    send(&mut guard, ToWorker::MembershipKnown(membership.id)).await;
+    assert_eq!(call.await.unwrap(), Ok(()));
 }
 
 #[tokio::test]
 async fn guard_exit_fails_requests_and_stops_worker() {
     let (channel, mut guard) = pair();
-    let asked = tokio::spawn({
+    let call = tokio::spawn({
         let handle = channel.handle.clone();
         async move { handle.leave().await }
     });
-    assert_eq!(heard(&mut guard).await, ToGuard::Leave);
+    assert_eq!(receive(&mut guard).await, ToGuard::Leave);
     drop(guard);
-    assert_eq!(asked.await.unwrap(), Err(GuardGone));
+    assert_eq!(call.await.unwrap(), Err(GuardGone));
     channel.stop.cancelled().await;
     assert!(!channel.ending.is_cancelled(), "the guard did not announce a shutdown");
 }
@@ -57,23 +57,23 @@ async fn guard_exit_fails_requests_and_stops_worker() {
 async fn guard_messages_reach_their_receivers() {
     let (mut channel, mut guard) = pair();
     let held: Ownership = [("web".parse().unwrap(), Holding::Held { epoch: 3, since_unix_ms: 5 })].into();
-    let obstacles: Obstacles = [("db".parse().unwrap(), "no such device".to_owned())].into();
-    say(&mut guard, ToWorker::Ownership(held.clone(), obstacles.clone(), Some("no nftables".to_owned()))).await;
-    channel.obstacles.changed().await.unwrap();
-    assert_eq!((&*channel.ownership.borrow(), &*channel.obstacles.borrow()), (&held, &obstacles));
-    let remarks = vec![GuardProblem::OwnClock { deviation: "runs slow".to_owned() }];
-    say(&mut guard, ToWorker::Remarks(remarks.clone())).await;
-    channel.remarks.changed().await.unwrap();
-    assert_eq!(*channel.remarks.borrow(), remarks);
+    let blockers: HoldBlockers = [("db".parse().unwrap(), "no such device".to_owned())].into();
+    send(&mut guard, ToWorker::Ownership(held.clone(), blockers.clone(), Some("no nftables".to_owned()))).await;
+    channel.blockers.changed().await.unwrap();
+    assert_eq!((&*channel.ownership.borrow(), &*channel.blockers.borrow()), (&held, &blockers));
+    let problems = vec![GuardProblem::OwnClock { deviation: "runs slow".to_owned() }];
+    send(&mut guard, ToWorker::Problems(problems.clone())).await;
+    channel.problems.changed().await.unwrap();
+    assert_eq!(*channel.problems.borrow(), problems);
     assert_eq!(channel.no_fence.borrow().as_deref(), Some("no nftables"));
     let drift = AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() };
-    say(&mut guard, ToWorker::PutBack(drift.clone())).await;
+    send(&mut guard, ToWorker::Drift(drift.clone())).await;
     assert_eq!(channel.drifts.recv().await.unwrap(), drift);
     assert!(!channel.stop.is_cancelled());
-    say(&mut guard, ToWorker::Reload).await;
+    send(&mut guard, ToWorker::Reload).await;
     channel.reload.notified().await;
     assert!(!channel.stop.is_cancelled());
-    say(&mut guard, ToWorker::Stop).await;
+    send(&mut guard, ToWorker::Stop).await;
     channel.stop.cancelled().await;
     assert!(channel.ending.is_cancelled());
 }
@@ -86,11 +86,11 @@ async fn requests_arrive_in_order_with_key_redacted() {
     let keys = [(KeyId(1), Secret::new([7; 32]))].into();
     let keyring = KeyRing { primary: Some(KeyId(1)), keys, ..KeyRing::default() };
     let members = BTreeMap::from([(NodeId(2), ("192.0.2.2:7401".parse().unwrap(), PublicKey([2; 32])))]);
-    channel.handle.speakers(keyring.clone(), members.clone()).unwrap();
-    let hello = heard(&mut guard).await;
+    channel.handle.peer_keys(keyring.clone(), members.clone()).unwrap();
+    let hello = receive(&mut guard).await;
     assert!(!format!("{hello:?}").contains("77"), "{hello:?}");
     assert!(matches!(hello, ToGuard::Hello { node_key, .. } if node_key.0 == key));
-    assert_eq!(heard(&mut guard).await, ToGuard::PeerKeys { keyring, members });
+    assert_eq!(receive(&mut guard).await, ToGuard::PeerKeys { keyring, members });
 }
 
 #[tokio::test]

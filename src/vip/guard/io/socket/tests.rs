@@ -3,12 +3,12 @@
 use super::*;
 use lvs_transport::{datagram::Kind, node_key::NodeKey};
 use lvs_model::{Fitness, KeyId, Secret, address_set::{self, MAX_ADDRESS_SET_BYTES}, LeaseMembership, MembershipId};
-use crate::lease::{RefusalReason, Standing};
+use crate::lease::{RefusalReason, AdvertState};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// Timeout for a datagram on loopback.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Guard {
     id: NodeId,
@@ -29,15 +29,15 @@ impl Guard {
     }
 
     fn start(&mut self, session: u64) {
-        self.socket.speak_with(Seal::new(Kind::Lease, "blue", self.id, session, self.key.clone()));
+        self.socket.set_session(DatagramCipher::new(Kind::Lease, "blue", self.id, session, self.key.clone()));
     }
 
-    fn says(&self, to: &Guard, message: LeaseMessage) {
+    fn send(&self, to: &Guard, message: LeaseMessage) {
         self.socket.send(to.addr, &codec::encode(&vec![message], MAX_LIST_BYTES).unwrap());
     }
 
-    async fn hears(&mut self) -> Option<Incoming> {
-        timeout(PATIENCE, self.socket.receive()).await.expect("a datagram is in flight")
+    async fn receive(&mut self) -> Option<Incoming> {
+        timeout(TIMEOUT, self.socket.receive()).await.expect("a datagram is in flight")
     }
 }
 
@@ -50,7 +50,7 @@ fn members(guards: &[&Guard]) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
     guards.iter().map(|guard| (guard.id, (guard.addr, guard.key.public()))).collect()
 }
 
-fn hand_over(group: &str) -> LeaseMessage {
+fn handover(group: &str) -> LeaseMessage {
     LeaseMessage::HandOver { group: group.parse().unwrap(), first: None }
 }
 
@@ -58,99 +58,99 @@ fn hand_over(group: &str) -> LeaseMessage {
 async fn only_first_message_needs_a_handshake() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
-    a.socket.speakers(&keyring(7), &all);
-    b.socket.speakers(&keyring(7), &all);
-    a.says(&b, hand_over("one"));
-    assert_eq!(b.hears().await, None, "b answers with a notice");
-    assert_eq!(a.hears().await, None, "a sends it again");
-    let heard = |guard: &Guard, what| Some((guard.id, guard.addr, vec![hand_over(what)]));
-    let said = |incoming: Option<Incoming>| incoming.map(|said| (said.from, said.source, said.messages));
+    a.socket.set_peer_keys(&keyring(7), &all);
+    b.socket.set_peer_keys(&keyring(7), &all);
+    a.send(&b, handover("one"));
+    assert_eq!(b.receive().await, None, "b answers with a notice");
+    assert_eq!(a.receive().await, None, "a sends it again");
+    let expected = |guard: &Guard, what| Some((guard.id, guard.addr, vec![handover(what)]));
+    let content = |incoming: Option<Incoming>| incoming.map(|content| (content.from, content.source, content.messages));
     let begun = BootClock.now();
-    let first = b.hears().await.unwrap();
+    let first = b.receive().await.unwrap();
     assert_eq!((first.stamp.heard_ns, first.session), (0, 1), "a has no reading to echo");
-    assert_eq!(said(Some(first.clone())), heard(&a, "one"));
-    b.says(&a, hand_over("two"));
-    let second = a.hears().await.unwrap();
+    assert_eq!(content(Some(first.clone())), expected(&a, "one"));
+    b.send(&a, handover("two"));
+    let second = a.receive().await.unwrap();
     assert_eq!(second.stamp.heard_ns, first.stamp.read_ns);
     assert!(begun.since_boot().as_nanos() <= second.stamp.read_ns.into() && begun <= second.at);
-    assert_eq!(said(Some(second)), heard(&b, "two"));
+    assert_eq!(content(Some(second)), expected(&b, "two"));
     // Repeating the peers and rotating the key need no new handshake.
     let both = KeyRing { keys: [(KeyId(1), Secret::new([7; 32])), (KeyId(2), Secret::new([8; 32]))].into(), ..keyring(7) };
-    a.socket.speakers(&both, &all);
-    b.socket.speakers(&both, &all);
-    a.socket.speakers(&KeyRing { primary: Some(KeyId(2)), ..both }, &all);
-    a.says(&b, hand_over("three"));
-    assert_eq!(said(b.hears().await), heard(&a, "three"));
-    b.socket.speakers(&keyring(7), &members(&[&b]));
-    a.says(&b, hand_over("four"));
-    assert_eq!(b.hears().await, None, "a is no longer a member");
+    a.socket.set_peer_keys(&both, &all);
+    b.socket.set_peer_keys(&both, &all);
+    a.socket.set_peer_keys(&KeyRing { primary: Some(KeyId(2)), ..both }, &all);
+    a.send(&b, handover("three"));
+    assert_eq!(content(b.receive().await), expected(&a, "three"));
+    b.socket.set_peer_keys(&keyring(7), &members(&[&b]));
+    a.send(&b, handover("four"));
+    assert_eq!(b.receive().await, None, "a is no longer a member");
 }
 
 #[tokio::test]
 async fn nothing_passes_before_peer_keys_are_set() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
-    b.socket.speakers(&keyring(7), &all);
-    a.says(&b, hand_over("lost"));
-    b.says(&a, hand_over("early"));
-    assert_eq!(a.hears().await, None);
-    a.socket.speakers(&keyring(7), &all);
-    a.says(&b, hand_over("one"));
-    assert_eq!(b.hears().await, None, "b answers with a notice");
-    assert_eq!(a.hears().await, None);
-    assert_eq!(b.hears().await.map(|heard| heard.messages), Some(vec![hand_over("one")]));
+    b.socket.set_peer_keys(&keyring(7), &all);
+    a.send(&b, handover("lost"));
+    b.send(&a, handover("early"));
+    assert_eq!(a.receive().await, None);
+    a.socket.set_peer_keys(&keyring(7), &all);
+    a.send(&b, handover("one"));
+    assert_eq!(b.receive().await, None, "b answers with a notice");
+    assert_eq!(a.receive().await, None);
+    assert_eq!(b.receive().await.map(|expected| expected.messages), Some(vec![handover("one")]));
 }
 
 #[tokio::test]
 async fn previous_session_reading_is_not_echoed() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
-    a.socket.speakers(&keyring(7), &all);
-    b.socket.speakers(&keyring(7), &all);
-    b.says(&a, hand_over("one"));
-    assert_eq!(a.hears().await, None, "a answers with a notice");
-    assert_eq!(b.hears().await, None, "b sends it again");
-    assert!(a.hears().await.is_some());
+    a.socket.set_peer_keys(&keyring(7), &all);
+    b.socket.set_peer_keys(&keyring(7), &all);
+    b.send(&a, handover("one"));
+    assert_eq!(a.receive().await, None, "a answers with a notice");
+    assert_eq!(b.receive().await, None, "b sends it again");
+    assert!(a.receive().await.is_some());
     b.start(2);
-    b.socket.speakers(&keyring(7), &all);
-    a.says(&b, hand_over("late"));
-    assert_eq!(b.hears().await, None, "b answers with a notice");
-    assert_eq!(a.hears().await, None, "a sends it again");
-    assert!(b.hears().await.is_some());
-    a.says(&b, hand_over("two"));
-    assert_eq!(b.hears().await.map(|said| said.stamp.heard_ns), Some(0));
+    b.socket.set_peer_keys(&keyring(7), &all);
+    a.send(&b, handover("late"));
+    assert_eq!(b.receive().await, None, "b answers with a notice");
+    assert_eq!(a.receive().await, None, "a sends it again");
+    assert!(b.receive().await.is_some());
+    a.send(&b, handover("two"));
+    assert_eq!(b.receive().await.map(|content| content.stamp.heard_ns), Some(0));
 }
 
 /// One message of each kind at its maximum size, for these addresses.
 fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
     let group = || "g".repeat(63).parse().unwrap();
-    let (round, life, epoch, node, ttl) = (u64::MAX, u64::MAX, u64::MAX, NodeId(u64::MAX), Duration::from_nanos(u64::MAX));
+    let (round, incarnation, epoch, node, ttl) = (u64::MAX, u64::MAX, u64::MAX, NodeId(u64::MAX), Duration::from_nanos(u64::MAX));
     let id = MembershipId { term: u64::MAX, leader: node, index: u64::MAX };
     let voters: BTreeSet<NodeId> = (0..10).map(|n| NodeId(u64::MAX - n)).collect();
     let listening = voters.iter().map(|voter| (*voter, "[2001:db8::ffff]:7401".parse().unwrap())).collect();
     let (former, next) = (voters.iter().take(5).copied().collect(), voters.iter().skip(5).copied().collect());
     let newer = RefusalReason::NewerMembership(LeaseMembership { id, voters: vec![former, next], addresses: listening });
     vec![
-        LeaseMessage::Ask {
+        LeaseMessage::Request {
             group: group(),
             round,
-            life,
+            incarnation,
             membership: id,
             ttl,
             addresses: Arc::new(addresses.clone()),
-            dry: true,
+            pre_vote: true,
             epoch,
         },
-        LeaseMessage::Grant { group: group(), round, life, lacking: addresses.clone(), epoch },
-        LeaseMessage::Renew { round, membership: id, ttl, bundle: u64::MAX },
+        LeaseMessage::Grant { group: group(), round, incarnation, lacking: addresses.clone(), epoch },
+        LeaseMessage::Renew { round, membership: id, ttl, batch: u64::MAX },
         LeaseMessage::Renewed { round },
         LeaseMessage::NotRenewed { round },
-        LeaseMessage::Refuse { group: group(), round, life, why: newer, epoch },
-        LeaseMessage::Release { group: group(), round, life },
+        LeaseMessage::Refuse { group: group(), round, incarnation, why: newer, epoch },
+        LeaseMessage::Release { group: group(), round, incarnation },
         LeaseMessage::HandOver { group: group(), first: Some(node) },
-        LeaseMessage::Seek { group: group(), fitness: Fitness::WELL },
-        LeaseMessage::Offer { group: group(), fitness: Fitness::WELL },
-        LeaseMessage::Advert { group: group(), standing: Standing::LetsGo, fitness: Fitness::WELL },
+        LeaseMessage::Seek { group: group(), fitness: Fitness::FULL },
+        LeaseMessage::Offer { group: group(), fitness: Fitness::FULL },
+        LeaseMessage::Advert { group: group(), state: AdvertState::Released, fitness: Fitness::FULL },
     ]
 }
 
@@ -164,7 +164,7 @@ fn largest_messages_fit_a_datagram() {
     let addresses: BTreeSet<IpAddr> = (0..64).map(address).collect();
     let left = MAX_ADDRESS_SET_BYTES - address_set::to_bytes(&addresses).len();
     assert_eq!(left, 4);
-    let mut lists = codec::Lists::new(MAX_LIST_BYTES - left);
+    let mut lists = codec::ListBatcher::new(MAX_LIST_BYTES - left);
     for message in longest_messages(&addresses) {
         lists.push(&message).unwrap();
     }

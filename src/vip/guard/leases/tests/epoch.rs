@@ -12,7 +12,7 @@ fn epoch_rises_with_every_new_holder() {
             panic!("{holder} does not hold the VIP")
         };
         epochs.push(epoch);
-        world.event(if holder == D1 { D2 } else { D1 }, LeaseEvent::Return);
+        world.event(if holder == D1 { D2 } else { D1 }, LeaseEvent::Resume);
         world.event(holder, LeaseEvent::RetireAll);
     }
     assert_eq!(epochs, [1, 2, 3, 4, 5]);

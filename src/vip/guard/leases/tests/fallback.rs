@@ -1,7 +1,7 @@
 //! Tests of fallback mode in the guard: addresses, announcements and the return to a lease.
 
 use super::*;
-use crate::guard::{effect::HeldBy, group_state::FallbackStanding};
+use crate::guard::{effect::HeldBy, group_state::FallbackRole};
 
 /// D1 is cut off from the other two, D2 is not ready, and fallback is enabled.
 fn alone() -> World {
@@ -10,10 +10,10 @@ fn alone() -> World {
 
 fn alone_with(vip: &str) -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
-    let mut falls_back = order(&[vip]);
-    falls_back.group.on_quorum_loss = OnQuorumLoss::Fallback;
+    let mut with_fallback = spec(&[vip]);
+    with_fallback.group.on_quorum_loss = OnQuorumLoss::Fallback;
     world.event(D2, LeaseEvent::Ready(false));
-    world.event(D1, LeaseEvent::Groups(vec![falls_back]));
+    world.event(D1, LeaseEvent::Groups(vec![with_fallback]));
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);
     world.node(D1).log.clear();
@@ -38,14 +38,14 @@ fn lost_lease_is_followed_by_fallback_hold() {
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
     assert!(world.node(D1).leases.arp_interest().is_empty());
     world.run_ms(300);
-    assert_eq!(world.node(D1).leases.fallbacks(), [(web(), FallbackStanding::Elects)].into());
+    assert_eq!(world.node(D1).leases.fallbacks(), [(web(), FallbackRole::Electing)].into());
     let vips = BTreeMap::from([("192.0.2.10".parse().unwrap(), web())]);
     assert_eq!(world.node(D1).leases.arp_interest(), [("eth0".to_owned(), vips)].into());
     world.run_ms(200);
     assert_eq!(world.holders(), [D1]);
     assert!(matches!(holding(&mut world), Holding::Fallback { .. }), "{:?}", holding(&mut world));
     let (now, ttl) = (world.now, TimingProfile::Lan.ttl());
-    let ends = |act: &Effect| match act {
+    let ends = |effect: &Effect| match effect {
         Effect::Install { until, by: HeldBy::Fallback, .. } | Effect::Extend { until, .. } => Some(until.since_boot()),
         _ => None,
     };
@@ -63,9 +63,9 @@ fn regained_lease_keeps_vip_and_announces() {
     world.run_ms(200);
     assert!(matches!(holding(&mut world), Holding::Held { epoch: 2, .. }), "{:?}", holding(&mut world));
     let log = &world.node(D1).log;
-    assert!(!log.iter().any(|act| matches!(act, Effect::Remove { .. })), "{log:?}");
-    assert!(log.iter().any(|act| matches!(act, Effect::Install { fresh: false, by: HeldBy::Lease, epoch: 2, .. })), "{log:?}");
-    assert!(log.iter().any(|act| matches!(act, Effect::Announce { .. })));
+    assert!(!log.iter().any(|effect| matches!(effect, Effect::Remove { .. })), "{log:?}");
+    assert!(log.iter().any(|effect| matches!(effect, Effect::Install { fresh: false, by: HeldBy::Lease, epoch: 2, .. })), "{log:?}");
+    assert!(log.iter().any(|effect| matches!(effect, Effect::Announce { .. })));
     assert_eq!(world.node(D1).leases.fallbacks(), BTreeMap::new());
     // From here on it is an ordinary lease.
     cut(&mut world, true);
@@ -77,9 +77,9 @@ fn regained_lease_keeps_vip_and_announces() {
 fn arp_claim_ends_fallback_hold() {
     let mut world = alone();
     world.run_ms(3000);
-    world.event(D1, LeaseEvent::Seen(web(), ArpSeen::Claim));
+    world.event(D1, LeaseEvent::Arp(web(), ArpKind::Claim));
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
-    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "another host answers for the VIP", .. });
+    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: "another host answers for the VIP", .. });
     assert!(world.node(D1).log.iter().any(removed));
 }
 
@@ -90,7 +90,7 @@ fn ipv6_only_group_is_probed() {
     let vips = BTreeMap::from([("2001:db8::10".parse().unwrap(), web())]);
     assert_eq!(world.node(D1).leases.arp_interest(), [("eth0".to_owned(), vips)].into());
     assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
-    world.event(D1, LeaseEvent::Seen(web(), ArpSeen::Claim));
+    world.event(D1, LeaseEvent::Arp(web(), ArpKind::Claim));
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
 }
 
@@ -98,13 +98,13 @@ fn ipv6_only_group_is_probed() {
 fn retire_waits_for_fallback_removal() {
     let mut world = alone();
     world.run_ms(3000);
-    world.node(D1).stubborn = true;
+    world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::RetireAll);
     assert_eq!((world.holders(), world.node(D1).leases.all_retired()), (vec![D1], false));
-    world.node(D1).stubborn = false;
+    world.node(D1).fails_removals = false;
     world.run_ms(60);
     assert_eq!((world.holders(), world.node(D1).leases.all_retired()), (vec![], true));
-    world.event(D1, LeaseEvent::Return);
+    world.event(D1, LeaseEvent::Resume);
     world.run_ms(4000);
     assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
 }
@@ -112,12 +112,12 @@ fn retire_waits_for_fallback_removal() {
 #[test]
 fn release_policy_disables_fallback() {
     let mut world = alone();
-    world.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+    world.event(D1, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     world.run_ms(5000);
     assert_eq!((world.holders(), world.node(D1).leases.fallbacks()), (vec![], BTreeMap::new()));
     let mut other = alone();
     other.run_ms(3000);
     assert_eq!(other.holders(), [D1]);
-    other.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+    other.event(D1, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     assert_eq!(other.holders(), [], "an existing fallback hold ends too");
 }

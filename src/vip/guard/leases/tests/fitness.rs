@@ -20,13 +20,13 @@ fn degraded_or_unfit_holder_hands_over() {
     // responded.
     world.run_ms(200);
     assert_eq!(world.holders(), [D2]);
-    world.event(D2, LeaseEvent::Tended(false));
+    world.event(D2, LeaseEvent::WorkerAlive(false));
     world.run_ms(500);
     assert_eq!(world.holders(), [D2], "both are last resorts");
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness(2))].into()));
     world.run_ms(500);
     assert_eq!(world.holders(), [D1], "moves at the next seek");
-    world.event(D2, LeaseEvent::Tended(true));
+    world.event(D2, LeaseEvent::WorkerAlive(true));
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness::NONE)].into()));
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);

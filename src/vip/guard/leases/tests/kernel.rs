@@ -13,9 +13,9 @@ fn renewals_extend_fence_but_rarely_addresses() {
     }
     let log = &world.node(D1).log;
     let renewals =
-        log.iter().filter(|act| matches!(act, Effect::Send { to, message: LeaseMessage::Renew { .. } } if *to == address(D2)));
-    let installed = log.iter().filter(|act| matches!(act, Effect::Install { .. }));
-    let extended = log.iter().filter(|act| matches!(act, Effect::Extend { .. }));
+        log.iter().filter(|effect| matches!(effect, Effect::Send { to, message: LeaseMessage::Renew { .. } } if *to == address(D2)));
+    let installed = log.iter().filter(|effect| matches!(effect, Effect::Install { .. }));
+    let extended = log.iter().filter(|effect| matches!(effect, Effect::Extend { .. }));
     let counts = (renewals.count(), installed.count(), extended.count());
     assert_eq!(counts, (133, 15, 133), "a 300 ms lease over ten seconds");
 }
@@ -23,36 +23,36 @@ fn renewals_extend_fence_but_rarely_addresses() {
 #[test]
 fn install_error_is_reported_until_resolved() {
     let mut world = World::new(&[D1, D2, WITNESS]);
-    let refused: Obstacles = [(web(), "no permission".to_owned())].into();
-    world.node(D1).refuses = true;
+    let refused: HoldBlockers = [(web(), "no permission".to_owned())].into();
+    world.node(D1).fails_installs = true;
     world.run_ms(1000);
-    assert_eq!((world.holders(), world.node(D1).leases.obstacles()), (vec![D2], refused.clone()));
-    world.node(D1).refuses = false;
+    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D2], refused.clone()));
+    world.node(D1).fails_installs = false;
     world.run(Duration::from_secs(20));
     world.event(D2, LeaseEvent::RetireAll);
     world.run(Duration::from_secs(20));
-    assert_eq!((world.node(D1).kernel.len(), world.node(D1).leases.obstacles()), (1, Obstacles::new()));
-    world.node(D1).refuses = true;
-    world.event(D1, LeaseEvent::Disturbed(web()));
-    assert_eq!(world.node(D1).leases.obstacles(), refused);
-    world.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.11"])]));
-    assert_eq!(world.node(D1).leases.obstacles(), Obstacles::new());
+    assert_eq!((world.node(D1).kernel.len(), world.node(D1).leases.blockers()), (1, HoldBlockers::new()));
+    world.node(D1).fails_installs = true;
+    world.event(D1, LeaseEvent::NeedsRestore(web()));
+    assert_eq!(world.node(D1).leases.blockers(), refused);
+    world.event(D1, LeaseEvent::Groups(vec![spec(&["192.0.2.11"])]));
+    assert_eq!(world.node(D1).leases.blockers(), HoldBlockers::new());
 }
 
 #[test]
 fn lease_survives_stalled_refresh() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    world.node(D1).hangs = Some(KernelQueue::default());
+    world.node(D1).stalled = Some(KernelQueue::default());
     world.node(D1).log.clear();
     // Keep the addresses from expiring during the stall.
-    world.node(D1).lasts = Duration::MAX;
+    world.node(D1).valid_until = Duration::MAX;
     world.run_ms(3000);
     let is_held = |world: &mut World| matches!(world.node(D1).leases.ownership()[&web()], Holding::Held { .. });
     assert!(is_held(&mut world));
-    let asked = world.node(D1).log.iter().filter(|act| matches!(act, Effect::Install { .. })).count();
-    assert_eq!(asked, 1, "the next request waits for this one");
-    world.kernel_goes_on(D1);
+    let installs = world.node(D1).log.iter().filter(|effect| matches!(effect, Effect::Install { .. })).count();
+    assert_eq!(installs, 1, "the next request waits for this one");
+    world.resume_kernel(D1);
     world.run_ms(1000);
     assert!(is_held(&mut world) && world.holders() == [D1]);
 }
@@ -60,16 +60,16 @@ fn lease_survives_stalled_refresh() {
 #[test]
 fn stalled_install_fails_over_and_is_cancelled() {
     let mut world = World::new(&[D1, D2, WITNESS]);
-    world.node(D1).hangs = Some(KernelQueue::default());
+    world.node(D1).stalled = Some(KernelQueue::default());
     world.run_ms(1500);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.obstacles().len(), 1, "the reason is reported");
-    world.kernel_goes_on(D1);
+    assert_eq!(world.node(D1).leases.blockers().len(), 1, "the reason is reported");
+    world.resume_kernel(D1);
     assert_eq!(world.holders(), [D2]);
     world.run_ms(1000);
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(2000);
-    assert_eq!((world.holders(), world.node(D1).leases.obstacles()), (vec![D1], Obstacles::new()));
+    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
 }
 
 #[test]
@@ -77,18 +77,18 @@ fn new_route_is_installed_without_moving_addresses() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).log.clear();
-    let mut with_rule = order(&["192.0.2.10"]);
+    let mut with_rule = spec(&["192.0.2.10"]);
     with_rule.group.routing.rules = [lvs_model::VipRule { to: None, table: 100, priority: 7 }].into();
     for id in [D1, D2, WITNESS] {
         world.event(id, LeaseEvent::Groups(vec![with_rule.clone()]));
     }
     world.run_ms(1);
-    let asked = |act: &Effect| match act {
-        Effect::Install { ways, stale, .. } => Some((ways.len(), stale.len())),
+    let installs = |effect: &Effect| match effect {
+        Effect::Install { routing, stale, .. } => Some((routing.len(), stale.len())),
         _ => None,
     };
-    assert_eq!(world.node(D1).log.iter().find_map(asked), Some((1, 0)));
-    assert!(!world.node(D2).log.iter().any(|act| asked(act).is_some()), "the standby installs nothing");
+    assert_eq!(world.node(D1).log.iter().find_map(installs), Some((1, 0)));
+    assert!(!world.node(D2).log.iter().any(|effect| installs(effect).is_some()), "the standby installs nothing");
 }
 
 #[test]
@@ -96,13 +96,13 @@ fn refresh_lists_expected_addresses_as_kept() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     let kept = |world: &mut World| {
-        let acts = std::mem::take(&mut world.node(D1).log).into_iter();
-        acts.filter_map(|act| if let Effect::Install { kept, .. } = act { Some(kept) } else { None }).collect::<Vec<_>>()
+        let effects = std::mem::take(&mut world.node(D1).log).into_iter();
+        effects.filter_map(|effect| if let Effect::Install { kept, .. } = effect { Some(kept) } else { None }).collect::<Vec<_>>()
     };
     let (old, both) = ([place("192.0.2.10")].into(), ["192.0.2.10", "192.0.2.11"].map(place).into());
     let seen = kept(&mut world);
     assert_eq!((seen[0].len(), &seen[1]), (0, &old), "installed, then refreshed");
-    world.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10", "192.0.2.11"])]));
+    world.event(D1, LeaseEvent::Groups(vec![spec(&["192.0.2.10", "192.0.2.11"])]));
     world.run_ms(1000);
     let seen = kept(&mut world);
     assert_eq!((&seen[0], &seen[1]), (&old, &both), "the new address is installed, then refreshed");

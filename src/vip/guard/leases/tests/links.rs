@@ -3,7 +3,7 @@
 use super::*;
 use crate::guard::clock_rates::OwnClock;
 
-fn barred() -> LeaseEvent {
+fn link_down() -> LeaseEvent {
     LeaseEvent::Links([(web(), "its interface eth0 has no carrier".to_owned())].into())
 }
 
@@ -12,28 +12,28 @@ fn link_loss_hands_over_immediately() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);
-    world.event(D1, barred());
+    world.event(D1, link_down());
     assert_eq!(world.holders(), []);
-    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "its interface is unusable", epoch: Some(1), .. });
+    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: "its interface is unusable", epoch: Some(1), .. });
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.obstacles(), [(web(), "its interface eth0 has no carrier".to_owned())].into());
+    assert_eq!(world.node(D1).leases.blockers(), [(web(), "its interface eth0 has no carrier".to_owned())].into());
     assert_eq!((world.node(D1).leases.claims(), world.node(D2).leases.claims().held.len()), (Claims::default(), 1));
 }
 
 #[test]
 fn director_with_link_down_holds_nothing() {
     let mut world = World::new(&[D1, D2, WITNESS]);
-    world.event(D1, barred());
-    world.event(D2, barred());
+    world.event(D1, link_down());
+    world.event(D2, link_down());
     world.event(D1, LeaseEvent::Ready(true));
     world.run_ms(2000);
     assert_eq!(world.holders(), []);
-    world.event(D2, LeaseEvent::Links(Obstacles::new()));
+    world.event(D2, LeaseEvent::Links(HoldBlockers::new()));
     world.run_ms(100);
-    assert_eq!((world.holders(), world.node(D2).leases.obstacles()), (vec![D2], Obstacles::new()));
-    world.event(D1, LeaseEvent::Links(Obstacles::new()));
+    assert_eq!((world.holders(), world.node(D2).leases.blockers()), (vec![D2], HoldBlockers::new()));
+    world.event(D1, LeaseEvent::Links(HoldBlockers::new()));
     world.run_ms(1000);
     assert_eq!(world.holders(), [D2], "eligible again, but does not preempt");
 }
@@ -43,8 +43,8 @@ fn new_group_is_blocked_from_the_start() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     for id in [D1, D2] {
         world.event(id, LeaseEvent::Groups(Vec::new()));
-        world.event(id, barred());
-        world.event(id, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+        world.event(id, link_down());
+        world.event(id, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     }
     world.run_ms(2000);
     assert_eq!(world.holders(), []);
@@ -54,14 +54,14 @@ fn new_group_is_blocked_from_the_start() {
 fn removed_vip_is_restored_and_announced() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(20_000);
-    let (announced, acts) = (world.node(D1).announced, world.node(D1).log.len());
+    let (announced, effect_count) = (world.node(D1).announced, world.node(D1).log.len());
     world.node(D1).kernel.clear();
-    world.event(D1, LeaseEvent::Disturbed(web()));
+    world.event(D1, LeaseEvent::NeedsRestore(web()));
     assert_eq!(world.holders(), [D1]);
     let places: BTreeSet<Placement> = [place("192.0.2.10")].into();
-    let act = world.node(D1).log[acts].clone();
-    assert!(matches!(&act, Effect::Install { kept, fresh: false, epoch: 1, .. } if *kept == places), "{act:?}");
-    let Effect::Install { until, .. } = act else { return };
+    let effect = world.node(D1).log[effect_count].clone();
+    assert!(matches!(&effect, Effect::Install { kept, fresh: false, epoch: 1, .. } if *kept == places), "{effect:?}");
+    let Effect::Install { until, .. } = effect else { return };
     assert!(until.since_boot() <= world.now + TimingProfile::Lan.ttl(), "never past the lease");
     world.run_ms(150);
     assert_eq!(world.node(D1).announced, announced + 3);
@@ -71,13 +71,13 @@ fn removed_vip_is_restored_and_announced() {
 fn only_current_holder_restores() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    let acts = world.node(D2).log.len();
-    world.event(D2, LeaseEvent::Disturbed(web()));
-    assert_eq!((world.node(D2).log.len(), world.holders()), (acts, vec![D1]));
+    let effect_count = world.node(D2).log.len();
+    world.event(D2, LeaseEvent::NeedsRestore(web()));
+    assert_eq!((world.node(D2).log.len(), world.holders()), (effect_count, vec![D1]));
     world.node(D1).cut = true;
     // The guard is late: the lease has expired without a tick.
     world.now += Duration::from_secs(1);
-    world.event(D1, LeaseEvent::Disturbed(web()));
+    world.event(D1, LeaseEvent::NeedsRestore(web()));
     assert_eq!(world.holders(), []);
     let last = world.node(D1).log.last().cloned();
     assert!(!matches!(last, Some(Effect::Install { .. })), "{last:?}");
@@ -91,17 +91,17 @@ fn wrong_clock_hands_over_until_corrected() {
     let clock = OwnClock::Slow { ppm: 31_000 };
     world.event(D1, LeaseEvent::Clock(clock));
     let why = "this node's clock rate differs from the voters'";
-    let removed = |act: &Effect| matches!(act, Effect::Remove { why: reason, epoch: Some(1), .. } if *reason == why);
+    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: reason, epoch: Some(1), .. } if *reason == why);
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.obstacles(), [(web(), clock.trouble().unwrap())].into());
-    world.event(D2, barred());
+    assert_eq!(world.node(D1).leases.blockers(), [(web(), clock.problem().unwrap())].into());
+    world.event(D2, link_down());
     world.run_ms(2000);
     assert_eq!(world.holders(), []);
     world.event(D1, LeaseEvent::Clock(OwnClock::Good));
     world.run_ms(100);
-    assert_eq!((world.holders(), world.node(D1).leases.obstacles()), (vec![D1], Obstacles::new()));
+    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
 }
 
 #[test]

@@ -17,14 +17,14 @@ fn run(world: &mut World, millis: u64) {
     }
 }
 
-fn rules_are(world: &mut World, vips: &[&str]) {
-    ALL.iter().for_each(|id| world.event(*id, LeaseEvent::Groups(vec![order(vips)])));
+fn configure(world: &mut World, vips: &[&str]) {
+    ALL.iter().for_each(|id| world.event(*id, LeaseEvent::Groups(vec![spec(vips)])));
 }
 
 #[test]
 fn addressless_group_has_at_most_one_holder() {
     let mut world = World::new(&ALL);
-    rules_are(&mut world, &[]);
+    configure(&mut world, &[]);
     run(&mut world, 1500);
     let first = holders(&world)[0];
     let other = if first == D1 { D2 } else { D1 };
@@ -48,10 +48,10 @@ fn group_can_lose_and_gain_addresses() {
     let mut world = World::new(&ALL);
     run(&mut world, 1000);
     assert_eq!((holders(&world), world.holders()), (vec![D1], vec![D1]));
-    rules_are(&mut world, &[]);
+    configure(&mut world, &[]);
     run(&mut world, 1000);
     assert_eq!((holders(&world).len(), world.holders()), (1, vec![]));
-    rules_are(&mut world, &["192.0.2.11"]);
+    configure(&mut world, &["192.0.2.11"]);
     run(&mut world, 1000);
     assert_eq!(holders(&world), world.holders());
     assert_eq!(holders(&world).len(), 1);
@@ -62,13 +62,13 @@ fn lost_addresses_stay_if_another_group_gets_them() {
     let mut world = World::new(&ALL);
     run(&mut world, 1000);
     world.node(D1).log.clear();
-    let mut shop = order(&["192.0.2.10"]);
+    let mut shop = spec(&["192.0.2.10"]);
     shop.group.name = "shop".parse().unwrap();
     for id in ALL {
-        world.event(id, LeaseEvent::Groups(vec![order(&[]), shop.clone()]));
+        world.event(id, LeaseEvent::Groups(vec![spec(&[]), shop.clone()]));
     }
     run(&mut world, 3000);
-    let is_taken_off = |act: &Effect| matches!(act, Effect::Remove { places, .. } if places.contains(&place("192.0.2.10")));
-    assert!(!world.node(D1).log.iter().any(is_taken_off));
+    let is_removed = |effect: &Effect| matches!(effect, Effect::Remove { places, .. } if places.contains(&place("192.0.2.10")));
+    assert!(!world.node(D1).log.iter().any(is_removed));
     assert_eq!((world.holders(), holders(&world).len()), (vec![D1], 1));
 }

@@ -3,24 +3,24 @@
 use super::*;
 use lvs_model::Problem;
 use crate::{guard::effect::HeldBy, vrrp::{ChecksumForm, SignedMessage, WireError, encode_signed}};
-use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, vrrp_router::{Authentication, RESIGNS, VrrpVersion}};
+use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion}};
 use std::net::IpAddr;
 
-mod together;
+mod sync_group;
 
 fn source(node: NodeId) -> IpAddr {
     address(node).ip()
 }
 
 /// A VRRP group in which this node has the given priority.
-fn by_vrrp(well: u8) -> GroupOrder {
-    let mut order = order(&["192.0.2.10"]);
-    order.group.vrrp = Some(VrrpInstance::new(51));
-    GroupOrder { priority: VrrpPriority { well, less_fit: 49 }, ..order }
+fn by_vrrp(priority_value: u8) -> GroupSpec {
+    let mut spec = spec(&["192.0.2.10"]);
+    spec.group.vrrp = Some(VrrpInstance::new(51));
+    GroupSpec { priority: VrrpPriority { well: priority_value, less_fit: 49 }, ..spec }
 }
 
-fn ears() -> LeaseEvent {
-    LeaseEvent::VrrpEars([("eth0".to_owned(), true)].into())
+fn listeners() -> LeaseEvent {
+    LeaseEvent::VrrpListeners([("eth0".to_owned(), true)].into())
 }
 
 /// A freshly configured VRRP group. D1 has priority 200 and D2 has 100.
@@ -30,19 +30,19 @@ fn world() -> World {
     world.one_holder_only = false;
     for (node, priority) in [(D1, 200), (D2, 100)] {
         world.event(node, LeaseEvent::VrrpSources([(web(), source(node))].into()));
-        world.event(node, ears());
+        world.event(node, listeners());
         world.event(node, LeaseEvent::Groups(vec![by_vrrp(priority)]));
     }
     world
 }
 
 /// Like `by_vrrp`, signed with a key of 32 times `byte`.
-fn signed_by(byte: u8, well: u8) -> GroupOrder {
+fn signed_by(byte: u8, priority_value: u8) -> GroupSpec {
     let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
     let hmac = VrrpHmac { keys, active_key: 1, mode: VrrpHmacMode::Enforce, time_window: Some(Duration::from_secs(5)) };
-    let mut order = by_vrrp(well);
-    order.group.vrrp.as_mut().unwrap().hmac = Some(hmac);
-    order
+    let mut spec = by_vrrp(priority_value);
+    spec.group.vrrp.as_mut().unwrap().hmac = Some(hmac);
+    spec
 }
 
 /// Like [`World::run_ms`], but also delivers advertisements, which take a millisecond.
@@ -51,15 +51,15 @@ fn run(world: &mut World, millis: u64) {
         let before = [D1, D2].map(|node| world.nodes[&node].log.len());
         world.run_ms(1);
         for ((from, to), before) in [(D1, D2), (D2, D1)].into_iter().zip(before) {
-            let said = world.nodes[&from].log[before..].to_vec();
+            let expected = world.nodes[&from].log[before..].to_vec();
             let is_cut = world.nodes[&from].cut || world.nodes[&to].cut;
-            for act in said.into_iter().filter(|_| !is_cut) {
-                if let Effect::Advertise { interface, source, advertisement, trailer, .. } = act {
+            for effect in expected.into_iter().filter(|_| !is_cut) {
+                if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect {
                     let payload = encode_signed(&advertisement, trailer.as_ref(), source, source, ChecksumForm::MessageOnly);
-                    let signed = SignedMessage::of(&payload, source);
+                    let signed = SignedMessage::from_payload(&payload, source);
                     let vrid = advertisement.vrid;
-                    let heard = HeardAdvertisement { interface, source, to_all: true, vrid, said: Ok((advertisement, signed)) };
-                    world.event(to, LeaseEvent::Advertised(heard));
+                    let advert = ReceivedAdvertisement { interface, source, is_multicast: true, vrid, decoded: Ok((advertisement, signed)) };
+                    world.event(to, LeaseEvent::VrrpReceived(advert));
                 }
             }
         }
@@ -72,7 +72,7 @@ fn holding(world: &mut World, node: NodeId) -> Holding {
 
 /// The priorities that a node has advertised.
 fn advertised(world: &World, node: NodeId) -> Vec<u8> {
-    let priority = |act: &Effect| match act {
+    let priority = |effect: &Effect| match effect {
         Effect::Advertise { advertisement, .. } => Some(advertisement.priority),
         _ => None,
     };
@@ -92,11 +92,11 @@ fn highest_priority_becomes_master() {
     run(&mut world, 10_000);
     assert_eq!((world.holders(), advertised(&world, D1).len(), advertised(&world, D2)), (vec![D1], 11, vec![]));
     // No lease is requested, and every advertisement extends the fence.
-    let asks = |act: &Effect| matches!(act, Effect::Send { message: LeaseMessage::Ask { .. }, .. });
-    assert!(!world.node(D2).log.iter().any(asks));
-    let install = |act: &Effect| matches!(act, Effect::Install { by: HeldBy::Vrrp, .. });
+    let is_request = |effect: &Effect| matches!(effect, Effect::Send { message: LeaseMessage::Request { .. }, .. });
+    assert!(!world.node(D2).log.iter().any(is_request));
+    let install = |effect: &Effect| matches!(effect, Effect::Install { by: HeldBy::Vrrp, .. });
     assert!(world.node(D1).log.iter().any(install));
-    let (now, extended) = (world.now, |act: &Effect| match act {
+    let (now, extended) = (world.now, |effect: &Effect| match effect {
         Effect::Extend { until } => Some(until.since_boot()),
         _ => None,
     });
@@ -122,16 +122,16 @@ fn silent_master_fails_over_and_preempts_on_return() {
 fn resignation_waits_for_removal() {
     let mut world = world();
     run(&mut world, 3300);
-    world.node(D1).stubborn = true;
+    world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::RetireAll);
-    assert!(!advertised(&world, D1).contains(&RESIGNS) && !world.node(D1).leases.all_retired());
-    world.node(D1).stubborn = false;
+    assert!(!advertised(&world, D1).contains(&RESIGN_PRIORITY) && !world.node(D1).leases.all_retired());
+    world.node(D1).fails_removals = false;
     run(&mut world, 60);
-    assert_eq!((advertised(&world, D1).last(), world.node(D1).leases.all_retired()), (Some(&RESIGNS), true));
+    assert_eq!((advertised(&world, D1).last(), world.node(D1).leases.all_retired()), (Some(&RESIGN_PRIORITY), true));
     // 156/256 of the interval.
     run(&mut world, 620);
     assert_eq!(world.holders(), [D2]);
-    world.event(D1, LeaseEvent::Return);
+    world.event(D1, LeaseEvent::Resume);
     run(&mut world, 3300);
     assert_eq!(world.holders(), [D1]);
 }
@@ -140,10 +140,10 @@ fn resignation_waits_for_removal() {
 fn switchover_lasts_until_preemption_resumes() {
     let mut world = world();
     run(&mut world, 3300);
-    world.node(D1).stubborn = true;
+    world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::SwitchOver { group: web(), to: D2 });
-    assert!(!advertised(&world, D1).contains(&RESIGNS), "the VIP is still installed");
-    world.node(D1).stubborn = false;
+    assert!(!advertised(&world, D1).contains(&RESIGN_PRIORITY), "the VIP is still installed");
+    world.node(D1).fails_removals = false;
     // The removal retry, plus 156/256 of the interval.
     run(&mut world, 680);
     assert_eq!(world.holders(), [D2]);
@@ -176,10 +176,10 @@ fn failed_track_is_a_reported_fault() {
     run(&mut world, 5000);
     assert_eq!((world.holders(), holding(&mut world, D1)), (vec![D2], Holding::NotHeld));
     let why = "a failing track puts it in VRRP FAULT state".to_owned();
-    assert_eq!(world.node(D1).leases.obstacles(), [(web(), why)].into());
+    assert_eq!(world.node(D1).leases.blockers(), [(web(), why)].into());
     world.event(D1, LeaseEvent::Fitness(BTreeMap::new()));
     run(&mut world, 5000);
-    assert_eq!((world.holders(), world.node(D1).leases.obstacles()), (vec![D1], Obstacles::new()));
+    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
 }
 
 #[test]
@@ -194,9 +194,9 @@ fn owner_is_master_at_once_and_reports_second_owner() {
     assert_eq!((world.holders(), advertised(&world, D2)), (vec![D1, D2], vec![255]), "D1 has not received the advertisement yet");
     run(&mut world, 1100);
     assert_eq!(world.holders(), [D2]);
-    world.event(D2, LeaseEvent::Advertised(from_stranger(255)));
+    world.event(D2, LeaseEvent::VrrpReceived(foreign_advert(255)));
     assert_eq!(
-        world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(),
+        world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
         [
             "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and also has priority 255, which only one router may have: lower one of the priorities"
         ]
@@ -207,17 +207,17 @@ fn owner_is_master_at_once_and_reports_second_owner() {
 fn backup_without_listener_does_not_take_over() {
     let mut world = world();
     for node in [D1, D2] {
-        world.event(node, LeaseEvent::VrrpEars(VrrpInterest::new()));
+        world.event(node, LeaseEvent::VrrpListeners(VrrpInterest::new()));
     }
     run(&mut world, 10_000);
     assert_eq!((world.holders(), holding(&mut world, D1)), (vec![], Holding::NotHeld));
     assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into(), "listening is retried");
-    world.event(D1, ears());
+    world.event(D1, listeners());
     run(&mut world, 3200);
     assert_eq!(world.holders(), [], "the timer starts when it can receive");
     run(&mut world, 100);
     assert_eq!(world.holders(), [D1]);
-    world.event(D1, LeaseEvent::VrrpEars(VrrpInterest::new()));
+    world.event(D1, LeaseEvent::VrrpListeners(VrrpInterest::new()));
     run(&mut world, 5000);
     assert_eq!(world.holders(), [D1], "a master stays master");
 }
@@ -226,18 +226,18 @@ fn backup_without_listener_does_not_take_over() {
 fn send_failure_is_reported_and_yields() {
     let mut world = world();
     run(&mut world, 3300);
-    let unsent = |world: &mut World| {
+    let send_failure = |world: &mut World| {
         let why = "Operation not permitted".to_owned();
-        world.event(D1, LeaseEvent::Unsent { group: web(), to: vec![crate::vrrp::MULTICAST_V4.into()], why });
-        world.node(D1).leases.unsent().map(|problem| problem.line()).collect::<Vec<_>>()
+        world.event(D1, LeaseEvent::AdvertFailed { group: web(), to: vec![crate::vrrp::MULTICAST_V4.into()], why });
+        world.node(D1).leases.vrrp_send_problems().map(|problem| problem.line()).collect::<Vec<_>>()
     };
-    let said = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so other routers consider this node down: allow outgoing IP protocol 112 in the firewall";
-    assert_eq!((unsent(&mut world), world.holders()), (vec![said.to_owned()], vec![D1]));
+    let expected = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so other routers consider this node down: allow outgoing IP protocol 112 in the firewall";
+    assert_eq!((send_failure(&mut world), world.holders()), (vec![expected.to_owned()], vec![D1]));
     run(&mut world, 1100);
-    assert_eq!(world.node(D1).leases.unsent().count(), 0, "the next send succeeded");
+    assert_eq!(world.node(D1).leases.vrrp_send_problems().count(), 0, "the next send succeeded");
     // Another router received none of them and is master too.
-    world.event(D1, LeaseEvent::Advertised(from_stranger(100)));
-    assert_eq!((unsent(&mut world), world.holders()), (vec![said.to_owned()], vec![]));
+    world.event(D1, LeaseEvent::VrrpReceived(foreign_advert(100)));
+    assert_eq!((send_failure(&mut world), world.holders()), (vec![expected.to_owned()], vec![]));
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn persistent_lower_master_is_reported() {
     let mut world = world();
     run(&mut world, 3300);
     let mut claims = |times: u32| {
-        (0..times).for_each(|_| world.event(D1, LeaseEvent::Advertised(from_stranger(90))));
-        world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
+        (0..times).for_each(|_| world.event(D1, LeaseEvent::VrrpReceived(foreign_advert(90))));
+        world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     assert_eq!(claims(3), [""; 0], "these may have been in flight");
     assert_eq!(
@@ -258,7 +258,7 @@ fn persistent_lower_master_is_reported() {
     assert_eq!(world.holders(), [D1]);
     assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 1, .. }), "the same rival counts once");
     run(&mut world, 3100);
-    world.event(D1, LeaseEvent::Advertised(from_stranger(90)));
+    world.event(D1, LeaseEvent::VrrpReceived(foreign_advert(90)));
     assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 2, .. }), "it timed out in between");
 }
 
@@ -268,14 +268,14 @@ fn group_switches_between_lease_and_vrrp() {
     world.run_ms(1000);
     assert!(matches!(holding(&mut world, D1), Holding::Held { .. }));
     world.event(D1, LeaseEvent::VrrpSources([(web(), source(D1))].into()));
-    world.event(D1, ears());
+    world.event(D1, listeners());
     world.event(D1, LeaseEvent::Groups(vec![by_vrrp(200)]));
     assert_eq!(world.holders(), []);
     world.event(D2, LeaseEvent::Groups(vec![by_vrrp(100)]));
     run(&mut world, 3300);
     assert!(matches!(holding(&mut world, D1), Holding::Master { .. }), "{:?}", holding(&mut world, D1));
     for node in [D1, D2] {
-        world.event(node, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
+        world.event(node, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     }
     run(&mut world, 1000);
     assert!(matches!(holding(&mut world, D1), Holding::Held { .. }), "{:?}", holding(&mut world, D1));
@@ -288,13 +288,13 @@ fn virtual_mac_change_recreates_the_group() {
     for (vrid, mac) in [(51, "00:00:5e:00:01:33"), (52, "00:00:5e:00:01:34")] {
         assert_eq!(world.holders(), [D1]);
         for (node, priority) in [(D1, 200), (D2, 100)] {
-            let mut order = by_vrrp(priority);
-            order.group.vrrp = Some(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(vrid) });
-            world.event(node, LeaseEvent::Groups(vec![order]));
+            let mut spec = by_vrrp(priority);
+            spec.group.vrrp = Some(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(vrid) });
+            world.event(node, LeaseEvent::Groups(vec![spec]));
         }
         assert_eq!(world.holders(), []);
         run(&mut world, 3400);
-        let link = |act: &Effect| if let Effect::Install { link, .. } = act { link.clone() } else { None };
+        let link = |effect: &Effect| if let Effect::Install { link, .. } = effect { link.clone() } else { None };
         let link = world.node(D1).log.iter().rev().find_map(link).unwrap();
         assert_eq!((link.over.as_str(), link.mac.to_string().as_str()), ("eth0", mac));
     }
@@ -305,47 +305,47 @@ fn virtual_mac_change_recreates_the_group() {
 fn mismatched_routers_are_reported() {
     let mut world = world();
     run(&mut world, 3300);
-    let mut heard = |change: fn(&mut HeardAdvertisement)| {
-        let mut heard = from_stranger(90);
-        change(&mut heard);
-        world.event(D1, LeaseEvent::Advertised(heard));
-        world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
+    let mut advert = |change: fn(&mut ReceivedAdvertisement)| {
+        let mut advert = foreign_advert(90);
+        change(&mut advert);
+        world.event(D1, LeaseEvent::VrrpReceived(advert));
+        world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>()
     };
-    assert_eq!(heard(|_| {}), [""; 0]);
-    assert_eq!(heard(|heard| heard.vrid = 52), [""; 0], "a different virtual router");
-    let others = heard(|heard| heard.said.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()]);
+    assert_eq!(advert(|_| {}), [""; 0]);
+    assert_eq!(advert(|advert| advert.vrid = 52), [""; 0], "a different virtual router");
+    let others = advert(|advert| advert.decoded.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()]);
     assert_eq!(
         others,
         [
             "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different addresses: change one of the ids, or use the same settings on both"
         ]
     );
-    let version = heard(|heard| heard.said.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None));
+    let version = advert(|advert| advert.decoded.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None));
     assert!(version.len() == 1 && version[0].contains("uses a different VRRP version"), "{version:?}");
-    assert_eq!(heard(|_| {}), [""; 0], "the mismatch is resolved");
+    assert_eq!(advert(|_| {}), [""; 0], "the mismatch is resolved");
 }
 
 #[test]
 fn malformed_advertisements_are_reported_for_a_minute() {
     let mut world = world();
     run(&mut world, 3300);
-    let heard = HeardAdvertisement { said: Err(WireError::NoAddress), ..from_stranger(90) };
-    world.event(D1, LeaseEvent::Advertised(HeardAdvertisement { vrid: 52, ..heard.clone() }));
-    assert_eq!(world.node(D1).leases.strangers().count(), 0, "a different virtual router");
-    world.event(D1, LeaseEvent::Advertised(heard));
-    let said = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no address: change one of the ids, or use the same settings on both";
-    assert_eq!(world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(), [said]);
+    let advert = ReceivedAdvertisement { decoded: Err(WireError::NoAddress), ..foreign_advert(90) };
+    world.event(D1, LeaseEvent::VrrpReceived(ReceivedAdvertisement { vrid: 52, ..advert.clone() }));
+    assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 0, "a different virtual router");
+    world.event(D1, LeaseEvent::VrrpReceived(advert));
+    let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no address: change one of the ids, or use the same settings on both";
+    assert_eq!(world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(), [expected]);
     run(&mut world, 59_000);
-    assert_eq!(world.node(D1).leases.strangers().count(), 1);
+    assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 1);
     run(&mut world, 3000);
-    assert_eq!((world.node(D1).leases.strangers().count(), world.holders()), (0, vec![D1]));
+    assert_eq!((world.node(D1).leases.vrrp_mismatches().count(), world.holders()), (0, vec![D1]));
 }
 
 /// An advertisement from a non-member.
-fn from_stranger(priority: u8) -> HeardAdvertisement {
+fn foreign_advert(priority: u8) -> ReceivedAdvertisement {
     let settings = lvs_model::vrrp_router::router_settings(&VrrpInstance::new(51), vec![[192, 0, 2, 10].into()]).unwrap();
-    let said = Ok((settings.advertisement(priority), None));
-    HeardAdvertisement { interface: "eth0".to_owned(), source: [10, 0, 0, 9].into(), to_all: true, vrid: 51, said }
+    let expected = Ok((settings.advertisement(priority), None));
+    ReceivedAdvertisement { interface: "eth0".to_owned(), source: [10, 0, 0, 9].into(), is_multicast: true, vrid: 51, decoded: expected }
 }
 
 #[test]
@@ -357,23 +357,23 @@ fn signature_mismatches_are_reported() {
     run(&mut world, 5000);
     assert_eq!(world.holders(), [D1]);
     assert_eq!(holding(&mut world, D2), Holding::Backup { priority: 100, master: Some(source(D1)) });
-    assert_eq!(world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(), [""; 0]);
-    for (order, said) in [
+    assert_eq!(world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(), [""; 0]);
+    for (spec, expected) in [
         (
             signed_by(8, 200),
             "signs with a different key, or runs keepalived older than 2.4.2: use the same keys on both, or upgrade keepalived",
         ),
         (by_vrrp(200), "does not sign its advertisements: give it the keys, or a different id"),
     ] {
-        world.event(D1, LeaseEvent::Groups(vec![order]));
+        world.event(D1, LeaseEvent::Groups(vec![spec]));
         run(&mut world, 5000);
-        assert_eq!(world.holders(), [D1, D2], "D2 rejects D1: {said}");
-        let named = world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
-        assert!(named.len() == 1 && named[0].ends_with(said), "{named:?}");
+        assert_eq!(world.holders(), [D1, D2], "D2 rejects D1: {expected}");
+        let named = world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>();
+        assert!(named.len() == 1 && named[0].ends_with(expected), "{named:?}");
     }
     world.event(D1, LeaseEvent::Groups(vec![signed_by(7, 200)]));
     run(&mut world, 1100);
-    assert_eq!((world.holders(), world.node(D2).leases.strangers().count()), (vec![D1], 0));
+    assert_eq!((world.holders(), world.node(D2).leases.vrrp_mismatches().count()), (vec![D1], 0));
 }
 
 #[test]
@@ -381,12 +381,12 @@ fn rejected_master_suggests_checking_keys() {
     let mut world = world();
     let mut listens = signed_by(7, 200);
     listens.group.vrrp.as_mut().unwrap().hmac.as_mut().unwrap().mode = VrrpHmacMode::ReceiveOnly;
-    for (node, order) in [(D1, listens), (D2, signed_by(7, 100))] {
-        world.event(node, LeaseEvent::Groups(vec![order]));
+    for (node, spec) in [(D1, listens), (D2, signed_by(7, 100))] {
+        world.event(node, LeaseEvent::Groups(vec![spec]));
     }
     run(&mut world, 10_000);
     assert_eq!(world.holders(), [D1, D2], "D1 does not sign, and D2 enforces signatures");
-    let named = world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
+    let named = world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>();
     assert!(
         named.len() == 1 && named[0].ends_with("in both firewalls, and sign with the same keys on both"),
         "{named:?}"

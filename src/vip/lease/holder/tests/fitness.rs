@@ -3,7 +3,7 @@
 use super::*;
 
 fn from(node: u64, message: LeaseMessage) -> HolderEvent {
-    HolderEvent::Heard { from: NodeId(node), message }
+    HolderEvent::Received { from: NodeId(node), message }
 }
 
 fn seek(fitness: u16) -> LeaseMessage {
@@ -16,7 +16,7 @@ fn offer(fitness: u16) -> LeaseMessage {
 
 /// The best candidate, refused by all voters at 1001 ms because node 3 holds the lease.
 fn refused() -> Holder {
-    let mut holder = asking();
+    let mut holder = requesting();
     for voter in [1, 2, 3] {
         holder.step(refuse(voter, 101, held(3, 250)), at(1001));
     }
@@ -27,9 +27,9 @@ fn refused() -> Holder {
 fn degraded_holder_seeks_and_keeps_holding() {
     let mut holder = holding();
     assert_eq!(holder.step(HolderEvent::Fitness(Fitness(300)), at(1010)), to(&[3], &seek(300)));
-    let renewal = [asks(&[1, 2, 3], 102, 5, 5), to(&[3], &seek(300))].concat();
+    let renewal = [requests(&[1, 2, 3], 102, 5, 5), to(&[3], &seek(300))].concat();
     assert_eq!(holder.step(HolderEvent::Tick, at(1075)), renewal);
-    assert_eq!(holder.step(HolderEvent::Fitness(Fitness::WELL), at(1080)), vec![]);
+    assert_eq!(holder.step(HolderEvent::Fitness(Fitness::FULL), at(1080)), vec![]);
     assert_eq!(holder.step(from(3, offer(1000)), at(1081)), vec![], "healthy again");
 }
 
@@ -39,7 +39,7 @@ fn hands_over_only_to_fitter_candidate() {
     holder.step(HolderEvent::Fitness(Fitness(300)), at(1010));
     assert_eq!(holder.step(from(3, offer(300)), at(1011)), vec![], "equally degraded");
     assert_eq!(holder.step(from(4, offer(1000)), at(1011)), vec![], "not a candidate");
-    assert_eq!(holder.step(from(3, offer(700)), at(1012)), vec![hand_over("another director is healthier", 1279)]);
+    assert_eq!(holder.step(from(3, offer(700)), at(1012)), vec![handover("another director is healthier", 1279)]);
     let handed_over = to(&[3], &LeaseMessage::HandOver { group: web(), first: Some(NodeId(3)) });
     assert_eq!(holder.step(HolderEvent::Removed, at(1013)), [releases(&[1, 2, 3], 101), handed_over].concat());
     assert_eq!(holder.deadline(), Some(at(1013 + 75)), "the successor goes first despite its lower rank");
@@ -94,7 +94,7 @@ fn degraded_candidate_waits_unless_named() {
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), vec![]);
     assert_eq!(holder.deadline(), Some(at(1075)));
     let named = LeaseMessage::HandOver { group: web(), first: Some(NodeId(2)) };
-    assert_eq!(holder.step(from(3, named), at(1010)), asks(&[1, 2, 3], 101, 5, 0));
+    assert_eq!(holder.step(from(3, named), at(1010)), requests(&[1, 2, 3], 101, 5, 0));
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn releases_when_majority_promised_elsewhere() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1075));
     assert_eq!(holder.step(refuse(1, 102, held(3, 250)), at(1076)), vec![]);
-    let let_go = vec![remove("a majority of voters granted the lease to another node")];
-    assert_eq!(holder.step(refuse(2, 102, held(3, 250)), at(1077)), let_go);
-    let expected = [releases(&[1, 2, 3], 102), asks(&[1, 2, 3], 103, 5, 5)].concat();
+    let removal = vec![remove("a majority of voters granted the lease to another node")];
+    assert_eq!(holder.step(refuse(2, 102, held(3, 250)), at(1077)), removal);
+    let expected = [releases(&[1, 2, 3], 102), requests(&[1, 2, 3], 103, 5, 5)].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1078)), expected, "no handover is sent");
 }

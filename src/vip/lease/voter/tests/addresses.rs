@@ -21,13 +21,13 @@ fn voter_of_two_groups() -> Voter {
 fn lacking(
     voter: &mut Voter,
     (from, group): (u64, VipName),
-    (round, life): (Round, Life),
+    (round, incarnation): (Round, HolderIncarnation),
     hosts: &[u8],
     now: u64,
 ) -> Result<BTreeSet<IpAddr>, RefusalReason> {
-    let LeaseMessage::Ask { membership, ttl, dry, epoch, .. } = ask_of(round, 5, TTL) else { unreachable!() };
-    let message = LeaseMessage::Ask { group, round, life, membership, ttl, addresses: vips(hosts).into(), dry, epoch };
-    match voter.step(VoterEvent::Heard { from: NodeId(from), message }, at(now)).unwrap() {
+    let LeaseMessage::Request { membership, ttl, pre_vote, epoch, .. } = request_message(round, 5, TTL) else { unreachable!() };
+    let message = LeaseMessage::Request { group, round, incarnation, membership, ttl, addresses: vips(hosts).into(), pre_vote, epoch };
+    match voter.step(VoterEvent::Received { from: NodeId(from), message }, at(now)).unwrap() {
         VoterEffect::Send { message: LeaseMessage::Grant { lacking, .. }, .. } => Ok(lacking),
         VoterEffect::Send { message: LeaseMessage::Refuse { why, .. }, .. } => Err(why),
         other @ VoterEffect::Send { .. } => panic!("{other:?}"),
@@ -65,7 +65,7 @@ fn dropped_address_is_freed_for_same_incarnation() {
     let held = Err(RefusalReason::Held { by: NodeId(2), remaining: ms(10 + PROMISED_MS - 21) });
     assert_eq!(lacking(&mut voter, (3, web()), (9, 7), &[11], SETTLED + 21).map_err(|_| ()), Err(()), "web is promised to node 2");
     voter.step(
-        VoterEvent::Heard { from: NodeId(3), message: LeaseMessage::Release { group: www(), round: 10, life: 7 } },
+        VoterEvent::Received { from: NodeId(3), message: LeaseMessage::Release { group: www(), round: 10, incarnation: 7 } },
         at(SETTLED + 21),
     );
     assert_eq!(lacking(&mut voter, (3, www()), (11, 7), &[11], SETTLED + 21), held);
@@ -100,15 +100,15 @@ fn deleted_group_is_renewable_during_transition() {
 #[test]
 fn promised_addresses_are_bounded() {
     let mut voter = voter_of_two_groups();
-    let mut asked = |life: u8| {
-        let addresses: BTreeSet<IpAddr> = (0..200).map(|host| IpAddr::from([192, 0, life, host])).collect();
+    let mut request_as = |incarnation: u8| {
+        let addresses: BTreeSet<IpAddr> = (0..200).map(|host| IpAddr::from([192, 0, incarnation, host])).collect();
         let addresses = addresses.into();
-        let LeaseMessage::Ask { membership, ttl, dry, epoch, .. } = ask_of(1, 5, TTL) else { unreachable!() };
-        let (round, life) = (Round::from(life) + 10, Life::from(life));
-        answer(&mut voter, 2, LeaseMessage::Ask { group: web(), round, life, membership, ttl, addresses, dry, epoch }, 400)
+        let LeaseMessage::Request { membership, ttl, pre_vote, epoch, .. } = request_message(1, 5, TTL) else { unreachable!() };
+        let (round, incarnation) = (Round::from(incarnation) + 10, HolderIncarnation::from(incarnation));
+        respond(&mut voter, 2, LeaseMessage::Request { group: web(), round, incarnation, membership, ttl, addresses, pre_vote, epoch }, 400)
     };
-    let granted = (0..20).take_while(|life| asked(*life).is_ok()).count();
+    let granted = (0..20).take_while(|incarnation| request_as(*incarnation).is_ok()).count();
     assert_eq!(granted, 5, "each incarnation's addresses count until they expire");
     voter.step(VoterEvent::Candidates(BTreeMap::new()), at(SETTLED));
-    assert!(voter.promises.are_none());
+    assert!(voter.promises.is_empty());
 }

@@ -2,72 +2,72 @@
 //! `Master_Down_Interval` 6.5 s.
 
 use super::*;
-use RouterEvent::{Look, Shutdown};
+use RouterEvent::{Tick, Shutdown};
 use RouterState::{Backup, Down, Master};
 
-fn of_two_seconds() -> RouterSettings {
+fn two_second_settings() -> RouterSettings {
     settings(V2).with_interval(Duration::from_secs(2)).unwrap()
 }
 
-fn says(priority: u8) -> RouterEvent {
-    says_from(OTHER, priority)
+fn advert_with(priority: u8) -> RouterEvent {
+    advert_from(OTHER, priority)
 }
 
-fn says_from(source: &str, priority: u8) -> RouterEvent {
-    heard(&down(), source, priority, |_| {})
+fn advert_from(source: &str, priority: u8) -> RouterEvent {
+    advert(&down(), source, priority, |_| {})
 }
 
 fn down() -> Router {
-    Router::new(of_two_seconds(), ip(ME))
+    Router::new(two_second_settings(), ip(ME))
 }
 
 fn owner() -> Router {
-    Router::new(of_two_seconds().with_priority(OWNER).unwrap(), ip(ME))
+    Router::new(two_second_settings().with_priority(OWNER).unwrap(), ip(ME))
 }
 
 fn backup() -> Router {
-    started(of_two_seconds())
+    started(two_second_settings())
 }
 
-fn modest() -> Router {
-    started(of_two_seconds().with_preemption(false))
+fn no_preempt() -> Router {
+    started(two_second_settings().with_preemption(false))
 }
 
 /// A router that became Master at 6.5 s.
-fn has_taken_over() -> Router {
+fn new_master() -> Router {
     let mut router = backup();
-    router.step(Look, at(6500));
+    router.step(Tick, at(6500));
     router
 }
 
 rows! { section_6_4_1_initialize {
     startup_enters_backup: down(), (0, STARTUP) => &[], (Backup, Some(6500));
     an_owner_is_master_at_once: owner(), (0, STARTUP) => &sends(OWNER, 7000, true), (Master, Some(2000));
-    advertisements_mean_nothing: down(), (0, says(200)) => &[], (Down, None);
+    advertisements_mean_nothing: down(), (0, advert_with(200)) => &[], (Down, None);
 } }
 
 rows! { section_6_4_2_backup {
     a_shutdown_is_silent: backup(), (100, Shutdown) => &[], (Down, None);
-    the_timer_runs: backup(), (6499, Look) => &[], (Backup, Some(6500));
-    the_timer_ends: backup(), (6500, Look) => &sends(128, 13_500, true), (Master, Some(8500));
-    priority_0_leaves_the_skew: backup(), (1000, says(0)) => &[], (Backup, Some(1500));
-    a_higher_priority_sets_the_timer: backup(), (1000, says(129)) => &[], (Backup, Some(7500));
-    so_does_an_equal_one: backup(), (1000, says(128)) => &[], (Backup, Some(7500));
-    a_lower_one_is_discarded: backup(), (1000, says(127)) => &[], (Backup, Some(6500));
-    without_preemption_a_lower_one_sets_the_timer: modest(), (1000, says(127)) => &[], (Backup, Some(7500));
+    the_timer_runs: backup(), (6499, Tick) => &[], (Backup, Some(6500));
+    the_timer_ends: backup(), (6500, Tick) => &sends(128, 13_500, true), (Master, Some(8500));
+    priority_0_leaves_the_skew: backup(), (1000, advert_with(0)) => &[], (Backup, Some(1500));
+    a_higher_priority_sets_the_timer: backup(), (1000, advert_with(129)) => &[], (Backup, Some(7500));
+    so_does_an_equal_one: backup(), (1000, advert_with(128)) => &[], (Backup, Some(7500));
+    a_lower_one_is_discarded: backup(), (1000, advert_with(127)) => &[], (Backup, Some(6500));
+    without_preemption_a_lower_one_sets_the_timer: no_preempt(), (1000, advert_with(127)) => &[], (Backup, Some(7500));
 } }
 
 rows! { section_6_4_3_master {
     a_shutdown_sends_priority_0:
-        has_taken_over(), (7000, Shutdown) => &[SHUT_DOWN, RouterEffect::Send { priority: 0 }], (Down, None);
-    the_timer_runs: has_taken_over(), (8499, Look) => &[], (Master, Some(8500));
-    the_timer_ends: has_taken_over(), (8500, Look) => &sends(128, 15_500, false), (Master, Some(10_500));
+        new_master(), (7000, Shutdown) => &[SHUT_DOWN, RouterEffect::Send { priority: 0 }], (Down, None);
+    the_timer_runs: new_master(), (8499, Tick) => &[], (Master, Some(8500));
+    the_timer_ends: new_master(), (8500, Tick) => &sends(128, 15_500, false), (Master, Some(10_500));
     priority_0_is_answered_and_sets_the_timer:
-        has_taken_over(), (7000, says(0)) => &sends(128, 14_000, false), (Master, Some(9000));
-    a_higher_priority_takes_over: has_taken_over(), (7000, says(129)) => &[BETTER], (Backup, Some(13_500));
+        new_master(), (7000, advert_with(0)) => &sends(128, 14_000, false), (Master, Some(9000));
+    a_higher_priority_takes_over: new_master(), (7000, advert_with(129)) => &[BETTER], (Backup, Some(13_500));
     an_equal_one_of_a_higher_address_too:
-        has_taken_over(), (7000, says_from("10.9.0.6", 128)) => &[BETTER], (Backup, Some(13_500));
+        new_master(), (7000, advert_from("10.9.0.6", 128)) => &[BETTER], (Backup, Some(13_500));
     an_equal_one_of_a_lower_address_is_not_answered:
-        has_taken_over(), (7000, says(128)) => &[RouterEffect::Announce], (Master, Some(8500));
-    a_lower_one_is_not_answered: has_taken_over(), (7000, says(127)) => &[RouterEffect::Announce], (Master, Some(8500));
+        new_master(), (7000, advert_with(128)) => &[RouterEffect::Announce], (Master, Some(8500));
+    a_lower_one_is_not_answered: new_master(), (7000, advert_with(127)) => &[RouterEffect::Announce], (Master, Some(8500));
 } }

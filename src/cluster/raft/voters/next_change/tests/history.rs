@@ -3,7 +3,7 @@
 use super::node;
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, NodeName, NodeRecord, Role, ZoneName};
-use crate::raft::voters::{liveness::Liveness, next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change}, selection::most_voters};
+use crate::raft::voters::{liveness::Liveness, next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change}, selection::max_voters_for};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -23,7 +23,7 @@ struct World {
     alive: BTreeSet<NodeId>,
     members: RaftMembers,
     leader: Option<NodeId>,
-    hearing: Liveness,
+    liveness: Liveness,
     changed_at: Duration,
     /// Voter changes so far.
     changes: Vec<MembershipChange>,
@@ -31,26 +31,26 @@ struct World {
 
 impl World {
     /// The first node starts as the only voter; the others join.
-    fn of(words: &[&str]) -> Self {
+    fn with_nodes(specs: &[&str]) -> Self {
         let mut world = Self {
             now: Duration::ZERO,
             nodes: BTreeMap::new(),
             alive: BTreeSet::new(),
             members: RaftMembers::default(),
             leader: None,
-            hearing: Liveness::default(),
+            liveness: Liveness::default(),
             changed_at: Duration::ZERO,
             changes: Vec::new(),
         };
-        words.iter().for_each(|word| world.join(word));
-        let founder = node(words[0]);
+        specs.iter().for_each(|spec| world.join(spec));
+        let founder = node(specs[0]);
         world.members.voters = vec![BTreeSet::from([founder.id])];
         world.members.addresses.insert(founder.id, founder.addr);
         world
     }
 
-    fn join(&mut self, word: &str) {
-        let record = node(word);
+    fn join(&mut self, spec: &str) {
+        let record = node(spec);
         self.alive.insert(record.id);
         self.nodes.insert(record.name.clone(), record);
     }
@@ -90,16 +90,16 @@ impl World {
         let stays = |id: &&NodeId| self.nodes.values().any(|node| node.id == **id);
         let next = self.voters().iter().filter(|id| stands(id)).max_by_key(|id| stays(id)).copied();
         self.leader = next.filter(|_| self.has_majority());
-        self.hearing = Liveness::default();
+        self.liveness = Liveness::default();
         self.changed_at = self.now;
     }
 
     /// Advances time in steps.
-    fn pass(&mut self, time: Duration) {
-        self.pass_by(time, TICK);
+    fn advance(&mut self, time: Duration) {
+        self.advance_by(time, TICK);
     }
 
-    fn pass_by(&mut self, time: Duration, tick: Duration) {
+    fn advance_by(&mut self, time: Duration, tick: Duration) {
         let until = self.now + time;
         while self.now < until {
             self.now += tick;
@@ -113,17 +113,17 @@ impl World {
         let live: BTreeSet<NodeName> =
             self.nodes.values().filter(|node| self.alive.contains(&node.id)).map(|node| node.name.clone()).collect();
         let now = BootInstant::from_boot(self.now);
-        self.hearing.look(self.nodes.keys(), &live, now);
+        self.liveness.update(self.nodes.keys(), &live, now);
         let reached: BTreeSet<NodeId> = self.members.addresses.keys().copied().filter(|id| self.alive.contains(id)).collect();
         let change = next_change(&MembershipInput {
             me,
             nodes: &self.nodes,
             live: &live,
             acking: &reached,
-            silent_for: &self.hearing.silent_for(now),
-            lately_back: &self.hearing.lately_back(now),
+            unreachable_for: &self.liveness.unreachable_for(now),
+            on_probation: &self.liveness.on_probation(now),
             caught_up: &reached,
-            told: &reached,
+            has_membership: &reached,
             members: &self.members,
             settled: true,
             own_term_committed: true,
@@ -132,17 +132,17 @@ impl World {
             spacing: SPACING,
         });
         if let Some(change) = change {
-            self.take(me, change);
+            self.apply(me, change);
         }
     }
 
     /// Applies a step as openraft would.
-    fn take(&mut self, me: NodeId, change: MembershipChange) {
+    fn apply(&mut self, me: NodeId, change: MembershipChange) {
         if change == MembershipChange::Demote(me) {
             // The leader transfers leadership first.
             let next = self.voters().iter().copied().find(|id| *id != me && self.alive.contains(id));
             self.leader = next;
-            self.hearing = Liveness::default();
+            self.liveness = Liveness::default();
             self.changed_at = self.now;
             assert!(next.is_some());
             return;
@@ -177,12 +177,12 @@ impl World {
         let left = before > self.voters().len() && matches!(change, MembershipChange::Demote(_));
         // Replacing the real server beside two directors passes through a set of just those two.
         let directs = |id: &NodeId| self.nodes.values().any(|node| node.id == *id && node.roles.has(Role::Director));
-        let floor = most_voters(self.nodes.len()).min(if self.voters().iter().all(directs) { 2 } else { 3 });
+        let floor = max_voters_for(self.nodes.len()).min(if self.voters().iter().all(directs) { 2 } else { 3 });
         assert!(!left || self.voters().len() >= floor, "{change:?} left {:?} of {} members", self.voters(), self.nodes.len());
     }
 
     /// A naive reference implementation of the voter set's score.
-    fn worth(&self, set: &[&NodeRecord]) -> (bool, i64, usize, i64, usize) {
+    fn score(&self, set: &[&NodeRecord]) -> (bool, i64, usize, i64, usize) {
         let needed = i64::try_from(set.len() / 2 + 1).unwrap();
         let zones: BTreeSet<ZoneName> = set.iter().map(|node| zone(node)).collect();
         let alive = |node: &&&NodeRecord| self.alive.contains(&node.id);
@@ -200,14 +200,14 @@ impl World {
     /// The best score among all odd sets of live members.
     fn best(&self) -> (bool, i64, usize, i64, usize) {
         let alive: Vec<&NodeRecord> = self.nodes.values().filter(|node| self.alive.contains(&node.id)).collect();
-        let most = most_voters(self.nodes.len());
+        let most = max_voters_for(self.nodes.len());
         let sets = (1_u32..1 << alive.len()).map(|bits| {
             alive.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1).map(|(_, node)| *node).collect::<Vec<_>>()
         });
         let directors = |set: &[&NodeRecord]| set.iter().filter(|node| node.roles.has(Role::Director)).count();
         let spares_servers = |set: &[&NodeRecord]| directors(&alive) < 2 || directors(set) * 2 > set.len();
         let allowed = sets.filter(|set| set.len() % 2 == 1 && set.len() <= most && spares_servers(set));
-        allowed.map(|set| self.worth(&set)).max().unwrap()
+        allowed.map(|set| self.score(&set)).max().unwrap()
     }
 }
 
@@ -223,22 +223,22 @@ const SEVEN: [&str; 7] = ["d1", "d2", "d3", "r4", "r5", "r6", "r7"];
 
 #[test]
 fn majority_survives_losing_four_of_seven_slowly() {
-    let mut world = World::of(&SEVEN);
-    world.pass(minutes(2));
+    let mut world = World::with_nodes(&SEVEN);
+    world.advance(minutes(2));
     assert_eq!(world.ids(), [1, 2, 3, 4, 5]);
     for kills in 1..=4 {
         let victim = world.ids().into_iter().find(|id| world.alive.contains(&NodeId(*id))).unwrap();
         world.kill(victim);
-        world.pass(minutes(3));
+        world.advance(minutes(3));
         assert!(world.has_majority() && world.leader.is_some(), "after {kills}: {:?}", world.ids());
     }
     assert_eq!(world.ids(), [5, 6, 7], "the three survivors");
     world.kill(5);
-    world.pass(minutes(3));
+    world.advance(minutes(3));
     assert!(world.has_majority(), "one more failure is tolerated");
     for id in [1, 2, 3, 4, 5] {
         world.alive.insert(NodeId(id));
-        world.pass(minutes(3));
+        world.advance(minutes(3));
     }
     assert_eq!(world.voters().len(), 5);
     assert!(world.voters().contains(&NodeId(1)) && world.voters().contains(&NodeId(2)), "directors first: {:?}", world.ids());
@@ -250,11 +250,11 @@ fn majority_survives_slow_failures_in_any_order() {
     let orders = (0..7_u64.pow(4)).map(|n| [n % 7 + 1, n / 7 % 7 + 1, n / 49 % 7 + 1, n / 343 % 7 + 1]);
     let mut counted = 0;
     for order in orders.filter(|order| order.iter().collect::<BTreeSet<_>>().len() == 4) {
-        let mut world = World::of(&SEVEN);
-        world.pass_by(minutes(3), LONG_TICK);
+        let mut world = World::with_nodes(&SEVEN);
+        world.advance_by(minutes(3), LONG_TICK);
         for victim in order {
             world.kill(victim);
-            world.pass_by(minutes(2), LONG_TICK);
+            world.advance_by(minutes(2), LONG_TICK);
             assert!(world.has_majority(), "{order:?}: {:?}", world.ids());
         }
         counted += 1;
@@ -264,36 +264,36 @@ fn majority_survives_slow_failures_in_any_order() {
 
 #[test]
 fn flapping_node_changes_voters_rarely() {
-    for (words, half) in [
+    for (specs, half) in [
         (["d1", "d2", "r3", "r4", "r5", "r6", "r7"], 20),
         (["d1", "d2", "r3", "r4", "r5", "r6", "r7"], 65),
         (["d1", "d2", "r3", "r4", "r5", "r6", "r7"], 130),
         (["d1", "d2@a", "r3@a", "r4@b", "r5@b", "r6@c", "r7@c"], 130),
     ] {
-        let mut world = World::of(&words);
-        world.pass(minutes(2));
+        let mut world = World::with_nodes(&specs);
+        world.advance(minutes(2));
         let before = world.changes.len();
         for _ in 0..8 * 3600 / (2 * half) {
             world.kill(2);
-            world.pass(Duration::from_secs(half));
+            world.advance(Duration::from_secs(half));
             world.alive.insert(NodeId(2));
-            world.pass(Duration::from_secs(half));
+            world.advance(Duration::from_secs(half));
         }
         let changes = &world.changes[before..];
-        assert!(changes.len() <= if half < 60 { 0 } else { 12 }, "{words:?} {half}: {changes:?}");
+        assert!(changes.len() <= if half < 60 { 0 } else { 12 }, "{specs:?} {half}: {changes:?}");
     }
 }
 
 #[test]
 fn restart_within_a_minute_changes_nothing() {
-    let mut world = World::of(&SEVEN);
-    world.pass(minutes(2));
+    let mut world = World::with_nodes(&SEVEN);
+    world.advance(minutes(2));
     let before = world.changes.len();
     for id in 1..=7 {
         world.kill(id);
-        world.pass(DEAD_AFTER - 2 * TICK);
+        world.advance(DEAD_AFTER - 2 * TICK);
         world.alive.insert(NodeId(id));
-        world.pass(minutes(2));
+        world.advance(minutes(2));
     }
     assert_eq!(world.changes.len(), before);
 }

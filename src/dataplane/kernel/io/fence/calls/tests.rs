@@ -32,7 +32,7 @@ fn sleep_until(instant: BootInstant) {
 }
 
 /// The addresses are on `near`, one end of a veth pair, and `VIP` has a lease of 300 ms.
-fn holding(test: &str) -> Option<Fence> {
+fn fence_with_lease(test: &str) -> Option<Fence> {
     lab(test)?;
     run("ip link add near type veth peer name far");
     run("sysctl -qw net.ipv4.conf.far.arp_ignore=8 net.ipv6.conf.near.accept_dad=0 net.ipv6.conf.far.accept_dad=0");
@@ -44,7 +44,7 @@ fn holding(test: &str) -> Option<Fence> {
     }
     let mut fence = Fence::default();
     fence.open(VIP, after(300), after(5000), Packets::Stop);
-    fence.settle();
+    fence.sync();
     Some(fence)
 }
 
@@ -52,8 +52,8 @@ fn holding(test: &str) -> Option<Fence> {
 fn renew(fence: &mut Fence, millis: u64) -> BootInstant {
     let until = after(millis);
     fence.renew(until);
-    fence.settle();
-    assert_eq!(fence.trouble(), None);
+    fence.sync();
+    assert_eq!(fence.failure(), None);
     until
 }
 
@@ -80,10 +80,10 @@ fn generation() -> Vec<u8> {
 
 #[test]
 fn closes_at_the_end_of_the_lease() {
-    let Some(mut fence) = holding("fence-closes") else { return };
+    let Some(mut fence) = fence_with_lease("fence-closes") else { return };
     fence.open(SERVED, after(300), after(5000), Packets::Take);
     fence.open(VIP6, after(300), after(5000), Packets::Stop);
-    fence.settle();
+    fence.sync();
     let before = generation();
     for _ in 0..40 {
         fence.open(VIP, after(300), after(5000), Packets::Stop);
@@ -107,7 +107,7 @@ fn closes_at_the_end_of_the_lease() {
 
 #[test]
 fn a_shorter_lease_closes_sooner() {
-    let Some(mut fence) = holding("fence-shorter") else { return };
+    let Some(mut fence) = fence_with_lease("fence-shorter") else { return };
     for millis in [100, 15] {
         renew(&mut fence, 2000);
         sleep_until(renew(&mut fence, millis));
@@ -117,23 +117,23 @@ fn a_shorter_lease_closes_sooner() {
 
 #[test]
 fn closes_single_vips() {
-    let Some(mut fence) = holding("fence-single") else { return };
+    let Some(mut fence) = fence_with_lease("fence-single") else { return };
     fence.open(OTHER, after(300), after(5000), Packets::Stop);
     renew(&mut fence, 2000);
     fence.close(VIP, Closed::Claims);
-    fence.settle();
+    fence.sync();
     assert_eq!((answers_arp(), arrives(VIP)), (false, true));
     fence.close(VIP, Closed::All);
-    fence.settle();
+    fence.sync();
     assert_eq!((answers_arp(), arrives(VIP), arrives(OTHER)), (false, false, true));
     fence.forget(VIP);
-    fence.settle();
+    fence.sync();
     assert_eq!((answers_arp(), arrives(VIP)), (true, true));
 }
 
 #[test]
 fn delayed_and_forged_renewals_do_nothing() {
-    let Some(mut fence) = holding("fence-delayed") else { return };
+    let Some(mut fence) = fence_with_lease("fence-delayed") else { return };
     sleep_until(after(1300));
     let (secret, renewer) = (fence.secret, fence.renewer.as_mut().unwrap());
     for &table in tables(Families::V4) {
@@ -166,21 +166,21 @@ fn delayed_and_forged_renewals_do_nothing() {
 
 #[test]
 fn removed_tables_are_rebuilt() {
-    let Some(mut fence) = holding("fence-removed") else { return };
+    let Some(mut fence) = fence_with_lease("fence-removed") else { return };
     sleep_until(after(300));
-    remove_left();
+    remove_stale_fence();
     assert!(answers_arp());
     let until = renew(&mut fence, 300);
     assert_eq!((answers_arp(), fence.fallback()), (true, None));
     sleep_until(until);
     assert!(!answers_arp());
-    fence.end();
+    fence.remove();
     assert!(answers_arp());
 }
 
 #[test]
 fn abandoned_tables_disarm() {
-    let Some(fence) = holding("fence-abandoned") else { return };
+    let Some(fence) = fence_with_lease("fence-abandoned") else { return };
     drop(fence);
     sleep_until(after(5000));
     assert_eq!((answers_arp(), arrives(VIP)), (false, false));
@@ -190,7 +190,7 @@ fn abandoned_tables_disarm() {
 
 #[test]
 fn falls_back_to_transactions_without_loopback() {
-    let Some(mut fence) = holding("fence-fallback") else { return };
+    let Some(mut fence) = fence_with_lease("fence-fallback") else { return };
     run("ip link set lo down");
     sleep_until(after(300));
     let until = renew(&mut fence, 300);
@@ -199,14 +199,14 @@ fn falls_back_to_transactions_without_loopback() {
     assert!(!answers_arp());
     run("ip link set lo up");
     fence.open(VIP, after(300), after(60_000), Packets::Stop);
-    thread::sleep(AGAIN);
+    thread::sleep(RETRY_INTERVAL);
     renew(&mut fence, 300);
     assert_eq!((answers_arp(), fence.fallback()), (true, None));
 }
 
 #[test]
 fn renews_ipv6_without_it_on_loopback() {
-    let Some(mut fence) = holding("fence-ipv6") else { return };
+    let Some(mut fence) = fence_with_lease("fence-ipv6") else { return };
     run("sysctl -qw net.ipv6.conf.lo.disable_ipv6=1");
     sleep_until(after(1500));
     fence.open(VIP6, after(300), after(5000), Packets::Stop);
@@ -216,7 +216,7 @@ fn renews_ipv6_without_it_on_loopback() {
 
 #[test]
 fn many_vips_share_one_renewal() {
-    let Some(mut fence) = holding("fence-many") else { return };
+    let Some(mut fence) = fence_with_lease("fence-many") else { return };
     let (until, guarded_until) = (after(2000), after(70_000));
     (0..4096)
         .for_each(|number| fence.open(Ipv4Addr::from_bits(0xc633_0000 + number).into(), until, guarded_until, Packets::Stop));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const HEAD: &str = "IP Virtual Server version 1.2.1 (size=4096)\nProt LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port Forward Weight ActiveConn InActConn\n";
 
-async fn of(test: &str, text: &str) -> Summary {
+async fn summarize(test: &str, text: &str) -> Summary {
     let file = std::env::temp_dir().join(format!("lvs-agent-summary-{test}-{}", std::process::id()));
     std::fs::write(&file, text).unwrap();
     let summary = Summary::read(&file).await.unwrap();
@@ -27,14 +27,14 @@ fn mark(family: Family) -> ServiceKey {
 async fn only_connection_counts_are_ignored() {
     let table = |service: &str, dest: &str| format!("{HEAD}{service}\n{dest}\n");
     let (service, dest) = ("TCP  0A000064:0050 wlc ", "  -> 0A000015:0050      Route   1      0          0         ");
-    let first = of("first", &table(service, dest)).await;
+    let first = summarize("first", &table(service, dest)).await;
     for busy in [
         table(service, "  -> 0A000015:0050      Route   1      17         0         "),
         table(service, "  -> 0A000015:0050      Route   1      1234567890 99999     "),
         // The connection table grows with load.
         table(service, dest).replace("size=4096", "size=8192"),
     ] {
-        assert_eq!(of("busy", &busy).await, first);
+        assert_eq!(summarize("busy", &busy).await, first);
     }
     for other in [
         table("TCP  0A000064:0051 wlc ", dest),
@@ -46,7 +46,7 @@ async fn only_connection_counts_are_ignored() {
         format!("{HEAD}{service}\n"),
         table(service, &format!("{dest}\n{dest}")),
     ] {
-        assert_ne!(of("other", &other).await, first, "{other}");
+        assert_ne!(summarize("other", &other).await, first, "{other}");
     }
 }
 
@@ -60,8 +60,8 @@ fn long(last: u32) -> String {
 
 #[tokio::test]
 async fn large_file_is_read_fully_and_pinpoints_the_change() {
-    assert!(long(1).len() > 2 * PIECE);
-    let (one, other) = (of("long", &long(1)).await, of("longer", &long(2)).await);
+    assert!(long(1).len() > 2 * CHUNK_BYTES);
+    let (one, other) = (summarize("long", &long(1)).await, summarize("longer", &long(2)).await);
     assert_eq!(one.differences(&one), [].into());
     assert_eq!(one.differences(&other), [at(Protocol::Tcp, "10.0.0.100", 499)].into());
 }
@@ -69,12 +69,12 @@ async fn large_file_is_read_fully_and_pinpoints_the_change() {
 #[tokio::test]
 async fn missing_or_duplicate_service_differs_alone() {
     let services = ["TCP  0A000064:0050 wlc \n", "UDP  0A000064:0035 rr \n", "FWM  00000012 rr \n"];
-    let whole = of("whole", &services.concat()).await;
+    let whole = summarize("whole", &services.concat()).await;
     for (torn, differing) in [
         ([services[0], services[2], ""], vec![at(Protocol::Udp, "10.0.0.100", 53)]),
         ([services[1], services[0], services[0]], vec![at(Protocol::Tcp, "10.0.0.100", 80), mark(Family::V4), mark(Family::V6)]),
     ] {
-        let torn = of("torn", &torn.concat()).await;
+        let torn = summarize("torn", &torn.concat()).await;
         let differing: BTreeSet<ServiceKey> = differing.into_iter().collect();
         assert_eq!((whole.differences(&torn), torn.differences(&whole)), (differing.clone(), differing));
     }
@@ -126,17 +126,17 @@ async fn predicted_summary_matches_the_kernel_file() {
     ]);
     let ticks = |seconds: u64| format!(" {} ", seconds * ticks_per_second());
     let text = TABLES.replace(" 30000 ", &ticks(300)).replace(" 6000 ", &ticks(60));
-    let text = of("tables", &text).await;
+    let text = summarize("tables", &text).await;
     let mut known = Summary::of(&tables).await;
     assert_eq!(known.differences(&text), [].into());
 
     tables.get_mut(&web).unwrap().dests.values_mut().next().unwrap().weight = 4;
     tables.insert(mark(Family::V6), tables[&mark(Family::V4)].clone());
-    known.follow(&tables, [web, mark(Family::V6)].into()).await;
+    known.update(&tables, [web, mark(Family::V6)].into()).await;
     assert_eq!(known, Summary::of(&tables).await);
     assert_eq!(known.differences(&text), [web, mark(Family::V4), mark(Family::V6)].into());
     tables.remove(&mark(Family::V6));
     tables.remove(&web);
-    known.follow(&tables, [web, mark(Family::V6)].into()).await;
+    known.update(&tables, [web, mark(Family::V6)].into()).await;
     assert_eq!(known.differences(&text), [web].into());
 }

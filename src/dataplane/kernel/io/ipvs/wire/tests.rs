@@ -94,7 +94,7 @@ pub(in super::super) fn bytes(hex: &str) -> Vec<u8> {
 
 /// Checks a request's header and returns its payload.
 pub(in super::super) fn payload(request: &Request, kind: u16, flags: u16) -> Vec<u8> {
-    let bytes: Vec<u8> = request.numbered(77).collect();
+    let bytes: Vec<u8> = request.with_sequence(77).collect();
     let frames: Vec<_> = frames(&bytes).map(Result::unwrap).collect();
     assert_eq!((frames.len(), frames[0].kind, frames[0].flags, frames[0].sequence), (1, kind, flags, 77));
     frames[0].payload.to_vec()
@@ -228,7 +228,7 @@ fn extended_ack_text_is_parsed_capped_or_not() {
 
 #[test]
 fn parsing_stops_at_the_first_broken_frame() {
-    let good: Vec<u8> = get_family().numbered(1).collect();
+    let good: Vec<u8> = get_family().with_sequence(1).collect();
     let mut two = [good.clone(), good.clone()].concat();
     assert_eq!(frames(&two).filter(Result::is_ok).count(), 2);
     two.truncate(two.len() - 3);

@@ -106,7 +106,7 @@ impl Packet {
 
     /// Overwrites an address and corrects the checksums (`NFTA_PAYLOAD_*`).
     pub fn set(self, field: Field, address: IpAddr) -> Rule {
-        let (offset, length) = self.address_place(field);
+        let (offset, length) = self.address_range(field);
         let (checksum_type, checksum_offset) = if self.family == Family::V4 { (1, 10) } else { (0, 0) };
         let write =
             [(5, REGISTER), (2, NETWORK_HEADER), (3, offset), (4, length), (6, checksum_type), (7, checksum_offset), (8, 1)];
@@ -128,7 +128,7 @@ impl Packet {
                 load(register, TRANSPORT_HEADER, if self.is_source(field) { 0 } else { 2 }, 2)
             }
             (_, Field::ClientAddress | Field::ServerAddress) => {
-                let (offset, length) = self.address_place(field);
+                let (offset, length) = self.address_range(field);
                 load(register, NETWORK_HEADER, offset, length)
             }
         }
@@ -139,7 +139,7 @@ impl Packet {
     }
 
     /// Offset and length in the IP header (RFC 791, RFC 8200).
-    fn address_place(self, field: Field) -> (u32, u32) {
+    fn address_range(self, field: Field) -> (u32, u32) {
         let (source, length) = if self.family == Family::V4 { (12, 4) } else { (8, 16) };
         (if self.is_source(field) { source } else { source + length }, length)
     }
@@ -252,14 +252,14 @@ pub fn leave() -> Rule {
 
 /// `NFTA_VERDICT_*`
 fn verdict(code: i32, chain: Option<&str>) -> Rule {
-    let verdict = chain.into_iter().fold(Attributes::default().put(1, &code.to_be_bytes()), |of, chain| of.put_text(2, chain));
+    let verdict = chain.into_iter().fold(Attributes::default().put(1, &code.to_be_bytes()), |attributes, chain| attributes.put_text(2, chain));
     vec![expression("immediate", &numbers(&[(1, 0)]).nest(2, &Attributes::default().nest(2, &verdict)))]
 }
 
 fn within(ports: PortRange) -> Rule {
     vec![
-        compare(REGISTER, Operator::AtLeast, &ports.first.to_be_bytes()),
-        compare(REGISTER, Operator::AtMost, &ports.last.to_be_bytes()),
+        compare(REGISTER, Operator::GreaterOrEqual, &ports.first.to_be_bytes()),
+        compare(REGISTER, Operator::LessOrEqual, &ports.last.to_be_bytes()),
     ]
 }
 

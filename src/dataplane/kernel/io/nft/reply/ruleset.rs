@@ -35,7 +35,7 @@ const DIRECT: &str = "direct";
 /// The set of TCP flows whose client has sent FIN or RST.
 const CLOSING: &str = "closing";
 /// Timeout for a flow that has had only one packet or is closing.
-const SHORT_S: u32 = 60;
+const SHORT_TIMEOUT_S: u32 = 60;
 /// A longer range of ports gets a rule of its own instead of set elements.
 const MAX_PORTS_IN_SET: usize = 256;
 /// The TTLs that operating systems start with. IPVS decrements the TTL as a router does.
@@ -179,12 +179,12 @@ impl Builder<'_> {
         if fields == FLOW {
             self.set(CLOSING.to_owned(), FLOW, Content::Flows);
             rules.push([has_tcp_flags(SYN), key.clone(), delete(CLOSING)].concat());
-            rules.push([has_tcp_flags(FIN_OR_RST), key.clone(), update(CLOSING, SHORT_S)].concat());
-            rules.push(keep([key.clone(), is_in(CLOSING)].concat(), SHORT_S));
+            rules.push([has_tcp_flags(FIN_OR_RST), key.clone(), update(CLOSING, SHORT_TIMEOUT_S)].concat());
+            rules.push(keep([key.clone(), is_in(CLOSING)].concat(), SHORT_TIMEOUT_S));
         }
         rules.push(keep([is_protocol(Protocol::Udp), is_known.clone()].concat(), self.filter.datagram_timeout_s));
         rules.push(keep(is_known, self.filter.stream_timeout_s));
-        rules.push(keep(Vec::new(), SHORT_S));
+        rules.push(keep(Vec::new(), SHORT_TIMEOUT_S));
         self.chain(set, None, rules);
     }
 

@@ -31,7 +31,7 @@ use super::sets::{Layouts, Sets, definition, protocol};
 use crate::kernel::io::nft::{
     Batch, NftError, Socket,
     batch::{
-        ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule,
+        ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule,
         verdict,
     },
     fields::{FIRST_REGISTER as REGISTER, Field},
@@ -53,7 +53,7 @@ const REQUEST: &[Field] = &[Destination, Protocol, Port, SourcePort];
 const RESPONSE: &[Field] = &[Source, Protocol, SourcePort, Port];
 const RELAYED: &[Field] = &[Destination, Protocol, SourcePort, Port];
 /// A flow is forgotten after this time without a request, as in IPVS by default.
-const IDLE: Duration = Duration::from_mins(15);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(15);
 const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
 const META_OIF: u32 = 5; // NFT_META_OIF
 const BEFORE_RAW: i32 = -310;
@@ -86,17 +86,17 @@ fn batch(own: IpAddr, Sets(sets): &Sets, first: u32) -> Batch {
         batch.remove_table(protocol, table);
         return batch.end();
     }
-    batch.make_table(protocol, table);
-    batch.put(DELETE_RULES, NLM_F_REQUEST, protocol, &named(table));
+    batch.create_table(protocol, table);
+    batch.put(DELETE_RULES, NLM_F_REQUEST, protocol, &in_table(table));
     for (name, fields) in SETS {
         let set = definition(table, name, id(name), fields, family);
         if name == FLOWS {
             // `NFT_SET_TIMEOUT | NFT_SET_EVAL`, and the timeout in milliseconds.
-            let set = number(set, 3, 0x30).put(11, &(IDLE.as_secs() * 1000).to_be_bytes());
+            let set = number(set, 3, 0x30).put(11, &(IDLE_TIMEOUT.as_secs() * 1000).to_be_bytes());
             batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &set);
         } else {
             batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &set);
-            batch.put(DELETE_ELEMENTS, NLM_F_REQUEST, protocol, &named(table).put_text(2, name));
+            batch.put(DELETE_ELEMENTS, NLM_F_REQUEST, protocol, &in_table(table).put_text(2, name));
             add_keys(&mut batch, protocol, table, name, sets.get(name).map_or(&[], Vec::as_slice));
         }
     }

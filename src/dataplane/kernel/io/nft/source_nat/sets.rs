@@ -3,7 +3,7 @@
 
 use crate::kernel::io::nft::{
     NftError,
-    batch::{named, number},
+    batch::{in_table, number},
     fields::Field,
     keys::keys,
 };
@@ -50,7 +50,7 @@ pub const fn protocol(family: Family) -> u8 {
 /// `NFTA_SET_*`: table, name, key type and length, and the set's ID in the batch.
 pub fn definition(table: &str, name: &str, id: u32, fields: &[Field], family: Family) -> Attributes {
     let (kind, length) = Field::key_type(fields, family);
-    let set = number(number(number(named(table).put_text(2, name), 4, kind), 5, length), 10, id);
+    let set = number(number(number(in_table(table).put_text(2, name), 4, kind), 5, length), 10, id);
     // nft prints a lone mark byte-swapped unless the set's user data declares host byte order.
     if fields == [Field::Mark] { set.put(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat()) } else { set }
 }

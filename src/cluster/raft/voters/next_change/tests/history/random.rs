@@ -21,14 +21,14 @@ fn event() -> impl Strategy<Value = (Event, u64)> {
     (event, prop_oneof![0_u64..40, 40_u64..400])
 }
 
-fn word(id: usize, director: bool, zone: u8) -> String {
+fn node_spec(id: usize, director: bool, zone: u8) -> String {
     let role = if director { 'd' } else { 'r' };
     // 0 and 1 mean no zone.
     if zone < 2 { format!("{role}{id}") } else { format!("{role}{id}@z{zone}") }
 }
 
 impl World {
-    fn happens(&mut self, event: &Event, last: &mut usize) {
+    fn apply_event(&mut self, event: &Event, last: &mut usize) {
         let nth = |n: usize| self.nodes.values().map(|node| node.id.0).nth(n % self.nodes.len());
         match event {
             Event::Kill(n) => {
@@ -45,7 +45,7 @@ impl World {
             Event::Join { director, zone } => {
                 if self.nodes.len() < 8 {
                     *last += 1;
-                    self.join(&word(*last, *director, *zone));
+                    self.join(&node_spec(*last, *director, *zone));
                 }
             }
         }
@@ -65,21 +65,21 @@ proptest! {
         events in proptest::collection::vec(event(), 0..14),
         all_return: bool,
     ) {
-        let words: Vec<String> = nodes.iter().zip(1..).map(|((director, zone), id)| word(id, *director, *zone)).collect();
-        let mut world = World::of(&words.iter().map(String::as_str).collect::<Vec<_>>());
-        let mut last = words.len();
-        world.pass(minutes(1));
+        let specs: Vec<String> = nodes.iter().zip(1..).map(|((director, zone), id)| node_spec(id, *director, *zone)).collect();
+        let mut world = World::with_nodes(&specs.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut last = specs.len();
+        world.advance(minutes(1));
         for (event, seconds) in &events {
-            world.happens(event, &mut last);
-            world.pass(Duration::from_secs(*seconds));
+            world.apply_event(event, &mut last);
+            world.advance(Duration::from_secs(*seconds));
         }
         if all_return {
             world.alive.extend(world.nodes.values().map(|node| node.id).collect::<Vec<_>>());
         }
         // Longer than the maximum probation.
-        world.pass_by(minutes(45), 2 * LONG_TICK);
+        world.advance_by(minutes(45), 2 * LONG_TICK);
         let changes = world.changes.len();
-        world.pass_by(minutes(30), 2 * LONG_TICK);
+        world.advance_by(minutes(30), 2 * LONG_TICK);
         prop_assert_eq!(world.changes.len(), changes, "not converged: {:?}", world.changes);
         prop_assert!(changes <= 12 * (nodes.len() + events.len()));
         if world.leader.is_none() {
@@ -88,7 +88,7 @@ proptest! {
         let all_alive = world.nodes.values().all(|node| world.alive.contains(&node.id));
         if all_return || all_alive {
             let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
-            prop_assert_eq!(world.worth(&voters), world.best(), "{:?}", world.ids());
+            prop_assert_eq!(world.score(&voters), world.best(), "{:?}", world.ids());
             prop_assert_eq!(world.members.addresses.len(), world.nodes.len());
         } else if world.voters().iter().all(|id| world.nodes.values().any(|node| node.id == *id)) {
             let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();

@@ -1,0 +1,191 @@
+//! Founds a cluster: creates its CA, its first gossip key and a log with this node as the only
+//! voter.
+
+use super::io::identity::{IdentityError, NodeIdentity};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_transport::{authority::{self, Authority, AuthorityError, NodeSubject}, io::files::{self, FileError}, node_key::NodeKey, token::JoinToken};
+use lvs_model::{Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName, state::{Command, Joining, SecurityChange, security::{Founding, Token}}};
+use crate::raft::{BootstrapError, Founder, StoreError, create_log, discard_log, bootstrap as found_log};
+use ring::rand::{SecureRandom, SystemRandom};
+use std::{
+    fs, io,
+    net::SocketAddr,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use zeroize::Zeroize;
+
+/// The founder's node ID.
+const FOUNDER_ID: NodeId = NodeId(1);
+/// The first token is for the initial setup: it lasts an hour and admits up to 16 nodes.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
+const TOKEN_USES: u32 = 16;
+
+/// Settings of a cluster's first node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InitSettings {
+    pub data_dir: PathBuf,
+    pub name: NodeName,
+    pub roles: Roles,
+    /// The gossip and Raft address.
+    pub addr: SocketAddr,
+    pub zone: Option<ZoneName>,
+    pub timing: TimingProfile,
+    /// Use an external CA. The cluster then issues no certificates or tokens.
+    pub external: bool,
+    /// The initial cluster level.
+    pub level: Level,
+}
+
+#[derive(Debug)]
+pub struct FoundedCluster {
+    /// The founder's identity.
+    pub identity: NodeIdentity,
+    /// The first join token, and the cluster's record of it.
+    pub token: Option<(JoinToken, Token)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InitError {
+    /// The node already belongs to a cluster.
+    #[error("this node is {id} of cluster {cluster_id} already: move {} away to create another cluster", data_dir.display())]
+    Member {
+        data_dir: PathBuf,
+        cluster_id: String,
+        id: NodeId,
+    },
+    /// The founder must be a director, or no member would have the CA key.
+    #[error(
+        "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \"director\" to `roles` in agent.toml, restart the agent and try again",
+        quoted(roles)
+    )]
+    NoDirector {
+        name: NodeName,
+        roles: Roles,
+    },
+    #[error("cannot create the data directory {}", data_dir.display())]
+    DataDir {
+        data_dir: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Keys(#[from] FileError),
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    #[error(transparent)]
+    Log(#[from] BootstrapError),
+}
+
+/// Formats roles as in agent.toml.
+fn quoted(roles: &Roles) -> String {
+    roles.iter().map(|role| format!("\"{role}\"")).collect::<Vec<_>>().join(", ")
+}
+
+/// Founds a cluster with this node, a director, as its first member. Raft can be started
+/// afterwards.
+///
+/// # Errors
+/// The data directory is in use, the node is not a director, or the disk fails. Nothing is left
+/// behind.
+pub async fn init(settings: InitSettings) -> Result<FoundedCluster, InitError> {
+    let data_dir = settings.data_dir.clone();
+    if let Some(NodeIdentity { cluster_id, node_id, .. }) = NodeIdentity::load(&data_dir)? {
+        return Err(InitError::Member { data_dir, cluster_id, id: node_id });
+    }
+    if !settings.roles.has(Role::Director) {
+        return Err(InitError::NoDirector { name: settings.name, roles: settings.roles });
+    }
+    create_data_dir(&data_dir).map_err(|source| InitError::DataDir { data_dir: data_dir.clone(), source })?;
+    let cluster_id = format!("{:016x}", rand::random::<u64>());
+    create_log(&data_dir, &cluster_id, FOUNDER_ID)?;
+    let InitSettings { name, timing, .. } = &settings;
+    let identity = NodeIdentity { cluster_id, node_id: FOUNDER_ID, name: name.clone(), timing: *timing, bootstrap_peers: Vec::new() };
+    let founded = write_initial_state(&settings, &identity).await;
+    if founded.is_err() {
+        // Safe to discard: the log is new and no other node knows of it.
+        let _ = discard_log(&data_dir);
+        let _ = files::remove_credentials(&data_dir);
+    }
+    Ok(FoundedCluster { identity, token: founded? })
+}
+
+/// Creates the data directory with mode 0700.
+pub(super) fn create_data_dir(data_dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir)
+}
+
+async fn write_initial_state(settings: &InitSettings, identity: &NodeIdentity) -> Result<Option<(JoinToken, Token)>, InitError> {
+    let data_dir = &settings.data_dir;
+    let key = files::node_key(data_dir)?;
+    let authority = (!settings.external).then(|| create_authority(settings, identity, &key)).transpose()?;
+    let token = authority.as_ref().map(|authority| first_token(settings, authority));
+    let entries = first_entries(settings, identity, &key, authority.as_ref(), token.as_ref());
+    let NodeIdentity { cluster_id, name, timing, .. } = identity;
+    let founder = Founder { data_dir, cluster_id, me: FOUNDER_ID, name, addr: settings.addr, timing: *timing };
+    found_log(&founder, entries).await?;
+    identity.save(data_dir)?;
+    Ok(token)
+}
+
+/// Generates and stores the CA and this node's certificate.
+fn create_authority(settings: &InitSettings, identity: &NodeIdentity, key: &NodeKey) -> Result<Authority, InitError> {
+    let now = BootClock.unix_now();
+    let authority = Authority::generate(&identity.cluster_id, now);
+    let InitSettings { data_dir, name, roles, .. } = settings;
+    let subject = NodeSubject { cluster_id: &identity.cluster_id, name, id: FOUNDER_ID, roles };
+    let certificate = authority.sign_node(&authority::request(key), &subject, now)?;
+    let trusted = authority.certificate().to_vec();
+    files::save_authority(data_dir, &authority)?;
+    files::save_certificate(data_dir, &[certificate.der, trusted.clone()])?;
+    files::save_trusted(data_dir, &[trusted])?;
+    Ok(authority)
+}
+
+fn first_token(settings: &InitSettings, authority: &Authority) -> (JoinToken, Token) {
+    let token = JoinToken::generate(authority.fingerprint());
+    let record = Token {
+        key: token.public(),
+        roles: Roles::new(Role::ALL).expect("the list of roles is not empty"),
+        uses_left: TOKEN_USES,
+        expires_unix_s: (BootClock.unix_now() + TOKEN_LIFETIME).as_secs(),
+        made_by: settings.name.clone(),
+        authority: authority.fingerprint(),
+    };
+    (token, record)
+}
+
+fn first_entries(
+    settings: &InitSettings,
+    identity: &NodeIdentity,
+    key: &NodeKey,
+    authority: Option<&Authority>,
+    token: Option<&(JoinToken, Token)>,
+) -> Vec<Command> {
+    let InitSettings { name, roles, addr, zone, .. } = settings.clone();
+    let founding = Founding {
+        authority: authority.map(|authority| (authority.fingerprint(), authority.certificate().to_vec())),
+        key: gossip_key(),
+    };
+    let init = Command::Init { cluster_id: identity.cluster_id.clone(), timing: identity.timing, founding };
+    let joining = Joining { name, roles, addr, zone, key: key.public(), keeps_id: false, token: None };
+    let made = |(token, record): &(JoinToken, Token)| {
+        let at_unix_s = BootClock.unix_now().as_secs();
+        Command::Security(SecurityChange::TokenMade { id: token.id(), token: record.clone(), at_unix_s })
+    };
+    let level = (settings.level > Level::FIRST).then_some(Command::RaiseLevel(settings.level));
+    [init, Command::NodeJoined(joining)].into_iter().chain(token.map(made)).chain(level).collect()
+}
+
+fn gossip_key() -> Secret {
+    let mut bytes = [0; 32];
+    SystemRandom::new().fill(&mut bytes).expect("the system RNG works");
+    let key = Secret::new(bytes);
+    bytes.zeroize();
+    key
+}

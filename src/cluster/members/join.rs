@@ -1,0 +1,308 @@
+//! Joins a cluster: requests admission from any member, obtains a certificate from a director, and
+//! stores both.
+
+use super::{
+    certify::{CertifyError, DirectorAddress, SignedChain, ask_directors},
+    init::create_data_dir,
+    io::identity::{IdentityError, NodeIdentity},
+    request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin},
+};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_transport::{authority::{self, AuthorityError, NodeSubject}, certificate::Subject, fingerprint::fingerprint, io::files::{self, FileError}, node_key::NodeKey, tls::{Credentials, TlsError, Trust}, token::JoinToken};
+use lvs_model::{Fingerprint, NodeName, NodeRecord, Roles, TimingProfile, ZoneName};
+use crate::{rpc::{BootstrapPeer, CallError, HelloRefusal, Peers}, raft::{StoreError, create_log, discard_log}};
+use std::{collections::VecDeque, fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
+
+/// Timeout per seed. Longer than the seed's own wait for a leader.
+const SEED_TIMEOUT: Duration = Duration::from_secs(12);
+/// Maximum number of redirects to the leader.
+const MAX_REDIRECTS: usize = 3;
+
+/// Settings for joining, or for a member that reports a new address or zone.
+pub struct JoinSettings {
+    pub data_dir: PathBuf,
+    pub name: NodeName,
+    /// The requested roles.
+    pub roles: Roles,
+    /// The gossip and Raft address.
+    pub addr: SocketAddr,
+    pub zone: Option<ZoneName>,
+    pub version: String,
+    /// The required timing profile; `None` accepts the cluster's.
+    pub timing: Option<TimingProfile>,
+    /// Not needed by a member that returns with its key.
+    pub token: Option<JoinToken>,
+    /// The credentials from an external CA, if one is used.
+    pub external: Option<Credentials>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    #[error("no seed given: pass the address of a member, as in `lvs-agent join 10.0.0.1:7400`")]
+    NoSeed,
+    /// The node has neither a token nor a trusted CA, so it cannot authenticate the cluster.
+    #[error(
+        "a new node needs a token: run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here; with an external CA, set `[tls]` in agent.toml instead"
+    )]
+    NoToken,
+    #[error("no seed answered: {}; {UNREACHABLE_HINT}", TriedSeeds(tried))]
+    Unreachable {
+        /// Each seed with its error.
+        tried: Vec<(SocketAddr, String)>,
+    },
+    /// Some seeds responded but cannot admit nodes now.
+    #[error(
+        "no seed can admit this node now: {}; try again when the cluster has a leader (`lvs-agent status` on a member)",
+        TriedSeeds(tried)
+    )]
+    Unavailable {
+        /// Each seed with its error.
+        tried: Vec<(SocketAddr, String)>,
+    },
+    /// The seeds are not in the token's cluster, or have replaced the CA that this node trusts.
+    #[error("no seed presented the CA of the cluster that {}: {}; {}", if *with_token { "the token is for" } else { "this node was in" }, TriedSeeds(tried), untrusted_hint(*with_token))]
+    Untrusted {
+        /// The expected CA came from a token.
+        with_token: bool,
+        /// Each seed with its error.
+        tried: Vec<(SocketAddr, String)>,
+    },
+    #[error("{seed} is incompatible with this node: {refusal}")]
+    WrongVersion {
+        seed: SocketAddr,
+        refusal: HelloRefusal,
+    },
+    #[error("{seed} refused to admit this node: {refusal}")]
+    Refused {
+        seed: SocketAddr,
+        refusal: JoinRefusal,
+    },
+    #[error("this node was admitted, but has no certificate yet: {why}; {}", certificate_hint(why))]
+    NoCertificate {
+        why: CertifyError,
+    },
+    /// The certificate contradicts the seed's response, so one of them is false.
+    #[error(
+        "the response of {seed} contradicts the certificate that a director signed: {what}; use another seed, and investigate {seed}"
+    )]
+    Contradiction {
+        seed: SocketAddr,
+        what: String,
+    },
+    #[error("cannot create the data directory {}: check `data_dir` in agent.toml and its permissions", data_dir.display())]
+    DataDir {
+        data_dir: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Keys(#[from] FileError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The local CA key cannot sign.
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+}
+
+/// Printed when no seed is reachable.
+pub const UNREACHABLE_HINT: &str = "check that an agent is running there, and that the firewall allows TCP and UDP between the nodes on that port and the next (7400 and 7401)";
+
+fn certificate_hint(why: &CertifyError) -> &'static str {
+    match why {
+        CertifyError::Untrusted { .. } => {
+            "the cluster's CA was or is being replaced: create a new token with `lvs-agent token create` on a director, and run `lvs-agent join SEED --token T` with it"
+        }
+        CertifyError::NoDirector => {
+            "if this node was the cluster's only director, run `lvs-agent recover --from FILE` here with a backup, or copy node.key, trusted.crt and ca-*.key from its old disk into the data directory and run `lvs-agent join SEED` again; without the CA key, no certificates can be issued for this cluster"
+        }
+        CertifyError::NoAuthority | CertifyError::Tls(_) | CertifyError::AllFailed(_) => "run the same `lvs-agent join` again",
+    }
+}
+
+struct TriedSeeds<'a>(&'a [(SocketAddr, String)]);
+
+impl fmt::Display for TriedSeeds<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (n, (seed, why)) in self.0.iter().enumerate() {
+            write!(f, "{}{seed}: {why}", if n == 0 { "" } else { "; " })?;
+        }
+        Ok(())
+    }
+}
+
+fn untrusted_hint(with_token: bool) -> &'static str {
+    if with_token {
+        "create a token on a director of the cluster to join (`ca rotate` invalidates older tokens)"
+    } else {
+        "if its CA was replaced while this node was offline, run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here"
+    }
+}
+
+/// Tries each seed until this node is admitted, then obtains a certificate and stores both. Raft
+/// can be started afterwards, with an empty log that the leader fills. An existing member only
+/// updates its address and zone. After an error, calling this again resumes.
+///
+/// A seed's response is not trusted, because any member could send it. The cluster is authenticated
+/// by a certificate chain that ends in the token's CA, or in one that the node already trusted.
+///
+/// # Errors
+/// No seed responds, or one refuses.
+pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeIdentity, JoinError> {
+    if seeds.is_empty() {
+        return Err(JoinError::NoSeed);
+    }
+    let data_dir = settings.data_dir.as_path();
+    let before = NodeIdentity::load(data_dir)?;
+    create_data_dir(data_dir).map_err(|source| JoinError::DataDir { data_dir: data_dir.to_owned(), source })?;
+    let key = files::node_key(data_dir)?;
+    let attempt = JoinAttempt { settings: &settings, before: before.as_ref(), key: &key, trusted: files::trusted(data_dir)? };
+    let (seed, accepted) = attempt.try_seeds(seeds).await?;
+    if settings.external.is_none() && before.is_none() {
+        attempt.obtain_certificate(seed, &accepted).await?;
+    }
+    let peers = accepted.nodes.iter().filter(|node| node.id != accepted.id);
+    let bootstrap_peers = peers.map(|node| BootstrapPeer { id: node.id, name: node.name.clone(), addr: node.addr }).collect();
+    let JoinAccepted { cluster_id, id, timing, .. } = accepted;
+    let identity = NodeIdentity { cluster_id, node_id: id, name: settings.name.clone(), timing, bootstrap_peers };
+    if before.as_ref().is_none_or(|before| before.node_id != id) {
+        if before.is_none() {
+            // A log without an identity is left over from a failed join.
+            discard_log(data_dir)?;
+        }
+        create_log(data_dir, &identity.cluster_id, id)?;
+    }
+    identity.save(data_dir)?;
+    Ok(identity)
+}
+
+struct JoinAttempt<'a> {
+    settings: &'a JoinSettings,
+    before: Option<&'a NodeIdentity>,
+    key: &'a NodeKey,
+    trusted: Vec<Vec<u8>>,
+}
+
+impl JoinAttempt<'_> {
+    /// Obtains the first certificate, from a CA that the token pins or that was already trusted.
+    async fn obtain_certificate(&self, seed: SocketAddr, accepted: &JoinAccepted) -> Result<(), JoinError> {
+        let data_dir = &self.settings.data_dir;
+        let trusted: Vec<Vec<u8>> =
+            accepted.authorities.iter().filter(|der| self.is_trusted(&fingerprint(der))).cloned().collect();
+        let signed = match self.sign_locally(accepted, &trusted)? {
+            Some(signed) => Ok(signed),
+            None => {
+                let others = accepted.directors().filter(|node| node.id != accepted.id);
+                let directors: Vec<DirectorAddress> = others.map(DirectorAddress::from).collect();
+                ask_directors(&directors, trusted.clone(), authority::request(self.key)).await
+            }
+        };
+        let (chain, leaf) = signed.map_err(|why| JoinError::NoCertificate { why })?;
+        let claimed = (Some(accepted.cluster_id.as_str()), &self.settings.name, Some(accepted.id));
+        let certified = match &leaf.subject {
+            Subject::Node { name, id, .. } => (leaf.cluster_id.as_deref(), name, *id),
+            Subject::Identity { .. } => (None, &self.settings.name, None),
+        };
+        if claimed != certified {
+            return Err(JoinError::Contradiction { seed, what: format!("{claimed:?} or {certified:?}") });
+        }
+        files::save_certificate(data_dir, &chain)?;
+        files::save_trusted(data_dir, &trusted)?;
+        Ok(())
+    }
+
+    /// A returning director with a CA key signs for itself, since it may be the only director.
+    fn sign_locally(&self, accepted: &JoinAccepted, trusted: &[Vec<u8>]) -> Result<Option<SignedChain>, JoinError> {
+        let record = accepted.directors().find(|node| node.id == accepted.id);
+        let Some(record) = record.filter(|record| record.key == self.key.public()) else { return Ok(None) };
+        for certificate in trusted {
+            let Some(authority) = files::authority(&self.settings.data_dir, certificate)? else { continue };
+            let NodeRecord { name, id, roles, .. } = record;
+            let subject = NodeSubject { cluster_id: &accepted.cluster_id, name, id: *id, roles };
+            let leaf = authority.sign_node(&authority::request(self.key), &subject, BootClock.unix_now())?;
+            return Ok(Some((vec![leaf.der.clone(), certificate.clone()], leaf)));
+        }
+        Ok(None)
+    }
+
+    /// True if the token pins this CA or, without a token, it was already trusted.
+    fn is_trusted(&self, authority: &Fingerprint) -> bool {
+        match &self.settings.token {
+            Some(token) => token.is_for(authority),
+            None => self.trusted.iter().any(|der| fingerprint(der) == *authority),
+        }
+    }
+
+    async fn try_seeds(&self, seeds: &[SocketAddr]) -> Result<(SocketAddr, JoinAccepted), JoinError> {
+        let peers = Peers::for_non_member(self.credentials()?);
+        let mut seeds: VecDeque<SocketAddr> = seeds.iter().copied().collect();
+        let (mut tried, mut redirects, mut untrusted, mut any_responded) = (Vec::new(), 0, 0, false);
+        while let Some(seed) = seeds.pop_front() {
+            let response = peers.call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT).await;
+            let why = match response {
+                Ok(Ok(accepted)) => return Ok((seed, accepted)),
+                Ok(Err(JoinRefusal::AskLeader(leader))) if redirects < MAX_REDIRECTS => {
+                    redirects += 1;
+                    seeds.push_front(leader);
+                    continue;
+                }
+                // Another member may have a newer state.
+                Ok(Err(refusal)) if refusal.is_transient() => {
+                    any_responded = true;
+                    refusal.to_string()
+                }
+                Ok(Err(refusal)) => return Err(JoinError::Refused { seed, refusal }),
+                Err(CallError::Failed { reason: why, .. }) => why,
+                Err(CallError::Refused { refusal: refusal @ HelloRefusal::WrongVersion { .. }, .. }) => {
+                    return Err(JoinError::WrongVersion { seed, refusal });
+                }
+                Err(error) => {
+                    untrusted += usize::from(matches!(error, CallError::Tls { .. }));
+                    error.reason()
+                }
+            };
+            tried.push((seed, why));
+        }
+        if untrusted == tried.len() && self.settings.external.is_none() {
+            return Err(JoinError::Untrusted { with_token: self.settings.token.is_some(), tried });
+        }
+        Err(if any_responded { JoinError::Unavailable { tried } } else { JoinError::Unreachable { tried } })
+    }
+
+    /// Trusts the token's CA, or else the stored ones.
+    fn credentials(&self) -> Result<Credentials, JoinError> {
+        let JoinSettings { token, external, .. } = self.settings;
+        match (external, token) {
+            (Some(external), _) => Ok(external.clone()),
+            (None, Some(token)) => Ok(Credentials::new(None, Trust::Pinned(token.pin()))?),
+            (None, None) if self.trusted.is_empty() => Err(JoinError::NoToken),
+            (None, None) => Ok(Credentials::new(None, Trust::Authorities(self.trusted.clone()))?),
+        }
+    }
+
+    /// Builds the signed request, bound to the CA that the seed presented.
+    fn request(&self, presented: &[Fingerprint]) -> SignedJoin {
+        let JoinSettings { name, roles, addr, zone, version, timing, token, external, .. } = self.settings;
+        let request = JoinRequest {
+            name: name.clone(),
+            roles: roles.clone(),
+            addr: *addr,
+            zone: zone.clone(),
+            key: self.key.public(),
+            version: version.chars().take(64).collect(),
+            timing: *timing,
+            known: self.before.map(|identity| (identity.cluster_id.clone(), identity.node_id)),
+            authority: if external.is_some() {
+                None
+            } else {
+                presented.iter().copied().find(|authority| self.is_trusted(authority))
+            },
+            at_unix_s: BootClock.unix_now().as_secs(),
+        };
+        let signed = SignedJoin::sign(&request, self.key, token.as_ref());
+        signed.expect("a join request is bounded in size")
+    }
+}

@@ -1,0 +1,362 @@
+//! Tests of whole clusters in one process, over loopback sockets and real files.
+
+mod admission;
+mod changes;
+mod disk;
+mod external_ca;
+mod members;
+mod non_members;
+mod takeover;
+mod trust;
+mod voters;
+
+use super::*;
+use lvs_transport::tls::Credentials;
+use lvs_model::NodeName;
+use crate::raft::MembershipObserver;
+use lvs_transport::{io::files::{self, RAFT_LOG as FILE}, tls::{TlsIdentity, Trust}, token::JoinToken};
+use crate::{members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join}, rpc::{Peers, PublishedState}, raft::{MembershipObserverError, ProposeError, RaftFault, RaftStartError, StoreError, packed_command::PackedCommand, types::TypeConfig}};
+use lvs_model::{NodeId, Role, Roles, TimingProfile, state::{Command, CommandRefusal, RuleSet}, LeaseMembership};
+use lvs_base::io::scratch::Scratch;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU8, Ordering},
+    time::Duration,
+};
+use std::{collections::BTreeSet, net::SocketAddr};
+use tokio::time::{sleep, timeout};
+use tokio::{net::TcpListener, sync::watch};
+use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
+
+/// Generous; only a failing test waits this long.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn roles() -> Roles {
+    Roles::new([Role::Director]).unwrap()
+}
+
+/// A unique loopback address.
+fn address() -> SocketAddr {
+    static NEXT: AtomicU8 = AtomicU8::new(1);
+    let [.., high, low] = std::process::id().to_be_bytes();
+    SocketAddr::from(([127, high, low, NEXT.fetch_add(1, Ordering::Relaxed)], 7946))
+}
+
+/// Records each reported membership with its time.
+#[derive(Default)]
+struct MembershipRecorder(std::sync::Mutex<Vec<(tokio::time::Instant, LeaseMembership)>>);
+
+#[async_trait::async_trait]
+impl MembershipObserver for MembershipRecorder {
+    async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError> {
+        self.0.lock().unwrap().push((tokio::time::Instant::now(), membership));
+        Ok(())
+    }
+}
+
+struct Member {
+    name: NodeName,
+    addr: SocketAddr,
+    dir: Scratch,
+    recorder: Arc<MembershipRecorder>,
+    node: Option<ClusterMember>,
+    /// Its credentials while it runs.
+    active_credentials: Option<Credentials>,
+    /// Its credentials from an external CA.
+    external: Option<Credentials>,
+}
+
+impl Member {
+    fn new(name: &str) -> Self {
+        let name = name.parse().unwrap();
+        Self { name, addr: address(), dir: Scratch::new(), recorder: Arc::default(), node: None, active_credentials: None, external: None }
+    }
+
+    fn settings(&self, token: Option<&JoinToken>) -> JoinSettings {
+        JoinSettings {
+            data_dir: self.dir.path().to_owned(),
+            name: self.name.clone(),
+            roles: roles(),
+            addr: self.addr,
+            zone: None,
+            version: "0.1.0".to_owned(),
+            timing: None,
+            token: token.cloned(),
+            external: self.external.clone(),
+        }
+    }
+
+    fn init_settings(&self) -> InitSettings {
+        InitSettings {
+            level: lvs_model::Level::MAX,
+            data_dir: self.dir.path().to_owned(),
+            name: self.name.clone(),
+            roles: roles(),
+            addr: self.addr,
+            zone: None,
+            timing: TimingProfile::Lan,
+            external: self.external.is_some(),
+        }
+    }
+
+    /// Loads the credentials as the agent does.
+    fn credentials(&self) -> Credentials {
+        if let Some(external) = &self.external {
+            return external.clone();
+        }
+        let dir = self.dir.path();
+        let key = Zeroizing::new(files::node_key(dir).unwrap().pkcs8().to_vec());
+        let presented = files::certificate(dir).unwrap().map(|chain| TlsIdentity { chain, key });
+        Credentials::new(presented, Trust::Authorities(files::trusted(dir).unwrap())).unwrap()
+    }
+
+    async fn try_start(&mut self, live: &watch::Sender<BTreeSet<NodeName>>) -> Result<(), MemberStartError> {
+        let identity = NodeIdentity::load(self.dir.path()).unwrap().unwrap();
+        let credentials = self.credentials();
+        self.active_credentials = Some(credentials.clone());
+        let settings = MemberSettings { data_dir: self.dir.path().to_owned(), identity, addr: self.addr, credentials };
+        self.node = Some(ClusterMember::start(settings, self.recorder.clone(), live.subscribe(), CancellationToken::new()).await?);
+        live.send_modify(|live| {
+            live.insert(self.name.clone());
+        });
+        Ok(())
+    }
+
+    fn node(&self) -> &RaftNode {
+        self.member().raft()
+    }
+
+    fn member(&self) -> &ClusterMember {
+        self.node.as_ref().expect("it runs")
+    }
+
+    async fn stop(&mut self) {
+        self.node.take().expect("it runs").raft().shutdown().await;
+    }
+
+    /// Stops like a killed process, without a handover.
+    async fn crash(&mut self) {
+        self.node.take().expect("it runs").raft().crash().await;
+    }
+}
+
+struct Cluster {
+    members: Vec<Member>,
+    /// The founder's token, valid for all roles.
+    token: JoinToken,
+    live: watch::Sender<BTreeSet<NodeName>>,
+}
+
+impl Cluster {
+    /// A founder named `n1` and `count - 1` joined nodes.
+    async fn with_nodes(count: usize) -> Self {
+        let mut founder = Member::new("n1");
+        let live = watch::channel(BTreeSet::new()).0;
+        let (token, _) = init(founder.init_settings()).await.unwrap().token.unwrap();
+        founder.try_start(&live).await.unwrap();
+        let mut cluster = Self { members: vec![founder], token, live };
+        for n in 2..=count {
+            let mut member = Member::new(&format!("n{n}"));
+            cluster.join(&member).await.unwrap();
+            member.try_start(&cluster.live).await.unwrap();
+            cluster.members.push(member);
+        }
+        cluster
+    }
+
+    /// Joins with every running member as a seed.
+    async fn join(&self, member: &Member) -> Result<NodeIdentity, JoinError> {
+        self.join_with(member.settings(Some(&self.token))).await
+    }
+
+    async fn join_with(&self, settings: JoinSettings) -> Result<NodeIdentity, JoinError> {
+        join(&self.seeds(), settings).await
+    }
+
+    fn seeds(&self) -> Vec<SocketAddr> {
+        self.running().map(|member| member.addr).collect()
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.node.is_some())
+    }
+
+    /// Waits until every running member sees these voters and a quorum.
+    async fn wait_for_voters(&self, ids: &[u64]) {
+        let ids: BTreeSet<NodeId> = ids.iter().copied().map(NodeId).collect();
+        for member in self.running() {
+            let mut view = member.node().view();
+            let seen = timeout(TIMEOUT, view.wait_for(|view| view.voters == ids && view.quorum)).await;
+            if seen.is_err() {
+                panic!("{}: not {ids:?} but {:?}", member.name, member.node().view().borrow().clone());
+            }
+        }
+    }
+
+    /// Waits until every running member has this configuration revision.
+    async fn wait_for_revision(&self, revision: u64) {
+        for member in self.running() {
+            let mut state = member.node().state();
+            timeout(TIMEOUT, state.wait_for(|state| state.revision == revision)).await.unwrap().unwrap();
+        }
+    }
+
+    /// Makes all members treat a node as long unreachable.
+    async fn mark_unreachable(&self, name: &NodeName) {
+        self.live.send_modify(|live| {
+            live.remove(name);
+        });
+        for member in self.running() {
+            *member.member().recent_admissions().lock().await = RecentAdmissions::default();
+        }
+    }
+
+    /// Waits for a leader, since an election may be in progress on a busy machine.
+    async fn leader(&self) -> usize {
+        let leads = |member: &Member| member.node.as_ref().is_some_and(|node| node.raft().is_leader_with_quorum());
+        let found = async {
+            loop {
+                match self.members.iter().position(leads) {
+                    Some(leader) => break leader,
+                    None => sleep(Duration::from_millis(20)).await,
+                }
+            }
+        };
+        timeout(TIMEOUT, found).await.expect("a leader is elected")
+    }
+
+    async fn follower(&self) -> &Member {
+        let leader = self.leader().await;
+        self.members.iter().enumerate().find(|(n, member)| *n != leader && member.node.is_some()).expect("there is a follower").1
+    }
+
+    async fn stop(mut self) {
+        for member in &mut self.members {
+            if member.node.is_some() {
+                member.stop().await;
+            }
+        }
+    }
+}
+
+/// A distinct configuration for each `n`.
+fn rules(n: u8) -> RuleSet {
+    let name: lvs_model::VipName = format!("vip-{n}").parse().unwrap();
+    let group = lvs_model::VipGroup {
+        name: name.clone(),
+        addresses: BTreeSet::from([std::net::IpAddr::from([10, 9, 9, n])]),
+        interface: "eth0".to_owned(),
+        elsewhere: BTreeMap::new(),
+        on_quorum_loss: lvs_model::OnQuorumLoss::default(),
+        vrrp: None,
+        routing: Default::default(),
+        preference: Default::default(),
+    };
+    RuleSet { vips: BTreeMap::from([(name, group)]), ..RuleSet::default() }
+}
+
+fn packed(change: &Command) -> PackedCommand {
+    PackedCommand::pack(change).unwrap()
+}
+
+fn apply(base: u64, n: u8) -> Command {
+    Command::Apply { base_revision: Some(base), rules: rules(n).into() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_survive_losing_the_leader() {
+    let mut cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.follower().await.node().propose(apply(0, 1), TIMEOUT).await.unwrap();
+    cluster.wait_for_revision(1).await;
+    let stale = cluster.follower().await.node().propose(apply(0, 2), TIMEOUT).await.unwrap_err();
+    assert!(matches!(stale, ProposeError::Refused(CommandRefusal::Stale { base: 0, current: 1 })), "{stale}");
+
+    let leader = cluster.leader().await;
+    cluster.members[leader].crash().await;
+    let survivor = cluster.running().next().unwrap().node().clone();
+    survivor.propose(apply(1, 2), TIMEOUT).await.unwrap();
+    cluster.wait_for_revision(2).await;
+
+    // It returns and catches up.
+    let live = cluster.live.clone();
+    cluster.members[leader].try_start(&live).await.unwrap();
+    cluster.wait_for_revision(2).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+
+    // A graceful stop hands over leadership without an election timeout.
+    let leader = cluster.leader().await;
+    let term = cluster.members[leader].node().view().borrow().term;
+    cluster.members[leader].stop().await;
+    let views: Vec<_> = cluster.running().map(|member| member.node().view().borrow().clone()).collect();
+    assert!(views.iter().any(|view| view.term > term && view.leader.is_some()), "{views:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn minority_has_no_quorum_and_commits_nothing() {
+    let mut cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    let leader = cluster.leader().await;
+    for n in (0..3).filter(|n| *n != leader) {
+        cluster.members[n].crash().await;
+    }
+    let node = cluster.members[leader].node().clone();
+    let mut view = node.view();
+    timeout(TIMEOUT, view.wait_for(|view| !view.quorum)).await.unwrap().unwrap();
+    assert!(!node.is_leader_with_quorum());
+    let error = node.propose(apply(0, 1), Duration::from_millis(500)).await.unwrap_err();
+    assert!(matches!(error, ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }), "{error}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_restart_restores_configuration() {
+    let mut cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.members[1].node().propose(apply(0, 7), TIMEOUT).await.unwrap();
+    cluster.wait_for_revision(1).await;
+    for member in &mut cluster.members {
+        member.crash().await;
+    }
+    // A single node has the configuration before any leader exists.
+    let live = cluster.live.clone();
+    cluster.members[2].try_start(&live).await.unwrap();
+    assert_eq!(cluster.members[2].node().state().borrow().rules, rules(7));
+    let mut view = cluster.members[2].node().view();
+    assert!(timeout(TIMEOUT, view.wait_for(|view| view.loaded)).await.is_ok());
+    assert!(!view.borrow().quorum);
+    for n in [0, 1] {
+        cluster.members[n].try_start(&live).await.unwrap();
+    }
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.members[0].node().propose(apply(1, 8), TIMEOUT).await.unwrap();
+    cluster.wait_for_revision(2).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lagging_node_catches_up_by_snapshot() {
+    let mut cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    let has = cluster.members[2].node().view().borrow().applied;
+    cluster.members[2].crash().await;
+    let leader = cluster.running().next().unwrap().node().clone();
+    for n in 0..700_u64 {
+        leader.propose(apply(n, if n % 2 == 0 { 1 } else { 2 }), TIMEOUT).await.unwrap();
+    }
+    // Once the missing entries are purged everywhere, only a snapshot can help.
+    for member in cluster.running() {
+        let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.purged.is_some_and(|id| id.index > has);
+        member.node().openraft().wait(Some(TIMEOUT)).metrics(purged, "entries are purged").await.unwrap();
+    }
+    let live = cluster.live.clone();
+    cluster.members[2].try_start(&live).await.unwrap();
+    cluster.wait_for_revision(700).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.members[2].crash().await;
+    cluster.members[2].try_start(&live).await.unwrap();
+    assert_eq!(cluster.members[2].node().state().borrow().revision, 700);
+    cluster.stop().await;
+}

@@ -1,0 +1,108 @@
+//! Tests of a member with a failing disk.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_log_prevents_start_of_that_node_only() {
+    let mut cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.members[2].crash().await;
+    let file = cluster.members[2].dir.path().join(FILE);
+    let bytes = std::fs::read(&file).unwrap();
+    let live = cluster.live.clone();
+    for damaged in [&bytes[..bytes.len() / 2], &[], b"rubbish"] {
+        std::fs::write(&file, damaged).unwrap();
+        let error = cluster.members[2].try_start(&live).await.unwrap_err();
+        assert!(matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Damaged { .. }))), "{error}");
+        assert!(error.to_string().contains("lvs-agent join SEED"), "{error}");
+    }
+    std::fs::remove_file(&file).unwrap();
+    let error = cluster.members[2].try_start(&live).await.unwrap_err();
+    assert!(matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Missing { .. }))), "{error}");
+    cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
+
+    // Follow the advice in the error message.
+    std::fs::remove_dir_all(cluster.members[2].dir.path()).unwrap();
+    cluster.mark_unreachable(&cluster.members[2].name).await;
+    cluster.join(&cluster.members[2]).await.unwrap();
+    cluster.members[2].try_start(&live).await.unwrap();
+    cluster.wait_for_revision(1).await;
+    cluster.wait_for_voters(&[1, 2, 4]).await;
+    cluster.stop().await;
+}
+
+/// A small tmpfs mounted over a member's data directory.
+struct SmallDisk<'a>(&'a Path);
+
+impl<'a> SmallDisk<'a> {
+    /// Returns `None` without permission to mount.
+    fn over(dir: &'a Path) -> Option<Self> {
+        let flags = rustix::mount::MountFlags::empty();
+        rustix::mount::mount("tmpfs", dir, "tmpfs", flags, Some(c"size=8m")).ok().map(|()| Self(dir))
+    }
+}
+
+impl Drop for SmallDisk<'_> {
+    fn drop(&mut self) {
+        let _ = rustix::mount::unmount(self.0, rustix::mount::UnmountFlags::DETACH);
+    }
+}
+
+/// Skipped without permission to mount; the log file's own test simulates a full disk.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_disk_stops_node_until_space_is_freed() {
+    let scratch = Scratch::new();
+    let Some(_disk) = SmallDisk::over(scratch.path()) else { return };
+    let mut cluster = Cluster::with_nodes(2).await;
+    let mut member = Member { dir: scratch.nested(), ..Member::new("n3") };
+    cluster.join(&member).await.unwrap();
+    member.try_start(&cluster.live).await.unwrap();
+    cluster.members.push(member);
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+
+    let filler = cluster.members[2].dir.path().join("filler");
+    let _ = std::fs::write(&filler, vec![1; 16 << 20]);
+    let long: Vec<_> = (0..3000_u32)
+        .map(|n| lvs_model::state::VerdictChange {
+            target: lvs_model::state::Target { service: "s".parse().unwrap(), server: format!("r{n}").parse().unwrap() },
+            to: lvs_model::state::Verdict::Up,
+            why: data_encoding::HEXLOWER.encode(&[rand::random::<[u8; 32]>(), rand::random()].concat()).into(),
+        })
+        .collect();
+    let fault = {
+        let failed = cluster.members[2].node().failed();
+        tokio::pin!(failed);
+        loop {
+            tokio::select! {
+                fault = &mut failed => break fault,
+                // The cluster keeps committing meanwhile.
+                done = cluster.members[0].node().propose(Command::Verdicts(long.clone()), TIMEOUT) => { done.unwrap(); }
+            }
+        }
+    };
+    assert!(fault.to_string().contains("raft.redb (the disk is full"), "{fault}");
+    cluster.members[2].crash().await;
+    let live = cluster.live.clone();
+    // Restart as the guard would. It may fail, but must not lose data.
+    let _ = cluster.members[2].try_start(&live).await;
+    if cluster.members[2].node.is_some() {
+        cluster.members[2].crash().await;
+    }
+    cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
+    std::fs::remove_file(&filler).unwrap();
+    cluster.members[2].try_start(&live).await.unwrap();
+    cluster.wait_for_revision(1).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn panicking_task_is_a_fault_but_shutdown_is_not() {
+    let cluster = Cluster::with_nodes(2).await;
+    let [hit, stopped] = [0, 1].map(|member| cluster.members[member].node().clone());
+    hit.tasks().spawn::<()>("raft duties", &CancellationToken::new(), async { panic!("no such member") });
+    let fault = timeout(TIMEOUT, hit.failed()).await.unwrap();
+    assert!(matches!(fault, RaftFault::Task(_)), "{fault:?}");
+    assert_eq!(fault.to_string(), "the task `raft duties` ended by itself: it panicked: no such member");
+    cluster.stop().await;
+    assert_eq!(stopped.tasks().fault(), None);
+}

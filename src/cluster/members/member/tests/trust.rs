@@ -1,0 +1,230 @@
+//! Tests of CA trust when joining, returning, and after missing a CA rotation.
+
+use super::*;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_transport::{authority::{self, Authority, NodeSubject}, frame::{read_frame, write_frame}, node_key::NodeKey};
+use crate::{members::{CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued}, rpc::{RpcResponse, RpcRequest, Method, hello::{Hello, MAX_HELLO_BYTES, Accepted}, message::MAX_FRAME_BYTES, stream}};
+use lvs_model::{NodeRecord, state::SecurityChange};
+
+fn real_servers() -> Roles {
+    Roles::new([Role::RealServer]).unwrap()
+}
+
+impl Member {
+    /// Reloads the credentials from disk, as the renewal task does.
+    fn reload_credentials(&self) {
+        let dir = self.dir.path();
+        let key = Zeroizing::new(files::node_key(dir).unwrap().pkcs8().to_vec());
+        let presented = files::certificate(dir).unwrap().map(|chain| TlsIdentity { chain, key });
+        let trust = Trust::Authorities(files::trusted(dir).unwrap());
+        self.active_credentials.as_ref().expect("it runs").replace(presented, trust).unwrap();
+    }
+
+    async fn renew(&self) {
+        let key = files::node_key(self.dir.path()).unwrap();
+        let chain = self.member().request_certificate(authority::request(&key), &[]).await.unwrap();
+        files::save_certificate(self.dir.path(), &chain).unwrap();
+        self.reload_credentials();
+    }
+
+    fn set_trusted(&self, authorities: &[Vec<u8>]) {
+        files::save_trusted(self.dir.path(), authorities).unwrap();
+        self.reload_credentials();
+    }
+}
+
+impl Cluster {
+    async fn commit(&self, change: SecurityChange) {
+        let node = self.running().next().unwrap().node();
+        node.propose(Command::Security(change), TIMEOUT).await.unwrap();
+        let before = node.published().borrow().applied;
+        for member in self.running() {
+            let mut published = member.node().published();
+            timeout(TIMEOUT, published.wait_for(|now| now.applied >= before)).await.unwrap().unwrap();
+        }
+    }
+
+    /// Rotates the CA on all running members, standing in for their renewal tasks. `n1` generates
+    /// it. Returns the old and the new CA.
+    async fn rotate(&self) -> (Vec<u8>, Authority) {
+        let founder = &self.members[0];
+        let old = files::trusted(founder.dir.path()).unwrap().remove(0);
+        let new = Authority::generate(founder.node().cluster_id(), BootClock.unix_now());
+        files::save_authority(founder.dir.path(), &new).unwrap();
+        let (fingerprint, der) = (new.fingerprint(), new.certificate().to_vec());
+        self.commit(SecurityChange::AuthorityAdded { fingerprint, der: der.clone() }).await;
+        self.running().for_each(|member| member.set_trusted(&[old.clone(), der.clone()]));
+        self.commit(SecurityChange::AuthorityPromoted(fingerprint)).await;
+        for member in self.running() {
+            member.renew().await;
+        }
+        self.commit(SecurityChange::AuthorityDropped(lvs_transport::fingerprint::fingerprint(&old))).await;
+        self.running().for_each(|member| member.set_trusted(std::slice::from_ref(&der)));
+        (old, new)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_that_missed_ca_rotation_rejoins_by_token() {
+    // Use a learner: a voter would keep requesting votes, from a loopback address that counts as a
+    // non-member's.
+    let mut cluster = Cluster::with_nodes(4).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.members[3].crash().await;
+    let (old, new) = cluster.rotate().await;
+    cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
+    let live = cluster.live.clone();
+    cluster.members[3].try_start(&live).await.unwrap();
+    let node = cluster.members[3].member().clone();
+    let mut view = node.raft().view();
+    let told = timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_some())).await.unwrap().unwrap().clone();
+    assert_eq!(told.refused, None, "no member can reach it: {told:?}");
+
+    let dir = cluster.members[3].dir.path();
+    let before = NodeIdentity::load(dir).unwrap().unwrap();
+    let token = JoinToken::generate(new.fingerprint());
+    let seeds = [cluster.members[0].addr];
+    let error = node.rejoin(&seeds, &JoinToken::generate(lvs_transport::fingerprint::fingerprint(&old))).await.unwrap_err();
+    assert!(matches!(error, RejoinError::AllFailed(_)), "a token for the old CA is useless: {error}");
+    let other = Cluster::with_nodes(1).await;
+    let error = node.rejoin(&[other.members[0].addr], &other.token).await.unwrap_err();
+    assert!(error.to_string().contains("lvs-agent leave --force"), "{error}");
+    other.stop().await;
+
+    // Any member can be the seed: the second has no CA key and redirects. Retry, because in tests
+    // all calls come from one rate-limited non-member address.
+    let asked = async {
+        loop {
+            match node.rejoin(&[cluster.members[1].addr], &token).await {
+                Ok(chain) => break chain,
+                Err(error) => assert!(matches!(error, RejoinError::AllFailed(_)), "{error}"),
+            }
+        }
+    };
+    let chain = timeout(3 * TIMEOUT, asked).await.unwrap();
+    assert_eq!(chain[1], new.certificate());
+    files::save_certificate(dir, &chain).unwrap();
+    cluster.members[3].set_trusted(&[old, new.certificate().to_vec()]);
+    cluster.wait_for_revision(1).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    assert_eq!(NodeIdentity::load(dir).unwrap().unwrap(), before);
+    assert!(timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_none())).await.is_ok());
+    cluster.stop().await;
+}
+
+/// Starts a fake seed with these credentials and this request handler.
+async fn seed(credentials: Credentials, handler: impl Fn(RpcRequest) -> RpcResponse + Send + Sync + 'static) -> SocketAddr {
+    let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let addr = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = stream::accept(&listener).await {
+            let Ok((mut stream, _)) = stream::accept_tls(stream, &credentials).await else { continue };
+            let Ok(Some(_)) = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await else { continue };
+            write_frame(&mut stream, &Accepted::Accepted, MAX_HELLO_BYTES).await.unwrap();
+            while let Ok(Some(request)) = read_frame::<RpcRequest>(&mut stream, MAX_FRAME_BYTES).await {
+                write_frame(&mut stream, &handler(request), MAX_FRAME_BYTES).await.unwrap();
+            }
+        }
+    });
+    addr
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn joining_node_rejects_forged_ca_from_member() {
+    let cluster = Cluster::with_nodes(1).await;
+    let server = Member::new("r1");
+    let settings = JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
+    let identity = cluster.join_with(settings).await.unwrap();
+    // The attacker has a member's certificate, so the token's pin matches. It claims to be a
+    // director and that a second CA is trusted.
+    let (ours, theirs) = (files::trusted(server.dir.path()).unwrap().remove(0), Authority::generate("lies", BootClock.unix_now()));
+    let addr = Arc::new(std::sync::OnceLock::new());
+    let known = addr.clone();
+    let handler = move |request: RpcRequest| match request.method {
+        Method::Join => {
+            let asked = request.decode::<SignedJoin>().ok().unwrap().verify().unwrap().request().clone();
+            let record = |name: NodeName, id, addr, key| NodeRecord { name, id, addr, key, roles: roles(), zone: None };
+            let attacker = record("r1".parse().unwrap(), identity.node_id, *known.get().unwrap(), NodeKey::generate().public());
+            let nodes = vec![attacker, record(asked.name, NodeId(9), asked.addr, asked.key)];
+            let authorities = vec![ours.clone(), theirs.certificate().to_vec()];
+            let (cluster_id, timing) = ("lies".to_owned(), TimingProfile::Lan);
+            RpcResponse::encode::<SignedJoin>(&Ok(JoinAccepted { cluster_id, id: NodeId(9), timing, nodes, authorities }))
+        }
+        Method::Certify => {
+            let CertifyRequest { csr } = request.decode().ok().unwrap();
+            let (name, roles) = ("n9".parse().unwrap(), roles());
+            let subject = NodeSubject { cluster_id: "lies", name: &name, id: NodeId(9), roles: &roles };
+            let leaf = theirs.sign_node(&csr, &subject, BootClock.unix_now()).unwrap();
+            RpcResponse::encode::<CertifyRequest>(&Ok(vec![leaf.der, theirs.certificate().to_vec()]))
+        }
+        _ => RpcResponse::Failed("no".to_owned()),
+    };
+    addr.set(seed(server.credentials(), handler).await).unwrap();
+    let newcomer = Member::new("n9");
+    let error = join(&[*addr.get().unwrap()], newcomer.settings(Some(&cluster.token))).await.unwrap_err();
+    assert!(matches!(error, JoinError::NoCertificate { .. }), "{error}");
+    assert!(error.to_string().contains("create a new token"), "{error}");
+    assert_eq!(NodeIdentity::load(newcomer.dir.path()).unwrap(), None);
+    assert!(files::trusted(newcomer.dir.path()).unwrap().is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_director_returns_with_its_key_files() {
+    let mut cluster = Cluster::with_nodes(1).await;
+    for name in ["r1", "r2"] {
+        let mut server = Member::new(name);
+        let settings = JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
+        cluster.join_with(settings).await.unwrap();
+        server.try_start(&cluster.live).await.unwrap();
+        cluster.members.push(server);
+    }
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    for member in cluster.running() {
+        // A voter change in progress would still need the founder.
+        member.node().voters_settled(3, TIMEOUT).await;
+    }
+    cluster.members[0].crash().await;
+    // Keep only the files that docs/security.md says to keep.
+    let dir = cluster.members[0].dir.path().to_owned();
+    for entry in std::fs::read_dir(&dir).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let kept = name == "node.key" || name == "trusted.crt" || (name.starts_with("ca-") && name.ends_with(".key"));
+        if !kept {
+            std::fs::remove_file(dir.join(name)).unwrap();
+        }
+    }
+    cluster.mark_unreachable(&cluster.members[0].name).await;
+    let identity = cluster.join_with(cluster.members[0].settings(None)).await.unwrap();
+    assert_eq!(identity.node_id, NodeId(4));
+    let live = cluster.live.clone();
+    cluster.members[0].try_start(&live).await.unwrap();
+    cluster.wait_for_voters(&[2, 3, 4]).await;
+    cluster.members[0].renew().await;
+    cluster.stop().await;
+}
+
+#[test]
+fn certificate_from_wrong_clock_is_rejected() {
+    let (ca, key, now) = (Authority::generate("c", BootClock.unix_now()), NodeKey::generate(), BootClock.unix_now());
+    let verify_at = |made_at: Duration| {
+        let (name, roles) = ("n1".parse().unwrap(), roles());
+        let subject = NodeSubject { cluster_id: "c", name: &name, id: NodeId(1), roles: &roles };
+        let leaf = ca.sign_node(&authority::request(&key), &subject, made_at).unwrap();
+        let trusted = [ca.certificate().to_vec()];
+        verify_issued(&[leaf.der, ca.certificate().to_vec()], key.public(), &trusted).map(|_| ())
+    };
+    let days = |days: u64| Duration::from_secs(days * 86_400);
+    assert_eq!(verify_at(now), Ok(()));
+    assert!(verify_at(now + days(3)).unwrap_err().contains("not valid yet"));
+    assert!(verify_at(now - days(31)).unwrap_err().contains("has expired"));
+    let other = NodeKey::generate();
+    let other_ca = [Authority::generate("c", now).certificate().to_vec()];
+    let leaf = |key: &NodeKey| {
+        let (name, roles) = ("n1".parse().unwrap(), roles());
+        let subject = NodeSubject { cluster_id: "c", name: &name, id: NodeId(1), roles: &roles };
+        vec![ca.sign_node(&authority::request(key), &subject, now).unwrap().der, ca.certificate().to_vec()]
+    };
+    assert!(verify_issued(&leaf(&key), other.public(), &[ca.certificate().to_vec()]).is_err(), "another key");
+    assert!(verify_issued(&leaf(&key), key.public(), &other_ca).unwrap_err().contains("not signed by a trusted CA"));
+}

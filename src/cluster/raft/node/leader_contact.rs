@@ -1,0 +1,112 @@
+//! Tracks the last contact with the leader, and whether the leader had a quorum.
+
+use lvs_base::clock::{BootClock, BootInstant, Clock};
+use std::{
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+#[derive(Debug, Default)]
+pub struct LeaderContact(Mutex<Option<Contact>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Contact {
+    at: BootInstant,
+    /// As reported by the leader. One that has lost its quorum still sends heartbeats periodically,
+    /// in case the voters return.
+    had_quorum: bool,
+}
+
+impl Contact {
+    /// True if the leader reported a quorum within the last `longest`.
+    fn has_majority(self, longest: Duration, now: BootInstant) -> bool {
+        self.had_quorum && now.saturating_since(self.at) <= longest
+    }
+}
+
+impl LeaderContact {
+    /// Records a message from the leader.
+    pub(in crate::raft) fn record(&self, is_backed: bool) {
+        *self.last() = Some(Contact { at: BootClock.now(), had_quorum: is_backed });
+    }
+
+    /// Time since the last contact.
+    pub fn age(&self) -> Option<Duration> {
+        let last = *self.last();
+        last.map(|last| BootClock.now().saturating_since(last.at))
+    }
+
+    /// True if the leader reported a quorum within the last `longest`.
+    pub fn has_majority(&self, longest: Duration) -> bool {
+        let last = *self.last();
+        last.is_some_and(|last| last.has_majority(longest, BootClock.now()))
+    }
+
+    fn last(&self) -> MutexGuard<'_, Option<Contact>> {
+        self.0.lock().expect("the lock is not poisoned")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::TimingProfile;
+    use crate::raft::{quorum_flag::has_quorum, timing::{LEARNER_HEARTBEAT_DIVISOR, RaftTiming}};
+    use std::ops::Range;
+
+    fn ms(duration: Duration) -> u64 {
+        u64::try_from(duration.as_millis()).unwrap()
+    }
+
+    /// Simulates a leader whose majority is unreachable during `gone`, and returns when a
+    /// follower's view of the quorum changes. Times are milliseconds since the election. Without a
+    /// quorum the leader alternates between silence and heartbeats, as openraft does
+    /// (`quorum_loss_probe_interval`).
+    fn changes(timing: RaftTiming, votes: bool, gone: Range<u64>) -> Vec<(u64, bool)> {
+        let (lease, turn) = (ms(timing.election_max), 2 * ms(timing.election_max));
+        let (mut acknowledged, mut beats, mut was_backed) = (0_u64, 0_u32, true);
+        let (mut contact, mut changes) = (None::<Contact>, Vec::new());
+        for now in 0..gone.end + 10 * turn {
+            let at = BootInstant::from_boot(Duration::from_millis(now));
+            if now.is_multiple_of(ms(timing.heartbeat)) {
+                let silence = now - acknowledged;
+                let is_recent = silence <= ms(timing.contact_timeout(true));
+                let is_backed = has_quorum(is_recent, Duration::from_millis(now), timing);
+                let is_for_all = beats.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR) || is_backed != was_backed;
+                let is_sent = silence < lease || (silence - lease) / turn % 2 == 1;
+                if is_sent && (votes || is_for_all) {
+                    contact = Some(Contact { at, had_quorum: is_backed });
+                }
+                if is_sent && !gone.contains(&now) {
+                    acknowledged = now;
+                }
+                (beats, was_backed) = (beats + 1, is_backed);
+            }
+            let has_majority = contact.is_some_and(|contact| contact.has_majority(timing.contact_timeout(votes), at));
+            if changes.last().is_none_or(|(_, last)| *last != has_majority) {
+                changes.push((now, has_majority));
+            }
+        }
+        changes
+    }
+
+    #[test]
+    fn quorum_loss_is_reported_without_flapping() {
+        for timing in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan].map(RaftTiming::for_profile) {
+            let (turn, beat) = (2 * ms(timing.election_max), ms(timing.heartbeat));
+            for (votes, sevenths) in
+                [true, false].into_iter().flat_map(|votes| [18, 22, 31, 45].map(|sevenths| (votes, sevenths)))
+            {
+                let gone = 5 * turn..5 * turn + sevenths * turn / 7;
+                let found = changes(timing, votes, gone.clone());
+                let [(0, true), (lost, false), (back, true)] = found[..] else {
+                    panic!("{timing:?} {votes} {gone:?}: {found:?}")
+                };
+                let longest = ms(timing.election_max + timing.contact_timeout(votes));
+                assert!(gone.contains(&lost) && lost <= gone.start + longest + 1, "{timing:?} {votes} {gone:?}: {found:?}");
+                // The leader may have just entered a silent phase.
+                assert!((gone.end..=gone.end + turn + 3 * beat).contains(&back), "{timing:?} {votes} {gone:?}: {found:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Decides whether the current leader has a quorum, and which voter should succeed it.
+
+use super::leader_contact::LeaderContact;
+use lvs_model::{NodeId, state::ClusterState};
+use crate::raft::{timing::RaftTiming, types::{StoredMembership, TypeConfig}};
+use openraft::{RaftMetrics, ServerState};
+use std::time::Duration;
+
+type Metrics = RaftMetrics<TypeConfig>;
+
+/// True if this node is the only voter, and so needs no acknowledgements.
+pub fn is_sole_voter(metrics: &Metrics) -> bool {
+    metrics.membership_config.membership().voter_ids().eq([metrics.id])
+}
+
+/// Time since a majority acknowledged this leader. Always zero for a sole voter.
+pub fn quorum_age(metrics: &Metrics) -> Option<Duration> {
+    use openraft::Instant;
+    if is_sole_voter(metrics) { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|acked| acked.elapsed()) }
+}
+
+/// The best successor: a voter that is still a member, with the most complete log.
+pub fn successor(metrics: &Metrics, state: &ClusterState) -> Option<u64> {
+    let replication = metrics.replication.as_ref()?;
+    let others = metrics.membership_config.membership().voter_ids().filter(|id| *id != metrics.id);
+    others.max_by_key(|id| (state.node_by_id(NodeId(*id)).is_some(), replication.get(id).cloned().flatten()))
+}
+
+/// Uses the time of the last contact, because openraft stays in `Leader` state long after losing
+/// the majority.
+pub fn has_quorum(metrics: &Metrics, contact: &LeaderContact, timing: RaftTiming) -> bool {
+    if metrics.running_state.is_err() {
+        return false;
+    }
+    let recent = contact_timeout(metrics, timing);
+    match metrics.state {
+        ServerState::Leader => quorum_age(metrics).is_some_and(|age| age <= recent),
+        ServerState::Follower | ServerState::Learner => follows(metrics) && contact.has_majority(recent),
+        ServerState::Candidate | ServerState::Shutdown => false,
+    }
+}
+
+/// True if this node is in contact with a leader, with or without a quorum.
+pub fn has_leader_contact(metrics: &Metrics, contact: &LeaderContact, timing: RaftTiming) -> bool {
+    follows(metrics) && contact.age().is_some_and(|age| age <= contact_timeout(metrics, timing))
+}
+
+fn follows(metrics: &Metrics) -> bool {
+    metrics.current_leader.is_some_and(|leader| leader != metrics.id)
+}
+
+pub fn contact_timeout(metrics: &Metrics, timing: RaftTiming) -> Duration {
+    timing.contact_timeout(votes(metrics))
+}
+
+/// True if this node is a voter. A removed voter may be needed until its removal is committed.
+pub fn votes(metrics: &Metrics) -> bool {
+    let votes = |membership: &StoredMembership| membership.voter_ids().any(|id| id == metrics.id);
+    votes(&metrics.membership_config) || votes(&metrics.committed_membership_config)
+}
+
+/// True if this node neither leads with a quorum nor is in contact with a leader.
+pub fn is_leaderless(metrics: &Metrics, contact: &LeaderContact, timing: RaftTiming) -> bool {
+    let leads = metrics.state == ServerState::Leader && has_quorum(metrics, contact, timing);
+    !leads && contact.age().is_none_or(|age| age > contact_timeout(metrics, timing))
+}

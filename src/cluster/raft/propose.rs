@@ -1,0 +1,285 @@
+//! Commits a change, locally or through the leader, and retries if the leader changes.
+
+use super::{
+    fault::RaftFault,
+    message::{Propose, Proposed},
+    packed_command::PackedCommand,
+    node::RaftNode,
+    types::AppliedEntry,
+};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{codec::CodecError, NodeId, NodeName, state::{Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal}};
+use crate::rpc::{CallError, transfer_time};
+use openraft::{
+    ReadPolicy,
+    async_runtime::WatchReceiver,
+    errors::{ClientWriteError, LinearizableReadError, RaftError},
+};
+use std::{net::SocketAddr, time::Duration};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// Commit timeout, after which the leader reports the outcome as unknown.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ProposeError {
+    /// The entry was committed, but the state machine rejected it.
+    #[error(transparent)]
+    Refused(#[from] CommandRefusal),
+    #[error("the change is too long for the log")]
+    TooLong(#[source] CodecError),
+    /// The change uses a key above the cluster's level.
+    #[error("{0}: {FINISH_FIRST}")]
+    NeedsLevel(CodecError),
+    /// No leader accepted the change. Nothing was changed.
+    #[error("no leader with a majority accepted the change within {within:?}: {why}")]
+    NoLeader {
+        within: Duration,
+        /// The last error.
+        why: String,
+    },
+    /// The leader was lost after accepting the change. It may still be committed, so check before
+    /// retrying.
+    #[error("it is not known whether the change was made: {why}")]
+    Unknown {
+        /// The last error.
+        why: String,
+    },
+    /// This node is not permitted to make the change. Nothing was changed.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The change is committed, but this node has not applied it yet.
+    #[error(
+        "the change is committed, but has not reached this node yet, which still shows the old state: check `lvs-agent status` for a reachable leader"
+    )]
+    NotApplied,
+    /// This node's own Raft has stopped.
+    #[error(transparent)]
+    Stopped(RaftFault),
+}
+
+const FINISH_FIRST: &str =
+    "upgrade every node (`lvs-agent upgrade status` lists them) and run `lvs-agent upgrade finish`, or remove the key";
+
+impl From<CodecError> for ProposeError {
+    fn from(error: CodecError) -> Self {
+        if matches!(error, CodecError::NeedsLevel { .. }) { Self::NeedsLevel(error) } else { Self::TooLong(error) }
+    }
+}
+
+/// Timeout for confirming leadership and applying the committed entries.
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The reason why this node cannot act as the leader.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NotLeading {
+    /// It is not the leader. Holds the leader, if known.
+    Other(Option<NodeId>),
+    /// It is the leader, but no majority responds.
+    NoQuorum(String),
+}
+
+/// A committed change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Committed {
+    /// Its log index.
+    pub index: u64,
+    /// The configuration revision after it.
+    pub revision: u64,
+    /// It changed the configuration.
+    pub changed: bool,
+}
+
+/// The result of one attempt.
+enum Attempt {
+    Done(AppliedEntry),
+    /// Certainly not written.
+    NotWritten(String),
+    /// Possibly written.
+    MaybeWritten(String),
+    Forbidden(String),
+}
+
+/// True if the refusal shows that an earlier attempt had already made the change.
+fn was_already_made(change: &SecurityChange, refusal: &SecurityRefusal) -> bool {
+    use {SecurityChange as Change, SecurityRefusal as Says};
+    matches!(
+        (change, refusal),
+        (Change::TokenRevoked(_), Says::NotThere(_))
+            | (Change::IdentityRevoked(_), Says::NoSuchIdentity(_))
+            | (Change::NodeAllowed(_), Says::NotBarred(_))
+            | (Change::KeyDropped(_), Says::NoSuchKey(_))
+            | (Change::AuthorityDropped(_), Says::NoSuchAuthority(_))
+    )
+}
+
+fn committed(applied: AppliedEntry) -> Result<Committed, ProposeError> {
+    let AppliedEntry { index, revision, changed, result } = applied;
+    result?;
+    Ok(Committed { index, revision, changed })
+}
+
+impl RaftNode {
+    /// Like [`RaftNode::propose`], but also waits until this node has applied the change, so that
+    /// its next reader sees it.
+    ///
+    /// # Errors
+    /// As [`RaftNode::propose`], and [`ProposeError::NotApplied`] if it is not applied here in time.
+    pub async fn propose_and_apply(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
+        let until = Instant::now() + within;
+        let committed = self.propose(change, within).await?;
+        self.wait_applied(committed.index, until).await?;
+        Ok(committed)
+    }
+
+    /// Waits until this node has applied the log up to `index`.
+    pub(crate) async fn wait_applied(&self, index: u64, until: Instant) -> Result<(), ProposeError> {
+        let mut view = self.view();
+        // The state is published before the matching view.
+        match timeout_at(until, view.wait_for(|view| view.applied >= index)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(ProposeError::NotApplied),
+        }
+    }
+
+    /// Commits `change` through the current leader, retrying until `within` has passed. This node
+    /// may not have applied it on return.
+    ///
+    /// A retry after losing the leader may find the first attempt committed. Every change is
+    /// idempotent, and the second attempt's result is corrected here.
+    ///
+    /// # Errors
+    /// The change was rejected, or no leader decided in time.
+    pub async fn propose(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
+        let packed = PackedCommand::pack_at(&change, self.directory().level())?;
+        let until = Instant::now() + within;
+        let before = self.state().borrow().revision;
+        let mut uncertain = None;
+        let mut why = "not tried".to_owned();
+        while Instant::now() < until {
+            match timeout_at(until, self.attempt(&change, &packed)).await {
+                Ok(Attempt::Done(applied)) if uncertain.is_some() => {
+                    return committed(self.correct_retry_result(&change, applied, before, until).await);
+                }
+                Ok(Attempt::Done(applied)) => return committed(applied),
+                Ok(Attempt::NotWritten(reason)) => why = reason,
+                Ok(Attempt::MaybeWritten(reason)) => uncertain = Some(reason),
+                Ok(Attempt::Forbidden(reason)) => return Err(ProposeError::Forbidden(reason)),
+                Err(_) => uncertain = Some("timed out".to_owned()),
+            }
+            if let Some(fault) = self.fault() {
+                return Err(ProposeError::Stopped(fault));
+            }
+            sleep(self.timing().pause.min(until.saturating_duration_since(Instant::now()))).await;
+        }
+        Err(uncertain.map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
+    }
+
+    async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {
+        let replaced = |leader| Attempt::MaybeWritten(format!("{leader} was replaced as leader"));
+        match self.unless_replaced(self.id(), self.propose_here(change.clone(), self.name())).await {
+            None => replaced(self.id()),
+            Some(Proposed::Done(applied)) => Attempt::Done(applied),
+            Some(Proposed::Unknown(why)) => Attempt::MaybeWritten(why),
+            Some(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
+            Some(Proposed::NotLeader { leader: None }) => Attempt::NotWritten("no leader is known".to_owned()),
+            Some(Proposed::NotLeader { leader: Some(leader) }) => {
+                self.unless_replaced(leader, self.attempt_at(leader, packed)).await.unwrap_or_else(|| replaced(leader))
+            }
+        }
+    }
+
+    /// Runs an attempt, or returns `None` as soon as another leader is elected in a later term.
+    async fn unless_replaced<T>(&self, leader: NodeId, attempt: impl Future<Output = T>) -> Option<T> {
+        let mut view = self.view();
+        let term = view.borrow().term;
+        // Cancel-safe: an abandoned attempt is reported as possibly written.
+        tokio::select! {
+            biased;
+            result = attempt => Some(result),
+            Ok(_) = view.wait_for(|view| view.term > term && view.leader.is_some_and(|other| other != leader)) => None,
+        }
+    }
+
+    async fn attempt_at(&self, leader: NodeId, change: &PackedCommand) -> Attempt {
+        let Some(addr) = self.address_of(leader) else {
+            return Attempt::NotWritten(format!("leader {leader} has no known address"));
+        };
+        let request = Propose(change.clone());
+        match self
+            .peers()
+            .call(Some(leader), addr, &request, COMMIT_TIMEOUT + transfer_time(change.bytes()) * 2 + self.timing().election_max)
+            .await
+        {
+            Ok(Proposed::Done(applied)) => Attempt::Done(applied),
+            Ok(Proposed::NotLeader { .. }) => Attempt::NotWritten(format!("{leader} is no longer the leader")),
+            Ok(Proposed::Unknown(why)) | Err(CallError::Failed { reason: why, .. }) => Attempt::MaybeWritten(why),
+            Ok(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
+            Err(error) if error.is_undelivered() => Attempt::NotWritten(error.to_string()),
+            Err(error) => Attempt::MaybeWritten(error.to_string()),
+        }
+    }
+
+    /// Commits `change`, proposed by node `by`, if this node is the leader.
+    pub(crate) async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
+        let now = BootClock.unix_now();
+        let change = change.with_leader_clock(now.as_secs());
+        let packed = match PackedCommand::pack_at(&change, self.directory().level()) {
+            Ok(packed) => packed.with_origin(Origin::new(by, now)),
+            Err(error) => return Proposed::Forbidden(format!("the change cannot be written: {error}")),
+        };
+        let within = COMMIT_TIMEOUT + transfer_time(packed.bytes()) * 2;
+        match timeout(within, self.raft().client_write(packed)).await {
+            Ok(Ok(response)) => Proposed::Done(response.data),
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+                Proposed::NotLeader { leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.id()) }
+            }
+            Ok(Err(error)) => Proposed::Unknown(error.to_string()),
+            Err(_) => Proposed::Unknown(format!("{} is the leader, but no majority stored the change within {within:?}", self.id())),
+        }
+    }
+
+    /// Corrects a retry's result when the first attempt may have been committed.
+    async fn correct_retry_result(&self, change: &Command, applied: AppliedEntry, before: u64, until: Instant) -> AppliedEntry {
+        let made = match (change, &applied.result) {
+            (Command::Apply { .. } | Command::Edit { .. }, Ok(_)) => true,
+            (Command::Apply { rules, .. }, Err(CommandRefusal::Stale { current, .. })) => {
+                let mut state = self.state();
+                let seen = timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
+                matches!(seen, Ok(Ok(state)) if state.rules == *rules)
+            }
+            (Command::Edit { edit, .. }, Err(CommandRefusal::Stale { current, .. })) => {
+                let mut state = self.state();
+                let seen = timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
+                matches!(seen, Ok(Ok(state)) if edit.is_applied_in(&state.rules))
+            }
+            (Command::NodeLeft(_) | Command::NodeRemoved(_), Err(CommandRefusal::NoSuchNode(_))) => true,
+            (Command::Security(change), Err(CommandRefusal::Security(refusal))) => was_already_made(change, refusal),
+            _ => false,
+        };
+        if made { AppliedEntry { changed: applied.revision != before, result: Ok(None), ..applied } } else { applied }
+    }
+
+    /// The address of a node in the newest membership, preferring the directory, which learns of
+    /// moves first.
+    pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let node = metrics.membership_config.membership().get_node(&id.0)?;
+        Some(self.directory().address_of(id).unwrap_or(node.addr))
+    }
+
+    /// Confirms that this node is the leader and has applied everything committed so far (a
+    /// linearizable read).
+    pub(crate) async fn confirm_leadership(&self) -> Result<(), NotLeading> {
+        let no_quorum = |why: String| Err(NotLeading::NoQuorum(why));
+        match timeout(LEADERSHIP_TIMEOUT, self.raft().ensure_linearizable(ReadPolicy::ReadIndex)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
+                let leader = forward.leader_id.map(NodeId).filter(|leader| *leader != self.id());
+                Err(NotLeading::Other(leader))
+            }
+            Ok(Err(error)) => no_quorum(error.to_string()),
+            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.id())),
+        }
+    }
+}

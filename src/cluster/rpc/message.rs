@@ -1,0 +1,172 @@
+//! RPC framing: a method, an encoded request and a size-limited response. Callers and handlers
+//! define the payloads.
+
+use super::hello::HelloRefusal;
+use lvs_model::codec::{self, CodecError};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// Request limit for non-members: enough for a join or certificate request.
+pub const MAX_NON_MEMBER_REQUEST_BYTES: usize = 4 << 10;
+/// Request limit for members: enough for a snapshot of the cluster state.
+pub const MAX_REQUEST_BYTES: usize = (32 << 20) + (128 << 10);
+/// Limit for any frame after the hello, in either direction.
+pub const MAX_FRAME_BYTES: usize = MAX_REQUEST_BYTES + (1 << 10);
+/// Response limit for a join: a thousand members and a few CAs.
+const MAX_JOINED_BYTES: usize = 1 << 20;
+/// Response limit for machine state: an IPVS table with a few hundred thousand entries.
+const MAX_MACHINE_BYTES: usize = 32 << 20;
+/// Response limit for all other methods.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+
+/// Extra time allowed for a message of this size. Assumes 4 MB/s, a third of a 100 Mbit/s link.
+pub const fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_micros(bytes as u64 / 4)
+}
+
+/// The RPC methods.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Method {
+    /// A Raft protocol message.
+    Raft,
+    /// Asks the leader to commit a change.
+    Propose,
+    /// Asks any member for the voters, when no leader is reachable.
+    Voters,
+    /// A join request to any member, which forwards it unchanged to the leader.
+    Join,
+    /// Asks a director to sign a certificate request.
+    Certify,
+    /// Fetches a CA's private key, between directors.
+    AuthorityKey,
+    /// Gossip that is too long for datagrams.
+    #[serde(rename = "Parcel")] BulkMessage,
+    /// Fetches a member's machine state, for `verify` and IPVS listings.
+    Machine,
+    /// Asks the holder of a VIP group to hand it to another director.
+    SwitchOver,
+    /// Asks a member to reset its IPVS counters.
+    ZeroCounters,
+    /// Fetches the position or content of a member's replica. Version 0.1.0 closes the connection
+    /// on this and the following methods.
+    State,
+    /// Exchanges the current addresses of the sender and the voters, when there is no leader.
+    Locate,
+    /// Transfers the connections of a moving VIP group between directors.
+    Handover,
+}
+
+impl Method {
+    /// True if non-members may call this method.
+    pub fn allows_non_members(self) -> bool {
+        matches!(self, Method::Join | Method::Certify)
+    }
+
+    /// The response size limit in bytes.
+    pub fn response_limit(self) -> usize {
+        match self {
+            Method::Join => MAX_JOINED_BYTES,
+            Method::Machine | Method::Handover => MAX_MACHINE_BYTES,
+            Method::State => MAX_REQUEST_BYTES,
+            Method::Raft
+            | Method::Propose
+            | Method::Voters
+            | Method::Certify
+            | Method::AuthorityKey
+            | Method::BulkMessage
+            | Method::SwitchOver
+            | Method::Locate
+            | Method::ZeroCounters => MAX_RESPONSE_BYTES,
+        }
+    }
+}
+
+/// A request type, with its method and response type.
+pub trait Rpc: Serialize + DeserializeOwned + Sync {
+    /// Each method has exactly one request type.
+    const TOPIC: Method;
+    type Response: Serialize + DeserializeOwned;
+}
+
+/// A request frame.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RpcRequest {
+    #[serde(rename = "topic")] pub method: Method,
+    /// The encoded request.
+    #[serde(with = "serde_bytes")]
+    pub body: Vec<u8>,
+}
+
+impl RpcRequest {
+    /// Encodes a request. Fails if it is too long.
+    pub fn encode<Q: Rpc>(request: &Q) -> Result<Self, CodecError> {
+        Ok(Self { method: Q::TOPIC, body: codec::encode(request, MAX_REQUEST_BYTES)? })
+    }
+
+    /// Decodes the request. `Q` must be the type for this method.
+    ///
+    /// # Errors
+    /// The error response to send if decoding fails.
+    pub fn decode<Q: Rpc>(&self) -> Result<Q, RpcResponse> {
+        debug_assert_eq!(self.method, Q::TOPIC);
+        codec::decode(&self.body, MAX_REQUEST_BYTES)
+            .map_err(|error| RpcResponse::Failed(format!("invalid request: {error}")))
+    }
+}
+
+/// A response frame.
+#[derive(Serialize, Deserialize)]
+pub enum RpcResponse {
+    /// The encoded response, which may contain a private key.
+    #[serde(rename = "Answer")] Success(Zeroizing<Vec<u8>>),
+    /// The client is rejected and the connection closes.
+    Refused(HelloRefusal),
+    /// The request failed on this node for now.
+    Failed(String),
+}
+
+impl RpcResponse {
+    /// Encodes the response to a request of type `Q`.
+    pub fn encode<Q: Rpc>(answer: &Q::Response) -> Self {
+        match codec::encode(answer, Q::TOPIC.response_limit()) {
+            Ok(bytes) => RpcResponse::Success(Zeroizing::new(bytes)),
+            Err(error) => RpcResponse::Failed(format!("the response cannot be sent: {error}")),
+        }
+    }
+
+    /// Encodes a handler's result.
+    pub fn from_result<Q: Rpc>(result: Result<Q::Response, String>) -> Self {
+        result.map_or_else(RpcResponse::Failed, |answer| Self::encode::<Q>(&answer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize, Deserialize, PartialEq, Debug)]
+    struct Double(u32);
+
+    impl Rpc for Double {
+        const TOPIC: Method = Method::Voters;
+        type Response = Vec<u8>;
+    }
+
+    #[test]
+    fn request_round_trips_and_junk_gets_an_error() {
+        let request = RpcRequest::encode(&Double(7)).unwrap();
+        assert_eq!(request.decode::<Double>().ok(), Some(Double(7)));
+        let junk = RpcRequest { method: Method::Voters, body: vec![255; 9] };
+        assert!(
+            matches!(junk.decode::<Double>(), Err(RpcResponse::Failed(why)) if why.starts_with("invalid request"))
+        );
+    }
+
+    #[test]
+    fn oversized_response_becomes_an_error() {
+        assert!(matches!(RpcResponse::encode::<Double>(&vec![1; 9]), RpcResponse::Success(_)));
+        assert!(matches!(RpcResponse::encode::<Double>(&vec![1; MAX_RESPONSE_BYTES + 1]), RpcResponse::Failed(_)));
+        assert!(Method::Join.response_limit() > Method::Certify.response_limit());
+    }
+}

@@ -1,0 +1,153 @@
+//! A packet socket that receives the replies to path probes on all interfaces.
+
+use crate::path_probe::packets::{SOURCE_PORT, Reply, reply};
+use lvs_dataplane::kernel::io::packet::{PacketSocket, link_address};
+use socket2::{SockFilter, Socket};
+use std::{
+    io::{self, Read},
+    os::fd::AsRawFd,
+};
+use tokio::io::{Interest, unix::AsyncFd};
+
+/// Bytes read of each frame.
+const HEAD_BYTES: usize = 256;
+/// `ETH_P_ALL`.
+const ETH_P_ALL: u16 = 3;
+/// `PACKET_IGNORE_OUTGOING` of linux/if_packet.h, since Linux 4.20.
+const IGNORE_OUTGOING: libc::c_int = 23;
+
+/// Receives TCP segments to [`SOURCE_PORT`] and echo replies with that identifier. Also used to
+/// send frames.
+#[derive(Debug)]
+pub struct ReplySocket(AsyncFd<PacketSocket>);
+
+impl ReplySocket {
+    /// Opens the socket and starts receiving.
+    ///
+    /// # Errors
+    /// Any socket error. This needs `CAP_NET_RAW`.
+    pub fn open() -> io::Result<Self> {
+        let socket = PacketSocket::open()?;
+        socket.attach_filter(&reply_filter())?;
+        // Without this the kernel copies every packet that a busy director sends. Old kernels lack
+        // the option.
+        let _ = ignore_outgoing(&socket);
+        socket.bind(&link_address(0, ETH_P_ALL)?)?;
+        // Register for reading only: write readiness would wake the process after every frame.
+        // SAFETY: the socket keeps the same descriptor open while it is registered.
+        Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
+    }
+
+    /// Waits for the next reply. Cancel-safe.
+    pub async fn receive(&self) -> io::Result<Reply> {
+        loop {
+            let mut ready = self.0.readable().await?;
+            let Ok(read) = ready.try_io(|_| self.read()) else { continue };
+            if let Some(reply) = read? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// Reads one frame without blocking. Returns `None` if there is none or it is not a reply.
+    pub fn try_receive(&self) -> io::Result<Option<Reply>> {
+        self.read().or_else(|error| if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) })
+    }
+
+    fn read(&self) -> io::Result<Option<Reply>> {
+        let mut head = [0; HEAD_BYTES];
+        let read = self.socket().read(&mut head)?;
+        Ok(reply(&head[..read]))
+    }
+
+    pub(super) fn socket(&self) -> &Socket {
+        self.0.get_ref()
+    }
+}
+
+/// The BPF program that passes only replies.
+fn reply_filter() -> [SockFilter; 24] {
+    let step = |code, jt, jf, k| SockFilter::new(code, jt, jf, k);
+    let port = u32::from(SOURCE_PORT);
+    // See Linux's networking/filter.rst. Uses BPF_LD (half word or byte), BPF_LDX (IPv4 header
+    // length), BPF_JEQ and BPF_RET.
+    [
+        step(0x28, 0, 0, 12),
+        step(0x15, 11, 0, 0x86dd),
+        step(0x15, 0, 19, 0x0800),
+        // IPv4: the ICMP type and identifier, or the TCP port.
+        step(0xb1, 0, 0, 14),
+        step(0x30, 0, 0, 23),
+        step(0x15, 5, 0, 6),
+        step(0x15, 0, 15, 1),
+        step(0x50, 0, 0, 14),
+        step(0x15, 0, 13, 0),
+        step(0x48, 0, 0, 18),
+        step(0x15, 12, 11, port),
+        step(0x48, 0, 0, 16),
+        step(0x15, 10, 9, port),
+        // IPv6: the same.
+        step(0x30, 0, 0, 20),
+        step(0x15, 5, 0, 6),
+        step(0x15, 0, 6, 58),
+        step(0x30, 0, 0, 54),
+        step(0x15, 0, 4, 129),
+        step(0x28, 0, 0, 58),
+        step(0x15, 3, 2, port),
+        step(0x28, 0, 0, 56),
+        step(0x15, 1, 0, port),
+        step(0x06, 0, 0, 0),
+        step(0x06, 0, 0, u32::MAX),
+    ]
+}
+
+fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
+    let on: libc::c_int = 1;
+    let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int is a few bytes");
+    // SAFETY: the pointer refers to an int that outlives the call, and `length` is its size.
+    let done = unsafe {
+        libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, IGNORE_OUTGOING, std::ptr::from_ref(&on).cast(), length)
+    };
+    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::path_probe::packets::frame;
+    use lvs_model::Mac;
+    use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep};
+    use socket2::{Domain, Type};
+
+    /// A filter sees a datagram on a Unix socket just as it sees a frame.
+    #[test]
+    fn filter_passes_only_replies() {
+        let (sender, receiver) = Socket::pair(Domain::UNIX, Type::DGRAM, None).unwrap();
+        receiver.attach_filter(&reply_filter()).unwrap();
+        receiver.set_nonblocking(true).unwrap();
+        let passes = |packet: &[u8]| {
+            sender.send(&frame(Mac([1; 6]), Mac([2; 6]), packet)).unwrap();
+            (&receiver).read(&mut [0; HEAD_BYTES]).is_ok()
+        };
+        let v4 = || PacketBuilder::ipv4([192, 0, 2, 100], [192, 0, 2, 11], 64);
+        let v6 = || PacketBuilder::ipv6([1; 16], [2; 16], 64);
+        let both: [fn() -> PacketBuilderStep<IpHeaders>; 2] = [v4, v6];
+        for (port, expected) in [(SOURCE_PORT, true), (80, false)] {
+            for ip in both {
+                let mut packet = Vec::new();
+                ip().tcp(80, port, 5, 100).syn().ack(8).write(&mut packet, &[]).unwrap();
+                assert_eq!(passes(&packet), expected, "tcp to {port}");
+                let mut packet = Vec::new();
+                ip().udp(80, port).write(&mut packet, &[0; 20]).unwrap();
+                assert!(!passes(&packet), "udp to {port}");
+            }
+            let (mut of_v4, mut of_v6) = (Vec::new(), Vec::new());
+            v4().icmpv4_echo_reply(port, 0).write(&mut of_v4, &[0; 4]).unwrap();
+            v6().icmpv6_echo_reply(port, 0).write(&mut of_v6, &[0; 4]).unwrap();
+            assert_eq!([passes(&of_v4), passes(&of_v6)], [expected; 2], "echo with identifier {port}");
+        }
+        let mut request = Vec::new();
+        v4().icmpv4_echo_request(SOURCE_PORT, 0).write(&mut request, &[0; 4]).unwrap();
+        assert!(!passes(&request));
+    }
+}

@@ -1,0 +1,54 @@
+//! String decoders shared by several check types: names, paths and regular expressions.
+
+use crate::{config::document::{Decoded, clip}, check::pattern};
+
+const MAX_NAME_BYTES: usize = 253;
+const MAX_QUERY_BYTES: usize = 1024;
+const MAX_FILE_BYTES: usize = 1024;
+
+/// A value sent within a protocol line, such as a user name.
+pub(super) fn name(text: &str) -> Decoded<String> {
+    single_line(text, MAX_NAME_BYTES)
+}
+
+/// A database query.
+pub(super) fn query(text: &str) -> Decoded<String> {
+    single_line(text, MAX_QUERY_BYTES)
+}
+
+fn single_line(text: &str, max_bytes: usize) -> Decoded<String> {
+    if !text.is_empty() && text.len() <= max_bytes && !text.chars().any(char::is_control) {
+        return Ok(text.to_owned());
+    }
+    let shown = text.escape_debug().to_string();
+    Err(format!("`{}` cannot be sent: use 1 to {max_bytes} bytes without control characters", clip(&shown)))
+}
+
+/// A host name, for a `Host` header or SNI.
+pub(super) fn host(text: &str) -> Decoded<String> {
+    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_' | ':' | '[' | ']');
+    if !text.is_empty() && text.len() <= MAX_NAME_BYTES && text.chars().all(legal) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("`{}` is not a host name", clip(text)))
+}
+
+/// An absolute path on each observer.
+pub(super) fn file(text: &str) -> Decoded<String> {
+    file_on(text, "the checkers")
+}
+
+/// An absolute path on other nodes, which `nodes` describes in the error.
+pub(super) fn file_on(text: &str, nodes: &str) -> Decoded<String> {
+    if text.starts_with('/') && text.len() <= MAX_FILE_BYTES && !text.chars().any(char::is_control) {
+        return Ok(text.to_owned());
+    }
+    let shown = text.escape_debug().to_string();
+    Err(format!("`{}` is not a file: give its absolute path on {nodes}", clip(&shown)))
+}
+
+pub(super) fn regex(text: &str) -> Decoded<String> {
+    pattern::compile(text)
+        .map(|_| text.to_owned())
+        .map_err(|why| format!("`{}`: {why}", clip(&text.escape_debug().to_string())))
+}

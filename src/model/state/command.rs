@@ -1,0 +1,136 @@
+//! Commands: the Raft log entries that change the replicated state.
+
+use super::{
+    edit::RulesEdit,
+    security::{Founding, SecurityChange, Token, TokenUse},
+    state::{RuleSet, Target, Verdict, VerdictReason},
+};
+use crate::shared::Shared;
+use crate::{Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
+use serde::{Deserialize, Serialize};
+use std::{fmt, net::SocketAddr};
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VerdictChange {
+    pub target: Target,
+    pub to: Verdict,
+    pub why: VerdictReason,
+}
+
+/// A node that joins, rejoins or has moved.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Joining {
+    pub name: NodeName,
+    pub roles: Roles,
+    /// The gossip and Raft address.
+    pub addr: SocketAddr,
+    pub zone: Option<ZoneName>,
+    pub key: PublicKey,
+    /// The node still has its Raft log, so it keeps its ID.
+    pub keeps_id: bool,
+    /// `None` for an existing member, and for a node with a certificate from an external CA.
+    pub token: Option<TokenUse>,
+}
+
+/// A log entry, applied atomically.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Command {
+    /// The first entry of a cluster.
+    Init {
+        cluster_id: String,
+        timing: TimingProfile,
+        founding: Founding,
+    },
+    /// Replaces the whole configuration.
+    Apply {
+        /// If set, the command is refused unless this is still the current revision.
+        base_revision: Option<u64>,
+        rules: Shared<RuleSet>,
+    },
+    /// Changes parts of the configuration.
+    Edit {
+        /// The command is refused unless this is still the current revision.
+        base_revision: u64,
+        edit: RulesEdit,
+    },
+    Verdicts(Vec<VerdictChange>),
+    /// A node joins, rejoins with an empty disk (same name, new ID), or changes its address, zone
+    /// or key.
+    NodeJoined(Joining),
+    NodeRoles {
+        name: NodeName,
+        roles: Roles,
+    },
+    /// A member leaves voluntarily.
+    NodeLeft(NodeName),
+    Security(SecurityChange),
+    /// An administrator removes a node. With an external CA its name is barred, even if it had
+    /// already left.
+    NodeRemoved(NodeName),
+    /// Drains, disables, enables or reweights servers.
+    Maintenance {
+        /// Resolved against the configuration at the time the entry is applied.
+        of: ServerSelector,
+        change: MaintenanceChange,
+        /// Unix seconds, for display only.
+        at_unix_s: u64,
+    },
+    /// Starts or ends a node's maintenance.
+    NodeMaintenance {
+        name: NodeName,
+        on: bool,
+        /// Allows it even for the last director in service.
+        force: bool,
+        /// Unix seconds, for display only.
+        at_unix_s: u64,
+    },
+    /// Finishes an upgrade. A level that is not higher changes nothing.
+    RaiseLevel(Level),
+    /// The leader removes a real server that has been unreachable for `remove_servers_after`.
+    ServerExpired(NodeName),
+}
+
+impl Command {
+    /// The level at which the command is encoded in a cluster of `level`.
+    pub fn level_in(&self, level: Level) -> Level {
+        match self {
+            Command::RaiseLevel(to) => level.max(*to),
+            _ => level,
+        }
+    }
+
+    /// Rebases a new token's expiry on the leader's clock, which is also the clock that later
+    /// checks it.
+    pub fn with_leader_clock(self, now_unix_s: u64) -> Self {
+        match self {
+            Command::Security(SecurityChange::TokenMade { id, token, at_unix_s }) => {
+                let lifetime_s = token.expires_unix_s.saturating_sub(at_unix_s);
+                let token = Token { expires_unix_s: now_unix_s.saturating_add(lifetime_s), ..token };
+                Command::Security(SecurityChange::TokenMade { id, token, at_unix_s: now_unix_s })
+            }
+            other => other,
+        }
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Command::Init { cluster_id, .. } => write!(f, "init {cluster_id}"),
+            Command::Apply { rules, .. } => write!(f, "apply {} services", rules.services.len()),
+            Command::Edit { base_revision, .. } => write!(f, "edit revision {base_revision}"),
+            Command::Verdicts(changes) => write!(f, "{} verdicts", changes.len()),
+            Command::NodeJoined(joining) => write!(f, "node {} joined", joining.name),
+            Command::NodeRoles { name, roles } => write!(f, "node {name} is {roles}"),
+            Command::Security(_) => f.write_str("keys and tokens"),
+            Command::NodeLeft(name) => write!(f, "node {name} left"),
+            Command::NodeRemoved(name) => write!(f, "node {name} removed"),
+            Command::RaiseLevel(level) => write!(f, "raise level to {level}"),
+            Command::ServerExpired(name) => write!(f, "node {name} expired"),
+            Command::Maintenance { of, .. } => write!(f, "maintenance of {of}"),
+            Command::NodeMaintenance { name, on, .. } => {
+                write!(f, "maintenance of node {name} {}", if *on { "on" } else { "off" })
+            }
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Monitors this node's interfaces: unusable links, VIPs that should not be present, and held VIPs
+//! that are missing.
+
+use super::{
+    links::{Links, Unusable},
+    placement::Placement,
+    problem::GuardProblem,
+    protocol::GroupSpec,
+    unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
+};
+use lvs_base::clock::BootInstant;
+use lvs_dataplane::kernel::io::{address::LOOPBACK, changes::{Change, LinkState}, virtual_links::parent_index};
+use lvs_model::{NodeId, HoldBlockers, VipName, host_prefix};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
+
+mod sources;
+
+/// Minimum interval between restores of a VIP that another program keeps removing.
+const RESTORE_INTERVAL: Duration = Duration::from_millis(50);
+/// Limit on problems in `status`. The log has all of them.
+const MAX_PROBLEMS: usize = 32;
+
+/// The addresses that the leases have on interfaces.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Claims {
+    /// Placements that the leases may legitimately occupy.
+    pub ours: BTreeSet<Placement>,
+    /// Placements of each held group.
+    pub held: BTreeMap<VipName, BTreeSet<Placement>>,
+}
+
+/// The actions that follow from the state of the interfaces.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Assessment {
+    /// Groups whose interface is unusable, with the reasons.
+    pub blocked: HoldBlockers,
+    /// Groups to reinstall and announce.
+    pub to_restore: Vec<VipName>,
+    /// Addresses to remove. Report each result with [`InterfaceMonitor::record_removal`].
+    pub unexpected: Vec<UnexpectedAddress>,
+}
+
+/// The VRRP settings that determine a group's source address.
+#[derive(Clone, Debug)]
+struct VrrpBinding {
+    interface: String,
+    is_ipv4: bool,
+    peers: BTreeSet<IpAddr>,
+}
+
+/// A model of this machine's interfaces and addresses.
+///
+/// It evaluates the resulting state rather than single events. The kernel notifies before it
+/// acknowledges a request, so the guard's own changes never look foreign.
+#[derive(Clone, Debug)]
+pub struct InterfaceMonitor {
+    /// This node's own address, which is never removed.
+    own: IpAddr,
+    links: Links,
+    addresses: BTreeSet<(u32, IpAddr, u8)>,
+    /// The guard's virtual MAC links by index, each with its name and parent index.
+    virtual_links: BTreeMap<u32, (String, u32)>,
+    /// Interfaces without ARP.
+    without_arp: BTreeSet<u32>,
+    /// Something changed since the last assessment.
+    changed: bool,
+    /// A link changed since the last assessment.
+    links_changed: bool,
+    /// The addresses of all configured groups.
+    groups: BTreeMap<IpAddr, VipName>,
+    /// Groups for which this node is a real server that does not answer ARP.
+    silent: BTreeSet<VipName>,
+    /// The interfaces of the groups that this node is eligible for.
+    eligible: BTreeMap<VipName, BTreeSet<String>>,
+    vrrp_bindings: BTreeMap<VipName, VrrpBinding>,
+    /// Blocked groups, with the interface at fault.
+    blocked: BTreeMap<VipName, (String, Unusable)>,
+    /// Interfaces that came back up since the last assessment.
+    flapped: BTreeSet<u32>,
+    /// Time of each group's last restore.
+    restored_at: BTreeMap<VipName, BootInstant>,
+    /// Time of a restore that the rate limit has deferred.
+    next_restore: Option<BootInstant>,
+    unexpected: UnexpectedAddresses,
+}
+
+impl InterfaceMonitor {
+    /// `own` is this node's address.
+    pub fn new(own: IpAddr) -> Self {
+        Self {
+            own,
+            links: Links::default(),
+            addresses: BTreeSet::new(),
+            virtual_links: BTreeMap::new(),
+            without_arp: BTreeSet::new(),
+            changed: true,
+            links_changed: true,
+            groups: BTreeMap::new(),
+            silent: BTreeSet::new(),
+            eligible: BTreeMap::new(),
+            vrrp_bindings: BTreeMap::new(),
+            blocked: BTreeMap::new(),
+            flapped: BTreeSet::new(),
+            restored_at: BTreeMap::new(),
+            next_restore: None,
+            unexpected: UnexpectedAddresses::default(),
+        }
+    }
+
+    /// Replaces the state with a full dump, interfaces first. In the `first` dump, links that are
+    /// up count as long established.
+    pub fn apply_dump(&mut self, changes: Vec<Change>, first: bool, now: BootInstant) {
+        self.addresses.clear();
+        self.virtual_links.clear();
+        self.without_arp.clear();
+        (self.changed, self.links_changed) = (true, true);
+        let index = |change: &Change| match change {
+            Change::Link { index, .. } => Some(*index),
+            Change::LinkGone { .. } | Change::Address { .. } => None,
+        };
+        self.links.retain(&changes.iter().filter_map(index).collect());
+        for change in changes {
+            self.apply(change, !first, now);
+        }
+    }
+
+    /// Applies an event. Returns false if it refers to an unknown interface, which requires a new
+    /// dump.
+    pub fn apply_event(&mut self, change: Change, now: BootInstant) -> bool {
+        let known = match &change {
+            Change::Address { index, gone, .. } => *gone || self.links.name(*index).is_some() || self.virtual_links.contains_key(index),
+            Change::Link { .. } | Change::LinkGone { .. } => true,
+        };
+        self.apply(change, true, now);
+        known
+    }
+
+    fn apply(&mut self, change: Change, watched: bool, now: BootInstant) {
+        match change {
+            Change::Link { index, name, alt_names: other_names, state, has_arp } => {
+                (self.changed, self.links_changed) = (true, true);
+                self.without_arp.remove(&index);
+                self.without_arp.extend((!has_arp).then_some(index));
+                if let Some(over) = parent_index(&name) {
+                    self.virtual_links.insert(index, (name, over));
+                } else if self.links.set(index, (name, other_names), state, watched, now) {
+                    self.flapped.insert(index);
+                }
+            }
+            Change::LinkGone { index } => {
+                (self.changed, self.links_changed) = (true, true);
+                self.links.remove(index);
+                self.virtual_links.remove(&index);
+                self.without_arp.remove(&index);
+                self.addresses.retain(|(on, ..)| *on != index);
+            }
+            Change::Address { index, address, prefix, gone: false } => {
+                self.changed |= self.addresses.insert((index, address, prefix));
+            }
+            Change::Address { index, address, prefix, gone: true } => {
+                self.changed |= self.addresses.remove(&(index, address, prefix));
+            }
+        }
+    }
+
+    pub fn set_groups(&mut self, specs: &[GroupSpec], me: NodeId) {
+        (self.changed, self.links_changed) = (true, true);
+        let addresses = |spec: &GroupSpec| {
+            spec.group.addresses.iter().map(|address| (*address, spec.group.name.clone())).collect::<Vec<_>>()
+        };
+        self.groups = specs.iter().flat_map(addresses).collect();
+        self.silent = specs.iter().filter(|spec| spec.is_silent).map(|spec| spec.group.name.clone()).collect();
+        self.vrrp_bindings = specs.iter().filter_map(Self::vrrp_binding).collect();
+        let eligible = specs.iter().filter(|spec| spec.candidates.contains(&me));
+        let interfaces = |spec: &GroupSpec| spec.group.interfaces().into_iter().map(str::to_owned).collect();
+        self.eligible = eligible.map(|spec| (spec.group.name.clone(), interfaces(spec))).collect();
+    }
+
+    /// Returns true if [`InterfaceMonitor::assess`] may have a new result. The guard's own address
+    /// changes arrive as events too.
+    pub fn has_changes(&self, is_busy: bool, now: BootInstant) -> bool {
+        let changed = if is_busy { self.links_changed } else { self.changed };
+        changed || self.deadline(is_busy).is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Returns the actions to take. Call only after applying all events, or the guard's own changes
+    /// look foreign. While `is_busy` with address changes, only links are assessed.
+    pub fn assess(&mut self, claims: &Claims, is_busy: bool, now: BootInstant) -> Assessment {
+        (self.changed, self.links_changed) = (is_busy && self.changed, false);
+        let before = self.blocked.clone();
+        let unusable = |(group, interfaces): (&VipName, &BTreeSet<String>)| {
+            let was = claims.held.contains_key(group) && !before.contains_key(group);
+            let mut each = interfaces.iter();
+            let why = each.find_map(|interface| Some((interface.clone(), self.links.usable(interface, was, now).err()?)))?;
+            Some((group.clone(), why))
+        };
+        self.blocked = self.eligible.iter().filter_map(unusable).collect();
+        if is_busy {
+            return Assessment { blocked: self.blockers(), ..Assessment::default() };
+        }
+        let to_restore = self.groups_to_restore(claims, now);
+        let found = self.find_unexpected(&claims.ours);
+        Assessment { blocked: self.blockers(), to_restore, unexpected: self.unexpected.update(&found, now) }
+    }
+
+    /// Held groups with a missing address, or whose link flapped briefly, so that neighbours and
+    /// switches may have forgotten them.
+    fn groups_to_restore(&mut self, claims: &Claims, now: BootInstant) -> Vec<VipName> {
+        let flapped = std::mem::take(&mut self.flapped);
+        self.restored_at.retain(|group, _| claims.held.contains_key(group));
+        self.next_restore = None;
+        let mut to_restore = Vec::new();
+        for (group, places) in claims.held.iter().filter(|(group, _)| !self.blocked.contains_key(*group)) {
+            let needs_restore = |(interface, address): &Placement| {
+                let index = self.links.index(interface);
+                index.is_some_and(|index| flapped.contains(&index) || !self.has(index, *address))
+            };
+            if !places.iter().any(needs_restore) {
+                continue;
+            }
+            match self.restored_at.get(group).map(|last| *last + RESTORE_INTERVAL).filter(|next| now < *next) {
+                Some(next) => self.next_restore = self.next_restore.into_iter().chain([next]).min(),
+                None => {
+                    self.restored_at.insert(group.clone(), now);
+                    to_restore.push(group.clone());
+                }
+            }
+        }
+        to_restore
+    }
+
+    /// Returns true if the VIP is on the interface or on one of its virtual links.
+    fn has(&self, interface: u32, vip: IpAddr) -> bool {
+        let is_on = |index: u32| self.addresses.contains(&(index, vip, host_prefix(&vip)));
+        is_on(interface) || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
+    }
+
+    /// Finds VIPs that the leases did not install. `lo` belongs to the real-server role. A real
+    /// server may also keep them on a dummy interface or tunnel, where nothing answers ARP. An
+    /// address with a network prefix is still unexpected there, because it blackholes that network.
+    fn find_unexpected(&self, ours: &BTreeSet<Placement>) -> Vec<UnexpectedAddress> {
+        let ours: BTreeSet<(u32, IpAddr)> =
+            ours.iter().filter_map(|(interface, address)| Some((self.links.index(interface)?, *address))).collect();
+        let found = self.addresses.iter().filter_map(|(index, address, prefix)| {
+            let group = self.groups.get(address)?.clone();
+            let above = self.virtual_links.get(index).map(|(name, over)| (name.as_str(), *over));
+            let (interface, over) = above.or_else(|| Some((self.links.name(*index)?, *index)))?;
+            let is_alone = *prefix == host_prefix(address) && self.without_arp.contains(index);
+            let is_harmless = interface == LOOPBACK || is_alone && self.silent.contains(&group);
+            let is_unexpected = !is_harmless && *address != self.own && !ours.contains(&(over, *address));
+            let interface = interface.to_owned();
+            is_unexpected.then_some(UnexpectedAddress { group, address: *address, interface })
+        });
+        found.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Records the result of a removal and returns the number of attempts so far.
+    pub fn record_removal(&mut self, address: &UnexpectedAddress, result: Result<(), String>, now: BootInstant) -> u32 {
+        self.unexpected.record_removal(address, result, now)
+    }
+
+    /// Time of the next assessment without an event.
+    pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
+        let settling = self.blocked.values().filter(|(_, why)| *why == Unusable::Settling);
+        let steady = settling.filter_map(|(interface, _)| self.links.usable_at(interface));
+        let of_addresses = self.unexpected.deadline().into_iter().chain(self.next_restore).filter(|_| !is_busy);
+        steady.chain(of_addresses).min()
+    }
+
+    /// Current problems, for `status`.
+    pub fn problems(&self) -> Vec<GuardProblem> {
+        let blocked = self.blocked.iter().filter_map(|(group, (interface, why))| {
+            // The worker reports missing interfaces.
+            let state = Some(describe(*why)).filter(|_| *why != Unusable::Absent)?.to_owned();
+            Some(GuardProblem::InterfaceDown { group: group.clone(), interface: interface.clone(), state })
+        });
+        blocked.chain(self.unexpected.problems()).take(MAX_PROBLEMS).collect()
+    }
+
+    fn blockers(&self) -> HoldBlockers {
+        let why = |(interface, why): &(String, Unusable)| match why {
+            Unusable::Absent => format!("no interface {interface}"),
+            Unusable::Down(_) | Unusable::Settling => format!("its interface {interface} {}", describe(*why)),
+        };
+        self.blocked.iter().map(|(group, reason)| (group.clone(), why(reason))).collect()
+    }
+}
+
+fn describe(why: Unusable) -> &'static str {
+    match why {
+        Unusable::Absent => "does not exist",
+        Unusable::Down(LinkState::SetDown) => "is administratively down",
+        Unusable::Down(LinkState::NoCarrier) => "has no carrier",
+        Unusable::Down(LinkState::NotOperational) => "is not operational (see `operstate` in `ip link`)",
+        Unusable::Down(LinkState::Up) | Unusable::Settling => "has been up for less than a second",
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+//! The network addresses of other guards.
+
+use lvs_model::{NodeId, LeaseMembership};
+use crate::lease::{LeaseMessage, RefusalReason};
+use std::{collections::BTreeMap, net::SocketAddr};
+
+/// Exceeds the number of nodes that hold VIPs. Untracked nodes are reached at their membership
+/// address.
+const MAX_PEERS: usize = 1024;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PeerAddresses {
+    /// Voters' addresses, from the last membership and from refusals that named a newer one.
+    listening: BTreeMap<NodeId, SocketAddr>,
+    /// All members' addresses. Two non-voting candidates would otherwise never learn each other's.
+    members: BTreeMap<NodeId, SocketAddr>,
+    /// Each node's last source address. This is the only address of a member that this node does
+    /// not know yet.
+    learn: BTreeMap<NodeId, SocketAddr>,
+}
+
+impl PeerAddresses {
+    pub fn set_membership(&mut self, membership: &LeaseMembership) {
+        self.listening.clone_from(&membership.addresses);
+    }
+
+    pub fn set_members(&mut self, members: BTreeMap<NodeId, SocketAddr>) {
+        self.members = members;
+    }
+
+    /// Learns addresses from a received message.
+    pub fn learn(&mut self, from: NodeId, source: SocketAddr, message: &LeaseMessage) {
+        if self.learn.len() < MAX_PEERS || self.learn.contains_key(&from) {
+            self.learn.insert(from, source);
+        }
+        // Trust only voters for this, and keep the map bounded.
+        if let LeaseMessage::Refuse { why: RefusalReason::NewerMembership(newer), .. } = message
+            && self.listening.contains_key(&from)
+        {
+            for (node, address) in &newer.addresses {
+                if self.listening.len() < MAX_PEERS {
+                    self.listening.entry(*node).or_insert(*address);
+                }
+            }
+        }
+    }
+
+    /// Responses go to the request's source address, other messages to the node's listening
+    /// address.
+    pub fn destination(&self, node: NodeId, message: &LeaseMessage) -> Option<SocketAddr> {
+        let (last_source, listening) = (self.learn.get(&node), self.listening.get(&node).or_else(|| self.members.get(&node)));
+        let address = match message {
+            LeaseMessage::Grant { .. }
+            | LeaseMessage::Refuse { .. }
+            | LeaseMessage::Renewed { .. }
+            | LeaseMessage::NotRenewed { .. } => last_source.or(listening),
+            LeaseMessage::Request { .. }
+            | LeaseMessage::Renew { .. }
+            | LeaseMessage::Release { .. }
+            | LeaseMessage::HandOver { .. }
+            | LeaseMessage::Seek { .. }
+            | LeaseMessage::Offer { .. }
+            | LeaseMessage::Advert { .. } => listening.or(last_source),
+        };
+        address.copied()
+    }
+}

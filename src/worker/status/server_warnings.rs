@@ -1,0 +1,103 @@
+//! Warnings about servers that are up: certificates that expire within their check's `expiry`, and
+//! NAT responses that bypass the director.
+
+use super::StatusInput;
+use lvs_model::{ForwardMethod, NodeName, Problem, ServiceName, Severity, Subject, state::{Target, join_abbreviated}, verdict::{CertificateExpiry, Notes, Observation, ObserverReport, fingerprint_or_zero}};
+use std::{cell::LazyCell, collections::BTreeMap, time::Duration};
+
+/// Maximum number of lines.
+const MAX_LINES: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Note {
+    Certificate(CertificateExpiry),
+    NoReturnPath,
+}
+
+/// One problem per service and kind of warning, from the observers' reports.
+pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ServerWarning> {
+    let all_reports = input.view.observer_reports();
+    let mut found = BTreeMap::<(&ServiceName, Note), Vec<&str>>::new();
+    for service in input.state.rules.services.values().map(|service| &**service) {
+        let has_expiry = service.all_checks().filter_map(|check| check.kind.tls()).any(|tls| tls.expiry.is_some());
+        let is_translated = service.servers.values().any(|server| server.forward == ForwardMethod::Nat);
+        if !has_expiry && !is_translated {
+            continue;
+        }
+        // Only the VIP's holder can see whether responses return.
+        let can_report = |node: &NodeName| has_expiry || input.view.holds(node, &service.vip);
+        let reports = all_reports.iter().filter(|(node, report)| report.live && can_report(node));
+        let reports: Vec<&ObserverReport<'_>> = reports.map(|(_, report)| report).collect();
+        for server in service.servers.values() {
+            let target = Target { service: service.name.clone(), server: server.name.clone() };
+            let fingerprint = LazyCell::new(|| fingerprint_or_zero(service, server));
+            let observed = reports.iter().filter_map(|report| report.observations.get(&target));
+            let observed: Vec<&Observation> = observed.filter(|observed| observed.fingerprint == *fingerprint).collect();
+            let notes = observed.iter().map(|observed| observed.reason.notes()).fold(Notes::default(), Notes::merge);
+            let certificate = notes.certificate.filter(|_| has_expiry).map(Note::Certificate);
+            let return_path = notes.no_return_path.then_some(Note::NoReturnPath);
+            for note in certificate.into_iter().chain(return_path) {
+                found.entry((&service.name, note)).or_default().push(server.name.as_str());
+            }
+        }
+    }
+    let more = found.len().saturating_sub(MAX_LINES);
+    let named = found.into_iter().take(MAX_LINES).map(|((service, note), servers)| {
+        let (service, servers) = (service.clone(), join_abbreviated(&servers));
+        match note {
+            Note::Certificate(end) => ServerWarning::Certificate { service, servers, end },
+            Note::NoReturnPath => ServerWarning::NoReturnPath { service, servers },
+        }
+    });
+    named.chain((more > 0).then_some(ServerWarning::More(more))).collect()
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum ServerWarning {
+    #[error("service {service}: the certificate of {servers} {end}")]
+    Certificate { service: ServiceName, servers: String, end: CertificateExpiry },
+    #[error("service {service}: responses from {servers} to other networks do not return through the director")]
+    NoReturnPath { service: ServiceName, servers: String },
+    #[error("{0} more groups of servers have similar problems")]
+    More(usize),
+}
+
+impl Problem for ServerWarning {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Certificate { .. } => "server_certificate_expiring",
+            Self::NoReturnPath { .. } => "nat_no_return_path",
+            Self::More(_) => "more_server_warnings",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self {
+            Self::Certificate { end: CertificateExpiry::Invalid, .. } | Self::NoReturnPath { .. } => Severity::Critical,
+            Self::Certificate { .. } | Self::More(_) => Severity::Warning,
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        match self {
+            Self::Certificate { service, .. } | Self::NoReturnPath { service, .. } => Subject::Service(service.clone()),
+            Self::More(_) => Subject::Cluster,
+        }
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::Certificate { .. } => "renew it",
+            Self::NoReturnPath { .. } => {
+                "route their responses through the VIP group's address, or set `in_path = false` in the check if clients are served anyway"
+            }
+            Self::More(_) => "see the votes in `lvs-agent status --json`",
+        }
+        .to_owned()
+    }
+
+    fn grace(&self) -> Duration {
+        // Servers need a moment to follow a failover or an `apply`.
+        if matches!(self, Self::NoReturnPath { .. }) { Duration::from_secs(3) } else { Duration::ZERO }
+    }
+}

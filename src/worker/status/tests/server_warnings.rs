@@ -1,0 +1,40 @@
+//! Tests of expiring server certificates and missing NAT return paths.
+
+use super::*;
+use lvs_model::{CheckKind, ForwardMethod, verdict::{Cause, CertificateExpiry}};
+use std::time::Duration;
+
+#[test]
+fn expiring_server_certificate_is_a_problem() {
+    let mut world = World::healthy();
+    let mut check = lvs_model::check::http::HttpCheck::from(lvs_model::check::http::HttpRequest::get("/"));
+    check.tls = Some(lvs_model::check::tls::TlsCheck { expiry: Some(Duration::from_secs(86_400)), ..Default::default() });
+    service(&mut world.state.rules).check.as_mut().unwrap().kind = CheckKind::Http(check);
+    world.reports("d1", Sight::Up, 0);
+    assert_eq!(world.problems(), [""; 0]);
+    let report_expiry = |world: &mut World, observer: &str, days| {
+        world.reports(observer, Sight::Up, 0);
+        let observation = world.node(observer).observations.get_mut(&target("http", "r1")).unwrap();
+        observation.reason = Cause::Certificate(CertificateExpiry::InDays(days)).into();
+    };
+    report_expiry(&mut world, "d1", 12);
+    report_expiry(&mut world, "d2", 12);
+    assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days: renew it"]);
+    service(&mut world.state.rules).check.as_mut().unwrap().port = Some(8443);
+    assert_eq!(world.problems(), [""; 0], "the result was for another port");
+}
+
+#[test]
+fn missing_return_path_counts_only_on_the_holder() {
+    let mut world = World::healthy();
+    server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
+    world.reports("d1", Sight::Up, 0);
+    assert_eq!(world.problems(), [""; 0]);
+    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = Cause::NoReturnPath.into();
+    let problems = world.problems();
+    let begins = "service http: responses from r1 to other networks do not return through the director: ";
+    assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");
+    world.node("d1").holding.clear();
+    world.holds("d2", 2, 5_000);
+    assert_eq!(world.problems(), [""; 0], "d2 has not probed yet");
+}
