@@ -5,7 +5,7 @@ use clap::Parser;
 use lvs_worker::AgentError;
 use lvs_base::{errors::with_sources, io::{memory, privilege::{AGENT, raise_open_file_limit, drop_privileges}}};
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, args::LogArgs};
-use lvs_model::{config::{AgentConfig, LoadError, load_agent}, node::guard_addr};
+use lvs_model::{config::{AgentConfig, LoadError, load_agent}, guard_addr};
 use lvs_vip::guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::SdNotify};
 use lvs_health::io::script_runner;
 use std::{ffi::OsString, path::Path, process::ExitCode};

@@ -14,7 +14,7 @@ use super::{
 };
 use lvs_model::{shared::Shared, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName, state::{RuleSet, Warning}};
 use lvs_events::EventHistory;
-use lvs_dataplane::kernel::listing::WantedConnections;
+use lvs_dataplane::kernel::WantedConnections;
 use lvs_cluster::members::Backup;
 use crate::verification::Verification;
 use async_trait::async_trait;

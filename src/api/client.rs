@@ -21,7 +21,7 @@ use super::{
 };
 use lvs_model::{config::cluster::MAX_FILE_BYTES, IdentityName, NodeName, Roles, ServiceName, TokenId, VipName};
 use lvs_events::EventHistory;
-use lvs_dataplane::kernel::listing::WantedConnections;
+use lvs_dataplane::kernel::WantedConnections;
 use crate::verification::Verification;
 use connect::AgentEndpoint;
 use hyper::{Method, body::Bytes};

@@ -12,7 +12,7 @@ use super::{
 use lvs_model::{shared::Shared, Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId, state::{CommandRefusal, RuleSet, SecurityRefusal, Warning}};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_events::EventHistory;
-use lvs_dataplane::kernel::listing::WantedConnections;
+use lvs_dataplane::kernel::WantedConnections;
 use lvs_transport::{authority::{Authority, NodeSubject, request}, certificate::{Certificate, Subject}, io::files, node_key::NodeKey, tls::{Credentials, TlsIdentity, Trust}, token::JoinToken};
 use crate::verification::Verification;
 use async_trait::async_trait;

@@ -1,6 +1,6 @@
 //! Request and response bodies of the IPVS routes.
 
-use lvs_dataplane::kernel::{ServiceKey, listing::{IpvsState, Listing, WantedConnections}};
+use lvs_dataplane::kernel::{ServiceKey, IpvsState, Listing, WantedConnections};
 use lvs_model::{NodeName, Protocol};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;

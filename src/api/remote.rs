@@ -10,7 +10,7 @@ use super::{
     routes::{Api, for_peer},
     server::{ACCEPT_BACKOFF, CONNECTION_DEADLINE, drain},
 };
-use lvs_transport::{io::handshake, tls::Credentials};
+use lvs_transport::{handshake, tls::Credentials};
 use axum::Router;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},

@@ -1,9 +1,9 @@
 //! The command line: argument definitions, commands and pure renderers.
 
-pub mod import;
+mod import;
 pub mod args;
 mod commands;
-pub mod exit;
+mod exit;
 pub mod log;
 mod realserver;
 mod render;

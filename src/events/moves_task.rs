@@ -6,7 +6,7 @@ use super::{
     moves::{MoveStates, LastSent, record_sent},
 };
 use lvs_base::{errors::with_sources, io::durable};
-use lvs_health::io::script_client::ScriptRunner;
+use lvs_health::ScriptRunner;
 use lvs_model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, HoldBlockers, Ownership, ScriptName, VipName, state::ClusterState};
 use futures_util::future::join_all;
 use std::{

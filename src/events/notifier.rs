@@ -8,7 +8,7 @@
 //! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
 use super::{merge::MERGE_WINDOW_MS, news::SeenEvents};
-use lvs_model::{Event, NodeName, notify::public_key};
+use lvs_model::{Event, NodeName, public_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

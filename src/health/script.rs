@@ -2,8 +2,7 @@
 //! probe result.
 
 use super::hysteresis::ProbeOutcome;
-use lvs_model::{Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight, check::{MAX_ARGS, is_script_arg}};
-use lvs_model::verdict::{Cause, Reason};
+use lvs_model::{Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight, check::{MAX_ARGS, is_script_arg}, verdict::{Cause, Reason}};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 

@@ -2,15 +2,16 @@
 
 pub mod dns;
 pub mod http;
-pub mod keys;
+mod keys;
 pub mod pattern;
 pub mod process;
 pub mod protocol;
-pub mod proxy;
+pub(crate) mod proxy;
 pub mod secret;
 pub mod secret_file;
 pub mod steps;
 pub mod tls;
+
 
 use super::{
     duration::DurationText,

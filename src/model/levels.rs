@@ -14,9 +14,14 @@
 //! writes. CONTRIBUTING.md describes how to add a key.
 
 #[cfg(any(test, feature = "testing"))]
-pub mod layout;
+mod layout;
 mod read;
 mod write;
+
+
+#[cfg(feature = "testing")]
+pub use layout::{layout_seen, level_of};
+
 
 use crate::{Level, name::WITH_CAPITALS};
 use std::cell::Cell;

@@ -9,4 +9,4 @@ pub mod node_key;
 pub mod tls;
 pub mod token;
 
-pub use io::{frame, bulk_message};
+pub use io::{frame, bulk_message, handshake::{self, TlsStream}, udp};

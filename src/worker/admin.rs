@@ -16,7 +16,7 @@ use lvs_api::{AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, FinishR
 use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}};
 use lvs_model::{shared::Shared, config::AgentConfig, codec, IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning}};
 use lvs_events::EventHistory;
-use lvs_dataplane::kernel::listing::{IpvsState, WantedConnections};
+use lvs_dataplane::kernel::{IpvsState, WantedConnections};
 use lvs_transport::token::JoinToken;
 use lvs_cluster::{members::Backup, raft::{Committed, ProposeError}};
 use crate::{status::{self, conditions::node::LocalProblem, warnings::warnings}, verify::{MachineResponse, MachineQuery}};

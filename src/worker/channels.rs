@@ -7,7 +7,7 @@ use lvs_model::{config::AgentConfig, Condition, HoldBlockers, Ownership, VipProb
 use lvs_events::{EventLog, ProgressByReceiver, NotifyErrors};
 use lvs_cluster::{gossip::{ClusterView, NodeInfo, KeyInventory, NodeState}, raft::{MembershipObserver, MembershipObserverError, RaftNode}};
 use lvs_vip::guard::{GuardChannel, GuardHandle, protocol::AddressDrift};
-use lvs_health::{HealthInputs, listener_watch::SelfReports, track::TrackStates};
+use lvs_health::{HealthInputs, SelfReports, TrackStates};
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
 use crate::{condition_board::ConditionBoard, vip_probe::VipProber};
 use std::{

@@ -26,7 +26,7 @@ use lvs_base::{debounce::debounce_interval, clock::{BootClock, BothClocks, Clock
 use lvs_model::{config::AgentConfig, DegradedGroups, NodeName, Ownership, state::security::PeerKeys, verdict::{LocalVerdicts, Leaderless, TargetIndexes, DynamicWeights, ObserverPool}};
 use lvs_cluster::{gossip::{NodeInfo, NodeState}, members::gossip_seeds};
 use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
-use lvs_health::{HealthInputs, abstention::Abstention, track::TrackStates};
+use lvs_health::{HealthInputs, abstention::Abstention, TrackStates};
 use lvs_dataplane::reconcile::{ReconcileInputs, VipsReady};
 use std::{
     collections::{BTreeMap, BTreeSet},

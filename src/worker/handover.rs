@@ -11,7 +11,7 @@
 mod copy_task;
 mod filter_task;
 mod groups;
-pub mod message;
+pub(crate) mod message;
 mod task;
 mod transits;
 

@@ -5,10 +5,10 @@
 
 mod condition_board;
 mod event_log;
-pub mod neighbours;
-pub mod status;
+mod neighbours;
+mod status;
 pub mod verify;
-pub mod vip_probe;
+mod vip_probe;
 mod admin;
 mod vip_conflicts;
 mod assignment_cache;
@@ -16,7 +16,7 @@ mod authorisation;
 mod event_history_task;
 mod fan_out_task;
 mod fitness;
-pub mod handover;
+mod handover;
 mod sync_restarts;
 mod machine_task;
 mod maintenance;
@@ -29,8 +29,8 @@ mod node_maintenance_task;
 mod notify_task;
 mod observers_task;
 mod requests;
-pub mod own_counters_task;
-pub mod own_vips_task;
+mod own_counters_task;
+mod own_vips_task;
 mod bulk_message_task;
 mod path_grace;
 mod projections;
@@ -59,7 +59,7 @@ use lvs_base::{build_info, errors::with_sources, tasks::{TaskFault, Tasks}};
 use lvs_model::{config::AgentConfig, Level};
 use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
 use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
-use lvs_health::io::script_client::{RunnerChannelError, ScriptRunner};
+use lvs_health::{RunnerChannelError, ScriptRunner};
 use lvs_dataplane::kernel::io::address::is_local_address;
 use admin::{Agent, WorkerState};
 use member::{Member, Stage};
@@ -74,6 +74,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 pub use start_retry::Reread;
+
+#[cfg(feature = "testing")]
+pub use self::{handover::message::Handover, own_counters_task::ZeroCounters, own_vips_task::MoveVip};
+
 use start_retry::{Next, NotStarted, StartRetry};
 
 /// Capacity of the API request queue. The API runs one change at a time, so at most one waits.

@@ -3,7 +3,7 @@
 use super::member::Member;
 use lvs_api::{AdminError, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_dataplane::{kernel::listing::Listing, reconcile::connections};
+use lvs_dataplane::{kernel::Listing, reconcile::connections};
 use lvs_model::state::{Command, Target};
 use crate::{status::maintenance::consequences, verify::{MachineResponse, MachineQuery}};
 

@@ -22,7 +22,7 @@ use lvs_model::{config::AgentConfig, NodeId, NodeName, Role, state::{ClusterStat
 use lvs_events::{EventHistory, NotifyErrors};
 use lvs_cluster::{gossip::{BuildInfo, ClusterView, NodeInfo, KeyInventory}, members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task}, raft::{Committed, RaftNode, RaftView}};
 use lvs_vip::guard::{GuardChannel, GuardProblem};
-use lvs_health::io::script_client::ScriptRunner;
+use lvs_health::ScriptRunner;
 use lvs_dataplane::{kernel::io::{self as kernel, Linux}, reconcile::{Owned, ReconcileReport}};
 use lvs_transport::io::files;
 use crate::{status::conditions::StartTimes, verify::{MachineResponse, MachineQuery}};

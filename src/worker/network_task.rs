@@ -3,7 +3,7 @@
 
 use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles, tasks::{Tasks, send_if_changed}};
 use lvs_model::{config::AgentConfig, NodeNetwork, Role};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, ipvs_sysctls, modules::Modules};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, ipvs_sysctls, Modules};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;

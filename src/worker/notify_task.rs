@@ -2,10 +2,10 @@
 
 use super::{event_history_task::history, machine_task::Machine, projections};
 use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock, unix_ms}, tasks::{Tasks, blocking, send_if_changed}};
-use lvs_model::{config::AgentConfig, Condition, Event, NotifyTarget, notify::public_key};
+use lvs_model::{config::AgentConfig, Condition, Event, NotifyTarget, public_key};
 use lvs_events::{ProgressByReceiver, Notifier, delivery::{Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE, Sender, deliver_alerts, deliver_events}};
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
-use lvs_health::io::script_client::ScriptRunner;
+use lvs_health::ScriptRunner;
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -1,6 +1,6 @@
 //! Hands over a VIP group that this node holds, at a director's request.
 
-use lvs_vip::{guard::GuardHandle, lease::holder::OFFERS_WITHIN_TTLS};
+use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
 use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! Pure functions that derive the tasks' inputs from the replicated state and the gossip view.
 
-use lvs_model::{config::AgentConfig, Fitness, Holding, NodeId, NodeName, HoldBlockers, Ownership, PublicKey, RealServer, Role, SyncName, Track, VipGroup, VipName, node::guard_addr, state::{ClusterState, security::PeerKeys}};
+use lvs_model::{config::AgentConfig, Fitness, Holding, NodeId, NodeName, HoldBlockers, Ownership, PublicKey, RealServer, Role, SyncName, Track, VipGroup, VipName, guard_addr, state::{ClusterState, security::PeerKeys}};
 use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
 use lvs_vip::guard::protocol::GroupSpec;
-use lvs_health::track::{TrackStates, priority_delta_of};
+use lvs_health::{TrackStates, priority_delta_of};
 use lvs_dataplane::{kernel::fence::Packets, reconcile::{ReconcileReport, VipsReady}};
 use crate::status::conditions::node::LocalProblem;
 use std::{

@@ -11,7 +11,7 @@ use super::{
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{errors::with_sources, tasks::Tasks};
 use lvs_model::config::AgentConfig;
-use lvs_cluster::{gossip::ClusterView, members::{ClusterMember, NodeIdentity, removal_check::RemovalCheck}, raft::Replacement};
+use lvs_cluster::{gossip::ClusterView, members::{ClusterMember, NodeIdentity, RemovalCheck}, raft::Replacement};
 use lvs_vip::guard::GuardHandle;
 use lvs_transport::{io::files, token::JoinToken};
 use lvs_dataplane::reconcile::ReconcileReport;

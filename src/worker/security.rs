@@ -6,7 +6,7 @@ use lvs_api::{AdminError, CreatedIdentity, IdentityRequest, IdentityStatus, Crea
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}};
 use lvs_model::{config::AgentConfig, Fingerprint, IdentityName, NodeName, Role, Roles, TokenId, state::{ClusterState, Command, SecurityChange, security::{RemoteIdentity, Token}}};
 use lvs_transport::{authority::Authority, io::files, token::JoinToken};
-use lvs_cluster::members::{removal_check::RemovalCheck, rotation_task};
+use lvs_cluster::members::{RemovalCheck, rotation_task};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Fails, naming the directors, unless this node is one.

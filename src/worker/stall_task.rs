@@ -2,7 +2,7 @@
 
 use super::machine_task::Machine;
 use lvs_base::{errors::with_sources, tasks::{blocking, cpu_time_of}};
-use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, sample_connections}, listing::Counters};
+use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, sample_connections}, Counters};
 use lvs_model::{Protocol, VipName};
 use crate::verify::{Stall, may_stall, stalls};
 use std::{

@@ -1,40 +1,17 @@
 //! Starts a member's tasks and connects their channels.
 
-use crate::event_log;
-use super::{
-    fan_out_task::{FanOut, Sinks, Sources, SentToGuard},
-    fitness::FitnessTracker,
-    handover,
-    machine_task::{self, Machine},
-    mark_task, network_task,
-    notify_task::Notifications,
-    observers_task::SharedObservers,
-    bulk_message_task,
-    connection_resync_task::ConnectionResync,
-    relocation_task::Relocation,
-    replica_task::ReplicaWatch,
-    running::{ReconcileTask, Running},
-    stall_task, sync_flow_task, table_load_task, verdict_task,
-    channels::Channels,
-};
+use crate::{event_log::{self, EventSources}, neighbours::{self, NeighbourInputs}, vip_probe::{ProbeInputs, run_holder, run_prober}};
+use super::{fan_out_task::{FanOut, Sinks, Sources, SentToGuard}, fitness::FitnessTracker, handover, machine_task::{self, Machine}, mark_task, network_task, notify_task::Notifications, observers_task::SharedObservers, bulk_message_task, connection_resync_task::ConnectionResync, relocation_task::Relocation, replica_task::ReplicaWatch, running::{ReconcileTask, Running}, stall_task, sync_flow_task, table_load_task, verdict_task, channels::Channels};
 use lvs_base::{clock::{BootClock, Clock}, tasks::{TaskOutput, Tasks}};
 use lvs_model::{config::AgentConfig, NodeName, Role};
 use lvs_events::{MoveSources, MoveNotifier};
-use crate::{event_log::EventSources, neighbours::{self, NeighbourInputs}, vip_probe::{ProbeInputs, run_holder, run_prober}};
 use lvs_cluster::{gossip::{self, NodeInfo, GossipInputs, GossipSettings}, members::{ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal, rotation_task}};
 use lvs_vip::guard::GuardHandle;
-use lvs_health::{io::{prober::NetworkProber, script_client::ScriptRunner}, local_overrides_task::{self, LocalNode}, process_watch_task, listener_watch_task, track_task, path_probe::{self, PathProber}};
+use lvs_health::{NetworkProber, ScriptRunner, local_overrides_task::{self, LocalNode}, process_watch_task, listener_watch_task, track_task, path_probe::{self, PathProber}};
 use lvs_dataplane::{kernel::io::Linux, reconcile::{self, Owned, InputSource}};
 use lvs_transport::{node_key::NodeKey, bulk_message::BulkQueues, tls::Credentials};
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
-use tokio::{
-    sync::{Mutex, Notify, mpsc, watch},
-    time::Instant,
-};
+use std::{collections::BTreeSet, path::{Path, PathBuf}, sync::Arc};
+use tokio::{sync::{Mutex, Notify, mpsc, watch}, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// The resources from which a member's tasks are built.

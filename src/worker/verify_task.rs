@@ -1,10 +1,9 @@
 //! Runs `verify`: queries the members, and adds the likely causes of any failure.
 
-use crate::verify::{add_causes, with_services};
+use crate::{verify::{add_causes, with_services, MachineResponse, MachineQuery}, status::warnings::warnings};
 use super::member::Member;
 use lvs_api::{AdminError, verification::{Finding, Problem, Verification}};
 use lvs_model::{Condition, NodeName, Scope, Severity, state::Warning};
-use crate::{status::warnings::warnings, verify::{MachineResponse, MachineQuery}};
 use lvs_base::tasks::blocking;
 use std::sync::Arc;
 

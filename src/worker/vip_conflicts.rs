@@ -1,7 +1,7 @@
 //! Probes this director's LAN for newly configured VIPs, which a non-member may already use.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::io::arp_probe;
+use lvs_vip::guard::arp_probe;
 use lvs_model::{NodeName, VipName, state::{ClusterState, RuleSet, Warning}};
 use std::{
     collections::{BTreeMap, BTreeSet},

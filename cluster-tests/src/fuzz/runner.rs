@@ -1,14 +1,9 @@
 //! The fuzzing loop for one target.
 
 use super::{meter, mutate::mutate};
-use crate::sim::rng::SimRng;
-use crate::fuzz_targets::{Outcome, Target};
+use crate::{sim::rng::SimRng, fuzz_targets::{Outcome, Target}};
 use rustix::time::{ClockId, clock_gettime};
-use std::{
-    collections::BTreeSet,
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+use std::{collections::BTreeSet, panic::{AssertUnwindSafe, catch_unwind}, time::Duration};
 
 /// The CPU time allowed per input: a constant, plus an amount per KiB.
 const TIME: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(1));

@@ -1,7 +1,7 @@
 //! Fuzz targets for lease messages and for the messages between guard, worker and script runner.
 
 use super::{Target, round_trip, encoded, sample};
-use lvs_vip::{guard::{clock_rates::ClockStamp, protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}}, lease::{LeaseMessage, RefusalReason, message::AdvertState}};
+use lvs_vip::{guard::{clock_rates::ClockStamp, protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}}, lease::{LeaseMessage, RefusalReason, AdvertState}};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
 use lvs_health::script::{MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject};
 use lvs_dataplane::kernel::fence::Packets;

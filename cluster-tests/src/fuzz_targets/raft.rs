@@ -3,7 +3,7 @@
 use super::{Outcome, Target, round_trip, encoded, sample};
 use lvs_transport::node_key::Signature;
 use lvs_model::{packed, Fingerprint, NodeId, TimingProfile, TokenId, state::{ClusterState, Command, CommandRefusal, Joining}};
-use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, NodeIdentity, request::{JoinAccepted, JoinRefusal, JoinRequest, MAX_JOIN_REQUEST_BYTES, SignedJoin}}, rpc::{RpcResponse, Rpc, BootstrapPeer, HelloRefusal, BulkRequest, RpcRequest, hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, message::MAX_FRAME_BYTES}, raft::{io::state_machine, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, Proposed, RaftResponse, RaftRequest, Voters, GetVoters}, packed_command::PackedCommand, record, types::{AppliedEntry, Entry, RaftMember, TypeConfig, Vote}, wire::{Wire, Wired}}};
+use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, NodeIdentity, JoinAccepted, JoinRefusal, JoinRequest, request::MAX_JOIN_REQUEST_BYTES, SignedJoin}, rpc::{RpcResponse, Rpc, BootstrapPeer, HelloRefusal, BulkRequest, RpcRequest, hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, MAX_FRAME_BYTES}, raft::{io::state_machine, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, RaftResponse, RaftRequest, Voters, GetVoters}, Proposed, packed_command::PackedCommand, record, AppliedEntry, types::{Entry, TypeConfig, Vote}, RaftMember, Wire, Wired}};
 use openraft::{
     EntryPayload, Membership,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},

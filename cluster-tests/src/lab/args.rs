@@ -1,18 +1,10 @@
 //! Command-line definitions of the lab's commands.
 #![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
 
-use super::attack::args::Attack;
-use super::hosts::{Host, REAL_SERVERS_DEFAULT, REAL_SERVERS_MAX, VIP};
-use super::paths;
-use super::probe;
-use super::probe::target::{HttpTarget, TcpTarget};
-use super::stall::Lock;
+use super::{attack::args::Attack, hosts::{Host, REAL_SERVERS_DEFAULT, REAL_SERVERS_MAX, VIP}, paths, probe::{self, target::{HttpTarget, TcpTarget}}, stall::Lock};
 use clap::{Parser, Subcommand};
 use rustix::process::Signal;
-use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{ffi::OsString, net::{IpAddr, Ipv4Addr}, path::PathBuf, time::Duration};
 
 #[derive(Parser)]
 #[command(name = "lvs-lab", about = "Commands for use inside the lab; scripts/lab starts one", version)]

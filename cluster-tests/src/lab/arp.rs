@@ -1,11 +1,8 @@
 //! Sends ARP requests from the client's interface and counts the replies.
 
-use super::hosts::{Host, mac_text};
-use super::namespaces;
+use super::{hosts::{Host, mac_text}, namespaces};
 use anyhow::{Context, Result};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::{collections::{BTreeMap, BTreeSet}, net::Ipv4Addr, os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd}};
 
 const ETH_P_ARP: u16 = 0x0806;
 const REPLY: [u8; 2] = [0, 2];

@@ -1,22 +1,10 @@
 //! Dispatches the lab's commands, invoked by their own names inside the lab or as `lvs-lab`
 //! subcommands.
 
-use super::args::{Multicall, Cli, HostRun, ProbeKind, LabCommand};
-use super::daemons::{self, AgentPids};
-use super::hosts::{Host, Role};
-use super::job::Job;
-use super::namespaces::{self, HostNamespaces};
-use super::{
-    attack, cluster, faults, holders, init, paths, pool, power, probe, report, skew, stall, pauses, supervise, wall_clock,
-    watch, web,
-};
+use super::{args::{Multicall, Cli, HostRun, ProbeKind, LabCommand}, daemons::{self, AgentPids}, hosts::{Host, Role}, job::Job, namespaces::{self, HostNamespaces}, attack, cluster, faults, holders, init, paths, pool, power, probe, report, skew, stall, pauses, supervise, wall_clock, watch, web};
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser};
-use std::ffi::OsString;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
-use std::time::Duration;
+use std::{ffi::OsString, os::unix::process::CommandExt, path::{Path, PathBuf}, process::ExitCode, time::Duration};
 
 /// Names under which the binary is installed in the lab.
 pub fn command_names() -> Vec<String> {

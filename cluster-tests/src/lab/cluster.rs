@@ -1,18 +1,9 @@
 //! Forms the cluster: starts the agents, runs `init`, `join` and `apply`, and waits for the
 //! kernels.
 
-use super::daemons;
-use super::holders;
-use super::hosts::Host;
-use super::ipvs::{self, Service};
-use super::marks::{self, Mark};
-use super::{report, ticks};
+use super::{daemons, holders, hosts::Host, ipvs::{self, Service}, marks::{self, Mark}, report, ticks};
 use anyhow::{Context, Result, bail};
-use std::fmt::Write;
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
+use std::{fmt::Write, net::{Ipv4Addr, SocketAddrV4}, path::Path, process::Stdio, time::Duration};
 
 /// The demo's cluster file.
 pub const DEFAULT: &str = include_str!("../../cluster.toml");

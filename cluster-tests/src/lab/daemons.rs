@@ -1,15 +1,9 @@
 //! Starts, finds and kills a host's daemons: the agent and, on real servers, the web server.
 
-use super::hosts::{Host, Role};
-use super::namespaces::{self, HostNamespaces};
-use super::procs::{self, Process};
-use super::{disk, paths, ticks};
+use super::{hosts::{Host, Role}, namespaces::{self, HostNamespaces}, procs::{self, Process}, disk, paths, ticks};
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
-use std::fs::OpenOptions;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::{fs::OpenOptions, os::unix::process::CommandExt, process::{Child, Command, Stdio}, time::Duration};
 
 /// Ports of the web server: HTTP and echo on 80, echo on 7.
 const WEB_PORTS: [&str; 2] = ["80", "7"];

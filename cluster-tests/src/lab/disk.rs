@@ -1,11 +1,9 @@
 //! A host's disk, which survives power loss, and the agent.toml on it.
 
-use super::hosts::{Host, Role};
-use super::paths;
+use super::{hosts::{Host, Role}, paths};
 use anyhow::{Context, Result};
 use rustix::mount::MountFlags;
-use std::ffi::CString;
-use std::path::{Path, PathBuf};
+use std::{ffi::CString, path::{Path, PathBuf}};
 
 /// Small on purpose, so that a script can fill it.
 const SIZE_MB: u32 = 64;

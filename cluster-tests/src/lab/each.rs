@@ -5,14 +5,9 @@
 //! and forming it again, and unlike reusing a running cluster it keeps one script's failure from
 //! affecting the next.
 
-use super::cluster::{self, Expected};
-use super::hosts::Host;
-use super::job::{self, Job};
-use super::marks::{self, Mark};
-use super::{init, namespaces, paths, power, report, run};
+use super::{cluster::{self, Expected}, hosts::Host, job::{self, Job}, marks::{self, Mark}, init, namespaces, paths, power, report, run};
 use anyhow::{Context, Result, bail};
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::{fs::File, path::{Path, PathBuf}};
 
 /// Name of a script's output file, in its own directory.
 const OUTPUT: &str = "output";

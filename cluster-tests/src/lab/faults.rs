@@ -5,13 +5,11 @@
 //! for any protocol and source MAC, and in one direction at a time. The filter refers to interface
 //! indices, so ports have fixed ones. Loss and delay are a netem on each end of the host's link.
 
-use super::hosts::Host;
-use super::{namespaces, paths, run};
+use super::{hosts::Host, namespaces, paths, run};
 use anyhow::{Context, Result};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::{collections::{BTreeMap, BTreeSet}, fs::File};
 
 /// netem queue length, far more than one second of the fastest probe.
 const NETEM_FRAMES: u32 = 100_000;

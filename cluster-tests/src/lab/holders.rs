@@ -1,11 +1,9 @@
 //! Finds the hosts that have an address, through a netlink socket kept open in each host's
 //! namespace.
 
-use super::hosts::Host;
-use super::namespaces;
+use super::{hosts::Host, namespaces};
 use anyhow::{Context, Result, bail};
-use std::net::Ipv4Addr;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::{net::Ipv4Addr, os::fd::{AsRawFd, FromRawFd, OwnedFd}};
 
 const NLMSG_DONE: u16 = 3;
 const NLMSG_ERROR: u16 = 2;

@@ -1,9 +1,6 @@
 //! The hosts of the lab: names, addresses, MACs and roles.
 
-use std::fmt;
-use std::net::Ipv4Addr;
-use std::str::FromStr;
-use std::sync::LazyLock;
+use std::{fmt, net::Ipv4Addr, str::FromStr, sync::LazyLock};
 
 /// The virtual address of the demo's cluster file, `$VIP` in scripts.
 pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 100);

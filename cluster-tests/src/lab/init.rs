@@ -1,18 +1,9 @@
 //! PID 1 of the lab: sets it up, runs the script, records its exit status and shuts down.
 
-use super::hosts::{Host, REAL_SERVERS, VIP};
-use super::job::{self, Job};
-use super::marks::{self, Mark};
-use super::{cli, cluster, disk, each, lan, mounts, namespaces, paths, power, report, run, wall_clock};
+use super::{hosts::{Host, REAL_SERVERS, VIP}, job::{self, Job}, marks::{self, Mark}, cli, cluster, disk, each, lan, mounts, namespaces, paths, power, report, run, wall_clock};
 use anyhow::{Context, Result};
-use rustix::process::{Pid, WaitOptions};
-use rustix::system::RebootCommand;
-use std::fs::{File, OpenOptions};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{PermissionsExt, symlink};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use rustix::{process::{Pid, WaitOptions}, system::RebootCommand};
+use std::{fs::{File, OpenOptions}, os::{fd::AsRawFd, unix::{fs::{PermissionsExt, symlink}, process::CommandExt}}, path::{Path, PathBuf}, process::{Command, Stdio}};
 
 /// Exit status of a lab that could not be set up.
 pub const SETUP_FAILED: i32 = 98;

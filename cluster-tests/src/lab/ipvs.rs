@@ -1,10 +1,8 @@
 //! Reading a host's IPVS table from `/proc/net/ip_vs`, independently of the agent and of `ipvsadm`.
 
-use super::hosts::Host;
-use super::namespaces;
+use super::{hosts::Host, namespaces};
 use anyhow::{Context, Result};
-use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::{io::Read, net::{Ipv4Addr, SocketAddrV4}};
 
 /// A virtual service in the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]

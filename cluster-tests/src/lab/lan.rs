@@ -1,7 +1,6 @@
 //! The LAN: a bridge in the root namespace, with a veth link to each host.
 
-use super::hosts::{Host, mac_text};
-use super::run;
+use super::{hosts::{Host, mac_text}, run};
 use anyhow::Result;
 
 /// Name of the bridge.

@@ -4,9 +4,7 @@
 
 use super::{job, paths};
 use anyhow::{Context, Result};
-use std::fmt;
-use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::{fmt, path::Path, time::{Duration, SystemTime}};
 
 const FOLDER: &str = "marks";
 /// Upper bound on the marks of one run.

@@ -2,11 +2,8 @@
 
 use super::{disk, job, namespaces, paths};
 use anyhow::{Context, Result};
-use rustix::mount::{MountFlags, MountPropagationFlags, mount};
-use rustix::thread::UnshareFlags;
-use std::ffi::CString;
-use std::os::unix::fs::symlink;
-use std::path::Path;
+use rustix::{mount::{MountFlags, MountPropagationFlags, mount}, thread::UnshareFlags};
+use std::{ffi::CString, os::unix::fs::symlink, path::Path};
 
 fn tmpfs(at: &str) -> Result<()> {
     mount("lab", at, "tmpfs", MountFlags::empty(), None).with_context(|| format!("mount a tmpfs at {at}"))

@@ -1,15 +1,10 @@
 //! A host's namespaces: a named network namespace, which `ip netns` can use, and a mount namespace
 //! for its disk.
 
-use super::hosts::Host;
-use super::{disk, paths};
+use super::{hosts::Host, disk, paths};
 use anyhow::{Context, Result};
-use rustix::fs::{Mode, OFlags};
-use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
-use rustix::thread::{CpuSet, LinkNameSpaceType, UnshareFlags, move_into_link_name_space, sched_getaffinity, sched_setaffinity};
-use std::fs::File;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use rustix::{fs::{Mode, OFlags}, mount::{MountFlags, MountPropagationFlags, UnmountFlags}, thread::{CpuSet, LinkNameSpaceType, UnshareFlags, move_into_link_name_space, sched_getaffinity, sched_setaffinity}};
+use std::{fs::File, os::fd::{AsFd, AsRawFd, OwnedFd}, path::{Path, PathBuf}};
 
 fn open(path: &Path) -> Result<OwnedFd> {
     rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).with_context(|| format!("open {}", path.display()))

@@ -4,10 +4,7 @@
 use super::ticks;
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
+use std::{fmt, sync::atomic::{AtomicBool, Ordering}, thread, time::Duration};
 
 /// Sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);

@@ -5,10 +5,8 @@
 //! loses requests and leases.
 
 use anyhow::{Context, Result};
-use rustix::fs::FlockOperation;
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-use std::fs::{File, OpenOptions};
-use std::path::{Path, PathBuf};
+use rustix::{fs::FlockOperation, thread::{CpuSet, sched_getaffinity, sched_setaffinity}};
+use std::{fs::{File, OpenOptions}, path::{Path, PathBuf}};
 
 /// Guests per CPU. Further guests run unpinned.
 const MAX_GUESTS_PER_CPU: usize = 8;

@@ -3,8 +3,7 @@
 use super::ticks;
 use anyhow::{Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
+use std::{os::unix::fs::MetadataExt, time::Duration};
 
 /// One live process.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! Writes to stdout and stderr without `println!`, which panics on a closed pipe.
 
-use std::fmt::Display;
-use std::io::Write;
+use std::{fmt::Display, io::Write};
 
 /// Writes a line to stdout, ignoring errors.
 pub fn line(text: impl Display) {

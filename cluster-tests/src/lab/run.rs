@@ -2,8 +2,7 @@
 //! guest.
 
 use anyhow::{Context, Result, bail};
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::{io::Write, process::{Command, Stdio}};
 
 /// Runs `program args…` with `lines` as its standard input and fails with what it wrote to standard error.
 pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {

@@ -4,20 +4,10 @@
 //! supervisor (`PR_SET_PDEATHSIG`). The kernel then kills the rest, so even SIGKILL of the
 //! supervisor leaves nothing running.
 
-use super::job::{self, Job};
-use super::{init, marks, processor, report, ticks};
+use super::{job::{self, Job}, init, marks, processor, report, ticks};
 use anyhow::{Context, Result, bail};
-use rustix::fs::FlockOperation;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, set_parent_process_death_signal};
-use rustix::thread::UnshareFlags;
-use std::fs::File;
-use std::io::Write;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use rustix::{fs::FlockOperation, process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, set_parent_process_death_signal}, thread::UnshareFlags};
+use std::{fs::File, io::Write, os::{fd::{AsRawFd, FromRawFd, OwnedFd}, unix::{fs::DirBuilderExt, process::CommandExt}}, path::{Path, PathBuf}, process::{Command, Stdio}, time::Duration};
 
 /// Exit status of a run that took too long.
 pub const TIMED_OUT: i32 = 124;

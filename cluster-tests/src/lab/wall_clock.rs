@@ -1,8 +1,7 @@
 //! Sets a guest's wall clock, and protects the host's clock from everything that runs in a lab.
 
 use anyhow::{Context, Result, bail};
-use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
-use rustix::time::{ClockId, Timespec, clock_gettime, clock_settime};
+use rustix::{thread::{CapabilitySet, remove_capability_from_bounding_set}, time::{ClockId, Timespec, clock_gettime, clock_settime}};
 use std::time::Duration;
 
 /// Only a guest kernel has this on its command line.

@@ -1,17 +1,9 @@
 //! `watch-holders`: samples the hosts' addresses and the ARP replies for a VIP, without forking.
 
-use super::arp::ArpProber;
-use super::holders::Watcher;
-use super::hosts::Host;
-use super::probe::{sigterm, poller::Poller};
-use super::ticks;
+use super::{arp::ArpProber, holders::Watcher, hosts::Host, probe::{sigterm, poller::Poller}, ticks};
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
-use std::fmt;
-use std::io::{BufWriter, Write};
-use std::net::Ipv4Addr;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{fmt, io::{BufWriter, Write}, net::Ipv4Addr, path::PathBuf, time::Duration};
 
 #[derive(Clone, Debug)]
 pub struct Plan {

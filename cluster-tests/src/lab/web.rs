@@ -7,10 +7,7 @@
 use super::open_files;
 use anyhow::{Context, Result};
 use rustix::event::epoll;
-use std::collections::HashMap;
-use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsFd, OwnedFd};
+use std::{collections::HashMap, io::{ErrorKind, Read, Write}, net::{Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream}, os::fd::{AsFd, OwnedFd}};
 
 /// Maximum number of concurrent clients.
 const CLIENTS: u64 = 200_000;

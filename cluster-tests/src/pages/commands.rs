@@ -1,8 +1,6 @@
 //! Generates the section 8 pages from the command line's definition and help texts.
 
-use super::help::{Help, Part};
-use super::page::{Page, Stamp, fit_lines, prose, reference};
-use super::{references, visible};
+use super::{help::{Help, Part}, page::{Page, Stamp, fit_lines, prose, reference}, references, visible};
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;

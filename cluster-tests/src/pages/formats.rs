@@ -1,9 +1,7 @@
 //! Generates the section 5 pages from the reference documents. Each table of keys becomes a tagged
 //! list.
 
-use super::markdown::{self, Block, Kind, Located, Span};
-use super::page::{Page, Stamp, fit_lines};
-use super::references;
+use super::{markdown::{self, Block, Kind, Located, Span}, page::{Page, Stamp, fit_lines}, references};
 use anyhow::{Context, Result, bail, ensure};
 use roff::{Inline, bold, italic, roman};
 use std::path::Path;

@@ -8,7 +8,7 @@ use super::{
     node::{KernelRequest, node_at},
     world::{Event, World},
 };
-use lvs_vip::{guard::{effect::Effect, leases::LeaseEvent, placement::Placement}, lease::LeaseMessage};
+use lvs_vip::{guard::{effect::Effect, leases::LeaseEvent, Placement}, lease::LeaseMessage};
 use lvs_dataplane::kernel::io::address::lifetime;
 use lvs_model::{NodeId, VipName};
 use std::{

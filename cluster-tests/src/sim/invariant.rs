@@ -11,7 +11,7 @@
 
 use super::{TTL, Violation, kernel::InstalledAddress, rules::placement, world::World};
 use lvs_base::clock::BootInstant;
-use lvs_vip::guard::group_state::LINGER_TIME;
+use lvs_vip::guard::LINGER_TIME;
 use lvs_model::VipName;
 use std::{net::IpAddr, time::Duration};
 

@@ -8,7 +8,7 @@ use super::{
     world::{Event, World},
 };
 use lvs_model::{NodeId, LeaseMembership, MembershipId};
-use lvs_vip::lease::{LeaseMessage, message::RefusalReason};
+use lvs_vip::lease::{LeaseMessage, RefusalReason};
 use std::collections::BTreeSet;
 
 /// The non-voter's ID, which no node has.

@@ -6,7 +6,7 @@ use super::{
     rng::SimRng,
     world::{Event, World},
 };
-use lvs_vip::guard::{leases::LeaseEvent, placement::Placement, protocol::GroupSpec};
+use lvs_vip::guard::{leases::LeaseEvent, Placement, protocol::GroupSpec};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
 use std::{collections::BTreeSet, net::IpAddr};

@@ -7,13 +7,11 @@ mod gossip;
 mod raft;
 mod signed;
 
-use lvs_worker::handover::message::Handover;
-use lvs_cluster::{members::Locate, raft::message::FetchState};
-use lvs_worker::{own_counters_task::ZeroCounters, own_vips_task::MoveVip, verify};
+use lvs_worker::{Handover, ZeroCounters, MoveVip, verify};
+use lvs_cluster::{members::{Locate, FetchAuthorityKey, CertifyRequest, JoinRequest, SignedJoin}, raft::message::{FetchState, Propose, GetVoters}, rpc::{RpcResponse, Rpc, BulkRequest, RpcRequest, hello::{Hello, Accepted}}};
 use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
-use lvs_dataplane::kernel::sync_message::SyncedConnection;
+use lvs_dataplane::kernel::SyncedConnection;
 use lvs_model::{codec, state::Command};
-use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, JoinRequest, SignedJoin}, rpc::{RpcResponse, Rpc, BulkRequest, RpcRequest, hello::{Hello, Accepted}}, raft::message::{Propose, GetVoters}};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use super::error::ClientError;
 use crate::MAX_RESPONSE_BYTES;
-use lvs_transport::{certificate::Subject, io::handshake::{self, TlsStream}, tls::Credentials};
+use lvs_transport::{certificate::Subject, handshake, TlsStream, tls::Credentials};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
 use hyper_util::rt::TokioIo;

@@ -1,8 +1,7 @@
 //! Tests of the admin API over TLS on the loopback interface.
 
 use super::*;
-use crate::SecurityAdmin;
-use crate::{ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
+use crate::{SecurityAdmin, ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_transport::tls::{TlsIdentity, Trust};
 use lvs_model::{Access, Role, Roles};

@@ -1,8 +1,7 @@
 //! Tests of the admin API over a unix socket.
 
 use super::*;
-use crate::{MembersAdmin, SecurityAdmin};
-use crate::{AdminError, ApplyResponse, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
+use crate::{MembersAdmin, SecurityAdmin, AdminError, ApplyResponse, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
 use lvs_model::{Access, IdentityName, Role, Roles, state::{RuleSet, Warning}};
 use axum::http::StatusCode;
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};

@@ -1,8 +1,7 @@
 //! A fully populated status, for rendering tests.
 
 use super::*;
-use lvs_model::{Protocol, Scheduler};
-use lvs_model::{Scope, Severity};
+use lvs_model::{Protocol, Scheduler, Scope, Severity};
 use std::net::Ipv4Addr;
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {

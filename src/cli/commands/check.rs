@@ -5,7 +5,7 @@ use lvs_base::{errors::with_sources, io::privilege::{AGENT, drop_privileges}, ta
 use crate::{Args, CommandFailure, Exit, args::{CheckArgs, LogArgs}, render::{self, CheckResult}, terminal};
 use lvs_model::{config::cluster, Check, CheckKind, ServerName, ServerSelector, ServiceName, state::{RuleSet, Target}, verdict::check_address};
 use lvs_vip::guard::{RunnerCommand, io::runner};
-use lvs_health::{hysteresis::ProbeOutcome, io::{probe, script_client::ScriptRunner}};
+use lvs_health::{hysteresis::ProbeOutcome, io::probe, ScriptRunner};
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
 use std::net::SocketAddr;

@@ -10,7 +10,7 @@ use lvs_api::Client;
 use lvs_base::errors::with_sources;
 use crate::{Args, CommandFailure, Exit, args::ConfigureArgs, render::{self, Configured, ServiceOutcome}, terminal::{self, Progress}};
 use lvs_model::{config::{AgentConfig, agent::{DEFAULT_DATA_DIR, DEFAULT_FILE}, agent_file::{AgentFile, short_address}, parse_agent, value::DEFAULT_PORT}, Role};
-use lvs_dataplane::kernel::{Family, io::{address::Addresses, own_address::primary_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
+use lvs_dataplane::kernel::{Family, io::{address::Addresses, primary_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
 use lvs_cluster::members::NodeIdentity;
 use file::ExistingFile;
 use std::{

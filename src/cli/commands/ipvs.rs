@@ -5,7 +5,7 @@ use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
 use lvs_base::{errors::with_sources, io::port_names::PortNames, text::decode};
 use crate::{CommandFailure, Exit, args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs}, render::ipvs::{self, Columns, Style}, terminal, import::ipvsadm::{self, Resolver, ImportOptions}};
 use lvs_model::{config::{cluster, value::MAX_ADDRESSES}, NodeName};
-use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, connections}, listing::{Listing, WantedConnections}};
+use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, connections}, Listing, WantedConnections};
 use std::{
     cell::RefCell,
     collections::BTreeMap,

@@ -3,7 +3,7 @@
 use super::print_json;
 use lvs_api::{Client, ClientError, JoinClusterResponse, JoinClusterRequest, Status};
 use crate::{CommandFailure, Exit, args::JoinArgs, terminal::{self, Progress}};
-use lvs_model::config::io::read_text;
+use lvs_model::config::read_text;
 use lvs_transport::token::{BadToken, JoinToken};
 use std::{fs::File, io::stdin, path::Path, time::Duration};
 use tokio::time::{Instant, interval, sleep};

@@ -41,7 +41,7 @@ use super::{
 };
 use lvs_api::{AdminError, Client, Status};
 use lvs_base::{errors::with_sources, text::Format};
-use lvs_model::config::{LoadError, agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET}, cluster::MAX_FILE_BYTES, decode_file, io::read_bytes, load_agent};
+use lvs_model::config::{LoadError, agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET}, cluster::MAX_FILE_BYTES, decode_file, read_bytes, load_agent};
 use std::{
     fs::File,
     io::{self, stdout},

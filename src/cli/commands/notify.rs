@@ -5,7 +5,7 @@ use lvs_base::{errors::with_sources, io::privilege::{AGENT, drop_privileges}, ta
 use crate::{Args, CommandFailure, Exit, args::NotifyTestArgs, render::{self, ReceiverTest}, terminal};
 use lvs_model::{config::load_agent, EventReceiver, NotifyTarget};
 use lvs_events::delivery::{Sender, send_test};
-use lvs_health::io::script_client::ScriptRunner;
+use lvs_health::ScriptRunner;
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 

@@ -2,4 +2,4 @@
 //!
 //! [`ipvsadm`] parses the output of `ipvsadm -S` and `ipvsadm -L`, and scripts that call ipvsadm.
 
-pub mod ipvsadm;
+pub(crate) mod ipvsadm;

@@ -1,7 +1,7 @@
 //! Renders IPVS tables in the formats of ipvsadm(8).
 
 use lvs_base::io::port_names::PortNames;
-use lvs_dataplane::kernel::{Dest, Family, Forward, ServiceKey, ServiceOptions, SyncDaemon, listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts}};
+use lvs_dataplane::kernel::{Dest, Family, Forward, ServiceKey, ServiceOptions, SyncDaemon, Connection, Counters, ListedDest, ListedService, Listing, Timeouts};
 use lvs_model::{Protocol, Scheduler, Tunnel, TunnelChecksum};
 use std::{
     fmt::{self, Write},

@@ -8,7 +8,7 @@ use super::{
     text::{Palette, Tone, age, clean, columns, for_duration, wrap},
 };
 use lvs_api::status::{ClusterStatus, NodeStatus, ObservationStatus, Rotation, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus};
-use lvs_model::{NodeName, vip::describe_address};
+use lvs_model::{NodeName, describe_address};
 
 const INDENT: usize = 2;
 /// Position of the ZONE column, shown only if some node has a zone.

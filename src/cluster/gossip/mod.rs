@@ -6,7 +6,7 @@
 //! authoritative: its failure detector gives only a hint.
 
 mod node_info;
-pub mod io;
+mod io;
 pub mod keys;
 pub mod local_state;
 pub mod signature;
@@ -15,12 +15,12 @@ mod oversized;
 mod pace;
 pub mod parts;
 mod peer_key;
-pub mod invalid;
+mod invalid;
 mod settings;
-pub mod task;
+mod task;
 mod tuning;
 pub mod validation;
-pub mod view;
+mod view;
 pub mod wire;
 
 pub use node_info::{BuildInfo, ReplicaInfo};

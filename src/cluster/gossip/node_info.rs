@@ -1,6 +1,6 @@
 //! A node's description of itself, gossiped as JSON. Every version ignores unknown fields.
 
-use lvs_model::{Fingerprint, KeyId, Level, Roles, level::is_default};
+use lvs_model::{Fingerprint, KeyId, Level, Roles, is_default};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::SocketAddr};
 

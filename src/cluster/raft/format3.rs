@@ -4,7 +4,7 @@
 //! Only types whose encoding has since changed are copied here, and they must not be modified.
 //! Conversions are deterministic, so all nodes get the same entry at the same index.
 
-use lvs_model::{Check, CheckKind, ForwardMethod, Listener, NodeName, NodeRecord, OnQuorumLoss, Ports, Preference, Protocol, RealServer, Roles, Scheduler, SchedulerFlags, ScriptName, ServerName, Service, ServiceName, StatusRange, Thresholds, TimingProfile, VipGroup, VipName, VipRouting, Weight, WhenDown, check::http::HttpRequest, state::{ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange, security::{Founding, Security}}};
+use lvs_model::{Check, CheckKind, ForwardMethod, Listener, NodeName, NodeRecord, OnQuorumLoss, Ports, Preference, Protocol, RealServer, Roles, Scheduler, SchedulerFlags, ScriptName, ServerName, Service, ServiceName, StatusRange, Thresholds, TimingProfile, VipGroup, VipName, VipRouting, Weight, WhenDown, check::http::HttpRequest, state::{ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange, security::Founding, Security}};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

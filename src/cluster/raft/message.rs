@@ -1,20 +1,11 @@
 //! Raft's RPC types: protocol messages, proposals, and queries for voters and state.
 
-use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
-use super::types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote};
-use super::wire;
+use super::{packed_command::{MAX_CHANGE_BYTES, PackedCommand}, types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote}, wire};
 use lvs_model::NodeId;
 use crate::rpc::{Rpc, Method, message::MAX_REQUEST_BYTES};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-    VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::SocketAddr,
-};
+use std::{collections::{BTreeMap, BTreeSet}, fmt, net::SocketAddr};
 
 /// Size limit of a log entry, including its log ID.
 pub const MAX_ENTRY_BYTES: usize = MAX_CHANGE_BYTES + (64 << 10);

@@ -27,7 +27,7 @@ mod view_task;
 mod voters;
 mod voter_lookup;
 mod sender_trust;
-pub mod wire;
+mod wire;
 
 pub use fault::{RaftFault, RaftStartError};
 pub(crate) use io::disk::migration::MIGRATION_FILES;
@@ -43,6 +43,10 @@ pub(crate) use node::{BootstrapError, Founder, create_log, discard_log, bootstra
 pub use types::{AppliedEntry, RaftMember};
 pub(crate) use voters::Liveness;
 pub use voters::{MAX_VOTERS, Precedence, precedence, voter_limit};
+
+#[cfg(feature = "testing")]
+pub use wire::{Wire, Wired};
+
 
 use lvs_model::NodeId;
 use std::collections::BTreeSet;

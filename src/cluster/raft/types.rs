@@ -1,9 +1,8 @@
 //! openraft's type configuration, and conversions to the lease protocol's types.
 
 use super::packed_command::PackedCommand;
-use lvs_model::{Level, NodeId, NodeName, node::guard_addr, state::CommandRefusal, LeaseMembership, MembershipId};
-use openraft::EntryPayload;
-use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use lvs_model::{Level, NodeId, NodeName, guard_addr, state::CommandRefusal, LeaseMembership, MembershipId};
+use openraft::{EntryPayload, alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf}};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 

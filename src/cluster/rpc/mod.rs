@@ -4,7 +4,7 @@
 pub mod hello;
 mod identify;
 mod io;
-pub mod message;
+pub(crate) mod message;
 mod removal_report;
 mod address_hints;
 
@@ -21,3 +21,7 @@ pub use io::{
     inbound::{InboundRequest, RequestInbox},
 };
 pub use message::{RpcResponse, Rpc, RpcRequest, Method, transfer_time};
+
+#[cfg(feature = "testing")]
+pub use message::MAX_FRAME_BYTES;
+

@@ -6,7 +6,7 @@ use super::{
     step::{IpvsStep, Step},
 };
 use lvs_base::io::durable::FileIoError;
-use lvs_model::network::MODULE_PACKAGES;
+use lvs_model::MODULE_PACKAGES;
 use std::{collections::BTreeMap, future::Future, io, path::PathBuf, time::Duration};
 
 /// An error while reading kernel state.

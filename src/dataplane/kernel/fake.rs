@@ -1,17 +1,8 @@
 //! An in-memory data plane that rejects the same steps as the kernel.
 
-use super::settings::{ARP_SILENCE, RESCHEDULING};
-use super::{
-    data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure, skipped_after},
-    state::{Dest, IpvsService, KernelState, ServiceKey},
-    step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step},
-};
+use super::{settings::{ARP_SILENCE, RESCHEDULING}, data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure, skipped_after}, state::{Dest, IpvsService, KernelState, ServiceKey}, step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step}};
 use lvs_model::Scheduler;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::{Arc, Mutex, MutexGuard}, time::Duration};
 
 /// An in-memory kernel. Clones share state, so a test can inspect and edit it while a task uses it.
 #[derive(Clone, Debug)]

@@ -7,17 +7,17 @@ mod data_plane;
 mod fake;
 mod family;
 pub mod fence;
-pub mod hash_order;
+pub(crate) mod hash_order;
 pub mod io;
-pub mod listing;
+pub(crate) mod listing;
 pub mod own_address;
-pub(crate) mod connection_scan;
+mod connection_scan;
 mod route;
-pub mod settings;
-pub mod state;
+pub(crate) mod settings;
+mod state;
 mod step;
 mod sync_daemon;
-pub mod sync_message;
+mod sync_message;
 pub mod table_size;
 mod routing_entry;
 
@@ -25,12 +25,11 @@ pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, 
 #[cfg(any(test, feature = "testing"))]
 pub use fake::FakeDataPlane;
 pub use family::Family;
-pub use route::{
-    Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, ReturnPathState,
-    Selector,
-};
+pub use route::{Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, ReturnPathState, Selector};
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
-pub use sync_message::{ImportMode, SyncedConnection};
+pub use sync_message::{ImportMode, SyncedConnection, mark_address};
 pub use routing_entry::RoutingEntry;
+pub use listing::{Connection, Counters, IpvsState, ListedDest, ListedService, Listing, Timeouts, WantedConnections};
+pub use settings::IPVS_SYSCTLS;

@@ -1,9 +1,9 @@
 //! The kernel settings that the agent maintains while it needs them (ip-sysctl.rst,
 //! ipvs-sysctl.rst). No I/O.
 
-pub mod director;
-pub mod forwarding;
-pub mod source_nat;
+pub(crate) mod director;
+pub(crate) mod forwarding;
+pub(crate) mod source_nat;
 
 use super::{family::Family, sync_daemon::SyncDaemon};
 use lvs_model::{ConnectionSync, Tunnel, TunnelChecksum, ipvs::TIMEOUTS, verdict::stable_hash};

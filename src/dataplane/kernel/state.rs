@@ -1,20 +1,10 @@
 //! Kernel state in the kernel's own terms. It can represent any IPVS service, including foreign
 //! ones.
 
-use super::{
-    family::Family,
-    route::{ReplyRoute, ReturnPathState},
-    settings::Setting,
-};
-use lvs_model::shared::Shared;
-use lvs_model::{ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight, is_same_network};
+use super::{family::Family, route::{ReplyRoute, ReturnPathState}, settings::Setting};
+use lvs_model::{shared::Shared, ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight, is_same_network};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet}, fmt, net::{IpAddr, SocketAddr}, time::Duration};
 
 /// Identifies an IPVS virtual service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 //! never gets its `server-up`, but its condition ends.
 
 use super::text::headline;
-use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, notify::short_digest};
+use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest};
 use serde::{Deserialize, Serialize};
 
 /// The alert of an event without an end, such as a failover, fires for this long.

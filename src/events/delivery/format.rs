@@ -4,7 +4,7 @@ use super::{
     alert::AlertUpdate,
     text::{clipped, headline},
 };
-use lvs_model::{Event, notify::{AlertFormat, Email, EventFormat, short_digest}};
+use lvs_model::{Event, AlertFormat, Email, EventFormat, short_digest};
 use data_encoding::BASE64;
 use lettre::{
     Message,
@@ -165,7 +165,7 @@ fn without_nulls(mut object: Value) -> Value {
 mod tests {
     use super::*;
     use crate::delivery::alert::Alert;
-    use lvs_model::{EventKind, notify::SmtpTls};
+    use lvs_model::{EventKind, SmtpTls};
 
     const NOW: u64 = 1_800_000_000_000;
 

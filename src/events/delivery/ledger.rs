@@ -8,7 +8,7 @@ use super::{
     error::SendError,
     retry::{Pacer, Retry},
 };
-use lvs_model::notify::AlertFormat;
+use lvs_model::AlertFormat;
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 /// Alertmanager forgets an alert that is not sent again.

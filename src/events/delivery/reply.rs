@@ -1,7 +1,7 @@
 //! Classifies a webhook's response by its status, its body and any redirect. Pure.
 
 use super::{error::SendError, redact::Secrets};
-use lvs_model::notify::{AlertFormat, EventFormat, WebhookFormat, WebhookUrl};
+use lvs_model::{AlertFormat, EventFormat, WebhookFormat, WebhookUrl};
 use hyper::{
     Response, StatusCode,
     header::{LOCATION, RETRY_AFTER},

@@ -1,4 +1,4 @@
 //! File and FIFO I/O for events.
 
-pub mod fifo;
-pub mod record_file;
+pub(crate) mod fifo;
+pub(crate) mod record_file;

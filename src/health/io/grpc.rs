@@ -3,19 +3,10 @@
 //! Both messages have a single field (github.com/grpc/grpc-proto, `grpc/health/v1/health.proto`),
 //! so they are encoded by hand.
 
-use super::{
-    deadline::{ProbeError, passed},
-    http::client::{from_hyper_error, send_http2},
-    tls,
-    context::ProbeContext,
-};
-use lvs_model::check::protocol::ProtocolCheck;
-use lvs_model::verdict::Reason;
+use super::{deadline::{ProbeError, passed}, http::client::{from_hyper_error, send_http2}, tls, context::ProbeContext};
+use lvs_model::{check::protocol::ProtocolCheck, verdict::Reason};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{
-    Request, Response,
-    body::{Bytes, Incoming},
-};
+use hyper::{Request, Response, body::{Bytes, Incoming}};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A normal response has seven bytes.

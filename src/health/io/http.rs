@@ -2,7 +2,7 @@
 
 mod body;
 pub(super) mod client;
-pub mod framing;
+mod framing;
 pub mod head;
 mod hop;
 mod http1;

@@ -7,7 +7,7 @@ use super::{
     tls,
     context::ProbeContext,
 };
-use lvs_model::{ProbeSource, check::tls::TlsCheck, notify::WebhookUrl};
+use lvs_model::{ProbeSource, check::tls::TlsCheck, WebhookUrl};
 use futures_util::{FutureExt, TryFutureExt};
 use http_body_util::{BodyExt, Full};
 use hyper::{

@@ -1,20 +1,11 @@
 //! The worker's client of the script runner. Sends requests and routes each report to the waiting
 //! caller.
 
-use lvs_base::io::runner_channel::RUNNER_FD;
+use lvs_base::{io::{runner_channel::{RUNNER_FD, is_packet_socket, MAX_REPORT_BYTES}, inherit::{self, NotInherited}}, tasks::Tasks};
 use super::{deadline::ProbeError, packets::{PacketError, PacketSocket}};
-use lvs_base::io::runner_channel::is_packet_socket;
-use lvs_base::{io::{inherit::{self, NotInherited}, runner_channel::MAX_REPORT_BYTES}, tasks::Tasks};
 use crate::{hysteresis::ProbeOutcome, script::{RUNNER_EXITED, MAX_RUN_BYTES, SCRIPTS_DISABLED, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject, evaluate_exit, exit_weight}, secrets::masked, track::TrackResult};
 use lvs_model::{Event, GroupMove, ScriptName, TrackName, Weight, check::secret::split_argument, state::Target};
-use std::{
-    collections::{BTreeSet, HashMap},
-    io,
-    net::SocketAddr,
-    os::fd::OwnedFd,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::{BTreeSet, HashMap}, io, net::SocketAddr, os::fd::OwnedFd, sync::{Arc, Mutex}, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -11,6 +11,7 @@ pub mod packets;
 pub mod task;
 
 pub use task::{PathProber, PathReply, PathProbe};
+pub use io::reply_socket::ReplySocket;
 
 use lvs_model::{ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState};
 use packets::ProbeDestination;

@@ -9,7 +9,7 @@ use super::{
     packets::{ProbeDestination, Reply, Segment},
 };
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles, tasks::sleep_until_some};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, network::is_own};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, is_own};
 use lvs_model::{ForwardMethod, Mac};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,14 +8,14 @@ pub mod agent_file;
 pub mod cluster;
 mod document;
 mod excerpt;
-pub mod io;
+mod io;
 mod keepalived;
-pub mod problem;
+mod problem;
 pub mod value;
 
 pub use agent::{AgentConfig, ScriptsConfig};
 pub use document::{closest, decode_file};
-pub use io::{LoadError, load_agent, parse_agent};
+pub use io::{LoadError, load_agent, parse_agent, read_agent, read_bytes, read_text};
 pub use problem::{Problem, Problems};
 
 #[cfg(test)]

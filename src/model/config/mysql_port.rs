@@ -1,7 +1,6 @@
 //! Warns about checks that make MySQL block the checker.
 
-use crate::state::MAX_EXAMINED;
-use crate::{Check, CheckKind, RealServer, Service, check::{protocol::MYSQL_PORT, steps::{Step, Transport}}, state::{RuleSet, Warning}, verdict::check_address};
+use crate::{state::{MAX_EXAMINED, RuleSet, Warning}, Check, CheckKind, RealServer, Service, check::{protocol::MYSQL_PORT, steps::{Step, Transport}}, verdict::check_address};
 
 /// One warning for each service that connects to MySQL's port without logging in.
 pub fn bare_checks(rules: &RuleSet) -> impl Iterator<Item = Warning> {

@@ -1,18 +1,9 @@
 //! Applies commands to the replicated state, with the same result on every node.
 
-use super::{
-    command::{Command, Joining},
-    edit::RulesEdit,
-    security::{Founding, Security, SecurityRefusal},
-    state::{ClusterState, RuleSet, Target, Verdict, VerdictReason},
-};
-use crate::shared::Shared;
-use crate::{NodeId, NodeName, NodeRecord, Role, Roles, ServerSelector, TimingProfile, tables::fill};
+use super::{command::{Command, Joining}, edit::RulesEdit, security::{Founding, Security, SecurityRefusal}, state::{ClusterState, RuleSet, Target, Verdict, VerdictReason}};
+use crate::{shared::Shared, NodeId, NodeName, NodeRecord, Role, Roles, ServerSelector, TimingProfile, tables::fill};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-};
+use std::{collections::BTreeSet, net::{IpAddr, SocketAddr}};
 
 /// With this many members the gossip digest still fits in one chitchat message, even if each has
 /// the longest name and appears with two generations.

@@ -1,12 +1,7 @@
 //! Commands: the Raft log entries that change the replicated state.
 
-use super::{
-    edit::RulesEdit,
-    security::{Founding, SecurityChange, Token, TokenUse},
-    state::{RuleSet, Target, Verdict, VerdictReason},
-};
-use crate::shared::Shared;
-use crate::{Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
+use super::{edit::RulesEdit, security::{Founding, SecurityChange, Token, TokenUse}, state::{RuleSet, Target, Verdict, VerdictReason}};
+use crate::{shared::Shared, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 

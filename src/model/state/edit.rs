@@ -2,13 +2,9 @@
 //! however large the configuration is.
 
 use super::state::RuleSet;
-use crate::shared::Shared;
-use crate::{IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName, level::is_default};
+use crate::{shared::Shared, IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName, level::is_default};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
 
 /// Maximum services named in an edit's summary.
 const MAX_SUMMARY_SERVICES: usize = 8;
@@ -153,8 +149,7 @@ fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::strategies::arb_rules;
-    use crate::{Weight, state::fixture::{name, server_of, web}};
+    use crate::{state::{strategies::arb_rules, fixture::{name, server_of, web}}, Weight};
     use proptest::prelude::*;
 
     proptest! {

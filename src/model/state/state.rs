@@ -1,15 +1,9 @@
 //! The replicated state: members, configuration and committed verdicts.
 
 use super::security::Security;
-use crate::shared::Shared;
-use crate::{IpvsSettings, Level, Listener, Maintenance, NodeId, NodeName, NodeRecord, RealServer, Rebalance, Role, ServerName, ServerSelector, Service, ServiceName, TimingProfile, VipGroup, VipName, VrrpHmac, level::is_default};
+use crate::{shared::Shared, IpvsSettings, Level, Listener, Maintenance, NodeId, NodeName, NodeRecord, RealServer, Rebalance, Role, ServerName, ServerSelector, Service, ServiceName, TimingProfile, VipGroup, VipName, VrrpHmac, level::is_default};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet}, fmt, net::{IpAddr, SocketAddr}, time::Duration};
 
 /// One real server of one service: the unit of health checks and verdicts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use super::{
     unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
 };
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::io::{address::LOOPBACK, changes::{Change, LinkState}, virtual_links::parent_index};
+use lvs_dataplane::kernel::io::{address::LOOPBACK, changes::{Change, LinkState}, parent_index};
 use lvs_model::{NodeId, HoldBlockers, VipName, host_prefix};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,31 +5,31 @@
 //! `Executor` applies their effects, on helper threads where the kernel may block. See
 //! docs/internals/guard.md.
 
-pub mod announcements;
-pub mod arp;
+mod announcements;
+mod arp;
 pub mod clock_rates;
 mod clock_report;
 pub mod effect;
 mod error;
 mod event_loop;
 mod executor;
-pub mod group_state;
+mod group_state;
 mod identity;
 pub mod io;
 pub mod kernel_queue;
 pub mod leases;
-pub mod links;
-pub mod nd;
+mod links;
+mod nd;
 mod options;
 mod other_routers;
-pub mod placement;
+mod placement;
 mod problem;
 pub mod protocol;
 pub mod report;
-pub mod interface_monitor;
-pub mod unexpected_addresses;
-pub mod supervisor;
-pub mod switchover;
+mod interface_monitor;
+mod unexpected_addresses;
+mod supervisor;
+mod switchover;
 mod wakeup;
 
 use lvs_base::io::privilege::{AGENT, drop_privileges};
@@ -52,6 +52,11 @@ use io::{
 };
 pub use options::GuardOptions;
 pub use problem::GuardProblem;
+pub use io::arp_probe;
+
+#[cfg(feature = "testing")]
+pub use self::{group_state::LINGER_TIME, placement::Placement};
+
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

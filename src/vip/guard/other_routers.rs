@@ -1,7 +1,6 @@
 //! Tracks VRRP routers on this node's interfaces whose VRID belongs to no VIP group.
 
-use super::group_state::ReceivedAdvertisement;
-use super::problem::GuardProblem;
+use super::{group_state::ReceivedAdvertisement, problem::GuardProblem};
 use lvs_base::clock::BootInstant;
 use lvs_model::vrrp_router::RESIGN_PRIORITY;
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};

@@ -1,9 +1,8 @@
 //! Inputs, effects, state and timing of the holder state machine.
 
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, Fitness, NodeId};
 use super::message::LeaseMessage;
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, NodeId};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 /// An input of the holder.

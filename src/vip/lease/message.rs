@@ -1,7 +1,6 @@
 //! Lease messages between guards.
 
-use lvs_model::{LeaseMembership, MembershipId};
-use lvs_model::{Fitness, NodeId, VipName, address_set};
+use lvs_model::{LeaseMembership, MembershipId, Fitness, NodeId, VipName, address_set};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 

@@ -1,21 +1,21 @@
 //! The VIP lease: pure voter and holder state machines, and the messages between guards. See
 //! docs/internals/lease.md.
 
-pub mod renewal_batch;
+pub(crate) mod renewal_batch;
 mod candidate_rank;
-pub mod fallback;
-pub mod holder;
-pub mod holder_state;
+mod fallback;
+mod holder;
+mod holder_state;
 mod refusal_hints;
 pub mod message;
 mod rounds;
 #[doc(hidden)]
 pub mod rule_toggles;
 mod tally;
-pub mod voter;
+pub(crate) mod voter;
 
 pub use fallback::{ArpKind, FallbackContext, Fallback, FallbackEffect, FallbackEvent, LeaseSide};
-pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, LeaseTiming};
+pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, LeaseTiming, OFFERS_WITHIN_TTLS};
 pub use message::{LeaseMessage, HolderIncarnation, RefusalReason, Round, AdvertState};
 pub use voter::{Voter, VoterEffect, VoterEvent};
 

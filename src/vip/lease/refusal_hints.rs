@@ -1,9 +1,8 @@
 //! Hints in refusals that the holder's membership or round is outdated. A single voter is not
 //! trusted, because it may lie.
 
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, NodeId};
 use super::message::Round;
-use lvs_model::NodeId;
 use std::collections::BTreeMap;
 
 /// Highest round. Rounds start at the Unix time in microseconds, and catching up adds little.

@@ -2,9 +2,8 @@
 //! counts the responses.
 
 use super::{majority_of_each, message::{BatchId, HolderIncarnation, Round}};
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, NodeId, VipName, verdict::stable_hash};
 use lvs_base::clock::BootInstant;
-use lvs_model::{NodeId, VipName, verdict::stable_hash};
 use std::{collections::VecDeque, net::IpAddr, time::Duration};
 
 /// A holder renews every ttl/4, and a request is useless after one ttl.

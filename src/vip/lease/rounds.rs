@@ -1,9 +1,8 @@
 //! A holder's open rounds, and the membership that it uses for requests.
 
 use super::{refusal_hints::MAX_ROUND, message::Round, tally::{RoundParams, Tally}};
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, NodeId};
 use lvs_base::clock::BootInstant;
-use lvs_model::NodeId;
 use std::collections::{BTreeSet, VecDeque};
 
 /// A holder requests every ttl/4 and a round is useless after one ttl, so five can matter. Three

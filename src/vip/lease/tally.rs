@@ -2,15 +2,9 @@
 //! free.
 
 use super::{refusal_hints::RefusalHints, majority_of_each, message::Round};
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, NodeId};
 use lvs_base::clock::BootInstant;
-use lvs_model::NodeId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, sync::Arc, time::Duration};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RoundResult {

@@ -2,16 +2,11 @@
 //! one node, until the promise expires or is released.
 
 use super::{refusal_hints::MAX_ROUND, message::{LeaseMessage, RefusalReason}, promise_duration, rule_toggles::RuleToggles};
-use lvs_model::LeaseMembership;
+use lvs_model::{LeaseMembership, NodeId, VipName};
 use lvs_base::clock::BootInstant;
-use lvs_model::{NodeId, VipName};
 use request::LeaseRequest;
 use promises::{BatchRequest, Promises};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, time::Duration};
 
 mod request;
 mod batch;

@@ -1,9 +1,8 @@
 //! Signs and verifies advertisements, compatibly with `auth_hmac` of keepalived 2.4.2 and later
 //! (draft-cassen-vrrp-auth-hmac).
 
-use lvs_model::vrrp_router::Advertisement;
+use lvs_model::{vrrp_router::Advertisement, VrrpHmac, VrrpHmacMode, VrrpKey};
 use super::{replay::{ReplayMarks, Sequence}, wire::{CHECKSUM, TRAILER_BYTES, Trailer, is_signed, encode_without_checksum}};
-use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpKey};
 use ring::hmac::{Context, HMAC_SHA256, Key};
 use std::{net::IpAddr, time::Duration};
 use subtle::ConstantTimeEq;

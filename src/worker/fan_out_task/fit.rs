@@ -6,7 +6,7 @@ use crate::{fitness::Evidence, sync_restarts::SyncRestarts, projections, replica
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_vip::guard::{GuardGone, GuardHandle};
-use lvs_health::track::fitness_by_group;
+use lvs_health::fitness_by_group;
 use lvs_model::{Fitness, Holding, DegradedGroups, NodeName, ServiceName, VipName, state::{ClusterState, Target}, verdict::{Observation, ObserverReports}};
 use lvs_dataplane::reconcile::{UnreachablePool, ReachInput, ReconcileReport, Unprogrammed, VipsReady, unreachable_pools, path_graces, pools_found_down};
 use std::collections::{BTreeMap, BTreeSet};

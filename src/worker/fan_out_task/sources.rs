@@ -2,7 +2,7 @@
 
 use crate::{sync_restarts::SyncRestarts, replica_task::Replica, condition_board::LocalConditions};
 use lvs_cluster::{gossip::{ClusterView, KeyInventory}, raft::RaftView};
-use lvs_health::{listener_watch::SelfReports, track::TrackStates};
+use lvs_health::{SelfReports, TrackStates};
 use lvs_model::{NeighbourReport, NodeNetwork, HoldBlockers, Ownership, VipName, VipProbeReport, state::{ClusterState, Target}, verdict::Observation};
 use lvs_dataplane::reconcile::ReconcileReport;
 use std::{

@@ -7,7 +7,7 @@ use super::{
 };
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, tasks::blocking};
 use lvs_cluster::{gossip::ClusterView, rpc::{Rpc, CallError}, raft::RaftNode};
-use lvs_dataplane::{kernel::{ImportMode, SyncedConnection, io::{ImportResult, Ipvs, connections_to}, listing::WantedConnections}, reconcile::{Decision, OutReason, Presence, ReconcileReport}};
+use lvs_dataplane::{kernel::{ImportMode, SyncedConnection, io::{ImportResult, Ipvs, connections_to}, WantedConnections}, reconcile::{Decision, OutReason, Presence, ReconcileReport}};
 use lvs_model::{NodeName, state::ClusterState};
 use crate::verify::{PackedConnections, MachineQuery};
 use futures_util::future::join_all;

@@ -1,7 +1,7 @@
 //! Derives the nftables rules that protect the connections of VIP groups during a move.
 
 use super::transits::Groups;
-use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, sync_message::mark_address};
+use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, mark_address};
 use lvs_model::{ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState};
 use std::{
     collections::BTreeSet,

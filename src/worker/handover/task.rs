@@ -10,7 +10,7 @@ use super::{
 use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, tasks::send_if_changed};
 use lvs_cluster::gossip::ClusterView;
 use lvs_vip::guard::GuardHandle;
-use lvs_dataplane::kernel::{DataPlane, SettingStep, Step, io::{ImportResult, Ipvs, Linux}, settings::IPVS_SYSCTLS};
+use lvs_dataplane::kernel::{DataPlane, SettingStep, Step, io::{ImportResult, Ipvs, Linux}, IPVS_SYSCTLS};
 use lvs_model::{NodeName, Ownership, state::ClusterState};
 use crate::condition_board::ConditionBoard;
 use std::{mem::take, path::Path, sync::Arc};

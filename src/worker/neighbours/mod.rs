@@ -8,7 +8,7 @@ mod reannounce;
 mod probers;
 mod arp_probes;
 mod gateway_caches;
-pub mod disagreement;
+pub(crate) mod disagreement;
 mod io;
 mod lookup;
 mod task;

@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_cluster::gossip::NodeView;
-use lvs_health::track::TrackState;
+use lvs_health::TrackState;
 use lvs_model::{ForwardMethod, Role, Roles, VrrpInstance, state::{Command, fixture::{cluster, joined, name, server_of, vip}}};
 
 /// A cluster with these directors, in join order, and these VIP groups.

@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_api::{AdminError, LeaveRequest};
-use lvs_vip::guard::{io::channel::GuardChannel as Channel, protocol::ToGuard};
+use lvs_vip::guard::{GuardChannel as Channel, protocol::ToGuard};
 use lvs_transport::frame;
 use lvs_base::tasks::Tasks;
 use std::os::unix::net::UnixStream as StdUnixStream;

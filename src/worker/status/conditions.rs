@@ -1,8 +1,8 @@
 //! Collects a status's conditions, dates them, and derives `problems` and `notes` from them.
 
 mod cluster;
-pub mod node;
-pub mod note;
+pub(crate) mod node;
+pub(crate) mod note;
 mod service;
 mod vip;
 

@@ -1,19 +1,19 @@
 //! Builds the response to `GET /v1/status` from the worker's state, without I/O.
 
-pub mod conditions;
+pub(crate) mod conditions;
 mod degraded;
-pub mod maintenance;
+pub(crate) mod maintenance;
 mod majority;
 mod server_warnings;
-pub mod relocation;
+pub(crate) mod relocation;
 mod security;
 mod services;
-pub mod switchover;
+pub(crate) mod switchover;
 mod unheld;
-pub mod upgrade;
+pub(crate) mod upgrade;
 mod vip_probe;
 mod vrrp;
-pub mod warnings;
+pub(crate) mod warnings;
 
 use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
 use lvs_base::clock::unix_ms;

@@ -1,17 +1,12 @@
 //! Decides which VIP groups move automatically, and explains why a group is not on its preferred
 //! director.
 
-use super::conditions::note::Note;
-use super::{StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
+use super::{conditions::note::Note, StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
 use lvs_api::status::{VipMode, VipStatus};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{DurationText, Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance, state::ClusterState, vrrp_router::OWNER};
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::{BTreeMap, BTreeSet}, time::Duration};
 
 /// A MASTER that stays degraded this long yields to a healthy director. Its fitness has already
 /// passed its own hysteresis.

@@ -2,7 +2,7 @@
 
 use super::StatusInput;
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
-use lvs_model::{shared::Shared, NodeName, Problem, Service, ServiceName, Severity, Subject, VipName, vip_probe::{Layer, ProbeFailure}, state::ClusterState};
+use lvs_model::{shared::Shared, NodeName, Problem, Service, ServiceName, Severity, Subject, VipName, Layer, ProbeFailure, state::ClusterState};
 use lvs_cluster::gossip::ClusterView;
 use crate::vip_probe::{Doubt, ProbeMode, Outcome, Outcomes, Rosters, ConfirmedFailure, is_quiet};
 use std::fmt;
@@ -174,7 +174,7 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{vip_probe::{Clients, HolderEvidence, Suspicion, WorkingShare}, state::fixture::name};
+    use lvs_model::{Clients, HolderEvidence, Suspicion, WorkingShare, state::fixture::name};
     use crate::vip_probe::fixture::{failure, healthy, node, reports};
 
     fn listed(state: &ClusterState, view: &ClusterView) -> Vec<String> {

@@ -3,14 +3,9 @@
 //! Nothing is reported about nodes whose state is unknown. The agent evaluates `--strict` together
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
-use lvs_model::config::mysql_port;
-use lvs_model::state::MAX_EXAMINED;
-use lvs_model::{config::closest, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, state::{ClusterState, MissingInterface, RuleSet, Warning}, verdict::{ObserverCriteria, check_address, observers}};
+use lvs_model::{config::{mysql_port, closest}, state::{MAX_EXAMINED, ClusterState, MissingInterface, RuleSet, Warning}, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, verdict::{ObserverCriteria, check_address, observers}};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr}};
 
 mod kernel_limits;
 

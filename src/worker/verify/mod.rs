@@ -6,7 +6,7 @@
 mod arp;
 mod causes;
 mod connections;
-pub mod io;
+pub(crate) mod io;
 mod machine;
 mod open;
 mod paths;
@@ -25,7 +25,7 @@ pub use task::{VerifyInput, examine};
 
 use lvs_api::verification::Examined;
 use lvs_events::{EventQuery, ProgressByReceiver};
-use lvs_dataplane::kernel::listing::{IpvsState, Listing, WantedConnections};
+use lvs_dataplane::kernel::{IpvsState, Listing, WantedConnections};
 use lvs_model::{Event, VipName};
 use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};

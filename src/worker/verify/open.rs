@@ -4,7 +4,7 @@
 //! Counts alone would not do: the other director also has entries for closed connections, which
 //! would hide the missing ones.
 
-use lvs_dataplane::kernel::listing::Connection;
+use lvs_dataplane::kernel::Connection;
 use lvs_model::{VipGroup, VipName, verdict::stable_hash};
 use serde::{Deserialize, Serialize};
 use std::{

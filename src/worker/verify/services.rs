@@ -3,7 +3,7 @@
 
 use lvs_api::verification::{Finding, Problem, Verification};
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, vip_probe::Layer, state::ClusterState};
+use lvs_model::{NodeName, Layer, state::ClusterState};
 use crate::vip_probe::{Conclusion, Doubt, ProbeMode, Outcome, Outcomes, Probed, Rosters, Unprobed, healthy_servers};
 
 /// Maximum services named for each kind of result.
@@ -82,7 +82,7 @@ pub fn with_services(mut verification: Verification, requester: &NodeName, state
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{vip_probe::ProbeObstacle, state::{Verdict, fixture::{host, name, service}}};
+    use lvs_model::{ProbeObstacle, state::{Verdict, fixture::{host, name, service}}};
     use crate::vip_probe::fixture::{failure, healthy};
 
     #[test]

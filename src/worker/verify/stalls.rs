@@ -6,7 +6,7 @@
 //! one dead server among others counts.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::listing::{Connection, Counters, Timeouts};
+use lvs_dataplane::kernel::{Connection, Counters, Timeouts};
 use lvs_model::{Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,8 +4,8 @@ use lvs_api::verification::{Examined, Finding};
 use super::{arp, io, machine::{self, Machine}, paths};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::io::arp_probe;
-use lvs_dataplane::{kernel::io::{address::{Addresses, InstalledAddress}, network::is_unresolvable}, reconcile::ReconcileReport};
+use lvs_vip::guard::arp_probe;
+use lvs_dataplane::{kernel::io::{address::{Addresses, InstalledAddress}, is_unresolvable}, reconcile::ReconcileReport};
 use lvs_model::{NodeName, VipGroup, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,8 +1,8 @@
 //! Finds out from samples of IPVS's connection table whether real clients get through where a
 //! probe does not, as behind a firewall that admits only clients. Pure.
 
-use lvs_dataplane::kernel::listing::Connection;
-use lvs_model::{Protocol, vip_probe::Clients};
+use lvs_dataplane::kernel::Connection;
+use lvs_model::{Protocol, Clients};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},

@@ -5,7 +5,7 @@
 //! then they run the service's check.
 
 use super::plan::Endpoint;
-use lvs_model::{Protocol, vip_probe::{Layer, ProbeFailure, ProbeObstacle, Symptom}};
+use lvs_model::{Protocol, Layer, ProbeFailure, ProbeObstacle, Symptom};
 use std::time::Duration;
 
 /// Time between attempts. They overlap, so a timeout does not slow the diagnosis down.

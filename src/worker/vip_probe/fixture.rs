@@ -6,7 +6,7 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Holding, Level, Protocol, Service, vip_probe::{GroupProbes, Layer, ProbeFailure, Symptom, WorkingShare}, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
+use lvs_model::{Holding, Level, Protocol, Service, GroupProbes, Layer, ProbeFailure, Symptom, WorkingShare, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
 use std::time::Duration;
 
 pub const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));

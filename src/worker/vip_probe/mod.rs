@@ -12,7 +12,7 @@
 mod clients;
 mod diagnosis;
 #[cfg(test)]
-pub mod fixture;
+pub(crate) mod fixture;
 mod io;
 mod outcome;
 mod plan;

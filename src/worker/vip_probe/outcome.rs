@@ -5,7 +5,7 @@ use super::{
     probers::{Candidates, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
-use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, WorkingShare}, state::ClusterState};
+use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, WorkingShare, state::ClusterState};
 use lvs_cluster::gossip::ClusterView;
 use crate::neighbours::{Holder, holders};
 use std::collections::{BTreeMap, BTreeSet};

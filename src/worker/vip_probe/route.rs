@@ -2,7 +2,7 @@
 
 use super::plan::Endpoint;
 use lvs_dataplane::kernel::io::address::InstalledAddress;
-use lvs_model::{ForwardMethod, ProbeAddress, ProbeSource, host_prefix, vip_probe::{Caveat, ProbeObstacle}};
+use lvs_model::{ForwardMethod, ProbeAddress, ProbeSource, host_prefix, Caveat, ProbeObstacle};
 use std::net::IpAddr;
 
 /// The source address and interface for the probes of one endpoint.

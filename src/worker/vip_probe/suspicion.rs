@@ -5,7 +5,7 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{NodeName, ServiceName, VipName, vip_probe::{Suspicion, WorkingShare}, state::ClusterState};
+use lvs_model::{NodeName, ServiceName, VipName, Suspicion, WorkingShare, state::ClusterState};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The initial back-off while the service also fails through the current holder.

@@ -8,7 +8,7 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, Protocol, ServiceName, vip_probe::{GroupProbes, ProbeFailure, ProbeObstacle, VipProbeReport, WorkingShare}, state::ClusterState};
+use lvs_model::{NodeName, Protocol, ServiceName, GroupProbes, ProbeFailure, ProbeObstacle, VipProbeReport, WorkingShare, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

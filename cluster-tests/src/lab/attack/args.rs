@@ -1,18 +1,13 @@
 //! Command-line definitions of the attack commands.
 #![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
 
-use super::flood::{self, Kind, Plan};
-use super::{Endpoint, capture, eavesdrop, frames, replay};
-use crate::lab::args::seconds;
-use crate::lab::hosts::Host;
-use crate::lab::{cli, report};
+use super::{flood::{self, Kind, Plan}, Endpoint, capture, eavesdrop, frames, replay};
+use crate::lab::{args::seconds, hosts::Host, cli, report};
 use anyhow::Result;
 use clap::Subcommand;
 use lvs_transport::token::JoinToken;
 use lvs_model::Fingerprint;
-use std::net::Ipv4Addr;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 #[derive(Subcommand)]
 pub enum Attack {

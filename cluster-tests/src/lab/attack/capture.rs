@@ -1,16 +1,9 @@
 //! `capture`: writes every frame that crosses the switch to a file.
 
-use super::super::lan::BRIDGE;
-use super::super::probe::poller::Poller;
-use super::super::ticks;
-use super::pcap::{MAX_FRAME_BYTES, Writer};
+use super::{super::{lan::BRIDGE, probe::poller::Poller, ticks}, pcap::{MAX_FRAME_BYTES, Writer}};
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
-use std::ffi::CString;
-use std::fmt;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::path::Path;
-use std::time::Duration;
+use std::{ffi::CString, fmt, os::fd::{AsRawFd, FromRawFd, OwnedFd}, path::Path, time::Duration};
 
 /// Socket buffer size, enough for seconds of a busy LAN while other processes run.
 const BUFFER_BYTES: libc::c_int = 128 * 1024 * 1024;

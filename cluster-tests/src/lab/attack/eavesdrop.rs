@@ -1,13 +1,9 @@
 //! `eavesdrop`: searches the agents' captured traffic for plaintext.
 
-use super::packet::{self, Packet};
-use super::streams::conversations;
-use super::{Endpoint, pcap};
+use super::{packet::{self, Packet}, streams::conversations, Endpoint, pcap};
 use crate::lab::report;
 use anyhow::{Result, bail};
-use std::fmt;
-use std::net::Ipv4Addr;
-use std::path::Path;
+use std::{fmt, net::Ipv4Addr, path::Path};
 
 /// False positive rate per capture. Random bytes contain any short word occasionally, so a word
 /// counts as readable only if chance cannot explain its number of occurrences.
@@ -124,8 +120,7 @@ pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lab::attack::mutate::noise;
-    use crate::sim::rng::SimRng;
+    use crate::{lab::attack::mutate::noise, sim::rng::SimRng};
 
     #[test]
     fn chance_threshold_depends_on_size_and_word_length() {

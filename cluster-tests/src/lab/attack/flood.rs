@@ -1,16 +1,9 @@
 //! `flood` over UDP: random and mutated datagrams, from the client's address or a spoofed member's.
 
-use super::mutate::{MAX_BYTES, mutate, noise};
-use super::pace::Pace;
-use super::packet::{self, Datagram};
-use super::raw::Sender;
-use super::{Endpoint, pcap};
-use crate::lab::hosts::Host;
-use crate::sim::rng::SimRng;
+use super::{mutate::{MAX_BYTES, mutate, noise}, pace::Pace, packet::{self, Datagram}, raw::Sender, Endpoint, pcap};
+use crate::{lab::hosts::Host, sim::rng::SimRng};
 use anyhow::{Result, bail};
-use std::fmt;
-use std::net::SocketAddrV4;
-use std::path::Path;
+use std::{fmt, net::SocketAddrV4, path::Path};
 
 /// Magic and version of a real datagram, to get past the first validation step.
 const HEAD: [u8; 5] = *b"lvsA\x02";

@@ -1,23 +1,12 @@
 //! `flood` over TCP: non-TLS bytes, broken records, incomplete handshakes, and frames after a
 //! handshake.
 
-use super::flood::{Kind, Plan};
-use super::hello::{client_hello, record};
-use super::mutate::{mutate, noise};
-use super::packet;
-use super::pcap;
-use super::anonymous_tls::{SERVER_NAME, AnonymousClient};
-use super::streams::conversations;
+use super::{flood::{Kind, Plan}, hello::{client_hello, record}, mutate::{mutate, noise}, packet, pcap, anonymous_tls::{SERVER_NAME, AnonymousClient}, streams::conversations};
 use crate::sim::rng::SimRng;
 use anyhow::{Result, bail};
 use lvs_model::codec;
 use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
-use std::collections::VecDeque;
-use std::fmt;
-use std::io::{ErrorKind, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::path::Path;
-use std::time::Duration;
+use std::{collections::VecDeque, fmt, io::{ErrorKind, Read, Write}, net::{IpAddr, SocketAddr, TcpStream}, path::Path, time::Duration};
 
 /// Number of connections that are left open and idle.
 const IDLE_CONNECTIONS: usize = 48;

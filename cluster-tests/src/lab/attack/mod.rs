@@ -21,8 +21,7 @@ pub mod replay;
 pub mod anonymous_tls;
 pub mod streams;
 
-use std::fmt;
-use std::str::FromStr;
+use std::{fmt, str::FromStr};
 
 /// A port on which agents listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! Parses UDP and TCP over IPv4 from Ethernet frames, with reassembly, and builds fragmented UDP
 //! packets.
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::{collections::BTreeMap, net::{Ipv4Addr, SocketAddrV4}};
 
 const IP_HEADER_BYTES: usize = 20;
 const UDP_HEADER_BYTES: usize = 8;

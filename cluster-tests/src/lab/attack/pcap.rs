@@ -1,10 +1,7 @@
 //! Reads and writes Ethernet capture files in pcap format.
 
 use anyhow::{Context, Result, bail};
-use std::fs::File;
-use std::io::{BufWriter, Write};
-use std::path::Path;
-use std::time::Duration;
+use std::{fs::File, io::{BufWriter, Write}, path::Path, time::Duration};
 
 /// Magic number for microsecond timestamps, in native byte order.
 const MAGIC: u32 = 0xa1b2_c3d4;

@@ -3,9 +3,7 @@
 use super::packet::Datagram;
 use anyhow::{Context, Result};
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, sendto, socket_with};
-use std::net::{IpAddr, SocketAddr};
-use std::num::NonZeroU32;
-use std::os::fd::OwnedFd;
+use std::{net::{IpAddr, SocketAddr}, num::NonZeroU32, os::fd::OwnedFd};
 
 /// A raw socket on the caller's host.
 pub struct Sender {

@@ -1,16 +1,8 @@
 //! `replay`: resends captured traffic, with the original or another source address.
 
-use super::pace::Pace;
-use super::packet::{self, Packet};
-use super::raw::Sender;
-use super::streams::{Conversation, conversations};
-use super::{Endpoint, pcap};
+use super::{pace::Pace, packet::{self, Packet}, raw::Sender, streams::{Conversation, conversations}, Endpoint, pcap};
 use anyhow::Result;
-use std::fmt;
-use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::Path;
-use std::time::Duration;
+use std::{fmt, io::{ErrorKind, Read, Write}, net::{Ipv4Addr, SocketAddr, TcpStream}, path::Path, time::Duration};
 
 /// Timeout for the server's response to a replayed connection.
 const TIMEOUT: Duration = Duration::from_secs(1);

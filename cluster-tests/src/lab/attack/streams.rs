@@ -1,8 +1,7 @@
 //! Reassembles TCP streams from the segments of a capture.
 
 use super::packet::{Packet, Segment};
-use std::collections::BTreeMap;
-use std::net::SocketAddrV4;
+use std::{collections::BTreeMap, net::SocketAddrV4};
 
 /// A segment further ahead than this belongs to another connection.
 const WINDOW_BYTES: u32 = 64 * 1024 * 1024;

@@ -1,20 +1,10 @@
 //! `probe http`: an open-loop load generator. Each request starts on schedule on a new connection.
 
-use super::Plan;
-use super::sigterm;
-use super::outage::{Gap, Outage};
-use super::target::HttpTarget;
-use super::poller::Poller;
+use super::{Plan, sigterm, outage::{Gap, Outage}, target::HttpTarget, poller::Poller};
 use crate::lab::ticks;
 use anyhow::{Context, Result};
-use rustix::event::epoll::EventFlags;
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
-use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
-use std::io::{BufWriter, Write};
-use std::os::fd::OwnedFd;
-use std::time::Duration;
+use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
+use std::{collections::{BTreeMap, VecDeque}, fmt, io::{BufWriter, Write}, os::fd::OwnedFd, time::Duration};
 
 /// Largest response that is read.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;

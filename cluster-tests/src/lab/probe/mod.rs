@@ -10,8 +10,7 @@ pub mod target;
 pub mod tcp;
 pub mod poller;
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 /// A probe's schedule.
 #[derive(Clone, Debug)]

@@ -1,10 +1,8 @@
 //! Waits for sockets until an absolute deadline, using epoll and a timerfd.
 
 use anyhow::{Context, Result};
-use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime};
-use std::os::fd::{AsFd, OwnedFd};
-use std::time::Duration;
+use rustix::{event::epoll::{self, EventData, EventFlags}, time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime}};
+use std::{os::fd::{AsFd, OwnedFd}, time::Duration};
 
 const TIMER: u64 = u64::MAX;
 

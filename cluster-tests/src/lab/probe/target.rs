@@ -2,8 +2,7 @@
 //! names.
 
 use super::super::hosts::Host;
-use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
+use std::{net::{IpAddr, SocketAddr}, str::FromStr};
 
 /// Target of `probe http`.
 #[derive(Clone, Debug, PartialEq, Eq)]

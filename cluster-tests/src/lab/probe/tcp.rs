@@ -1,19 +1,10 @@
 //! `probe tcp`: measures the longest stall of one long-lived echo connection.
 
-use super::Plan;
-use super::sigterm;
-use super::outage::Outage;
-use super::target::TcpTarget;
-use super::poller::Poller;
+use super::{Plan, sigterm, outage::Outage, target::TcpTarget, poller::Poller};
 use crate::lab::ticks;
 use anyhow::{Context, Result};
-use rustix::event::epoll::EventFlags;
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
-use std::fmt;
-use std::io::Write;
-use std::os::fd::OwnedFd;
-use std::time::Duration;
+use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
+use std::{fmt, io::Write, os::fd::OwnedFd, time::Duration};
 
 pub(super) const MESSAGE: [u8; 32] = *b"lvs-lab probe: are you there? .\n";
 

@@ -1,22 +1,10 @@
 //! `probe tcp --connections`: many echo connections on one event loop, each sending periodically.
 
-use super::Plan;
-use super::sigterm;
-use super::target::TcpTarget;
-use super::tcp::MESSAGE;
-use super::poller::Poller;
+use super::{Plan, sigterm, target::TcpTarget, tcp::MESSAGE, poller::Poller};
 use crate::lab::{open_files, ticks};
 use anyhow::{Context, Result};
-use rustix::event::epoll::EventFlags;
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
-use std::collections::VecDeque;
-use std::fmt;
-use std::io::{BufWriter, Write};
-use std::net::{IpAddr, SocketAddr};
-use std::os::fd::OwnedFd;
-use std::path::Path;
-use std::time::Duration;
+use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
+use std::{collections::VecDeque, fmt, io::{BufWriter, Write}, net::{IpAddr, SocketAddr}, os::fd::OwnedFd, path::Path, time::Duration};
 
 /// Interval between new connections: 2000 a second.
 const PACE: Duration = Duration::from_micros(500);
@@ -223,8 +211,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Read;
-    use std::net::{Ipv4Addr, TcpListener};
+    use std::{io::Read, net::{Ipv4Addr, TcpListener}};
 
     #[test]
     fn counts_live_and_closed_connections() {

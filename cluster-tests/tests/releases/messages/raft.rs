@@ -4,7 +4,7 @@
 //! those and the wire types, too.
 
 use super::{Kind, encode, encoded, exact};
-use lvs_cluster::{rpc::Rpc, raft::{message::{RaftResponse, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, RaftMember, SnapshotMeta, StoredMembership, Vote}}};
+use lvs_cluster::{rpc::Rpc, raft::{message::{RaftResponse, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote}, RaftMember}};
 use lvs_model::state::{Command, Origin};
 use openraft::{
     EntryPayload, Membership,

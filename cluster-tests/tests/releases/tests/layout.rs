@@ -1,7 +1,7 @@
 //! Detects a field or variant that was added to a replicated type without an entry in `ADDITIONS`.
 
 use super::message_problems;
-use lvs_model::{levels::layout::{layout_seen, level_of}, Level};
+use lvs_model::{levels::{layout_seen, level_of}, Level};
 use crate::fixtures::{releases, text};
 
 /// Recorded bytes cannot show a variant that was appended. Only the renaming of a type or member may

@@ -2,7 +2,7 @@
 
 use lvs_base::{errors::with_sources, io::durable, text::decode};
 use crate::{CommandFailure, Exit};
-use lvs_model::config::{AgentConfig, LoadError, agent_file::{AgentFile, FileOrigin, TEMPLATE, keys}, io::read_agent, load_agent};
+use lvs_model::config::{AgentConfig, LoadError, agent_file::{AgentFile, FileOrigin, TEMPLATE, keys}, read_agent, load_agent};
 use std::{
     fs,
     io::ErrorKind,

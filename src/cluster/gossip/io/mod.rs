@@ -1,3 +1,3 @@
 //! Socket I/O for gossip.
 
-pub mod transport;
+pub(crate) mod transport;

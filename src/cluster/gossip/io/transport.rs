@@ -5,7 +5,7 @@
 
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use crate::gossip::{pace::Pacer, parts::{self, Reassembler}, invalid::{Invalid, InvalidCounts}, validation::{Validated, Validator, Sender}};
-use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, io::udp, bulk_message::{Delivery, BulkQueues, BulkMessage}};
+use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, udp, bulk_message::{Delivery, BulkQueues, BulkMessage}};
 use chitchat::{
     ChitchatMessage, Serializable,
     transport::{Socket, Transport},

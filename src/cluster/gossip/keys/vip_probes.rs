@@ -1,7 +1,7 @@
 //! The gossip keys of VIP probes: `probe/KIND/NAME`, each with a JSON value.
 
 use super::one_line;
-use lvs_model::vip_probe::{ProbeFailure, Symptom, VipProbeReport};
+use lvs_model::{ProbeFailure, Symptom, VipProbeReport};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 
@@ -43,7 +43,7 @@ fn read<'a, K: FromStr + Ord, V: DeserializeOwned>(into: &'a mut BTreeMap<K, V>,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Protocol, vip_probe::{GroupProbes, HolderEvidence, Layer, ProbeObstacle, Suspicion, WorkingShare}, state::fixture::{host, name}};
+    use lvs_model::{Protocol, GroupProbes, HolderEvidence, Layer, ProbeObstacle, Suspicion, WorkingShare, state::fixture::{host, name}};
 
     fn report(reason: &str) -> VipProbeReport {
         let group =

@@ -7,16 +7,9 @@ mod bulk;
 
 use super::*;
 use crate::gossip::NodeInfo;
-use lvs_model::{KeyId, Roles, Secret, state::{Target, security::KeyRing}, verdict::{HealthState, Observation}};
+use lvs_model::{KeyId, Roles, Secret, state::{Target, security::KeyRing}, verdict::{HealthState, Observation}, NodeId};
 use lvs_transport::node_key::NodeKey;
-use lvs_model::NodeId;
-use std::{
-    net::{Ipv4Addr, UdpSocket},
-    sync::{
-        Mutex,
-        atomic::{AtomicU16, Ordering},
-    },
-};
+use std::{net::{Ipv4Addr, UdpSocket}, sync::{Mutex, atomic::{AtomicU16, Ordering}}};
 use tokio::task::JoinHandle;
 
 /// Generous, for busy machines.

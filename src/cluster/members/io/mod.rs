@@ -1,3 +1,3 @@
 //! File I/O for membership.
 
-pub mod identity;
+pub(crate) mod identity;

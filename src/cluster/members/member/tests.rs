@@ -11,21 +11,12 @@ mod trust;
 mod voters;
 
 use super::*;
-use lvs_transport::tls::Credentials;
-use lvs_model::NodeName;
-use crate::raft::MembershipObserver;
-use lvs_transport::{io::files::{self, RAFT_LOG as FILE}, tls::{TlsIdentity, Trust}, token::JoinToken};
-use crate::{members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join}, rpc::{Peers, PublishedState}, raft::{MembershipObserverError, ProposeError, RaftFault, RaftStartError, StoreError, packed_command::PackedCommand, types::TypeConfig}};
-use lvs_model::{NodeId, Role, Roles, TimingProfile, state::{Command, CommandRefusal, RuleSet}, LeaseMembership};
+use lvs_transport::{tls::{Credentials, TlsIdentity, Trust}, io::files::{self, RAFT_LOG as FILE}, token::JoinToken};
+use lvs_model::{NodeName, NodeId, Role, Roles, TimingProfile, state::{Command, CommandRefusal, RuleSet}, LeaseMembership};
+use crate::{raft::{MembershipObserver, MembershipObserverError, ProposeError, RaftFault, RaftStartError, StoreError, packed_command::PackedCommand, types::TypeConfig}, members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join}, rpc::{Peers, PublishedState}};
 use lvs_base::io::scratch::Scratch;
-use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicU8, Ordering},
-    time::Duration,
-};
-use std::{collections::BTreeSet, net::SocketAddr};
-use tokio::time::{sleep, timeout};
-use tokio::{net::TcpListener, sync::watch};
+use std::{collections::{BTreeMap, BTreeSet}, sync::atomic::{AtomicU8, Ordering}, time::Duration, net::SocketAddr};
+use tokio::{time::{sleep, timeout}, net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 

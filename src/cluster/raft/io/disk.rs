@@ -4,7 +4,7 @@
 //! last commit looks like one torn by a power cut and is silently rolled back. The node would
 //! forget an acknowledged entry, or vote twice in a term.
 
-pub mod migration;
+pub(crate) mod migration;
 
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;

@@ -2,7 +2,7 @@
 
 pub mod disk;
 pub mod log_store;
-pub mod raft_client;
+pub(crate) mod raft_client;
 pub mod state_machine;
-pub mod store_error;
-pub mod writer;
+pub(crate) mod store_error;
+mod writer;

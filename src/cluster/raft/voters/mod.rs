@@ -2,7 +2,7 @@
 //! explaining the result.
 
 mod explain;
-pub mod leader_task;
+pub(crate) mod leader_task;
 mod liveness;
 mod next_change;
 mod selection;

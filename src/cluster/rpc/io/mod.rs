@@ -1,10 +1,10 @@
 //! Socket I/O for RPC.
 
-pub mod call_error;
-pub mod directory;
-pub mod limits;
-pub mod bulk;
-pub mod pool;
-pub mod server;
+pub(crate) mod call_error;
+pub(crate) mod directory;
+mod limits;
+pub(crate) mod bulk;
+pub(crate) mod pool;
+pub(crate) mod server;
 pub mod stream;
-pub mod inbound;
+pub(crate) mod inbound;

@@ -8,7 +8,7 @@ use super::{
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{codec, Fingerprint, Level, NodeId};
-use lvs_transport::{frame::{FrameError, read_frame, write_frame}, io::handshake, tls::Credentials};
+use lvs_transport::{frame::{FrameError, read_frame, write_frame}, handshake, tls::Credentials};
 use crate::rpc::{hello::HelloRefusal, message::{RpcResponse, Rpc, MAX_FRAME_BYTES, RpcRequest, transfer_time}, removal_report::RemovalReports};
 use std::{
     collections::BTreeMap,

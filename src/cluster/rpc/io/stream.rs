@@ -1,6 +1,6 @@
 //! Opens and accepts TLS 1.3 connections between nodes. All such connections are made here.
 
-use lvs_transport::{certificate::Certificate, fingerprint::fingerprint, io::handshake::{self, TlsStream}, tls::Credentials};
+use lvs_transport::{certificate::Certificate, fingerprint::fingerprint, handshake, TlsStream, tls::Credentials};
 use lvs_model::Fingerprint;
 use socket2::{SockRef, TcpKeepalive};
 use std::{

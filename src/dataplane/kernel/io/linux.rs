@@ -1,26 +1,11 @@
 //! The Linux data plane: IPVS, addresses on `lo`, routes and settings of the agent's network
 //! namespace.
 
-use super::{
-    address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
-    reply_routes::ReplyFilters,
-    settings::Settings,
-    table_size::PROC_FILE,
-};
+use super::{address::{AddressError, Addresses, InstalledAddress, LOOPBACK}, ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size}, reply_routes::ReplyFilters, settings::Settings, table_size::PROC_FILE};
 use lvs_base::errors::with_sources;
-use lvs_model::shared::Shared;
-use crate::kernel::{
-    AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, DriftCheck, ReplyRoute, ReturnPathState,
-    RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::skipped_after, hash_order::HashedServices,
-};
-use lvs_model::tables::fill;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    path::Path,
-    time::Duration,
-};
+use lvs_model::{shared::Shared, tables::fill};
+use crate::kernel::{AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, DriftCheck, ReplyRoute, ReturnPathState, RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::skipped_after, hash_order::HashedServices};
+use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, path::Path, time::Duration};
 use tokio::time::Instant;
 
 /// How long the cached `HostState` is reused during a run of changes. When idle, drift checks

@@ -2,11 +2,7 @@
 
 use super::address::{AddressError, Addresses};
 use lvs_model::Mac;
-use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_REPLACE};
-use rtnetlink::packet_route::{
-    AddressFamily, RouteNetlinkMessage,
-    neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
-};
+use rtnetlink::{packet_core::{NLM_F_CREATE, NLM_F_REPLACE}, packet_route::{AddressFamily, RouteNetlinkMessage, neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage}}};
 use std::{io, net::IpAddr};
 
 impl Addresses {

@@ -13,7 +13,7 @@ use lab::{ipvs_sysctls, lab, run, print_figure, sysctls};
 use std::{fs, net::IpAddr, path::Path, time::Duration};
 
 mod changes;
-pub mod lab;
+pub(crate) mod lab;
 
 fn set(settings: &[Setting]) -> Vec<Step> {
     settings

@@ -1,12 +1,8 @@
 //! Tests of which servers are in or out of rotation, and why.
 
 use super::*;
-use lvs_model::{Floor, ServiceName, Weight, WhenDown};
-use crate::reconcile::{
-    ReconcileInputs,
-    fixture::{all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up, vip, vip_name},
-};
-use lvs_model::{state::Verdict, verdict::{HealthState, DynamicWeight}};
+use lvs_model::{Floor, ServiceName, Weight, WhenDown, state::Verdict, verdict::{HealthState, DynamicWeight}};
+use crate::reconcile::{ReconcileInputs, fixture::{all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up, vip, vip_name}};
 use std::sync::Arc;
 
 mod connection_sync;

@@ -1,7 +1,7 @@
 //! Connects to the first working address of a host name.
 
 use crate::delivery::error::SendError;
-use lvs_health::io::post::Deadline;
+use lvs_health::Deadline;
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     net::lookup_host,

@@ -1,6 +1,6 @@
 //! Sends one message to one receiver.
 
 mod dialer;
-pub mod sender;
+pub(crate) mod sender;
 mod smtp;
 mod webhook;

@@ -2,8 +2,8 @@
 
 use super::{smtp::Mailer, webhook::WebhookClient};
 use crate::delivery::{alert::AlertUpdate, error::SendError, format};
-use lvs_health::io::script_client::ScriptRunner;
-use lvs_model::{Event, EventReceiver, ScriptName, notify::{AlertFormat, EventFormat, WebhookFormat}};
+use lvs_health::ScriptRunner;
+use lvs_model::{Event, EventReceiver, ScriptName, AlertFormat, EventFormat, WebhookFormat};
 use std::{net::IpAddr, time::Duration};
 
 /// The client for one receiver.

@@ -2,8 +2,8 @@
 
 use super::dialer::Dialer;
 use crate::delivery::{credentials, error::SendError, format, queue::CAPACITY, redact::Secrets};
-use lvs_health::io::post::{Deadline, read_file};
-use lvs_model::{Event, notify::{Email, SmtpTls}};
+use lvs_health::{Deadline, read_file};
+use lvs_model::{Event, Email, SmtpTls};
 use lettre::{
     Address,
     transport::smtp::{

@@ -3,8 +3,8 @@
 use super::dialer::Dialer;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use crate::delivery::{credentials, error::SendError, format::Payload, redact::Secrets, reply::{Outcome, classify}};
-use lvs_health::io::post::{Connection, Deadline, read_file};
-use lvs_model::notify::Webhook;
+use lvs_health::{Connection, Deadline, read_file};
+use lvs_model::Webhook;
 use hyper::HeaderMap;
 use std::time::Duration;
 use zeroize::Zeroizing;

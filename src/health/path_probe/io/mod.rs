@@ -1,4 +1,4 @@
 //! Sends path probes and receives their replies.
 
-pub mod reply_socket;
+pub(crate) mod reply_socket;
 pub mod route;

@@ -1,7 +1,7 @@
 //! A packet socket that receives the replies to path probes on all interfaces.
 
 use crate::path_probe::packets::{SOURCE_PORT, Reply, reply};
-use lvs_dataplane::kernel::io::packet::{PacketSocket, link_address};
+use lvs_dataplane::kernel::io::{PacketSocket, link_address};
 use socket2::{SockFilter, Socket};
 use std::{
     io::{self, Read},

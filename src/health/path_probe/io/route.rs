@@ -3,7 +3,7 @@
 
 use super::reply_socket::ReplySocket;
 use crate::path_probe::packets::{Segment, encapsulated, frame};
-use lvs_dataplane::kernel::io::{address::InstalledAddress, packet::link_address};
+use lvs_dataplane::kernel::io::{address::InstalledAddress, link_address};
 use lvs_model::{ForwardMethod, Mac, Tunnel, TunnelChecksum};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::{

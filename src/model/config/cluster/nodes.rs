@@ -1,16 +1,7 @@
 //! Parses and writes `[nodes]`: the removal of unreachable members.
 
-use crate::config::{
-    document::{Table, text},
-    problem::ProblemCollector,
-    value::{self, quoted},
-};
-use crate::DurationText;
-use std::{
-    fmt::{self, Write},
-    ops::RangeInclusive,
-    time::Duration,
-};
+use crate::{config::{document::{Table, text}, problem::ProblemCollector, value::{self, quoted}}, DurationText};
+use std::{fmt::{self, Write}, ops::RangeInclusive, time::Duration};
 
 /// The minimum leaves time for a reboot.
 const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(30 * 86_400);

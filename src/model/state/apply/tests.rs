@@ -1,8 +1,7 @@
 //! Tests of each command and refusal, and invariants over arbitrary command sequences.
 
-use crate::state::strategies::arb_rules;
+use crate::{state::{strategies::arb_rules, SecurityChange, Target, Verdict, VerdictChange, fixture::{check, cluster, founding, host, http, joined, joining, name, server, server_of, service, target, verdict_change, vip, web}}, PublicKey, Role, Roles, TimingProfile, Weight};
 use super::*;
-use crate::{PublicKey, Role, Roles, TimingProfile, Weight, state::{SecurityChange, Target, Verdict, VerdictChange, fixture::{check, cluster, founding, host, http, joined, joining, name, server, server_of, service, target, verdict_change, vip, web}}};
 use proptest::prelude::*;
 
 mod node_maintenance;

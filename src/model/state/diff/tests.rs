@@ -1,8 +1,7 @@
 //! Tests that a plan shows every changeable property, and nothing else.
 
-use crate::state::strategies::arb_rules;
+use crate::{state::{strategies::arb_rules, fixture::{host, http, name, server, server_of, service, vip, web}}, Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress, Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, Weight, check::http::HttpRequest};
 use super::*;
-use crate::{Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress, Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, Weight, check::http::HttpRequest, state::fixture::{host, http, name, server, server_of, service, vip, web}};
 use proptest::prelude::*;
 use std::time::Duration;
 

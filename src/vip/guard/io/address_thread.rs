@@ -11,7 +11,7 @@ use super::{
 };
 use lvs_base::{errors::with_sources, io::memory::page_faults, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
 use crate::guard::{effect::{Effect, HeldBy}, kernel_queue::KernelQueue, leases::LeaseEvent, placement::{Placement, VirtualLink}, protocol::AddressDrift, unexpected_addresses::UnexpectedAddress};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LeaseLifetime, lifetime}, changes, secondaries::PromoteSecondaries};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LeaseLifetime, lifetime}, changes, PromoteSecondaries};
 use lvs_model::VipName;
 use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
 use tokio::{runtime::Runtime, sync::oneshot};

@@ -2,7 +2,7 @@
 
 use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
 use crate::guard::{announcements::Announcements, arp::announcements, nd::announcement, placement::{Placement, VirtualLink}};
-use lvs_dataplane::kernel::io::{address::interface_index, packet::{ETH_P_ARP, ETH_P_IPV6, PacketSocket, hardware_address, link_address}};
+use lvs_dataplane::kernel::io::{address::interface_index, ETH_P_ARP, ETH_P_IPV6, PacketSocket, hardware_address, link_address};
 use lvs_model::Mac;
 use std::{
     collections::{BTreeMap, BTreeSet},

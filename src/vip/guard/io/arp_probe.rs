@@ -1,7 +1,7 @@
 //! Finds the hosts that answer for an address, by ARP or neighbour discovery.
 
 use crate::guard::{arp, nd};
-use lvs_dataplane::kernel::io::{ipv6_tables::own_ipv6_addresses, packet::{PacketSocket, arp_socket, neighbour_socket}};
+use lvs_dataplane::kernel::io::{own_ipv6_addresses, PacketSocket, arp_socket, neighbour_socket};
 use lvs_model::Mac;
 use socket2::SockAddr;
 use std::{

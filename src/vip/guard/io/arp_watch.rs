@@ -4,7 +4,7 @@
 use super::own_macs::own_macs;
 use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
 use crate::{guard::{arp, leases::ArpInterest, nd}, lease::ArpKind};
-use lvs_dataplane::kernel::io::packet::{PacketSocket, arp_socket, neighbour_socket};
+use lvs_dataplane::kernel::io::{PacketSocket, arp_socket, neighbour_socket};
 use lvs_model::{Mac, VipName};
 use socket2::SockAddr;
 use std::{

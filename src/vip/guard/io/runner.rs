@@ -1,16 +1,9 @@
 //! Starts the script runner, once, before the guard drops the privileges that the runner needs.
 
-use lvs_base::io::runner_channel;
+use lvs_base::io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady};
 use crate::guard::io::child;
-use lvs_base::io::runner_channel::{MAX_REPORT_BYTES, RunnerReady};
 use lvs_model::codec;
-use rustix::{
-    net::{
-        RecvFlags, recv,
-        sockopt::{Timeout, set_socket_timeout},
-    },
-    process::Signal,
-};
+use rustix::{net::{RecvFlags, recv, sockopt::{Timeout, set_socket_timeout}}, process::Signal};
 use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
 
 /// The runner reads two files before it reports readiness.

@@ -3,7 +3,7 @@
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use crate::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
 use lvs_model::{codec, NodeId, PublicKey, state::security::KeyRing};
-use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, io::udp};
+use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, udp};
 use std::{collections::BTreeMap, io, net::SocketAddr};
 use tokio::net::UdpSocket;
 

@@ -3,7 +3,7 @@
 
 use lvs_base::errors::with_sources;
 use crate::guard::placement::{Placement, VirtualLink};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, interface_index}, virtual_links::virtual_link};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, interface_index}, virtual_link};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

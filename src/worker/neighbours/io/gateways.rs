@@ -1,6 +1,6 @@
 //! Finds this machine's gateways in the routing table.
 
-use lvs_dataplane::kernel::io::ipv6_tables::ipv6_routes;
+use lvs_dataplane::kernel::io::ipv6_routes;
 use std::{
     collections::BTreeSet,
     fs::File,

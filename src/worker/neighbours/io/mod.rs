@@ -1,4 +1,4 @@
 //! I/O for testing the gateways' neighbour caches.
 
-pub mod echo;
-pub mod gateways;
+pub(crate) mod echo;
+pub(crate) mod gateways;

@@ -5,7 +5,7 @@ use super::inputs::{NeighbourInputs, update_report};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
 use lvs_vip::guard::GuardGone;
-use lvs_dataplane::kernel::io::ipv6_tables::own_ipv6_addresses;
+use lvs_dataplane::kernel::io::own_ipv6_addresses;
 use lvs_model::{NeighbourReport, NodeName, VipGroup, VipName, state::ClusterState};
 use crate::neighbours::{reannounce::Reannouncer, gateway_caches::{CacheEntry, GatewayCaches, BatchResults, Held, Batch}, disagreement::{Disagreement, DisagreementKind, disagreements}, io::{echo, gateways::gateways}, lookup::tenure};
 use futures_util::StreamExt as _;

@@ -3,7 +3,7 @@
 use super::inputs::{NeighbourInputs, update_report};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::io::arp_probe;
+use lvs_vip::guard::arp_probe;
 use lvs_dataplane::kernel::io::lans::{bond_members, has_carrier, lans};
 use lvs_model::{Lan, NeighbourReport, NodeName, state::ClusterState};
 use crate::neighbours::{probers::{Assignment, GroupPart, assignments}, arp_probes::{Replies, ArpProbes}};

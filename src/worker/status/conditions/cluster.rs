@@ -1,7 +1,7 @@
 //! Problems of the cluster as a whole: quorum, directors and CA keys.
 
 use super::LONGEST_GRACE;
-use lvs_cluster::{gossip::NodeView, members::removal_check::RemovalCheck};
+use lvs_cluster::{gossip::NodeView, members::RemovalCheck};
 use lvs_model::{Fingerprint, Problem, Severity, Subject};
 use crate::status::StatusInput;
 use std::time::Duration;

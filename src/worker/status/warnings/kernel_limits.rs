@@ -1,8 +1,7 @@
 //! Warns about settings that IPVS cannot implement as written.
 
-use lvs_model::state::MAX_EXAMINED;
+use lvs_model::{state::{MAX_EXAMINED, RuleSet, Warning}, RealServer, Service};
 use super::WarningInput;
-use lvs_model::{RealServer, Service, state::{RuleSet, Warning}};
 
 impl WarningInput<'_> {
     /// At most one warning of each kind for a service.

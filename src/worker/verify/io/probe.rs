@@ -1,8 +1,8 @@
 //! Sends real servers a SYN or echo request for a VIP, as IPVS would forward it, and captures the
 //! replies. This also works on the VIP's holder, whose kernel drops packets from the VIP.
 
-use lvs_vip::guard::io::arp_probe;
-use lvs_health::path_probe::{io::{reply_socket::ReplySocket, route::{RouteError, LocalLinks, ProbeRoute, source, address_towards}}, packets::Segment};
+use lvs_vip::guard::arp_probe;
+use lvs_health::path_probe::{ReplySocket, io::route::{RouteError, LocalLinks, ProbeRoute, source, address_towards}, packets::Segment};
 use lvs_dataplane::kernel::io::address::InstalledAddress;
 use lvs_model::{ForwardMethod, Mac};
 use crate::verify::paths::{Path, PathResult};

@@ -1,6 +1,6 @@
 //! Tests that a TCP or SCTP connection works, without sending any data.
 
-use lvs_model::{ProbeSource, Protocol, vip_probe::{ProbeObstacle, Symptom}};
+use lvs_model::{ProbeSource, Protocol, ProbeObstacle, Symptom};
 use socket2::{Domain, SockRef, Socket, Type};
 use std::{
     io::{self, ErrorKind},

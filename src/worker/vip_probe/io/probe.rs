@@ -5,9 +5,9 @@ use super::{
     host::Origin,
 };
 use lvs_base::clock::{BootClock, Clock, unix_ms};
-use lvs_health::{hysteresis::ProbeOutcome, io::script_client::ScriptRunner};
+use lvs_health::{hysteresis::ProbeOutcome, ScriptRunner};
 use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
-use lvs_model::{Check, ProbeSource, Protocol, RealServer, vip_probe::{Layer, ProbeFailure, ProbeObstacle, Symptom}, verdict::check_address};
+use lvs_model::{Check, ProbeSource, Protocol, RealServer, Layer, ProbeFailure, ProbeObstacle, Symptom, verdict::check_address};
 use crate::vip_probe::{diagnosis::{Attempt, Conclusion, Control, Diagnosis, End, TICK}, plan::{Endpoint, target}, route::Route, tracker::Job};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{

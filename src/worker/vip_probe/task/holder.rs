@@ -3,8 +3,8 @@
 use super::inputs::{CachedRosters, ProbeInputs};
 use lvs_base::{debounce::debounce_interval, clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{kernel::{DataPlaneError, io::connections, listing::Connection}, reconcile::ReconcileReport};
-use lvs_model::{Listener, Service, ServiceName, VipName, vip_probe::{HolderEvidence, Layer, WorkingShare}, state::ClusterState};
+use lvs_dataplane::{kernel::{DataPlaneError, io::connections, Connection}, reconcile::ReconcileReport};
+use lvs_model::{Listener, Service, ServiceName, VipName, HolderEvidence, Layer, WorkingShare, state::ClusterState};
 use crate::vip_probe::{clients::{ClientWatch, Filter, SAMPLE}, outcome::{Doubt, Outcome, Outcomes}, roster::Rosters, suspicion::{Situation, Suspicions}};
 use std::{
     collections::{BTreeMap, BTreeSet},

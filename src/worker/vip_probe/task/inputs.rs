@@ -1,7 +1,7 @@
 //! The channels that both tasks use.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, vip_probe::VipProbeReport, state::ClusterState};
+use lvs_model::{NodeName, VipProbeReport, state::ClusterState};
 use crate::vip_probe::roster::Rosters;
 use std::sync::Arc;
 use tokio::{

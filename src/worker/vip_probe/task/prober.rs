@@ -6,7 +6,7 @@ use super::{
 };
 use lvs_base::{clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
 use lvs_dataplane::kernel::Family;
-use lvs_model::{NodeName, VipName, vip_probe::{ProbeFailure, VipProbeReport}, state::ClusterState};
+use lvs_model::{NodeName, VipName, ProbeFailure, VipProbeReport, state::ClusterState};
 use crate::vip_probe::{diagnosis::Conclusion, io::{host::Host, probe}, probers::{Duties, duties}, tracker::{Key, Plan, Tracker}};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! Scheduling of probes, and the report.
 
 use super::*;
-use lvs_model::{Holding, Service, vip_probe::Layer, state::fixture::name};
+use lvs_model::{Holding, Service, Layer, state::fixture::name};
 use crate::vip_probe::{fixture::{START, failure, healthy, node}, probers::duties};
 
 fn plan(state: &ClusterState, view: &ClusterView) -> Plan {

@@ -1,6 +1,6 @@
 //! Errors from reading or changing addresses, links and routes.
 
-use lvs_model::{Mac, network::MODULE_PACKAGES};
+use lvs_model::{Mac, MODULE_PACKAGES};
 use std::io;
 
 /// An rtnetlink operation failed.

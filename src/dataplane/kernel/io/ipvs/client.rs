@@ -8,7 +8,7 @@ use super::{
 };
 use lvs_base::errors::with_sources;
 use crate::kernel::{DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure, hash_order::depends_on_order, io::table_size::{self, PROC_FILE}};
-use lvs_model::network::MODULE_PACKAGES;
+use lvs_model::MODULE_PACKAGES;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

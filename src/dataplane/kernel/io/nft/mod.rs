@@ -1,17 +1,17 @@
 //! The agent's nftables tables, and the netlink code to write them and read their sets.
 
-pub mod accept;
-pub mod batch;
+pub(crate) mod accept;
+pub(crate) mod batch;
 mod fields;
 mod firewall;
-pub mod handover;
+pub(crate) mod handover;
 mod keys;
 pub mod probe_bypass;
-pub mod register;
-pub mod reply;
-pub mod mss;
+pub(crate) mod register;
+pub(crate) mod reply;
+pub(crate) mod mss;
 mod socket;
-pub mod source_nat;
+pub(crate) mod source_nat;
 
 pub use batch::Batch;
 pub use firewall::Firewall;

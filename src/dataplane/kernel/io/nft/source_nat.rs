@@ -11,8 +11,8 @@
 //! [`CHAINS`] has all rules. A rule exists only while its set has elements, and a chain only while
 //! it has rules.
 
-pub mod local_clients;
-pub mod sets;
+pub(crate) mod local_clients;
+pub(crate) mod sets;
 
 use super::{
     Batch, NftError, Socket,

@@ -3,21 +3,9 @@
 //! Rules are not decoded. The installed filter is recorded in the data directory, and counts as
 //! present while the table has its fingerprint.
 
-use crate::kernel::io::{
-    address::InstalledAddress,
-    nft::{
-        NftError,
-        reply::{self, Fingerprint},
-    },
-};
+use crate::kernel::{io::{address::InstalledAddress, nft::{NftError, reply::{self, Fingerprint}}}, Family, FilterLimit, ReplyFilter, ReturnPathState, own_address::is_link_local};
 use lvs_base::{errors::with_sources, io::durable};
-use crate::kernel::{Family, FilterLimit, ReplyFilter, ReturnPathState, own_address::is_link_local};
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, fs, path::{Path, PathBuf}, sync::Arc};
 use tracing::warn;
 
 const RECORD: &str = "reply-filters.json";

@@ -1,7 +1,6 @@
 //! Finds the networks of real servers that a director reaches only through a VRF. Pure.
 
-use crate::reconcile::desired::{DesiredInput, with_sorry_server};
-use crate::kernel::settings::{Setting, director::{VRF_TABLES, VrfNetwork, vrf_networks}};
+use crate::{reconcile::desired::{DesiredInput, with_sorry_server}, kernel::settings::{Setting, director::{VRF_TABLES, VrfNetwork, vrf_networks}}};
 use lvs_model::{IpPrefix, Role, is_same_network};
 use std::net::IpAddr;
 

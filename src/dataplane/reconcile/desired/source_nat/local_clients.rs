@@ -3,13 +3,9 @@
 //! Only direct routing and tunnels need one: their servers have the VIP, and would respond to
 //! themselves.
 
-use crate::reconcile::desired::{Desired, DesiredInput, is_local, service_keys};
-use crate::kernel::{ServiceKey, settings::{Setting, director::local_clients}};
+use crate::{reconcile::desired::{Desired, DesiredInput, is_local, service_keys}, kernel::{ServiceKey, settings::{Setting, director::local_clients}}};
 use lvs_model::{Protocol, Service, is_same_network};
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
-};
+use std::{collections::BTreeMap, net::{IpAddr, SocketAddr}};
 
 /// The limit on VIP and port pairs, since the table is read back twice a second.
 const MAX_SERVICES: usize = 1024;

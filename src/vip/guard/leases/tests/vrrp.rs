@@ -1,9 +1,8 @@
 //! Tests of VRRP groups in the guard, with two directors that exchange advertisements.
 
 use super::*;
-use lvs_model::Problem;
+use lvs_model::{Problem, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion}};
 use crate::{guard::effect::HeldBy, vrrp::{ChecksumForm, SignedMessage, WireError, encode_signed}};
-use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion}};
 use std::net::IpAddr;
 
 mod sync_group;

@@ -1,11 +1,7 @@
 //! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 6.1 (x86-64) with `strace
 //! -xx`.
 
-use super::super::frame::frames;
-use super::{
-    Dest, DestKey, Family, Forward, IpvsStep, Listed, ServiceKey, ServiceOptions, attribute, attributes_of, body, change,
-    dump_dests, get_family, get_service, nested, read_dest, read_family, read_info, read_service,
-};
+use super::{super::frame::frames, Dest, DestKey, Family, Forward, IpvsStep, Listed, ServiceKey, ServiceOptions, attribute, attributes_of, body, change, dump_dests, get_family, get_service, nested, read_dest, read_family, read_info, read_service};
 use crate::kernel::{DataPlaneError, io::ipvs::frame::Request};
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Weight};
 use proptest::prelude::*;

@@ -14,17 +14,10 @@
 //! postrouting  clear the mark
 //! ```
 
-use super::expressions::{
-    Field, Packet, Rule, View, accept, delete, goto, has_tcp_flags, is_datagram_too_big, is_from_loopback, is_from_mac, is_in,
-    is_marked, is_protocol, is_reply_after_dnat, is_to_loopback, jump, leave, quotes, set_mark, update,
-};
-use crate::kernel::io::nft::fields::protocol_byte;
-use crate::kernel::{Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark, io::nft::batch::octets};
+use super::expressions::{Field, Packet, Rule, View, accept, delete, goto, has_tcp_flags, is_datagram_too_big, is_from_loopback, is_from_mac, is_in, is_marked, is_protocol, is_reply_after_dnat, is_to_loopback, jump, leave, quotes, set_mark, update};
+use crate::kernel::{io::nft::{fields::protocol_byte, batch::octets}, Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark};
 use lvs_model::{Protocol, verdict::stable_hash};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr}};
 
 const ENDPOINT: &[Field] = &[Field::ServerAddress, Field::Protocol, Field::ServerPort];
 const FLOW: &[Field] = &[Field::ClientAddress, Field::ClientPort, Field::Protocol, Field::ServerAddress, Field::ServerPort];

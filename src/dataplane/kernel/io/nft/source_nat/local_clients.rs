@@ -28,17 +28,7 @@
 //! it has been routed. That avoids `accept_local`, which would admit spoofed packets.
 
 use super::sets::{Layouts, Sets, definition, protocol};
-use crate::kernel::io::nft::{
-    Batch, NftError, Socket,
-    batch::{
-        ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule,
-        verdict,
-    },
-    fields::{FIRST_REGISTER as REGISTER, Field},
-    keys::add_keys,
-    register::{Operator, bitwise, compare, equals, immediate, meta},
-};
-use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use crate::kernel::{io::{nft::{Batch, NftError, Socket, batch::{ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict}, fields::{FIRST_REGISTER as REGISTER, Field}, keys::add_keys, register::{Operator, bitwise, compare, equals, immediate, meta}}, ipvs::frame::Attributes}, Family};
 use Field::{Destination, Port, Protocol, Source, SourcePort};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::{net::IpAddr, time::Duration};

@@ -1,13 +1,7 @@
 //! Converts between a table's sets and a setting value: sorted, space-separated `set=field,field`
 //! items.
 
-use crate::kernel::io::nft::{
-    NftError,
-    batch::{in_table, number},
-    fields::Field,
-    keys::keys,
-};
-use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use crate::kernel::{io::{nft::{NftError, batch::{in_table, number}, fields::Field, keys::keys}, ipvs::frame::Attributes}, Family};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of each set's key, by the set's name.
