@@ -2,12 +2,23 @@
 
 use anyhow::Context;
 use clap::Parser;
-use lvs_worker::AgentError;
-use lvs_base::{errors::with_sources, io::{memory, privilege::{AGENT, raise_open_file_limit, drop_privileges}}};
+use lvs_base::{
+    errors::with_sources,
+    io::{
+        memory,
+        privilege::{AGENT, drop_privileges, raise_open_file_limit},
+    },
+};
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, args::LogArgs};
-use lvs_model::{config::{AgentConfig, LoadError, load_agent}, guard_addr};
-use lvs_vip::guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::SdNotify};
 use lvs_health::io::script_runner;
+use lvs_model::{
+    config::{AgentConfig, LoadError, load_agent},
+    guard_addr,
+};
+use lvs_vip::guard::{
+    self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::SdNotify,
+};
+use lvs_worker::AgentError;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
@@ -17,19 +28,27 @@ fn main() -> ExitCode {
         Err(error) => return lvs_cli::usage_error(&error),
     };
     match &args.command {
-        CliCommand::Run(log) => run_process(&args, log, |config| start_guard(config, |process| args.for_child(process, log))),
+        CliCommand::Run(log) => run_process(&args, log, |config| {
+            start_guard(config, |process| args.for_child(process, log))
+        }),
         CliCommand::Worker(log) => run_process(&args, log, |config| start_worker(config, &args)),
-        CliCommand::ScriptRunner(log) => run_process(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?)),
+        CliCommand::ScriptRunner(log) => {
+            run_process(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?))
+        }
         _ => lvs_cli::run(&args),
     }
 }
 
 /// Runs the guard process. `arguments` builds the command line of a child process.
-fn start_guard(config: AgentConfig, arguments: impl Fn(&str) -> Vec<OsString>) -> anyhow::Result<()> {
+fn start_guard(
+    config: AgentConfig,
+    arguments: impl Fn(&str) -> Vec<OsString>,
+) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let listen = guard_addr(config.address);
-    std::fs::create_dir_all(&config.data_dir)
-        .with_context(|| format!("cannot create the data directory {}", config.data_dir.display()))?;
+    std::fs::create_dir_all(&config.data_dir).with_context(|| {
+        format!("cannot create the data directory {}", config.data_dir.display())
+    })?;
     let runner = RunnerCommand { program: program.clone(), args: arguments("script-runner") };
     let worker = WorkerCommand { program, args: arguments("worker"), runner: None };
     let runner = config.scripts.map(|_| runner);
@@ -46,12 +65,16 @@ fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
     // I/O has its own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (path, socket) = (args.config_path(), args.socket.clone());
-    let reread: lvs_worker::Reread = Box::new(move || with_socket(load_agent(&path), socket.as_deref()).ok());
+    let reread: lvs_worker::Reread =
+        Box::new(move || with_socket(load_agent(&path), socket.as_deref()).ok());
     Ok(runtime.context("cannot start the runtime")?.block_on(lvs_worker::run(config, reread))?)
 }
 
 /// Applies `--socket`, if given.
-fn with_socket(loaded: Result<AgentConfig, LoadError>, socket: Option<&Path>) -> Result<AgentConfig, LoadError> {
+fn with_socket(
+    loaded: Result<AgentConfig, LoadError>,
+    socket: Option<&Path>,
+) -> Result<AgentConfig, LoadError> {
     let mut config = loaded?;
     if let Some(socket) = socket {
         config.socket = socket.to_owned();
@@ -62,13 +85,18 @@ fn with_socket(loaded: Result<AgentConfig, LoadError>, socket: Option<&Path>) ->
 /// Shows the failure in `systemctl status`. The unit does not restart for this, since only an
 /// operator can fix the file.
 fn notify_service_manager(failure: &CommandFailure) {
-    let lines: Vec<&str> = failure.lines.iter().take(2).filter_map(|detail| detail.lines().next()).collect();
+    let lines: Vec<&str> =
+        failure.lines.iter().take(2).filter_map(|detail| detail.lines().next()).collect();
     ServiceManager::from_environment().notify(&[SdNotify::Status(lines.join(": "))]);
 }
 
 /// Loads the configuration, starts logging, runs one of the agent's processes, and logs its
 /// failure.
-fn run_process(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow::Result<()>) -> ExitCode {
+fn run_process(
+    args: &Args,
+    log: &LogArgs,
+    process: impl FnOnce(AgentConfig) -> anyhow::Result<()>,
+) -> ExitCode {
     let config = match with_socket(load_agent(&args.config_path()), args.socket.as_deref()) {
         Ok(config) => config,
         Err(error) => {

@@ -5,7 +5,9 @@
 #[expect(dead_code, reason = "the library's tests use the rest")]
 mod fixtures;
 
-use fixtures::{Exchange, Recording, assert_none, content_length, losses, recordings, releases, unpack};
+use fixtures::{
+    Exchange, Recording, assert_none, content_length, losses, recordings, releases, unpack,
+};
 use serde_json::Value;
 use std::{
     fs,
@@ -33,7 +35,11 @@ impl MockAgent<'_> {
             let mut all = self.others.iter().flat_map(|recording| &recording.exchanges);
             return all.rfind(|exchange| fits(exchange) && exchange.status == 200).cloned();
         };
-        Some(if self.own[first + 1..].iter().any(fits) { self.own.remove(first) } else { self.own[first].clone() })
+        Some(if self.own[first + 1..].iter().any(fits) {
+            self.own.remove(first)
+        } else {
+            self.own[first].clone()
+        })
     }
 
     fn serve(&mut self, stream: &UnixStream) -> io::Result<()> {
@@ -41,7 +47,9 @@ impl MockAgent<'_> {
         while reader.read_line(&mut head)? > "\r\n".len() {}
         reader.read_exact(&mut vec![0; content_length(&head)])?;
         let not_found = || (404, r#"{"error":"no such request"}"#.to_owned());
-        let (status, body) = self.response(&head).map_or_else(not_found, |exchange| (exchange.status, exchange.response_body));
+        let (status, body) = self
+            .response(&head)
+            .map_or_else(not_found, |exchange| (exchange.status, exchange.response_body));
         write!(
             reader.get_mut(),
             "HTTP/1.1 {status} Recorded\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -61,13 +69,20 @@ fn replay(dir: &Path, args: &[&str], mut agent: MockAgent<'_>) -> io::Result<Out
     let (listener, is_done) = (UnixListener::bind(&socket)?, AtomicBool::new(false));
     let output = thread::scope(|scope| {
         scope.spawn(|| {
-            for stream in listener.incoming().flatten().take_while(|_| !is_done.load(Ordering::SeqCst)) {
+            for stream in
+                listener.incoming().flatten().take_while(|_| !is_done.load(Ordering::SeqCst))
+            {
                 // A command may hang up early. Its output shows whether that was right.
                 let _ = agent.serve(&stream);
             }
         });
         let mut command = Command::new(env!("CARGO_BIN_EXE_lvs-agent"));
-        let output = command.args(args).current_dir(dir).env_clear().env("LVS_AGENT_CONFIG", &config).output();
+        let output = command
+            .args(args)
+            .current_dir(dir)
+            .env_clear()
+            .env("LVS_AGENT_CONFIG", &config)
+            .output();
         is_done.store(true, Ordering::SeqCst);
         UnixStream::connect(&socket).and(output)
     });
@@ -76,7 +91,8 @@ fn replay(dir: &Path, args: &[&str], mut agent: MockAgent<'_>) -> io::Result<Out
 
 /// Sentences may be reworded. All other values must be identical.
 fn is_same_value(recorded: &Value, current: &Value) -> bool {
-    recorded == current || (current.is_string() && recorded.as_str().is_some_and(|text| text.contains(' ')))
+    recorded == current
+        || (current.is_string() && recorded.as_str().is_some_and(|text| text.contains(' ')))
 }
 
 fn is_same_type(recorded: &Value, current: &Value) -> bool {
@@ -95,16 +111,30 @@ fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<Stri
     let output = replay(dir, &args, MockAgent { own, others }).expect("the command runs");
     let exit = &recording.command["exit"];
     if *exit != output.status.code().unwrap_or(-1) {
-        return vec![format!("{line}: {}, was {exit}: {}", output.status, String::from_utf8_lossy(&output.stderr))];
+        return vec![format!(
+            "{line}: {}, was {exit}: {}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        )];
     }
     if !args.contains(&"--json") {
         return Vec::new();
     }
     // These report on the program or the machine, and not on the agent's responses.
     let is_local = args.iter().any(|arg| ["version", "configure", "check"].contains(arg));
-    let documents = |text: &[u8]| serde_json::Deserializer::from_slice(text).into_iter::<Value>().map_while(Result::ok).collect();
+    let documents = |text: &[u8]| {
+        serde_json::Deserializer::from_slice(text)
+            .into_iter::<Value>()
+            .map_while(Result::ok)
+            .collect()
+    };
     let recorded = documents(recording.command["stdout"].as_str().expect("a text").as_bytes());
-    losses(&format!("{line}: "), &recorded, &documents(&output.stdout), if is_local { is_same_type } else { is_same_value })
+    losses(
+        &format!("{line}: "),
+        &recorded,
+        &documents(&output.stdout),
+        if is_local { is_same_type } else { is_same_value },
+    )
 }
 
 #[test]

@@ -48,7 +48,12 @@ pub struct Target {
 }
 
 impl Target {
-    fn new(name: &'static str, seeds: Vec<Vec<u8>>, max_bytes: usize, parse: impl Fn(&[u8]) -> Outcome + 'static) -> Self {
+    fn new(
+        name: &'static str,
+        seeds: Vec<Vec<u8>>,
+        max_bytes: usize,
+        parse: impl Fn(&[u8]) -> Outcome + 'static,
+    ) -> Self {
         // The codec lets length fields claim 16 times a short message's limit. Double that, since
         // the value is decoded twice.
         Self { name, seeds, parse: Box::new(parse), max_bytes, memory: (200, 4 << 20) }
@@ -80,7 +85,11 @@ fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Ou
     };
     let written = codec::encode(&value, usize::MAX).expect("a decoded value can be encoded");
     let again = codec::decode::<T>(&written, usize::MAX).expect("an encoded value can be decoded");
-    assert_eq!(codec::encode(&again, usize::MAX).expect("it was encoded before"), written, "the round trip changed the value");
+    assert_eq!(
+        codec::encode(&again, usize::MAX).expect("it was encoded before"),
+        written,
+        "the round trip changed the value"
+    );
     Outcome::Accepted
 }
 

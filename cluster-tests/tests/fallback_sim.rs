@@ -19,7 +19,10 @@ fn seeds() -> std::ops::RangeInclusive<u64> {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn each_lan_converges_to_one_holder() {
     let mut taken = 0;
     for seed in seeds() {
@@ -35,43 +38,62 @@ fn each_lan_converges_to_one_holder() {
 
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn found(rules: Rules, wanted: Violation) -> bool {
-    let violations: Vec<Violation> = (1..=SEEDS).filter_map(|seed| World::new(seed, rules).run(CHANGES).err()).collect();
+    let violations: Vec<Violation> =
+        (1..=SEEDS).filter_map(|seed| World::new(seed, rules).run(CHANGES).err()).collect();
     println!("{rules:?}: {violations:?}");
     violations.contains(&wanted)
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn ignoring_probe_replies_causes_double_takeover() {
     assert!(found(Rules { probe: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn ignoring_arp_conflicts_causes_long_conflict() {
     assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::LongConflict));
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn ignoring_lease_holders_keeps_two_holders() {
     assert!(found(Rules { lease: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn ignoring_better_holders_keeps_two_holders() {
     assert!(found(Rules { better: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn ignoring_rank_causes_double_takeover() {
     assert!(found(Rules { rank: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes half a minute without optimisation: cargo test --release")]
+#[cfg_attr(
+    debug_assertions,
+    ignore = "takes half a minute without optimisation: cargo test --release"
+)]
 fn without_deference_vip_moves_when_quorum_returns() {
     assert!(found(Rules { deference: false, ..Rules::ON }, Violation::Moved));
 }

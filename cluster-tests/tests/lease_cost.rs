@@ -2,9 +2,18 @@
 //! director holds all groups and two others vote.
 
 use lvs_base::clock::BootInstant;
-use lvs_vip::{guard::{effect::Effect, leases::{LeaseEvent, Leases, Moment}, protocol::GroupSpec}, lease::LeaseMessage};
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority, LeaseMembership, MembershipId};
+use lvs_model::{
+    LeaseMembership, MembershipId, NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority,
+};
+use lvs_vip::{
+    guard::{
+        effect::Effect,
+        leases::{LeaseEvent, Leases, Moment},
+        protocol::GroupSpec,
+    },
+    lease::LeaseMessage,
+};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     collections::{BTreeMap, VecDeque},
@@ -59,7 +68,13 @@ impl Guards {
         let now = Duration::from_secs(1000);
         let started = BootInstant::from_boot(Duration::ZERO);
         let leases = NODES.map(|id| (id, Leases::new(id, TimingProfile::Lan, started, id.0 << 32)));
-        let mut guards = Self { now, leases: leases.into(), effects: VecDeque::new(), installs: 0, allocations: 0 };
+        let mut guards = Self {
+            now,
+            leases: leases.into(),
+            effects: VecDeque::new(),
+            installs: 0,
+            allocations: 0,
+        };
         let addresses = NODES.map(|id| (id, address(id))).into();
         let id = MembershipId { term: 1, leader: HOLDER, index: 1 };
         let membership = LeaseMembership { id, voters: vec![NODES.into()], addresses };
@@ -97,25 +112,46 @@ impl Guards {
             let mut sent: Vec<(NodeId, Vec<LeaseMessage>)> = Vec::new();
             for effect in self.effects.drain(..) {
                 match effect {
-                    Effect::Send { to, message } => match sent.iter_mut().find(|(receiver, _)| address(*receiver) == to) {
-                        Some((_, messages)) => messages.push(message),
-                        None => sent.push((
-                            NODES.into_iter().find(|node| address(*node) == to).expect("known node"),
-                            vec![message],
-                        )),
-                    },
+                    Effect::Send { to, message } => {
+                        match sent.iter_mut().find(|(receiver, _)| address(*receiver) == to) {
+                            Some((_, messages)) => messages.push(message),
+                            None => sent.push((
+                                NODES
+                                    .into_iter()
+                                    .find(|node| address(*node) == to)
+                                    .expect("known node"),
+                                vec![message],
+                            )),
+                        }
+                    }
                     Effect::Install { group, .. } => {
                         self.installs += 1;
                         let lasts = at.now + Duration::from_secs(3600);
-                        events.push_back((node, LeaseEvent::Installed { group, valid_until: lasts, left: Default::default() }));
+                        events.push_back((
+                            node,
+                            LeaseEvent::Installed {
+                                group,
+                                valid_until: lasts,
+                                left: Default::default(),
+                            },
+                        ));
                     }
-                    Effect::Remove { group, .. } => events.push_back((node, LeaseEvent::Removed(group))),
-                    Effect::Close { group, .. } => events.push_back((node, LeaseEvent::Closed(group))),
-                    Effect::Extend { .. } | Effect::Announce { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => (),
+                    Effect::Remove { group, .. } => {
+                        events.push_back((node, LeaseEvent::Removed(group)))
+                    }
+                    Effect::Close { group, .. } => {
+                        events.push_back((node, LeaseEvent::Closed(group)))
+                    }
+                    Effect::Extend { .. }
+                    | Effect::Announce { .. }
+                    | Effect::Probe { .. }
+                    | Effect::Advertise { .. } => (),
                 }
             }
             let from = (node, address(node));
-            let received = |(to, messages)| (to, LeaseEvent::Received { from: from.0, source: from.1, messages });
+            let received = |(to, messages)| {
+                (to, LeaseEvent::Received { from: from.0, source: from.1, messages })
+            };
             events.extend(sent.into_iter().map(received));
         }
     }
@@ -126,7 +162,8 @@ fn address(node: NodeId) -> SocketAddr {
 }
 
 fn order(group: usize) -> GroupSpec {
-    let addresses = (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("valid address")).collect();
+    let addresses =
+        (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("valid address")).collect();
     let name = format!("g{group}").parse().expect("valid name");
     let group = VipGroup {
         name,
@@ -138,7 +175,13 @@ fn order(group: usize) -> GroupSpec {
         routing: Default::default(),
         preference: Default::default(),
     };
-    GroupSpec { group, candidates: vec![HOLDER], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
+    GroupSpec {
+        group,
+        candidates: vec![HOLDER],
+        packets: Packets::Stop,
+        is_silent: false,
+        priority: VrrpPriority::default(),
+    }
 }
 
 #[test]
@@ -146,7 +189,8 @@ fn renewal_does_not_allocate() {
     for groups in [1_u32, 20, 200] {
         let mut guards = Guards::with_groups(groups as usize);
         assert_eq!(guards.installs, u64::from(groups), "every group is installed exactly once");
-        let (before, begun) = (guards.allocations, rustix::time::clock_gettime(rustix::time::ClockId::Monotonic));
+        let (before, begun) =
+            (guards.allocations, rustix::time::clock_gettime(rustix::time::ClockId::Monotonic));
         const RENEWALS: u32 = 40;
         for _ in 0..RENEWALS {
             guards.renew();

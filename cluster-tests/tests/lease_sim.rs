@@ -26,8 +26,12 @@ fn never_two_holders_and_always_one_again() {
     for seed in first..first + seeds {
         // Half of the seeds keep their membership, and half have no kernel failures. Every fifth
         // has no lying voter, and so may shrink to two voters.
-        let options =
-            Options { changes: seed % 2 == 0, kernel_failures: seed % 4 > 1, lying_voter: seed % 5 != 0, ..Options::default() };
+        let options = Options {
+            changes: seed % 2 == 0,
+            kernel_failures: seed % 4 > 1,
+            lying_voter: seed % 5 != 0,
+            ..Options::default()
+        };
         match run_seed(seed, options) {
             Ok(findings) => all.push(findings),
             Err(failure) => failures.push(format!("LVS_SIM_SEED={seed}: {failure:?}")),
@@ -55,7 +59,16 @@ fn never_two_holders_and_always_one_again() {
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn print_quantiles(what: &str, mut times: Vec<u64>) {
     times.sort_unstable();
-    let at =
-        |part: f64| times.get(((times.len().max(1) - 1) as f64 * part) as usize).map_or(f64::NAN, |t| *t as f64 / TTL as f64);
-    println!("{what}, in ttl: p50 {:.2} p99 {:.2} max {:.2} ({} samples)", at(0.5), at(0.99), at(1.0), times.len());
+    let at = |part: f64| {
+        times
+            .get(((times.len().max(1) - 1) as f64 * part) as usize)
+            .map_or(f64::NAN, |t| *t as f64 / TTL as f64)
+    };
+    println!(
+        "{what}, in ttl: p50 {:.2} p99 {:.2} max {:.2} ({} samples)",
+        at(0.5),
+        at(0.99),
+        at(1.0),
+        times.len()
+    );
 }

@@ -3,7 +3,7 @@
 //! scripted tests instead.
 
 use cluster_tests::sim::{
-    Options, ViolationReport, Violation,
+    Options, Violation, ViolationReport,
     run::{Failure, run_chaos, run_seed},
 };
 
@@ -18,7 +18,9 @@ fn search(rule: &str, options: Options) -> Option<u64> {
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn search_for(what: Violation, rule: &str, options: Options) -> Option<u64> {
     let matches = |violated: &ViolationReport| violated.kind == what;
-    let found = (1..=SEEDS).find_map(|seed| run_chaos(seed, options).err().filter(matches).map(|violated| (seed, violated)));
+    let found = (1..=SEEDS).find_map(|seed| {
+        run_chaos(seed, options).err().filter(matches).map(|violated| (seed, violated))
+    });
     match &found {
         Some((seed, violated)) => println!("without {rule}: seed {seed}, {violated:?}"),
         None => println!("without {rule}: nothing in {SEEDS} seeds"),

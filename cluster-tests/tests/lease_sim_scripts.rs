@@ -1,9 +1,14 @@
 //! Scripted schedules for the rules that random search would take too long for. Each produces two
 //! holders without its rule, and one with it.
 
-use cluster_tests::sim::{Options, TTL, ViolationReport, rng::SimRng, log::LogRuleToggles, rules::one_group, world::World};
-use lvs_vip::{guard::leases::LeaseEvent, lease::{LeaseMessage, rule_toggles::RuleToggles}};
+use cluster_tests::sim::{
+    Options, TTL, ViolationReport, log::LogRuleToggles, rng::SimRng, rules::one_group, world::World,
+};
 use lvs_model::NodeId;
+use lvs_vip::{
+    guard::leases::LeaseEvent,
+    lease::{LeaseMessage, rule_toggles::RuleToggles},
+};
 use std::collections::BTreeSet;
 
 /// The initial holder, which the scripts partition from the rest.
@@ -19,7 +24,13 @@ fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
 /// candidate.
 fn calm_world(voters: &[u64], options: Options, seed: u64) -> World {
     let options = Options { kernel_failures: false, ..options };
-    let mut world = World::new(6, vec![set(voters)], one_group(&[RIVAL, OLD_HOLDER]), options, SimRng::new(seed));
+    let mut world = World::new(
+        6,
+        vec![set(voters)],
+        one_group(&[RIVAL, OLD_HOLDER]),
+        options,
+        SimRng::new(seed),
+    );
     world.network.delay = TTL / 3_000;
     run_for(&mut world, 3);
     move_to_old_holder(&mut world);
@@ -57,7 +68,13 @@ fn replicate_to(world: &mut World, leader: usize, followers: &[usize]) {
 
 /// Proposes a joint and then a uniform membership, replicating each to its list. Returns how many
 /// were proposed.
-fn change(world: &mut World, leader: usize, to: &[u64], joint_on: &[usize], uniform_on: &[usize]) -> usize {
+fn change(
+    world: &mut World,
+    leader: usize,
+    to: &[u64],
+    joint_on: &[usize],
+    uniform_on: &[usize],
+) -> usize {
     if !world.propose(leader, &set(to)) {
         return 0;
     }
@@ -201,14 +218,19 @@ fn ghost(log: LogRuleToggles) -> Option<ViolationReport> {
 
 #[test]
 fn leader_must_commit_in_its_term_before_changes() {
-    let ghost_can_be_born = LogRuleToggles { own_term: false, completes_forward: false, ..LogRuleToggles::ON };
+    let ghost_can_be_born =
+        LogRuleToggles { own_term: false, completes_forward: false, ..LogRuleToggles::ON };
     assert_eq!(ghost(ghost_can_be_born).map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
     assert_eq!(
         ghost(LogRuleToggles { completes_forward: false, ..LogRuleToggles::ON }),
         None,
         "the own-term rule alone prevents it"
     );
-    assert_eq!(ghost(LogRuleToggles { own_term: false, ..LogRuleToggles::ON }), None, "so does completing only to the new set");
+    assert_eq!(
+        ghost(LogRuleToggles { own_term: false, ..LogRuleToggles::ON }),
+        None,
+        "so does completing only to the new set"
+    );
     assert_eq!(ghost(LogRuleToggles::ON), None);
 }
 
@@ -218,7 +240,9 @@ fn leader_must_commit_in_its_term_before_changes() {
 fn late_release(product: RuleToggles) -> Option<ViolationReport> {
     let mut world = calm_world(&[0, 1, 2], Options { product, ..Options::default() }, 1);
     world.input(RIVAL, LeaseEvent::Ready(false));
-    world.intercept = Some(|from, to, message| (from, to) == (OLD_HOLDER, 1) && matches!(message, LeaseMessage::Release { .. }));
+    world.intercept = Some(|from, to, message| {
+        (from, to) == (OLD_HOLDER, 1) && matches!(message, LeaseMessage::Release { .. })
+    });
     world.input(OLD_HOLDER, LeaseEvent::Ready(false));
     run_for(&mut world, 1);
     world.intercept = None;

@@ -3,7 +3,7 @@
 //!
 //! `LVS_SIM_SEEDS=N` runs N seeds starting at `LVS_SIM_FIRST`. `LVS_SIM_SEED=S` runs a single seed.
 
-use cluster_tests::sim::verdicts::{Cluster, RunStats, Millis, VerdictRules, Violation};
+use cluster_tests::sim::verdicts::{Cluster, Millis, RunStats, VerdictRules, Violation};
 
 /// Takes a few seconds in a debug build.
 const SEEDS: u64 = if cfg!(debug_assertions) { 5 } else { 1_000 };
@@ -65,7 +65,8 @@ fn pools_recover_whichever_members_crash() {
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn finds_violation(rules: VerdictRules, wanted: Violation) -> bool {
     let cluster = if wanted == Violation::DeadServer { Cluster::crashing } else { Cluster::new };
-    let violated = |seed| cluster(seed, rules).run(DURATION).err().filter(|violated| violated.kind == wanted);
+    let violated =
+        |seed| cluster(seed, rules).run(DURATION).err().filter(|violated| violated.kind == wanted);
     let found = (1..=MAX_SEEDS).find_map(|seed| Some((seed, violated(seed)?)));
     println!("{rules:?}: {found:?}");
     found.is_some()

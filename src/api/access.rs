@@ -1,8 +1,6 @@
 //! Authentication and authorisation of requests. Local and remote clients share the same routes.
 
 use super::{MAX_REQUEST_BYTES, failure::FailureResponse};
-use lvs_transport::certificate::Certificate;
-use lvs_model::Access;
 use axum::{
     body::{Body, to_bytes},
     extract::{Request, State},
@@ -11,6 +9,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http_body_util::LengthLimitError;
+use lvs_model::Access;
+use lvs_transport::certificate::Certificate;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -73,7 +73,11 @@ then run `lvs-agent --server HOST:PORT --cert NAME.pem …`";
 
 /// Authenticates a request, or responds with 401 or 403. This is the outermost layer, so it runs
 /// before routing and before any body is read.
-pub(super) async fn authenticate(State(peer): State<RequestOrigin>, mut request: Request, next: Next) -> Response {
+pub(super) async fn authenticate(
+    State(peer): State<RequestOrigin>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     match who(&peer) {
         Ok(who) => {
             request.extensions_mut().insert(who);
@@ -85,7 +89,9 @@ pub(super) async fn authenticate(State(peer): State<RequestOrigin>, mut request:
 }
 
 fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
-    let RequestOrigin::Remote { source, certificate, authoriser } = peer else { return Ok(Requester::Local) };
+    let RequestOrigin::Remote { source, certificate, authoriser } = peer else {
+        return Ok(Requester::Local);
+    };
     let Some(certificate) = certificate else {
         tracing::debug!(%source, "refused a remote request without a certificate");
         return Err(FailureResponse::new(StatusCode::UNAUTHORIZED, NO_CERTIFICATE));
@@ -100,11 +106,18 @@ fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
 }
 
 /// Passes a request to its handler if the sender is authorised. Logs changes with their result.
-pub(super) async fn authorise(State(required): State<RouteAccess>, request: Request, next: Next) -> Response {
+pub(super) async fn authorise(
+    State(required): State<RouteAccess>,
+    request: Request,
+    next: Next,
+) -> Response {
     let Some(who) = request.extensions().get::<Requester>().cloned() else {
         // Reachable only if a route lacks the authentication layer. Fail closed.
-        return FailureResponse::new(StatusCode::INTERNAL_SERVER_ERROR, "the request was not authenticated")
-            .into_response();
+        return FailureResponse::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the request was not authenticated",
+        )
+        .into_response();
     };
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     if let Err(why) = check_access(&who, required) {
@@ -125,28 +138,36 @@ pub(super) async fn authorise(State(required): State<RouteAccess>, request: Requ
 /// Buffers the body of a remote request, then authorises it again: the certificate may have been
 /// revoked in the meantime.
 async fn buffer_body(request: Request, required: RouteAccess) -> Result<Request, FailureResponse> {
-    let Some(peer @ RequestOrigin::Remote { .. }) = request.extensions().get::<RequestOrigin>().cloned() else {
+    let Some(peer @ RequestOrigin::Remote { .. }) =
+        request.extensions().get::<RequestOrigin>().cloned()
+    else {
         return Ok(request);
     };
     let (parts, body) = request.into_parts();
     let read = timeout(BODY_DEADLINE, to_bytes(body, MAX_REQUEST_BYTES)).await;
-    let read = read.map_err(|_| FailureResponse::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"))?;
+    let read = read.map_err(|_| {
+        FailureResponse::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body")
+    })?;
     let body = read.map_err(|error| {
-        let is_long = std::error::Error::source(&error).is_some_and(|source| source.is::<LengthLimitError>());
+        let is_long =
+            std::error::Error::source(&error).is_some_and(|source| source.is::<LengthLimitError>());
         let code = if is_long { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::BAD_REQUEST };
         FailureResponse::new(code, format!("cannot read the request body: {error}"))
     })?;
-    check_access(&who(&peer)?, required).map_err(|why| FailureResponse::new(StatusCode::FORBIDDEN, why))?;
+    check_access(&who(&peer)?, required)
+        .map_err(|why| FailureResponse::new(StatusCode::FORBIDDEN, why))?;
     Ok(Request::from_parts(parts, Body::from(body)))
 }
 
 fn check_access(who: &Requester, required: RouteAccess) -> Result<(), String> {
     let Requester::Remote { caller: RemoteAdmin { name, access }, .. } = who else { return Ok(()) };
     match (required, access) {
-        (RouteAccess::LocalOnly, _) => Err("this request is only allowed on the node itself, not through the remote API".to_owned()),
-        (RouteAccess::Read, Access::ReadOnly | Access::Admin) | (RouteAccess::Secrets | RouteAccess::Change, Access::Admin) => {
-            Ok(())
+        (RouteAccess::LocalOnly, _) => {
+            Err("this request is only allowed on the node itself, not through the remote API"
+                .to_owned())
         }
+        (RouteAccess::Read, Access::ReadOnly | Access::Admin)
+        | (RouteAccess::Secrets | RouteAccess::Change, Access::Admin) => Ok(()),
         (RouteAccess::Secrets | RouteAccess::Change, Access::ReadOnly) => Err(format!(
             "{name} has read-only access (status, explain, events, plan, export, …): use an admin certificate"
         )),
@@ -180,7 +201,8 @@ mod tests {
             caller: RemoteAdmin { name: "ann".to_owned(), access },
         };
         let allowed = |who: &Requester| {
-            [RouteAccess::Read, RouteAccess::Secrets, RouteAccess::Change, RouteAccess::LocalOnly].map(|required| check_access(who, required).is_ok())
+            [RouteAccess::Read, RouteAccess::Secrets, RouteAccess::Change, RouteAccess::LocalOnly]
+                .map(|required| check_access(who, required).is_ok())
         };
         assert_eq!(allowed(&Requester::Local), [true; 4]);
         assert_eq!(allowed(&remote(Access::Admin)), [true, true, true, false]);

@@ -4,20 +4,27 @@ use super::{
     error::AdminError,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
     lifecycle::{BackupResponse, FinishResponse, RecoverResponse, UpgradeStatus},
-    maintenance::{MaintenanceResponse, MaintenanceList, MaintenanceRequest},
+    maintenance::{MaintenanceList, MaintenanceRequest, MaintenanceResponse},
     message::{
-        CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, CreatedToken, TokenRequest,
-        TokenStatus, WithdrawResponse,
+        CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, InitResponse,
+        JoinClusterResponse, LeaveRequest, TokenRequest, TokenStatus, WithdrawResponse,
     },
     status::Status,
-    switchover::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest},
+    switchover::{
+        NextHolder, NodeMaintenanceRequest, NodeMaintenanceResponse, SwitchoverRequest,
+        SwitchoverResponse,
+    },
 };
-use lvs_model::{shared::Shared, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName, state::{RuleSet, Warning}};
-use lvs_events::EventHistory;
-use lvs_dataplane::kernel::WantedConnections;
-use lvs_cluster::members::Backup;
 use crate::verification::Verification;
 use async_trait::async_trait;
+use lvs_cluster::members::Backup;
+use lvs_dataplane::kernel::WantedConnections;
+use lvs_events::EventHistory;
+use lvs_model::{
+    IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName,
+    shared::Shared,
+    state::{RuleSet, Warning},
+};
 use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
@@ -35,9 +42,28 @@ pub struct ApplyOutcome {
 /// Reads are cancelled when the client disconnects or the timeout passes. Changes are not: the
 /// server runs them to completion, one at a time, each in its own task. A change must finish by
 /// itself; the server aborts it after twice its timeout.
-pub trait Admin: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin + LifecycleAdmin {}
+pub trait Admin:
+    RulesAdmin
+    + ServersAdmin
+    + VipsAdmin
+    + MembersAdmin
+    + SecurityAdmin
+    + MachinesAdmin
+    + LifecycleAdmin
+{
+}
 
-impl<A: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin + LifecycleAdmin> Admin for A {}
+impl<
+    A: RulesAdmin
+        + ServersAdmin
+        + VipsAdmin
+        + MembersAdmin
+        + SecurityAdmin
+        + MachinesAdmin
+        + LifecycleAdmin,
+> Admin for A
+{
+}
 
 /// Cluster configuration and status.
 #[async_trait]
@@ -75,7 +101,10 @@ pub trait RulesAdmin: Send + Sync + 'static {
 #[async_trait]
 pub trait ServersAdmin: Send + Sync + 'static {
     /// Drains, disables, enables or reweights servers.
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError>;
+    async fn maintain(
+        &self,
+        request: MaintenanceRequest,
+    ) -> Result<MaintenanceResponse, AdminError>;
 
     /// Lists servers with overrides and their connection counts. Queries every reachable director.
     async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError>;
@@ -85,10 +114,16 @@ pub trait ServersAdmin: Send + Sync + 'static {
 #[async_trait]
 pub trait VipsAdmin: Send + Sync + 'static {
     /// Moves VIP groups from their active director to another one.
-    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverResponse, AdminError>;
+    async fn switch_over(
+        &self,
+        request: SwitchoverRequest,
+    ) -> Result<SwitchoverResponse, AdminError>;
 
     /// Starts or ends the maintenance of a node.
-    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceResponse, AdminError>;
+    async fn maintain_node(
+        &self,
+        request: NodeMaintenanceRequest,
+    ) -> Result<NodeMaintenanceResponse, AdminError>;
 
     /// Returns the director that would take over a VIP group, and how many of the group's
     /// connections it has synced. `None` if there is no candidate, or if either director cannot
@@ -107,7 +142,11 @@ pub trait MembersAdmin: Send + Sync + 'static {
     /// No token is needed by a node that the cluster already knows or that has a certificate from
     /// an external CA. A member that is given a token of its own cluster adopts the CA named in the
     /// token.
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError>;
+    async fn join(
+        &self,
+        seeds: Vec<SocketAddr>,
+        token: Option<Zeroizing<String>>,
+    ) -> Result<JoinClusterResponse, AdminError>;
 
     /// Leaves the cluster and reverts the agent's changes to this machine. With `force`, the other
     /// nodes are not notified.
@@ -159,7 +198,11 @@ pub trait MachinesAdmin: Send + Sync + 'static {
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError>;
 
     /// Returns IPVS timeouts, sync daemons and connections of `node`, or of every director.
-    async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError>;
+    async fn ipvs_state(
+        &self,
+        node: Option<NodeName>,
+        wanted: WantedConnections,
+    ) -> Result<Vec<NodeIpvs>, AdminError>;
 
     /// Zeroes the IPVS counters on one node or on every director.
     async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError>;
@@ -185,7 +228,10 @@ pub trait SecurityAdmin: Send + Sync + 'static {
     async fn rotate_authority(&self) -> Result<(), AdminError>;
 
     /// Creates a client certificate for the remote API.
-    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError>;
+    async fn create_identity(
+        &self,
+        request: IdentityRequest,
+    ) -> Result<CreatedIdentity, AdminError>;
 
     /// The identities that may use the remote API.
     async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError>;

@@ -7,24 +7,31 @@ pub use connect::RemoteAgent;
 pub use error::ClientError;
 
 use super::{
-    CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, time_for_bytes,
+    CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
-    lifecycle::{BackupResponse, FinishResponse, RecoverResponse, RecoverRequest, UpgradeStatus},
-    maintenance::{MaintenanceResponse, MaintenanceList, MaintenanceRequest},
+    lifecycle::{BackupResponse, FinishResponse, RecoverRequest, RecoverResponse, UpgradeStatus},
+    maintenance::{MaintenanceList, MaintenanceRequest, MaintenanceResponse},
     message::{
-        ApplyResponse, ApplyRequest, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, InitRequest, JoinClusterResponse, JoinClusterRequest,
-        LeaveRequest, PlanResponse, PlanRequest, RolesRequest, CreatedToken, TokenRequest, TokenStatus, Version, WithdrawResponse,
+        ApplyRequest, ApplyResponse, CreatedIdentity, CreatedToken, IdentityRequest,
+        IdentityStatus, InitRequest, InitResponse, JoinClusterRequest, JoinClusterResponse,
+        LeaveRequest, PlanRequest, PlanResponse, RolesRequest, TokenRequest, TokenStatus, Version,
+        WithdrawResponse,
     },
     status::Status,
-    switchover::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest},
-    switchover_deadline,
+    switchover::{
+        NextHolder, NodeMaintenanceRequest, NodeMaintenanceResponse, SwitchoverRequest,
+        SwitchoverResponse,
+    },
+    switchover_deadline, time_for_bytes,
 };
-use lvs_model::{config::cluster::MAX_FILE_BYTES, IdentityName, NodeName, Roles, ServiceName, TokenId, VipName};
-use lvs_events::EventHistory;
-use lvs_dataplane::kernel::WantedConnections;
 use crate::verification::Verification;
 use connect::AgentEndpoint;
 use hyper::{Method, body::Bytes};
+use lvs_dataplane::kernel::WantedConnections;
+use lvs_events::EventHistory;
+use lvs_model::{
+    IdentityName, NodeName, Roles, ServiceName, TokenId, VipName, config::cluster::MAX_FILE_BYTES,
+};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{path::PathBuf, time::Duration};
 use tokio::time::timeout;
@@ -58,7 +65,10 @@ impl Client {
     /// Returns the status, optionally limited to one service.
     pub async fn status_of(&self, service: Option<&ServiceName>) -> Result<Status, ClientError> {
         // Service names need no URL escaping.
-        let path = service.map_or_else(|| "/v1/status".to_owned(), |service| format!("/v1/status?service={service}"));
+        let path = service.map_or_else(
+            || "/v1/status".to_owned(),
+            |service| format!("/v1/status?service={service}"),
+        );
         self.get(&path).await
     }
 
@@ -73,18 +83,27 @@ impl Client {
     }
 
     /// Returns IPVS timeouts, sync daemons and connections of `node`, or of every director.
-    pub async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, ClientError> {
+    pub async fn ipvs_state(
+        &self,
+        node: Option<NodeName>,
+        wanted: WantedConnections,
+    ) -> Result<Vec<NodeIpvs>, ClientError> {
         let node = node.map(|node| format!("&node={node}")).unwrap_or_default();
         let connections = match wanted {
             WantedConnections::None => "false".to_owned(),
             WantedConnections::All => "true".to_owned(),
-            WantedConnections::To { protocol, service } => format!("true&service={service}&protocol={protocol}"),
+            WantedConnections::To { protocol, service } => {
+                format!("true&service={service}&protocol={protocol}")
+            }
         };
         self.get_slow(&format!("/v1/ipvs/state?connections={connections}{node}"), None).await
     }
 
     /// Zeroes the IPVS counters on one node or on every director.
-    pub async fn zero_counters(&self, request: &ZeroRequest) -> Result<Vec<NodeZeroed>, ClientError> {
+    pub async fn zero_counters(
+        &self,
+        request: &ZeroRequest,
+    ) -> Result<Vec<NodeZeroed>, ClientError> {
         self.send(Method::POST, "/v1/ipvs/zero", request, CHANGE_DEADLINE).await
     }
 
@@ -99,12 +118,19 @@ impl Client {
     }
 
     /// Drains, disables, enables or reweights servers.
-    pub async fn maintain(&self, request: &MaintenanceRequest) -> Result<MaintenanceResponse, ClientError> {
+    pub async fn maintain(
+        &self,
+        request: &MaintenanceRequest,
+    ) -> Result<MaintenanceResponse, ClientError> {
         self.send(Method::POST, "/v1/maintenance", request, CHANGE_DEADLINE).await
     }
 
     /// Moves VIP groups to another director. `groups` estimates their number, for the timeout.
-    pub async fn switch_over(&self, request: &SwitchoverRequest, groups: usize) -> Result<SwitchoverResponse, ClientError> {
+    pub async fn switch_over(
+        &self,
+        request: &SwitchoverRequest,
+        groups: usize,
+    ) -> Result<SwitchoverResponse, ClientError> {
         self.send(Method::POST, "/v1/switchover", request, switchover_deadline(groups)).await
     }
 
@@ -130,18 +156,37 @@ impl Client {
 
     /// Returns the configuration as a cluster file.
     pub async fn export(&self) -> Result<String, ClientError> {
-        let bytes = self.request_bytes(Method::GET, "/v1/export", Bytes::new(), READ_DEADLINE + time_for_bytes(MAX_FILE_BYTES)).await?;
+        let bytes = self
+            .request_bytes(
+                Method::GET,
+                "/v1/export",
+                Bytes::new(),
+                READ_DEADLINE + time_for_bytes(MAX_FILE_BYTES),
+            )
+            .await?;
         String::from_utf8(bytes.into()).map_err(|error| ClientError::Protocol(error.to_string()))
     }
 
     /// Returns the changes that applying a cluster file would make.
     pub async fn plan(&self, request: &PlanRequest) -> Result<PlanResponse, ClientError> {
-        self.send(Method::POST, "/v1/plan", request, READ_DEADLINE + time_for_bytes(request.text.len())).await
+        self.send(
+            Method::POST,
+            "/v1/plan",
+            request,
+            READ_DEADLINE + time_for_bytes(request.text.len()),
+        )
+        .await
     }
 
     /// Replaces the cluster configuration.
     pub async fn apply(&self, request: &ApplyRequest) -> Result<ApplyResponse, ClientError> {
-        self.send(Method::POST, "/v1/apply", request, CHANGE_DEADLINE + time_for_bytes(request.text.len())).await
+        self.send(
+            Method::POST,
+            "/v1/apply",
+            request,
+            CHANGE_DEADLINE + time_for_bytes(request.text.len()),
+        )
+        .await
     }
 
     /// Creates a cluster.
@@ -149,7 +194,10 @@ impl Client {
         self.send(Method::POST, "/v1/init", request, CHANGE_DEADLINE).await
     }
 
-    pub async fn join(&self, request: &JoinClusterRequest) -> Result<JoinClusterResponse, ClientError> {
+    pub async fn join(
+        &self,
+        request: &JoinClusterRequest,
+    ) -> Result<JoinClusterResponse, ClientError> {
         self.send(Method::POST, "/v1/join", request, JOIN_DEADLINE).await
     }
 
@@ -211,7 +259,8 @@ impl Client {
 
     pub async fn set_roles(&self, name: &NodeName, roles: &Roles) -> Result<(), ClientError> {
         let request = RolesRequest { roles: roles.clone() };
-        self.send_unit(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE).await
+        self.send_unit(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE)
+            .await
     }
 
     /// Starts a gossip key rotation.
@@ -230,26 +279,40 @@ impl Client {
     }
 
     /// Creates a client certificate for the remote API.
-    pub async fn create_identity(&self, request: &IdentityRequest) -> Result<CreatedIdentity, ClientError> {
+    pub async fn create_identity(
+        &self,
+        request: &IdentityRequest,
+    ) -> Result<CreatedIdentity, ClientError> {
         self.send(Method::POST, "/v1/identities", request, CHANGE_DEADLINE).await
     }
 
     /// Revokes a remote identity's certificate.
     pub async fn revoke_identity(&self, name: &IdentityName) -> Result<(), ClientError> {
-        self.send_unit(Method::DELETE, &format!("/v1/identities/{name}"), &(), CHANGE_DEADLINE).await
+        self.send_unit(Method::DELETE, &format!("/v1/identities/{name}"), &(), CHANGE_DEADLINE)
+            .await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         decode(&self.request_bytes(Method::GET, path, Bytes::new(), READ_DEADLINE).await?)
     }
 
-    async fn get_slow<T: DeserializeOwned>(&self, path: &str, node: Option<NodeName>) -> Result<T, ClientError> {
+    async fn get_slow<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        node: Option<NodeName>,
+    ) -> Result<T, ClientError> {
         // Node names need no URL escaping.
         let path = node.map_or_else(|| path.to_owned(), |node| format!("{path}?node={node}"));
         decode(&self.request_bytes(Method::GET, &path, Bytes::new(), CHANGE_DEADLINE).await?)
     }
 
-    async fn send_unit<B: Serialize>(&self, method: Method, path: &str, body: &B, deadline: Duration) -> Result<(), ClientError> {
+    async fn send_unit<B: Serialize>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &B,
+        deadline: Duration,
+    ) -> Result<(), ClientError> {
         self.send::<_, serde_json::Value>(method, path, body, deadline).await.map(|_| ())
     }
 
@@ -260,14 +323,23 @@ impl Client {
         body: &B,
         deadline: Duration,
     ) -> Result<T, ClientError> {
-        let body = serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
+        let body =
+            serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
         // A change may have to wait for an earlier one.
         decode(&self.request_bytes(method, path, body.into(), deadline + READ_DEADLINE).await?)
     }
 
-    async fn request_bytes(&self, method: Method, path: &str, body: Bytes, deadline: Duration) -> Result<Bytes, ClientError> {
+    async fn request_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, ClientError> {
         let deadline = deadline + TIMEOUT_MARGIN;
-        timeout(deadline, self.endpoint.exchange(method, path, body)).await.map_err(|_| ClientError::Timeout(deadline))?
+        timeout(deadline, self.endpoint.exchange(method, path, body))
+            .await
+            .map_err(|_| ClientError::Timeout(deadline))?
     }
 }
 

@@ -1,6 +1,9 @@
 //! Limits a listener's connections, in total and per source address.
 
-use lvs_base::{host::host, per_source::{PerSource, SourcePermit}};
+use lvs_base::{
+    host::host,
+    per_source::{PerSource, SourcePermit},
+};
 use std::{net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -17,7 +20,10 @@ pub(super) struct ConnectionSlot {
 
 impl ConnectionLimit {
     pub(super) fn new(max_total: usize, max_per_source: usize) -> Self {
-        Self { free: Arc::new(Semaphore::new(max_total)), by_source: PerSource::new(max_per_source) }
+        Self {
+            free: Arc::new(Semaphore::new(max_total)),
+            by_source: PerSource::new(max_per_source),
+        }
     }
 
     /// Waits until the total limit allows another connection. Cancel-safe.
@@ -26,7 +32,11 @@ impl ConnectionLimit {
     }
 
     /// Takes a slot for `source`. Returns `None` if that address is at its limit.
-    pub(super) fn take(&self, permit: OwnedSemaphorePermit, source: IpAddr) -> Option<ConnectionSlot> {
+    pub(super) fn take(
+        &self,
+        permit: OwnedSemaphorePermit,
+        source: IpAddr,
+    ) -> Option<ConnectionSlot> {
         Some(ConnectionSlot { _share: self.by_source.try_acquire(host(source))?, _permit: permit })
     }
 }

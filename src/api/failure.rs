@@ -1,13 +1,13 @@
 //! Converts errors to HTTP responses with an [`ErrorBody`].
 
 use super::{AdminError, message::ErrorBody};
-use lvs_model::config::Problems;
 use axum::{
     Json,
     extract::rejection::{JsonRejection, PathRejection, QueryRejection},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use lvs_model::config::Problems;
 
 #[derive(Debug)]
 pub(super) struct FailureResponse {
@@ -31,9 +31,10 @@ impl From<Problems> for FailureResponse {
 impl From<AdminError> for FailureResponse {
     fn from(error: AdminError) -> Self {
         let code = match &error {
-            AdminError::NotInCluster | AdminError::InCluster(_) | AdminError::Refused(_) | AdminError::Warned(_) => {
-                StatusCode::CONFLICT
-            }
+            AdminError::NotInCluster
+            | AdminError::InCluster(_)
+            | AdminError::Refused(_)
+            | AdminError::Warned(_) => StatusCode::CONFLICT,
             AdminError::NotStarted(_) => StatusCode::FAILED_DEPENDENCY,
             AdminError::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
             AdminError::Unconfirmed(_) => StatusCode::PRECONDITION_REQUIRED,

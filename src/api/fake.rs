@@ -4,18 +4,31 @@ mod lifecycle;
 mod vips;
 
 use super::{
-    AdminError, ApplyOutcome, Authoriser, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest,
-    MachinesAdmin, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus, MembersAdmin,
-    NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService, ServersAdmin, Status, CreatedToken,
-    TokenRequest, TokenStatus, WithdrawResponse, ZeroRequest, status::sample,
+    AdminError, ApplyOutcome, Authoriser, CreatedIdentity, CreatedToken, IdentityRequest,
+    IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, MachinesAdmin,
+    MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
+    MembersAdmin, NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin,
+    ServerOfService, ServersAdmin, Status, TokenRequest, TokenStatus, WithdrawResponse,
+    ZeroRequest, status::sample,
 };
-use lvs_model::{shared::Shared, Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId, state::{CommandRefusal, RuleSet, SecurityRefusal, Warning}};
-use lvs_base::clock::{BootClock, Clock};
-use lvs_events::EventHistory;
-use lvs_dataplane::kernel::WantedConnections;
-use lvs_transport::{authority::{Authority, NodeSubject, request}, certificate::{Certificate, Subject}, io::files, node_key::NodeKey, tls::{Credentials, TlsIdentity, Trust}, token::JoinToken};
 use crate::verification::Verification;
 use async_trait::async_trait;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_dataplane::kernel::WantedConnections;
+use lvs_events::EventHistory;
+use lvs_model::{
+    Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId,
+    shared::Shared,
+    state::{CommandRefusal, RuleSet, SecurityRefusal, Warning},
+};
+use lvs_transport::{
+    authority::{Authority, NodeSubject, request},
+    certificate::{Certificate, Subject},
+    io::files,
+    node_key::NodeKey,
+    tls::{Credentials, TlsIdentity, Trust},
+    token::JoinToken,
+};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -82,7 +95,10 @@ impl Fake {
         let subject = NodeSubject { cluster_id: "c1", name: &name, id: NodeId(1), roles: &roles };
         let own = self.authority.sign_node(&request(&key), &subject, unix_now()).unwrap();
         let authority = self.authority.certificate().to_vec();
-        let presented = TlsIdentity { chain: vec![own.der, authority.clone()], key: Zeroizing::new(key.pkcs8().to_vec()) };
+        let presented = TlsIdentity {
+            chain: vec![own.der, authority.clone()],
+            key: Zeroizing::new(key.pkcs8().to_vec()),
+        };
         Credentials::new(Some(presented), Trust::Authorities(vec![authority])).unwrap()
     }
 }
@@ -97,7 +113,9 @@ impl Authoriser for Fake {
                     .map(|_| RemoteAdmin { name: name.to_string(), access: *access })
                     .ok_or_else(|| format!("the certificate of {name} was revoked"))
             }
-            Subject::Node { name, .. } => Ok(RemoteAdmin { name: name.to_string(), access: Access::ReadOnly }),
+            Subject::Node { name, .. } => {
+                Ok(RemoteAdmin { name: name.to_string(), access: Access::ReadOnly })
+            }
         }
     }
 }
@@ -105,7 +123,11 @@ impl Authoriser for Fake {
 #[async_trait]
 impl RulesAdmin for Fake {
     async fn status(&self, _service: Option<ServiceName>) -> Status {
-        if self.outside { Status::not_in_cluster("d9".parse().unwrap()) } else { self.status.lock().unwrap().clone() }
+        if self.outside {
+            Status::not_in_cluster("d9".parse().unwrap())
+        } else {
+            self.status.lock().unwrap().clone()
+        }
     }
 
     async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError> {
@@ -114,7 +136,11 @@ impl RulesAdmin for Fake {
     }
 
     async fn warnings(&self, _rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
-        if self.outside { Err(AdminError::NotInCluster) } else { Ok(self.warnings.lock().unwrap().clone()) }
+        if self.outside {
+            Err(AdminError::NotInCluster)
+        } else {
+            Ok(self.warnings.lock().unwrap().clone())
+        }
     }
 
     async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError> {
@@ -131,32 +157,53 @@ impl RulesAdmin for Fake {
 
 #[async_trait]
 impl ServersAdmin for Fake {
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError> {
+    async fn maintain(
+        &self,
+        request: MaintenanceRequest,
+    ) -> Result<MaintenanceResponse, AdminError> {
         self.require_cluster()?;
         let MaintenanceRequest { server: of, change } = request;
         let status = self.status.lock().unwrap();
-        let all = status.services.iter().flat_map(|service| service.servers.iter().map(move |server| (service, server)));
-        let selected = all.filter(|(service, server)| of.matches(&service.name, &server.name, server.address.ip()));
+        let all = status
+            .services
+            .iter()
+            .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
+        let selected = all.filter(|(service, server)| {
+            of.matches(&service.name, &server.name, server.address.ip())
+        });
         let servers: Vec<_> = selected
-            .map(|(service, server)| ServerOfService { service: service.name.clone(), server: server.name.clone() })
+            .map(|(service, server)| ServerOfService {
+                service: service.name.clone(),
+                server: server.name.clone(),
+            })
             .collect();
         if servers.is_empty() {
             return Err(CommandRefusal::NoSuchServer(of).into());
         }
         let mut overrides = self.maintenance.lock().unwrap();
-        servers.iter().for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
-        Ok(MaintenanceResponse { servers, warnings: Vec::new(), log_index: 0, drained_by_node: Vec::new() })
+        servers
+            .iter()
+            .for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
+        Ok(MaintenanceResponse {
+            servers,
+            warnings: Vec::new(),
+            log_index: 0,
+            drained_by_node: Vec::new(),
+        })
     }
 
     async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
         self.require_cluster()?;
         let connections = Some(self.connections.load(Ordering::SeqCst) as u64);
-        let servers = self.maintenance.lock().unwrap().clone().into_iter().map(|(of, overrides)| MaintainedServer {
-            of,
-            maintenance: MaintenanceStatus { connections, ..overrides.into() },
-            persistent: 0,
-            takes_new: false,
-        });
+        let servers =
+            self.maintenance.lock().unwrap().clone().into_iter().map(|(of, overrides)| {
+                MaintainedServer {
+                    of,
+                    maintenance: MaintenanceStatus { connections, ..overrides.into() },
+                    persistent: 0,
+                    takes_new: false,
+                }
+            });
         Ok(MaintenanceList { servers: servers.collect(), ..MaintenanceList::default() })
     }
 }
@@ -169,11 +216,16 @@ impl MembersAdmin for Fake {
         }
         let roles = Roles::new(Role::ALL).unwrap();
         let token = self.token(TokenRequest { ttl_s: 3600, uses: 100, roles });
-        let membership = JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
+        let membership =
+            JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
         Ok(InitResponse { membership, seed: "10.0.0.19:7400".parse().unwrap(), token: Some(token) })
     }
 
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError> {
+    async fn join(
+        &self,
+        seeds: Vec<SocketAddr>,
+        token: Option<Zeroizing<String>>,
+    ) -> Result<JoinClusterResponse, AdminError> {
         *self.joined_with.lock().unwrap() = token;
         if seeds.is_empty() {
             return Err(AdminError::NoSeed(vec!["10.0.0.11:7400: connection refused".to_owned()]));
@@ -235,8 +287,14 @@ impl MachinesAdmin for Fake {
     async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
         self.require_cluster()?;
         let nodes = self.status.lock().unwrap().nodes.clone();
-        let queried = nodes.into_iter().map(|other| other.name).filter(|name| node.as_ref().is_none_or(|node| node == name));
-        Ok(Verification { looked: queried.map(|name| (name, 1)).collect(), ..Verification::default() })
+        let queried = nodes
+            .into_iter()
+            .map(|other| other.name)
+            .filter(|name| node.as_ref().is_none_or(|node| node == name));
+        Ok(Verification {
+            looked: queried.map(|name| (name, 1)).collect(),
+            ..Verification::default()
+        })
     }
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
@@ -244,15 +302,25 @@ impl MachinesAdmin for Fake {
         Ok(node.map(|node| NodeTable { node, table: None, error: None }).into_iter().collect())
     }
 
-    async fn ipvs_state(&self, node: Option<NodeName>, _: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError> {
+    async fn ipvs_state(
+        &self,
+        node: Option<NodeName>,
+        _: WantedConnections,
+    ) -> Result<Vec<NodeIpvs>, AdminError> {
         self.require_cluster()?;
-        Ok(node.map(|node| NodeIpvs { node, state: Default::default(), error: None }).into_iter().collect())
+        Ok(node
+            .map(|node| NodeIpvs { node, state: Default::default(), error: None })
+            .into_iter()
+            .collect())
     }
 
     /// Only d1 has IPVS.
     async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
         self.require_cluster()?;
-        let zeroed = |node: NodeName| NodeZeroed { error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()), node };
+        let zeroed = |node: NodeName| NodeZeroed {
+            error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()),
+            node,
+        };
         Ok(vec![zeroed(request.node.unwrap_or_else(|| "d1".parse().unwrap()))])
     }
 
@@ -279,7 +347,9 @@ impl SecurityAdmin for Fake {
     async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError> {
         self.require_cluster()?;
         let removed = self.tokens.lock().unwrap().remove(&id);
-        removed.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
+        removed
+            .map(|_| ())
+            .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
     }
 
     /// Completes immediately by incrementing the key ID.
@@ -302,15 +372,30 @@ impl SecurityAdmin for Fake {
         }
     }
 
-    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
+    async fn create_identity(
+        &self,
+        request: IdentityRequest,
+    ) -> Result<CreatedIdentity, AdminError> {
         self.require_cluster()?;
         let IdentityRequest { name, access, ttl_s } = request;
         let lifetime = Duration::from_secs(ttl_s);
-        let (leaf, key) = self.authority.issue_identity("c1", &name, access, lifetime, unix_now()).unwrap();
-        let status =
-            IdentityStatus { name: name.clone(), access, certificate: leaf.fingerprint, expires_unix_s: leaf.not_after_unix_s };
+        let (leaf, key) =
+            self.authority.issue_identity("c1", &name, access, lifetime, unix_now()).unwrap();
+        let status = IdentityStatus {
+            name: name.clone(),
+            access,
+            certificate: leaf.fingerprint,
+            expires_unix_s: leaf.not_after_unix_s,
+        };
         self.identities.lock().unwrap().insert(name, status.clone());
-        Ok(CreatedIdentity { bundle: files::identity_bundle(&key, &leaf.der, &[self.authority.certificate().to_vec()]), status })
+        Ok(CreatedIdentity {
+            bundle: files::identity_bundle(
+                &key,
+                &leaf.der,
+                &[self.authority.certificate().to_vec()],
+            ),
+            status,
+        })
     }
 
     async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError> {
@@ -321,7 +406,9 @@ impl SecurityAdmin for Fake {
     async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError> {
         self.require_cluster()?;
         let removed = self.identities.lock().unwrap().remove(&name);
-        removed.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
+        removed
+            .map(|_| ())
+            .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
     }
 }
 
@@ -354,7 +441,8 @@ pub struct SocketDir(PathBuf);
 
 impl SocketDir {
     pub fn new(test: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("lvs-agent-{}-{test}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("lvs-agent-{}-{test}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         Self(directory)
     }

@@ -1,9 +1,9 @@
 //! Protocol and storage versions that two builds must share to work together.
 
-use lvs_vip::guard::protocol::GUARD_CHANNEL;
-use lvs_transport::datagram;
+use lvs_cluster::{raft, rpc::hello::PROTOCOL_VERSION};
 use lvs_model::Level;
-use lvs_cluster::{rpc::hello::PROTOCOL_VERSION, raft};
+use lvs_transport::datagram;
+use lvs_vip::guard::protocol::GUARD_CHANNEL;
 use serde::{Deserialize, Serialize};
 
 /// The version of each format.
@@ -43,7 +43,8 @@ impl Formats {
 
     /// Lists the differences from the closest level that this build supports.
     pub fn unsupported(&self) -> Vec<String> {
-        let per_level = (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).differences(self));
+        let per_level =
+            (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).differences(self));
         per_level.min_by_key(Vec::len).unwrap_or_default()
     }
 
@@ -69,8 +70,16 @@ mod tests {
     #[test]
     fn every_level_up_to_this_builds_is_supported() {
         let first = serde_json::to_string(&Formats::current()).unwrap();
-        assert!(first.starts_with(r#"{"peers":19,"datagrams":6,"raft_log":15,"snapshot":14,"guard_channel":"#), "{first}");
-        assert_eq!([Level::FIRST, Level::MAX].map(|level| Formats::at(level).unsupported().len()), [0, 0]);
+        assert!(
+            first.starts_with(
+                r#"{"peers":19,"datagrams":6,"raft_log":15,"snapshot":14,"guard_channel":"#
+            ),
+            "{first}"
+        );
+        assert_eq!(
+            [Level::FIRST, Level::MAX].map(|level| Formats::at(level).unsupported().len()),
+            [0, 0]
+        );
         assert_eq!(Formats::at(Level(Level::MAX.0 + 1)).unsupported().len(), 3);
     }
 
@@ -78,9 +87,15 @@ mod tests {
     fn differences_ignore_the_guard_channel() {
         let this = Formats::current();
         assert_eq!(this.differences(&this), [""; 0]);
-        assert_eq!(this.differences(&Formats { guard_channel: this.guard_channel + 1, ..this.clone() }), [""; 0]);
+        assert_eq!(
+            this.differences(&Formats { guard_channel: this.guard_channel + 1, ..this.clone() }),
+            [""; 0]
+        );
         let former = Formats { peers: 5, raft_log: 2, ..this.clone() };
         let differences = Formats { peers: 6, raft_log: 3, ..this }.differences(&former);
-        assert_eq!(differences, ["connections between nodes (6 here, 5 there)", "the Raft log (3 here, 2 there)"]);
+        assert_eq!(
+            differences,
+            ["connections between nodes (6 here, 5 there)", "the Raft log (3 here, 2 there)"]
+        );
     }
 }

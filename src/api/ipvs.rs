@@ -1,6 +1,6 @@
 //! Request and response bodies of the IPVS routes.
 
-use lvs_dataplane::kernel::{ServiceKey, IpvsState, Listing, WantedConnections};
+use lvs_dataplane::kernel::{IpvsState, Listing, ServiceKey, WantedConnections};
 use lvs_model::{NodeName, Protocol};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -29,7 +29,9 @@ impl IpvsStateQuery {
         match (self.connections, self.service) {
             (false, _) => WantedConnections::None,
             (true, None) => WantedConnections::All,
-            (true, Some(service)) => WantedConnections::To { protocol: self.protocol.unwrap_or(Protocol::Tcp), service },
+            (true, Some(service)) => {
+                WantedConnections::To { protocol: self.protocol.unwrap_or(Protocol::Tcp), service }
+            }
         }
     }
 }
@@ -84,10 +86,19 @@ mod tests {
             let uri: Uri = format!("/v1/ipvs/state?{query}").parse().unwrap();
             Query::<IpvsStateQuery>::try_from_uri(&uri).unwrap().0.wanted()
         };
-        let to = |protocol, service: &str| WantedConnections::To { protocol, service: service.parse().unwrap() };
+        let to = |protocol, service: &str| WantedConnections::To {
+            protocol,
+            service: service.parse().unwrap(),
+        };
         assert_eq!(wanted("connections=false"), WantedConnections::None);
         assert_eq!(wanted("connections=true&node=d1"), WantedConnections::All);
-        assert_eq!(wanted("connections=true&service=10.0.0.100:80"), to(Protocol::Tcp, "10.0.0.100:80"));
-        assert_eq!(wanted("connections=true&service=[2001:db8::1]:53&protocol=udp"), to(Protocol::Udp, "[2001:db8::1]:53"));
+        assert_eq!(
+            wanted("connections=true&service=10.0.0.100:80"),
+            to(Protocol::Tcp, "10.0.0.100:80")
+        );
+        assert_eq!(
+            wanted("connections=true&service=[2001:db8::1]:53&protocol=udp"),
+            to(Protocol::Udp, "[2001:db8::1]:53")
+        );
     }
 }

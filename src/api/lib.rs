@@ -4,7 +4,6 @@
 //! docs/automation.md lists the routes, the access that each requires and the error statuses. Every
 //! error response is an [`ErrorBody`].
 
-pub mod verification;
 mod access;
 mod admin;
 mod client;
@@ -24,31 +23,37 @@ mod server;
 mod socket;
 pub mod status;
 mod switchover;
+pub mod verification;
 
 pub use access::{Authoriser, RemoteAdmin};
 pub use admin::{
-    Admin, ApplyOutcome, LifecycleAdmin, MachinesAdmin, MembersAdmin, RulesAdmin, SecurityAdmin, ServersAdmin, VipsAdmin,
+    Admin, ApplyOutcome, LifecycleAdmin, MachinesAdmin, MembersAdmin, RulesAdmin, SecurityAdmin,
+    ServersAdmin, VipsAdmin,
 };
 pub use client::{Client, ClientError, RemoteAgent};
 pub use error::AdminError;
 pub use formats::Formats;
-pub use ipvs::{NodeIpvs, NodeTable, NodeZeroed, IpvsStateQuery, ZeroRequest};
-pub use lifecycle::{BackupResponse, FinishResponse, NodeVersion, RecoverResponse, RecoverRequest, UpgradeStatus};
+pub use ipvs::{IpvsStateQuery, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
+pub use lifecycle::{
+    BackupResponse, FinishResponse, NodeVersion, RecoverRequest, RecoverResponse, UpgradeStatus,
+};
 pub use maintenance::{
-    MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus, ServerOfService,
+    MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
+    ServerOfService,
 };
 pub use message::{
-    ApplyResponse, ApplyRequest, ErrorBody, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, InitRequest, JoinClusterResponse,
-    JoinClusterRequest, LeaveRequest, PlanResponse, PlanRequest, RolesRequest, EventsQuery, CreatedToken, TokenRequest, TokenStatus, Version,
-    NodeQuery, ServiceQuery, WithdrawResponse,
+    ApplyRequest, ApplyResponse, CreatedIdentity, CreatedToken, ErrorBody, EventsQuery,
+    IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
+    JoinClusterResponse, LeaveRequest, NodeQuery, PlanRequest, PlanResponse, RolesRequest,
+    ServiceQuery, TokenRequest, TokenStatus, Version, WithdrawResponse,
 };
 pub use remote::serve_remote;
 pub use server::serve;
 pub use socket::{AdminListener, BindError};
 pub use status::Status;
 pub use switchover::{
-    MovedConnections, MovedGroup, NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest,
-    GroupQuery,
+    GroupQuery, MovedConnections, MovedGroup, NextHolder, NodeMaintenanceRequest,
+    NodeMaintenanceResponse, SwitchoverRequest, SwitchoverResponse,
 };
 
 use lvs_model::config::cluster::MAX_FILE_BYTES;

@@ -1,7 +1,7 @@
 //! Requests and responses of upgrade, backup and recovery.
 
-use lvs_model::{Level, NodeName};
 use data_encoding::BASE64;
+use lvs_model::{Level, NodeName};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -1,6 +1,9 @@
 //! Request and response bodies for draining, disabling and reweighting real servers.
 
-use lvs_model::{Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName, state::Target};
+use lvs_model::{
+    Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
+    state::Target,
+};
 use serde::{Deserialize, Serialize};
 
 /// Request to drain, disable, enable or reweight servers.

@@ -2,7 +2,10 @@
 
 use super::formats::Formats;
 use lvs_base::build_info;
-use lvs_model::{Access, Fingerprint, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, state::{Difference, Warning}};
+use lvs_model::{
+    Access, Fingerprint, IdentityName, Level, NodeName, Roles, ServiceName, TokenId,
+    state::{Difference, Warning},
+};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 use zeroize::Zeroizing;
@@ -276,7 +279,12 @@ pub struct ErrorBody {
 
 impl fmt::Debug for JoinClusterRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "join {:?} {} a token", self.seeds, if self.token.is_some() { "with" } else { "without" })
+        write!(
+            f,
+            "join {:?} {} a token",
+            self.seeds,
+            if self.token.is_some() { "with" } else { "without" }
+        )
     }
 }
 
@@ -299,7 +307,10 @@ mod tests {
 
     #[test]
     fn debug_omits_secrets_but_json_keeps_them() {
-        let request = JoinClusterRequest { seeds: Vec::new(), token: Some(Zeroizing::new("lvs1_secret".to_owned())) };
+        let request = JoinClusterRequest {
+            seeds: Vec::new(),
+            token: Some(Zeroizing::new("lvs1_secret".to_owned())),
+        };
         let status = TokenStatus {
             id: TokenId([1; 8]),
             roles: Roles::new([Role::Witness]).unwrap(),

@@ -10,12 +10,12 @@ use super::{
     routes::{Api, for_peer},
     server::{ACCEPT_BACKOFF, CONNECTION_DEADLINE, drain},
 };
-use lvs_transport::{handshake, tls::Credentials};
 use axum::Router;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use lvs_transport::{handshake, tls::Credentials};
 use std::{
     io,
     net::{Shutdown, SocketAddr},
@@ -67,9 +67,12 @@ pub async fn serve_remote(
                     tracing::debug!(%source, "refused a remote connection: too many from this address");
                     continue;
                 };
-                let (routes, credentials, authoriser) = (routes.clone(), credentials.clone(), authoriser.clone());
+                let (routes, credentials, authoriser) =
+                    (routes.clone(), credentials.clone(), authoriser.clone());
                 connections.spawn(async move {
-                    if let Err(error) = serve_connection(stream, source, routes, &credentials, authoriser).await {
+                    if let Err(error) =
+                        serve_connection(stream, source, routes, &credentials, authoriser).await
+                    {
                         tracing::debug!(%source, %error, "remote connection ended early");
                     }
                     drop(slot);
@@ -117,7 +120,10 @@ async fn handshake_and_serve(
 ) -> io::Result<()> {
     let result = timeout(HANDSHAKE_DEADLINE, handshake::accept(stream, credentials)).await;
     let (stream, certificate) = result.map_err(|_| timed_out("handshake"))??;
-    let routes = for_peer(routes, RequestOrigin::Remote { source, certificate: certificate.map(Arc::new), authoriser });
+    let routes = for_peer(
+        routes,
+        RequestOrigin::Remote { source, certificate: certificate.map(Arc::new), authoriser },
+    );
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(READ_DEADLINE)
@@ -125,7 +131,10 @@ async fn handshake_and_serve(
         .max_buf_size(MAX_HEAD_BYTES)
         .max_headers(MAX_HEAD_LINES)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-    timeout(CONNECTION_DEADLINE, connection).await.map_err(|_| timed_out("request"))?.map_err(io::Error::other)
+    timeout(CONNECTION_DEADLINE, connection)
+        .await
+        .map_err(|_| timed_out("request"))?
+        .map_err(io::Error::other)
 }
 
 fn timed_out(what: &str) -> io::Error {

@@ -5,20 +5,19 @@ mod machines;
 mod vips;
 
 use super::{
-    Admin, AdminError, ApplyOutcome, CHANGE_DEADLINE, IDENTITY_TTL_S, JOIN_DEADLINE, OMITTED_PREFIX, MAX_REQUEST_BYTES, READ_DEADLINE,
-    TOKEN_TTL_S, TOKEN_USES,
+    Admin, AdminError, ApplyOutcome, CHANGE_DEADLINE, IDENTITY_TTL_S, JOIN_DEADLINE,
+    MAX_REQUEST_BYTES, OMITTED_PREFIX, READ_DEADLINE, TOKEN_TTL_S, TOKEN_USES,
     access::{RequestOrigin, Requester, RouteAccess, authenticate, authorise},
     failure::FailureResponse,
-    maintenance::{MaintenanceResponse, MaintenanceList, MaintenanceRequest},
+    maintenance::{MaintenanceList, MaintenanceRequest, MaintenanceResponse},
     message::{
-        ApplyResponse, ApplyRequest, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, InitRequest, JoinClusterResponse, JoinClusterRequest,
-        LeaveRequest, PlanResponse, PlanRequest, RolesRequest, EventsQuery, CreatedToken, TokenRequest, TokenStatus, Version,
-        ServiceQuery, WithdrawResponse,
+        ApplyRequest, ApplyResponse, CreatedIdentity, CreatedToken, EventsQuery, IdentityRequest,
+        IdentityStatus, InitRequest, InitResponse, JoinClusterRequest, JoinClusterResponse,
+        LeaveRequest, PlanRequest, PlanResponse, RolesRequest, ServiceQuery, TokenRequest,
+        TokenStatus, Version, WithdrawResponse,
     },
     status::Status,
 };
-use lvs_model::{shared::Shared, config::{Problems, cluster}, IdentityName, Level, NodeName, Roles, TokenId, state::{Difference, RuleSet, Warning, diff, removals}};
-use lvs_events::EventHistory;
 use axum::{
     Extension, Json, Router,
     extract::{
@@ -29,6 +28,13 @@ use axum::{
     middleware::from_fn_with_state,
     response::{IntoResponse, Response},
     routing::{delete, get, post, put},
+};
+use lvs_events::EventHistory;
+use lvs_model::{
+    IdentityName, Level, NodeName, Roles, TokenId,
+    config::{Problems, cluster},
+    shared::Shared,
+    state::{Difference, RuleSet, Warning, diff, removals},
 };
 use serde::Serialize;
 use std::{future::Future, ops::RangeInclusive, sync::Arc, time::Duration};
@@ -92,11 +98,14 @@ impl Api {
             .route("/v1/withdraw", post(withdraw))
             .route("/v1/restart-worker", post(restart_worker))
             .route_layer(from_fn_with_state(RouteAccess::LocalOnly, authorise));
-        slow_read.merge(secrets)
+        slow_read
+            .merge(secrets)
             .merge(change)
             .merge(local_only)
             .fallback(async || FailureResponse::new(StatusCode::NOT_FOUND, "no such route"))
-            .method_not_allowed_fallback(async || FailureResponse::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"))
+            .method_not_allowed_fallback(async || {
+                FailureResponse::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed")
+            })
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self.clone())
     }
@@ -108,7 +117,9 @@ impl Api {
         deadline: Duration,
         work: impl Future<Output = Result<T, AdminError>> + Send + 'static,
     ) -> Result<T, FailureResponse> {
-        let Ok(permit) = timeout(READ_DEADLINE.min(deadline), self.change.clone().acquire_owned()).await else {
+        let Ok(permit) =
+            timeout(READ_DEADLINE.min(deadline), self.change.clone().acquire_owned()).await
+        else {
             return Err(FailureResponse::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "another change is in progress: try again when it has finished",
@@ -151,22 +162,35 @@ async fn version(State(api): State<Api>) -> Json<Version> {
     Json(Version::running_at(api.admin.level()))
 }
 
-async fn status(State(api): State<Api>, query: UrlQuery<ServiceQuery>) -> Result<Json<Status>, FailureResponse> {
+async fn status(
+    State(api): State<Api>,
+    query: UrlQuery<ServiceQuery>,
+) -> Result<Json<Status>, FailureResponse> {
     let Query(ServiceQuery { mut service }) = query?;
     // Outside a cluster there is no configuration to look in; the status reports that.
     if let (Some(name), Ok((_, rules))) = (&mut service, api.admin.rules().await) {
-        let unknown = || AdminError::Refused(format!("no service named {name}: `lvs-agent export` lists all services"));
-        *name = rules.services.keys().find(|known| known.matches(name)).ok_or_else(unknown)?.clone();
+        let unknown = || {
+            AdminError::Refused(format!(
+                "no service named {name}: `lvs-agent export` lists all services"
+            ))
+        };
+        *name =
+            rules.services.keys().find(|known| known.matches(name)).ok_or_else(unknown)?.clone();
     }
     read(async { Ok(api.admin.status(service).await) }).await.map(Json)
 }
 
-async fn events(State(api): State<Api>, since: UrlQuery<EventsQuery>) -> Result<Json<EventHistory>, FailureResponse> {
+async fn events(
+    State(api): State<Api>,
+    since: UrlQuery<EventsQuery>,
+) -> Result<Json<EventHistory>, FailureResponse> {
     let Query(EventsQuery { since_unix_ms }) = since?;
     slow_read(api.admin.events(since_unix_ms)).await.map(Json)
 }
 
-async fn list_maintenance(State(api): State<Api>) -> Result<Json<MaintenanceList>, FailureResponse> {
+async fn list_maintenance(
+    State(api): State<Api>,
+) -> Result<Json<MaintenanceList>, FailureResponse> {
     slow_read(api.admin.list_maintenance()).await.map(Json)
 }
 
@@ -179,35 +203,61 @@ async fn maintain(
     api.change(CHANGE_DEADLINE, async move { admin.maintain(request).await }).await.map(Json)
 }
 
-async fn export_rules(State(api): State<Api>, Extension(who): Extension<Requester>) -> Result<String, FailureResponse> {
+async fn export_rules(
+    State(api): State<Api>,
+    Extension(who): Extension<Requester>,
+) -> Result<String, FailureResponse> {
     let (revision, mut rules) = read(api.admin.rules()).await?;
     if !who.may_see_secrets() {
         rules.hide_secrets();
     }
-    let empty_hint = if rules.vips.is_empty() { "# the configuration is empty: `lvs-agent apply` accepts this file only with --prune\n" } else { "" };
-    let omitted: String = api.admin.overrides().await.iter().map(|line| format!("{OMITTED_PREFIX}{line}\n")).collect();
-    Ok(format!("# lvs-agent cluster file, exported at revision {revision}\n{empty_hint}{omitted}\n{}", cluster::to_toml(&rules)))
+    let empty_hint = if rules.vips.is_empty() {
+        "# the configuration is empty: `lvs-agent apply` accepts this file only with --prune\n"
+    } else {
+        ""
+    };
+    let omitted: String = api
+        .admin
+        .overrides()
+        .await
+        .iter()
+        .map(|line| format!("{OMITTED_PREFIX}{line}\n"))
+        .collect();
+    Ok(format!(
+        "# lvs-agent cluster file, exported at revision {revision}\n{empty_hint}{omitted}\n{}",
+        cluster::to_toml(&rules)
+    ))
 }
 
-async fn plan(State(api): State<Api>, body: JsonBody<PlanRequest>) -> Result<Response, FailureResponse> {
+async fn plan(
+    State(api): State<Api>,
+    body: JsonBody<PlanRequest>,
+) -> Result<Response, FailureResponse> {
     let Json(request) = body?;
     let (revision, rules) = read(api.admin.rules()).await?;
-    let (wanted, changes, removals) = parse(request.file_name, request.text, request.prune, rules).await?;
+    let (wanted, changes, removals) =
+        parse(request.file_name, request.text, request.prune, rules).await?;
     let warnings = [read(api.admin.warnings(&wanted)).await?, removals].concat();
     let notes = read(notes(&api, notes_of_rules(&api, &wanted).await)).await?;
     json_response(PlanResponse { revision, changes, warnings, notes }).await
 }
 
-async fn apply(State(api): State<Api>, body: JsonBody<ApplyRequest>) -> Result<Response, FailureResponse> {
+async fn apply(
+    State(api): State<Api>,
+    body: JsonBody<ApplyRequest>,
+) -> Result<Response, FailureResponse> {
     let Json(request) = body?;
     let (_, before) = read(api.admin.rules()).await?;
-    let (wanted, changes, removals) = parse(request.file_name, request.text, request.prune, before).await?;
+    let (wanted, changes, removals) =
+        parse(request.file_name, request.text, request.prune, before).await?;
     let (admin, of_rules) = (api.admin.clone(), notes_of_rules(&api, &wanted).await);
     // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
         let warnings = [admin.warnings(&wanted).await?, removals].concat();
         if request.strict && !warnings.is_empty() {
-            return Err(AdminError::Warned(warnings.iter().map(|warning| format!("warning: {warning}")).collect()));
+            return Err(AdminError::Warned(
+                warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
+            ));
         }
         admin.apply(wanted, request.base_revision).await.map(|applied| (applied, warnings))
     };
@@ -225,17 +275,25 @@ async fn notes(api: &Api, of_rules: Vec<String>) -> Result<Vec<String>, AdminErr
     Ok(of_rules.into_iter().chain(api.admin.notes().await).collect())
 }
 
-async fn init(State(api): State<Api>, body: JsonBody<InitRequest>) -> Result<Json<InitResponse>, FailureResponse> {
+async fn init(
+    State(api): State<Api>,
+    body: JsonBody<InitRequest>,
+) -> Result<Json<InitResponse>, FailureResponse> {
     let level = body?.level.unwrap_or(Level::MAX);
     require_range("level", level, &(Level::FIRST..=Level::MAX))?;
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.init(level).await }).await.map(Json)
 }
 
-async fn join(State(api): State<Api>, body: JsonBody<JoinClusterRequest>) -> Result<Json<JoinClusterResponse>, FailureResponse> {
+async fn join(
+    State(api): State<Api>,
+    body: JsonBody<JoinClusterRequest>,
+) -> Result<Json<JoinClusterResponse>, FailureResponse> {
     let Json(request) = body?;
     let admin = api.admin.clone();
-    api.change(JOIN_DEADLINE, async move { admin.join(request.seeds, request.token).await }).await.map(Json)
+    api.change(JOIN_DEADLINE, async move { admin.join(request.seeds, request.token).await })
+        .await
+        .map(Json)
 }
 
 async fn leave(State(api): State<Api>, body: JsonBody<Option<LeaveRequest>>) -> EmptyResponse {
@@ -256,7 +314,10 @@ async fn tokens(State(api): State<Api>) -> Result<Json<Vec<TokenStatus>>, Failur
     read(api.admin.tokens()).await.map(Json)
 }
 
-async fn create_token(State(api): State<Api>, body: JsonBody<TokenRequest>) -> Result<Json<CreatedToken>, FailureResponse> {
+async fn create_token(
+    State(api): State<Api>,
+    body: JsonBody<TokenRequest>,
+) -> Result<Json<CreatedToken>, FailureResponse> {
     let Json(request) = body?;
     require_range("ttl_s", request.ttl_s, &TOKEN_TTL_S)?;
     require_range("uses", request.uses, &TOKEN_USES)?;
@@ -280,11 +341,16 @@ async fn allow_node(State(api): State<Api>, name: PathName<NodeName>) -> EmptyRe
     api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.allow_node(name).await }).await
 }
 
-async fn set_roles(State(api): State<Api>, name: PathName<NodeName>, body: JsonBody<RolesRequest>) -> EmptyResponse {
+async fn set_roles(
+    State(api): State<Api>,
+    name: PathName<NodeName>,
+    body: JsonBody<RolesRequest>,
+) -> EmptyResponse {
     let Path(name) = name?;
     let Json(RolesRequest { roles }) = body?;
     require_roles(&roles)?;
-    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.set_roles(name, roles).await }).await
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.set_roles(name, roles).await })
+        .await
 }
 
 async fn rotate_keys(State(api): State<Api>) -> EmptyResponse {
@@ -299,7 +365,10 @@ async fn identities(State(api): State<Api>) -> Result<Json<Vec<IdentityStatus>>,
     read(api.admin.identities()).await.map(Json)
 }
 
-async fn create_identity(State(api): State<Api>, body: JsonBody<IdentityRequest>) -> Result<Json<CreatedIdentity>, FailureResponse> {
+async fn create_identity(
+    State(api): State<Api>,
+    body: JsonBody<IdentityRequest>,
+) -> Result<Json<CreatedIdentity>, FailureResponse> {
     let Json(request) = body?;
     require_range("ttl_s", request.ttl_s, &IDENTITY_TTL_S)?;
     let admin = api.admin.clone();
@@ -314,21 +383,33 @@ async fn revoke_identity(State(api): State<Api>, name: PathName<IdentityName>) -
 fn require_roles(roles: &Roles) -> Result<(), FailureResponse> {
     match roles.iter().next() {
         Some(_) => Ok(()),
-        None => {
-            Err(AdminError::Invalid("`roles` is empty: use one or more of director, real-server and witness".to_owned()).into())
-        }
+        None => Err(AdminError::Invalid(
+            "`roles` is empty: use one or more of director, real-server and witness".to_owned(),
+        )
+        .into()),
     }
 }
 
-fn require_range<T: PartialOrd + std::fmt::Display>(what: &str, value: T, range: &RangeInclusive<T>) -> Result<(), FailureResponse> {
+fn require_range<T: PartialOrd + std::fmt::Display>(
+    what: &str,
+    value: T,
+    range: &RangeInclusive<T>,
+) -> Result<(), FailureResponse> {
     if range.contains(&value) {
         return Ok(());
     }
-    Err(AdminError::Invalid(format!("{what} {value} is out of range: use {} to {}", range.start(), range.end())).into())
+    Err(AdminError::Invalid(format!(
+        "{what} {value} is out of range: use {} to {}",
+        range.start(),
+        range.end()
+    ))
+    .into())
 }
 
 /// Runs a read that queries other nodes, and so needs the longer timeout.
-async fn slow_read<T>(work: impl Future<Output = Result<T, AdminError>>) -> Result<T, FailureResponse> {
+async fn slow_read<T>(
+    work: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, FailureResponse> {
     match timeout(CHANGE_DEADLINE, work).await {
         Ok(done) => Ok(done?),
         Err(_) => Err(timeout_error(CHANGE_DEADLINE)),
@@ -343,7 +424,10 @@ async fn read<T>(work: impl Future<Output = Result<T, AdminError>>) -> Result<T,
 }
 
 fn timeout_error(deadline: Duration) -> FailureResponse {
-    let message = format!("no result within {} s; check `lvs-agent status` before retrying", deadline.as_secs());
+    let message = format!(
+        "no result within {} s; check `lvs-agent status` before retrying",
+        deadline.as_secs()
+    );
     AdminError::Timeout(message).into()
 }
 
@@ -365,11 +449,15 @@ async fn parse(
 }
 
 /// Serialises a response on a blocking thread: it may list 250,000 changes.
-async fn json_response<T: Serialize + Send + 'static>(answer: T) -> Result<Response, FailureResponse> {
+async fn json_response<T: Serialize + Send + 'static>(
+    answer: T,
+) -> Result<Response, FailureResponse> {
     run_blocking(move || Json(answer).into_response()).await
 }
 
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, FailureResponse> {
+async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, FailureResponse> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|panicked| FailureResponse::from(AdminError::Internal(panicked.to_string())))
 }

@@ -3,16 +3,15 @@
 use super::{
     Admin, AdminListener, MAX_REQUEST_BYTES, READ_DEADLINE,
     access::RequestOrigin,
-    time_for_bytes,
     routes::{Api, for_peer},
-    switchover_deadline,
+    switchover_deadline, time_for_bytes,
 };
-use lvs_model::config::cluster::MAX_VIPS;
 use axum::Router;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use lvs_model::config::cluster::MAX_VIPS;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     net::UnixStream,
@@ -27,8 +26,9 @@ use tokio_util::sync::CancellationToken;
 const MAX_CONNECTIONS: usize = 32;
 /// A connection carries one request. The slowest waits for another change, transfers its body and
 /// then moves every VIP group.
-pub(super) const CONNECTION_DEADLINE: Duration =
-    switchover_deadline(MAX_VIPS).saturating_add(Duration::from_secs(30)).saturating_add(time_for_bytes(MAX_REQUEST_BYTES));
+pub(super) const CONNECTION_DEADLINE: Duration = switchover_deadline(MAX_VIPS)
+    .saturating_add(Duration::from_secs(30))
+    .saturating_add(time_for_bytes(MAX_REQUEST_BYTES));
 /// Grace period for open connections at shutdown.
 pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Pause after a failed accept. The process is probably out of file descriptors, so an immediate
@@ -43,7 +43,11 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
     let mut connections = JoinSet::new();
     loop {
         let next = async {
-            let permit = connection_limit.clone().acquire_owned().await.expect("the semaphore is never closed");
+            let permit = connection_limit
+                .clone()
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed");
             (permit, listener.accept().await)
         };
         // Cancel-safe: dropping a permit or a pending accept loses nothing.
@@ -72,7 +76,10 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
 
 /// Gives open connections a grace period, then aborts them.
 pub(super) async fn drain(mut connections: JoinSet<()>) {
-    if timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} }).await.is_err() {
+    if timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} })
+        .await
+        .is_err()
+    {
         connections.shutdown().await;
     }
 }

@@ -38,7 +38,11 @@ impl AdminListener {
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let failed = |source| BindError::Io { path: path.to_owned(), source };
         if let Some(directory) = path.parent() {
-            std::fs::DirBuilder::new().recursive(true).mode(0o755).create(directory).map_err(failed)?;
+            std::fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o755)
+                .create(directory)
+                .map_err(failed)?;
         }
         remove_stale(path)?;
         let inner = UnixListener::bind(path).map_err(failed)?;
@@ -53,8 +57,13 @@ impl AdminListener {
             let (stream, _) = self.inner.accept().await?;
             match stream.peer_cred() {
                 Ok(peer) if is_allowed(peer.uid()) => return Ok(stream),
-                Ok(peer) => tracing::warn!(uid = peer.uid(), "refused an admin connection from another user"),
-                Err(error) => tracing::warn!(%error, "refused an admin connection without peer credentials"),
+                Ok(peer) => tracing::warn!(
+                    uid = peer.uid(),
+                    "refused an admin connection from another user"
+                ),
+                Err(error) => {
+                    tracing::warn!(%error, "refused an admin connection without peer credentials")
+                }
             }
         }
     }
@@ -76,12 +85,16 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
     match std::fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(failed(error)),
-        Ok(found) if !found.file_type().is_socket() => return Err(BindError::NotASocket(path.to_owned())),
+        Ok(found) if !found.file_type().is_socket() => {
+            return Err(BindError::NotASocket(path.to_owned()));
+        }
         Ok(_) => {}
     }
     // A local connect does not block: it is queued, or refused if no process is listening.
     match std::os::unix::net::UnixStream::connect(path) {
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path).map_err(failed),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            std::fs::remove_file(path).map_err(failed)
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         // Connected, or failed although a process is listening (for example, its backlog is full).
         Ok(_) | Err(_) => Err(BindError::InUse(path.to_owned())),

@@ -236,8 +236,8 @@ mod health;
 pub use health::Health;
 mod services;
 pub use services::{
-    LocalView, ObservationStatus, Rotation, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VipProbeState, VipProbeStatus,
-    VoteStatus,
+    LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
+    VipProbeState, VipProbeStatus, VoteStatus,
 };
 
 mod vrrp;

@@ -56,7 +56,10 @@ pub struct Problem {
 
 impl Verification {
     /// Combines the nodes' results. A node that did not respond is a problem itself.
-    pub fn merge(nodes: impl IntoIterator<Item = (NodeName, Result<Examined, String>)>, requester: &NodeName) -> Self {
+    pub fn merge(
+        nodes: impl IntoIterator<Item = (NodeName, Result<Examined, String>)>,
+        requester: &NodeName,
+    ) -> Self {
         let (mut looked, mut skipped) = (BTreeMap::new(), BTreeMap::new());
         let mut found = BTreeMap::<Finding, BTreeSet<NodeName>>::new();
         for (node, examined) in nodes {
@@ -73,13 +76,18 @@ impl Verification {
                         "see `systemctl status lvs-agent` on {node}; if it is permanently gone, run `lvs-agent node remove {node}`"
                     );
                     found
-                        .entry(Finding::new(&node, format!("the agent does not respond: {why}"), fix))
+                        .entry(Finding::new(
+                            &node,
+                            format!("the agent does not respond: {why}"),
+                            fix,
+                        ))
                         .or_default()
                         .insert(requester.clone());
                 }
             }
         }
-        let problems = found.into_iter().map(|(finding, seen_by)| Problem { finding, seen_by }).collect();
+        let problems =
+            found.into_iter().map(|(finding, seen_by)| Problem { finding, seen_by }).collect();
         Self { looked, problems, left_out: skipped, unprobed: BTreeMap::new() }
     }
 }

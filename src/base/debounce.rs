@@ -8,7 +8,9 @@ const MAX_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum time between two scans of this many servers, so that changes are batched. The first
 /// change after a quiet period is not delayed. Zero below 1,000 servers.
 pub fn debounce_interval(servers: usize) -> Duration {
-    PER_THOUSAND_SERVERS.saturating_mul(u32::try_from(servers / 1000).unwrap_or(u32::MAX)).min(MAX_INTERVAL)
+    PER_THOUSAND_SERVERS
+        .saturating_mul(u32::try_from(servers / 1000).unwrap_or(u32::MAX))
+        .min(MAX_INTERVAL)
 }
 
 #[cfg(test)]

@@ -32,7 +32,8 @@ mod tests {
 
     #[test]
     fn hosts_on_the_local_prefix_are_distinct() {
-        let near = |own: &str, of: &str| host_near(own.parse().unwrap(), of.parse().unwrap()).to_string();
+        let near =
+            |own: &str, of: &str| host_near(own.parse().unwrap(), of.parse().unwrap()).to_string();
         assert_eq!(near("2001:db8:1:2::11", "2001:db8:1:2::12"), "2001:db8:1:2::12");
         assert_eq!(near("2001:db8:1:2::11", "2001:db8:1:3::12"), "2001:db8:1:3::");
         assert_eq!(near("192.0.2.11", "::ffff:192.0.2.12"), "192.0.2.12");

@@ -55,7 +55,11 @@ impl RateLimit {
         }
         self.sources.retain(|_, bucket| bucket.empty_at > now);
         while self.sources.len() >= MAX_SOURCES {
-            let least = self.sources.iter().min_by_key(|(_, bucket)| bucket.empty_at).map(|(source, _)| *source);
+            let least = self
+                .sources
+                .iter()
+                .min_by_key(|(_, bucket)| bucket.empty_at)
+                .map(|(source, _)| *source);
             least.and_then(|least| self.sources.remove(&least));
         }
     }
@@ -82,7 +86,11 @@ mod tests {
         assert_eq!(limit.retry_after(good, at(100)), None);
         assert_eq!(limit.retry_after(bad, at(103)), None);
         assert!(limit.record_failure(bad, at(103)));
-        assert_eq!(limit.retry_after(bad, at(103)), Some(LEAK_INTERVAL), "one failure leaked, one was added");
+        assert_eq!(
+            limit.retry_after(bad, at(103)),
+            Some(LEAK_INTERVAL),
+            "one failure leaked, one was added"
+        );
         assert_eq!(limit.retry_after(bad, at(103 + 3 * u64::from(BURST))), None);
     }
 
@@ -97,6 +105,9 @@ mod tests {
             limit.record_failure(IpAddr::from((0x0a00_0000 + n).to_be_bytes()), at(2));
         }
         assert!(limit.sources.len() <= MAX_SOURCES);
-        assert!(limit.retry_after(persistent, at(2)).is_some(), "the worst source is not evicted first");
+        assert!(
+            limit.retry_after(persistent, at(2)).is_some(),
+            "the worst source is not evicted first"
+        );
     }
 }

@@ -47,7 +47,11 @@ impl<K: Ord + Clone> LogThrottles<K> {
     pub fn due(&mut self, subject: &K, line: &str, now: BootInstant) -> Option<u64> {
         let key = (subject.clone(), line.to_owned());
         if self.lines.len() >= MAX_LINES && !self.lines.contains_key(&key) {
-            let oldest = self.lines.iter().min_by_key(|(_, repeat)| repeat.logged).map(|(key, _)| key.clone());
+            let oldest = self
+                .lines
+                .iter()
+                .min_by_key(|(_, repeat)| repeat.logged)
+                .map(|(key, _)| key.clone());
             oldest.and_then(|oldest| self.lines.remove(&oldest));
         }
         self.lines.entry(key).or_default().due(now)
@@ -73,8 +77,10 @@ mod tests {
     #[test]
     fn repeats_are_logged_once_a_minute_with_a_count() {
         let mut repeats = LogThrottles::default();
-        let results: Vec<(u64, u64)> =
-            (0..200).step_by(3).filter_map(|second| Some((second, repeats.due(&"web", "no eth9", at(second))?))).collect();
+        let results: Vec<(u64, u64)> = (0..200)
+            .step_by(3)
+            .filter_map(|second| Some((second, repeats.due(&"web", "no eth9", at(second))?)))
+            .collect();
         assert_eq!(results, [(0, 1), (60, 20), (120, 20), (180, 20)]);
     }
 
@@ -82,9 +88,14 @@ mod tests {
     fn alternating_lines_are_throttled_separately() {
         let mut repeats = LogThrottles::default();
         let lines = ["no eth9", "no eth9", "refused", "no eth9", "refused"];
-        let results: Vec<Option<u64>> = (0..).zip(lines).map(|(second, line)| repeats.due(&"web", line, at(second))).collect();
+        let results: Vec<Option<u64>> =
+            (0..).zip(lines).map(|(second, line)| repeats.due(&"web", line, at(second))).collect();
         assert_eq!(results, [Some(1), None, Some(1), None, None]);
-        assert_eq!(repeats.due(&"db", "different subject", at(5)), Some(1), "it is about another group");
+        assert_eq!(
+            repeats.due(&"db", "different subject", at(5)),
+            Some(1),
+            "it is about another group"
+        );
     }
 
     #[test]
@@ -94,7 +105,10 @@ mod tests {
         repeats.due(&"web", "no eth9", at(0));
         repeats.due(&"db", "no eth9", at(0));
         assert!(repeats.clear(&"web") && !repeats.clear(&"web"));
-        assert_eq!((repeats.due(&"web", "no eth9", at(1)), repeats.due(&"db", "no eth9", at(1))), (Some(1), None));
+        assert_eq!(
+            (repeats.due(&"web", "no eth9", at(1)), repeats.due(&"db", "no eth9", at(1))),
+            (Some(1), None)
+        );
     }
 
     #[test]
@@ -104,6 +118,9 @@ mod tests {
             repeats.due(&"web", &second.to_string(), at(second));
         }
         assert_eq!(repeats.lines.len(), MAX_LINES);
-        assert_eq!((repeats.due(&"web", "999", at(1000)), repeats.due(&"web", "1", at(1000))), (None, Some(1)));
+        assert_eq!(
+            (repeats.due(&"web", "999", at(1000)), repeats.due(&"web", "1", at(1000))),
+            (None, Some(1))
+        );
     }
 }

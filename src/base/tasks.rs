@@ -2,8 +2,6 @@
 //!
 //! Also has helpers for tasks: blocking work, CPU accounting, optional deadlines and watch updates.
 
-
-
 use crate::clock::thread_cpu_us;
 use futures_util::FutureExt;
 use std::{
@@ -84,7 +82,9 @@ impl Tasks {
         // None of the task's state is used after a panic.
         let guarded = AssertUnwindSafe(task).catch_unwind();
         self.tracker.spawn(async move {
-            let why = guarded.await.map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskOutput::why);
+            let why = guarded
+                .await
+                .map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskOutput::why);
             group.ended(name, why, until.is_cancelled());
         })
     }
@@ -207,14 +207,26 @@ mod tests {
 
     #[tokio::test]
     async fn every_kind_of_exit_is_a_named_fault() {
-        assert_eq!(fault_of(async {}).await, "task `judge` exited unexpectedly: returned without an error");
-        assert_eq!(fault_of(async { Ok::<(), io::Error>(()) }).await, "task `judge` exited unexpectedly: returned without an error");
+        assert_eq!(
+            fault_of(async {}).await,
+            "task `judge` exited unexpectedly: returned without an error"
+        );
+        assert_eq!(
+            fault_of(async { Ok::<(), io::Error>(()) }).await,
+            "task `judge` exited unexpectedly: returned without an error"
+        );
         let full = async { Err::<(), _>(io::Error::other("no space left")) };
         assert_eq!(fault_of(full).await, "task `judge` exited unexpectedly: no space left");
         let text = async { panic!("no leader") };
-        assert_eq!(fault_of::<()>(text).await, "task `judge` exited unexpectedly: panicked: no leader");
+        assert_eq!(
+            fault_of::<()>(text).await,
+            "task `judge` exited unexpectedly: panicked: no leader"
+        );
         let number = async { panic!("{} is not 2", 1) };
-        assert_eq!(fault_of::<()>(number).await, "task `judge` exited unexpectedly: panicked: 1 is not 2");
+        assert_eq!(
+            fault_of::<()>(number).await,
+            "task `judge` exited unexpectedly: panicked: 1 is not 2"
+        );
     }
 
     #[tokio::test]
@@ -255,7 +267,8 @@ mod tests {
             yield_now().await;
             "done"
         };
-        let ((done, waiting), ((), working)) = tokio::join!(with_cpu_time(waits), with_cpu_time(busy));
+        let ((done, waiting), ((), working)) =
+            tokio::join!(with_cpu_time(waits), with_cpu_time(busy));
         let busy = Duration::from_micros(BUSY_US);
         assert!(done == "done" && waiting < busy && working >= busy, "{waiting:?} {working:?}");
     }

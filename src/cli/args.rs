@@ -23,21 +23,21 @@ pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs
 pub use notify::{NotifyCommand, NotifyTestArgs};
 pub use realserver::RealserverScriptArgs;
 pub use security::{
-    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeRemoveArgs, RotateArgs, TokenCommand,
-    TokenCreateArgs,
+    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeRemoveArgs,
+    RotateArgs, TokenCommand, TokenCreateArgs,
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ServersArgs, WeightArgs};
 
-use lvs_base::build_info;
-use lvs_model::{DurationText, NodeName, ServiceName};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use events::EVENTS_HELP;
 use help::{
-    APPLY_HELP, CA_HELP, CONFIGURE_HELP, EXIT_CODES, EXPORT_HELP, IDENTITY_HELP, INIT_HELP, IPVS_HELP, JOIN_HELP, KEYS_HELP,
-    LEAVE_HELP, NODE_HELP, PLAN_HELP, REALSERVER_SCRIPT_HELP, RESTART_HELP, RUN_HELP, STATUS_HELP, TOKEN_HELP, VERIFY_HELP,
-    VERSION_HELP,
+    APPLY_HELP, CA_HELP, CONFIGURE_HELP, EXIT_CODES, EXPORT_HELP, IDENTITY_HELP, INIT_HELP,
+    IPVS_HELP, JOIN_HELP, KEYS_HELP, LEAVE_HELP, NODE_HELP, PLAN_HELP, REALSERVER_SCRIPT_HELP,
+    RESTART_HELP, RUN_HELP, STATUS_HELP, TOKEN_HELP, VERIFY_HELP, VERSION_HELP,
 };
 use lifecycle::{BACKUP_HELP, RECOVER_HELP, UPGRADE_HELP};
+use lvs_base::build_info;
+use lvs_model::{DurationText, NodeName, ServiceName};
 use moves::{MAINTENANCE_HELP, SWITCHOVER_HELP, WITHDRAW_HELP};
 use notify::NOTIFY_HELP;
 use servers::{CHECK_HELP, DISABLE_HELP, DRAIN_HELP, ENABLE_HELP, EXPLAIN_HELP, WEIGHT_HELP};
@@ -73,7 +73,13 @@ pub struct RemoteArgs {
     #[arg(long, global = true, env = "LVS_AGENT_SERVER", hide_env_values = true, value_name = "HOST:PORT", value_parser = server)]
     pub server: Option<String>,
     /// Client certificate (PEM). A file from `identity create` also holds the key and the CA.
-    #[arg(long, global = true, env = "LVS_AGENT_CERT", hide_env_values = true, value_name = "FILE")]
+    #[arg(
+        long,
+        global = true,
+        env = "LVS_AGENT_CERT",
+        hide_env_values = true,
+        value_name = "FILE"
+    )]
     pub cert: Option<PathBuf>,
     /// Client private key (PEM), if in a separate file.
     #[arg(long, global = true, env = "LVS_AGENT_KEY", hide_env_values = true, value_name = "FILE")]
@@ -350,7 +356,11 @@ fn seconds(text: &str) -> Result<Duration, String> {
 
 fn server(text: &str) -> Result<String, String> {
     match text.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
+        Some((host, port))
+            if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) =>
+        {
+            Ok(text.to_owned())
+        }
         _ => Err("use HOST:PORT, for example 10.0.0.11:7443".to_owned()),
     }
 }

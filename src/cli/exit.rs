@@ -51,9 +51,9 @@ impl CommandFailure {
 impl From<ClientError> for CommandFailure {
     fn from(error: ClientError) -> Self {
         let exit = match &error {
-            ClientError::NotReachable { .. } | ClientError::PermissionDenied(_) | ClientError::ServerNotReachable { .. } => {
-                Exit::NotReachable
-            }
+            ClientError::NotReachable { .. }
+            | ClientError::PermissionDenied(_)
+            | ClientError::ServerNotReachable { .. } => Exit::NotReachable,
             ClientError::NotTrusted { .. } => Exit::Refused,
             ClientError::Timeout(_) => Exit::NoQuorum,
             ClientError::Protocol(_) => Exit::Failed,
@@ -100,13 +100,21 @@ mod tests {
 
     #[test]
     fn exit_codes_are_the_documented_ones() {
-        let refused =
-            |code| ClientError::Refused { code, body: ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] } };
+        let refused = |code| ClientError::Refused {
+            code,
+            body: ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] },
+        };
         let not_found = io::Error::from(io::ErrorKind::NotFound);
         let cases = [
             (ClientError::NotReachable { socket: "/s".into(), source: not_found }, 3),
             (ClientError::PermissionDenied("/s".into()), 3),
-            (ClientError::ServerNotReachable { server: "d1:1".to_owned(), source: io::ErrorKind::TimedOut.into() }, 3),
+            (
+                ClientError::ServerNotReachable {
+                    server: "d1:1".to_owned(),
+                    source: io::ErrorKind::TimedOut.into(),
+                },
+                3,
+            ),
             (ClientError::NotTrusted { server: "d1:1".to_owned(), reason: String::new() }, 5),
             (ClientError::Timeout(Duration::from_secs(1)), 4),
             (ClientError::Protocol(String::new()), 1),
@@ -128,6 +136,9 @@ mod tests {
             assert_eq!(CommandFailure::from(error).exit as u8, code, "{message}");
         }
         assert_eq!(CommandFailure::from(refused(422)).lines, ["no", "why"]);
-        assert_eq!([Exit::Ok as u8, Exit::Changes as u8, Exit::ConnectionsRemain as u8], [0, 10, 11]);
+        assert_eq!(
+            [Exit::Ok as u8, Exit::Changes as u8, Exit::ConnectionsRemain as u8],
+            [0, 10, 11]
+        );
     }
 }

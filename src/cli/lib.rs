@@ -1,18 +1,18 @@
 //! The command line: argument definitions, commands and pure renderers.
 
-mod import;
 pub mod args;
 mod commands;
 mod exit;
+mod import;
 pub mod log;
 mod realserver;
 mod render;
 mod terminal;
 
-use lvs_base::text::characters::is_unsafe;
 pub use args::{Args, CliCommand};
 pub use commands::run;
 pub use exit::{CommandFailure, Exit};
+use lvs_base::text::characters::is_unsafe;
 
 /// Prints the help or a usage error, and returns the exit code.
 pub fn usage_error(error: &clap::Error) -> std::process::ExitCode {
@@ -21,7 +21,9 @@ pub fn usage_error(error: &clap::Error) -> std::process::ExitCode {
         return commands::health::usage_error(error);
     }
     // clap echoes arguments unescaped, including terminal control characters.
-    if error.use_stderr() && std::env::args_os().any(|arg| arg.to_string_lossy().contains(is_unsafe)) {
+    if error.use_stderr()
+        && std::env::args_os().any(|arg| arg.to_string_lossy().contains(is_unsafe))
+    {
         terminal::warn(&error.to_string());
         return Exit::Invalid.into();
     }

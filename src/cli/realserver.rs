@@ -88,7 +88,11 @@ pub fn script(spec: &ScriptSpec) -> Result<String, String> {
             return Err("tunnel scripts are available only for --os linux, since gif(4) accepts packets from only one director: use --forward dr, or set up one gif per director"
                 .to_owned());
         }
-        (Os::Windows, ForwardMethod::Tun) => return Err("tunnel scripts are available only for --os linux: use --forward dr".to_owned()),
+        (Os::Windows, ForwardMethod::Tun) => {
+            return Err(
+                "tunnel scripts are available only for --os linux: use --forward dr".to_owned()
+            );
+        }
     };
     if spec.tunnel.is_some() && spec.method != ForwardMethod::Tun {
         return Err("--tunnel requires --forward tun".to_owned());
@@ -104,12 +108,19 @@ pub fn script(spec: &ScriptSpec) -> Result<String, String> {
     };
     let (command, shows) = match (spec.method, tunnel) {
         (ForwardMethod::Dr, _) => ("ip -o addr show dev lo", "shows the VIP as /32 (IPv6: /128)"),
-        (ForwardMethod::Tun, TunnelKind::Ipip) => ("ip -o addr show up", "shows the VIP as /32 on tunl0 (IPv6: /128 on ip6tnl0)"),
-        (ForwardMethod::Tun, TunnelKind::Gre) => ("ip -o addr show up", "shows the VIP as /32 on gre0 (IPv6: /128 on ip6gre0)"),
-        (ForwardMethod::Tun, TunnelKind::Gue) => {
-            ("ip fou show; ip -o addr show up", "shows the port, and the VIP on tunl0 (IPv6: ip6tnl0)")
+        (ForwardMethod::Tun, TunnelKind::Ipip) => {
+            ("ip -o addr show up", "shows the VIP as /32 on tunl0 (IPv6: /128 on ip6tnl0)")
         }
-        (ForwardMethod::Nat, _) => ("ip route; ip -6 route", "shows a default route through the director"),
+        (ForwardMethod::Tun, TunnelKind::Gre) => {
+            ("ip -o addr show up", "shows the VIP as /32 on gre0 (IPv6: /128 on ip6gre0)")
+        }
+        (ForwardMethod::Tun, TunnelKind::Gue) => (
+            "ip fou show; ip -o addr show up",
+            "shows the port, and the VIP on tunl0 (IPv6: ip6tnl0)",
+        ),
+        (ForwardMethod::Nat, _) => {
+            ("ip route; ip -6 route", "shows a default route through the director")
+        }
     };
     let placeholders = [
         ("@SUMMARY@", summary.as_str()),
@@ -121,7 +132,9 @@ pub fn script(spec: &ScriptSpec) -> Result<String, String> {
         ("@PORT@", &spec.tunnel_port.to_string()),
         ("@SEEN@", &format!("{command:<39}{shows}")),
     ];
-    Ok(placeholders.iter().fold(template.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value)))
+    Ok(placeholders
+        .iter()
+        .fold(template.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value)))
 }
 
 #[cfg(test)]
@@ -144,13 +157,28 @@ mod tests {
             (Os::Freebsd, ForwardMethod::Tun, None, false),
             (Os::Windows, ForwardMethod::Tun, None, false),
         ] {
-            let result = script(&ScriptSpec { os, method, vips: vips.clone(), gateway: None, tunnel, tunnel_port: 6080 });
+            let result = script(&ScriptSpec {
+                os,
+                method,
+                vips: vips.clone(),
+                gateway: None,
+                tunnel,
+                tunnel_port: 6080,
+            });
             assert_eq!(result.is_ok(), is_supported, "{result:?}");
             let Ok(text) = result else { continue };
-            let named = if method == ForwardMethod::Nat { "'10.0.0.100'" } else { "'10.0.0.100 2001:db8::100'" };
+            let named = if method == ForwardMethod::Nat {
+                "'10.0.0.100'"
+            } else {
+                "'10.0.0.100 2001:db8::100'"
+            };
             assert!(text.contains(named), "{text}");
-            let placeholders = ["SUMMARY", "FIRST", "VIPS", "FORWARD", "GATEWAY", "TUNNEL", "PORT", "SEEN"];
-            assert!(!placeholders.iter().any(|placeholder| text.contains(&format!("@{placeholder}@"))), "{text}");
+            let placeholders =
+                ["SUMMARY", "FIRST", "VIPS", "FORWARD", "GATEWAY", "TUNNEL", "PORT", "SEEN"];
+            assert!(
+                !placeholders.iter().any(|placeholder| text.contains(&format!("@{placeholder}@"))),
+                "{text}"
+            );
         }
     }
 
@@ -159,8 +187,18 @@ mod tests {
         let (ping, status) = ("ping 10.0.0.100", "lvs-agent status");
         for (os, method, tunnel, steps) in [
             (Os::Linux, ForwardMethod::Dr, None, &["ip -o addr show dev lo", ping, status][..]),
-            (Os::Linux, ForwardMethod::Tun, Some(TunnelKind::Gre), &["ip -o addr show up", ping, status]),
-            (Os::Linux, ForwardMethod::Tun, Some(TunnelKind::Gue), &["ip fou show; ip -o addr show up", ping, status]),
+            (
+                Os::Linux,
+                ForwardMethod::Tun,
+                Some(TunnelKind::Gre),
+                &["ip -o addr show up", ping, status],
+            ),
+            (
+                Os::Linux,
+                ForwardMethod::Tun,
+                Some(TunnelKind::Gue),
+                &["ip fou show; ip -o addr show up", ping, status],
+            ),
             (Os::Linux, ForwardMethod::Nat, None, &["ip route; ip -6 route", ping, status]),
             (Os::Freebsd, ForwardMethod::Dr, None, &["ifconfig lo0", ping, status]),
             (Os::Freebsd, ForwardMethod::Nat, None, &["netstat -rn", status]),
@@ -168,9 +206,13 @@ mod tests {
             (Os::Windows, ForwardMethod::Nat, None, &["Get-NetRoute", status]),
         ] {
             let vips = vec!["10.0.0.100".parse().unwrap()];
-            let text = script(&ScriptSpec { os, method, vips, gateway: None, tunnel, tunnel_port: 6080 }).unwrap();
+            let text =
+                script(&ScriptSpec { os, method, vips, gateway: None, tunnel, tunnel_port: 6080 })
+                    .unwrap();
             let (_, after) = text.split_once("verify the result:\n").unwrap();
-            let listed = after.lines().map_while(|line| Some(line.strip_prefix("#   ")?.split_once("  ")?.0));
+            let listed = after
+                .lines()
+                .map_while(|line| Some(line.strip_prefix("#   ")?.split_once("  ")?.0));
             assert_eq!(listed.collect::<Vec<_>>(), steps, "{text}");
         }
     }

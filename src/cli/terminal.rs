@@ -30,7 +30,11 @@ pub(super) fn printable(text: &str, colours: bool) -> Cow<'_, str> {
     let mut pieces = text.split('\x1b');
     let mut shown = escape(pieces.next().unwrap_or_default(), is_control).into_owned();
     for piece in pieces {
-        shown.push_str(if STYLES.iter().any(|style| piece.starts_with(style)) { "\x1b" } else { "\\u001B" });
+        shown.push_str(if STYLES.iter().any(|style| piece.starts_with(style)) {
+            "\x1b"
+        } else {
+            "\\u001B"
+        });
         shown.push_str(&escape(piece, is_control));
     }
     shown.into()
@@ -96,15 +100,18 @@ pub(super) fn print_failure(failure: &CommandFailure) {
 /// Prompts for confirmation. Without a terminal, fails with a message that ends in `hint`.
 pub(super) fn confirm(question: &str, hint: &str) -> Result<bool, CommandFailure> {
     if !stdin().is_terminal() {
-        return Err(CommandFailure::new(Exit::Invalid, format!("no terminal to prompt on: {hint}")));
+        return Err(CommandFailure::new(
+            Exit::Invalid,
+            format!("no terminal to prompt on: {hint}"),
+        ));
     }
     let mut err = stderr();
     let prompted = write!(err, "{} [y/N] ", printable(question, false)).and_then(|()| err.flush());
     let mut answer = String::new();
     // Bound the read: the reply is one word.
-    prompted
-        .and_then(|()| stdin().lock().take(80).read_line(&mut answer))
-        .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot prompt for confirmation: {error}")))?;
+    prompted.and_then(|()| stdin().lock().take(80).read_line(&mut answer)).map_err(|error| {
+        CommandFailure::new(Exit::Failed, format!("cannot prompt for confirmation: {error}"))
+    })?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
@@ -147,7 +154,10 @@ mod tests {
     #[test]
     fn only_our_styles_pass() {
         let text = "\x1b[31m正常\x1b[0m\t\x1b[2J\x1b[8m\r\u{9b}\u{202e}\n";
-        assert_eq!(printable(text, true), "\x1b[31m正常\x1b[0m\t\\u001B[2J\\u001B[8m\\u000D\\u009B\\u202E\n");
+        assert_eq!(
+            printable(text, true),
+            "\x1b[31m正常\x1b[0m\t\\u001B[2J\\u001B[8m\\u000D\\u009B\\u202E\n"
+        );
         assert!(!printable(text, false).contains('\x1b'));
     }
 

@@ -19,13 +19,24 @@ pub struct AlarmChange {
 impl Alarms {
     /// Replaces the current conditions and returns the changes among the critical ones.
     pub fn update(&mut self, conditions: Vec<Condition>) -> Vec<AlarmChange> {
-        let critical = conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
-        let previous = std::mem::replace(&mut self.0, critical.map(|condition| (condition.key(), condition)).collect());
-        let only_in = |these: &BTreeMap<ConditionKey, Condition>, others: &BTreeMap<ConditionKey, Condition>, kind| {
+        let critical =
+            conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
+        let previous = std::mem::replace(
+            &mut self.0,
+            critical.map(|condition| (condition.key(), condition)).collect(),
+        );
+        let only_in = |these: &BTreeMap<ConditionKey, Condition>,
+                       others: &BTreeMap<ConditionKey, Condition>,
+                       kind| {
             let only = these.iter().filter(|(key, _)| !others.contains_key(key));
-            only.map(|(_, condition)| AlarmChange { kind, condition: condition.clone() }).collect::<Vec<_>>()
+            only.map(|(_, condition)| AlarmChange { kind, condition: condition.clone() })
+                .collect::<Vec<_>>()
         };
-        [only_in(&previous, &self.0, EventKind::ConditionCleared), only_in(&self.0, &previous, EventKind::ConditionRaised)].concat()
+        [
+            only_in(&previous, &self.0, EventKind::ConditionCleared),
+            only_in(&self.0, &previous, EventKind::ConditionRaised),
+        ]
+        .concat()
     }
 }
 
@@ -40,7 +51,8 @@ impl AlarmChange {
             _ => format!("resolved: {}", condition.message),
         };
         let node_name = condition.node.as_ref().map_or("", NodeName::as_str);
-        let id = format!("{node}-{unix_ms}-{kind}-{}-{}-{node_name}", condition.code, condition.subject);
+        let id =
+            format!("{node}-{unix_ms}-{kind}-{}-{}-{node_name}", condition.code, condition.subject);
         Event::new(id, unix_ms, node, *kind, &subject, &text)
     }
 }
@@ -67,11 +79,19 @@ mod tests {
     #[test]
     fn critical_condition_is_announced_once_and_cleared_once() {
         let (mut alarms, node) = (Alarms::default(), "d1".parse().unwrap());
-        let mut texts =
-            |conditions| alarms.update(conditions).iter().map(|change| change.event(&node, 5).text).collect::<Vec<_>>();
+        let mut texts = |conditions| {
+            alarms
+                .update(conditions)
+                .iter()
+                .map(|change| change.event(&node, 5).text)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(texts(vec![down("http", Severity::Warning, "a")]), [""; 0]);
         assert_eq!(texts(vec![down("http", Severity::Critical, "b")]), ["critical: b: repair it"]);
         assert_eq!(texts(vec![down("http", Severity::Critical, "c")]), [""; 0]);
-        assert_eq!(texts(vec![down("dns", Severity::Critical, "d")]), ["resolved: c", "critical: d: repair it"]);
+        assert_eq!(
+            texts(vec![down("dns", Severity::Critical, "d")]),
+            ["resolved: c", "critical: d: repair it"]
+        );
     }
 }

@@ -18,9 +18,9 @@ mod record;
 pub use alarms::Alarms;
 pub use io::record_file::{EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
-pub use moves_task::{MoveSources, MoveNotifier, NotifyErrors, run as tell_moves};
+pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as tell_moves};
 pub use news::SeenEvents;
-pub use notifier::{ProgressByReceiver, Notifier};
+pub use notifier::{Notifier, ProgressByReceiver};
 
 use serde::{Deserialize, Serialize};
 

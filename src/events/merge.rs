@@ -62,19 +62,23 @@ fn merge(events: impl IntoIterator<Item = Event>) -> Vec<Event> {
     // Events of one log entry share a timestamp, so break ties by ID.
     all.sort_by(|a, b| (a.unix_ms, &a.id).cmp(&(b.unix_ms, &b.id)));
     let mut merged: Vec<Event> = Vec::with_capacity(all.len());
-    let (mut known, mut witnessed) = (BTreeMap::<String, usize>::new(), BTreeMap::<(EventKind, String), usize>::new());
+    let (mut known, mut witnessed) =
+        (BTreeMap::<String, usize>::new(), BTreeMap::<(EventKind, String), usize>::new());
     for event in all {
         let key = (event.kind, event.subject.clone());
         let same = match known.get(&event.id) {
             Some(at) => Some(*at),
-            None if event.kind.is_observed_independently() => witnessed.get(&key).filter(|at| is_same_observation(&merged[**at], &event)).copied(),
+            None if event.kind.is_observed_independently() => {
+                witnessed.get(&key).filter(|at| is_same_observation(&merged[**at], &event)).copied()
+            }
             None => None,
         };
         match same {
             Some(at) => merged[at].seen_by.extend(event.seen_by),
             None => {
                 known.insert(event.id.clone(), merged.len());
-                witnessed.extend(event.kind.is_observed_independently().then_some((key, merged.len())));
+                witnessed
+                    .extend(event.kind.is_observed_independently().then_some((key, merged.len())));
                 merged.push(event);
             }
         }
@@ -98,14 +102,27 @@ mod tests {
     fn duplicates_merge_in_time_order() {
         let log = |n: u64| event(&format!("log/{n}/0"), n * 10, "d1", EventKind::ServerDown);
         let own = event("r1/1", 15, "r1", EventKind::DriftPutBack);
-        assert_eq!(ids(&merge([log(2), own, log(1), log(1), log(2)])), ["log/1/0", "r1/1", "log/2/0"]);
+        assert_eq!(
+            ids(&merge([log(2), own, log(1), log(1), log(2)])),
+            ["log/1/0", "r1/1", "log/2/0"]
+        );
     }
 
     #[test]
     fn observations_merge_only_within_the_window() {
-        let silent = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeSilent);
-        let heard = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeHeard);
-        let merged = merge([silent("r1", 300), silent("d2", 100), heard("d2", 400), silent("r2", 5100), silent("d2", 9000)]);
+        let silent = |node: &str, unix_ms| {
+            event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeSilent)
+        };
+        let heard = |node: &str, unix_ms| {
+            event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeHeard)
+        };
+        let merged = merge([
+            silent("r1", 300),
+            silent("d2", 100),
+            heard("d2", 400),
+            silent("r2", 5100),
+            silent("d2", 9000),
+        ]);
         assert_eq!(ids(&merged), ["d2/100", "d2/400", "d2/9000"]);
         let seen_by: Vec<&str> = merged[0].seen_by.iter().map(NodeName::as_str).collect();
         assert_eq!(seen_by, ["d2", "r1", "r2"]);
@@ -122,7 +139,10 @@ mod tests {
         ];
         let history = EventHistory::merge_responses(responses, 2);
         assert_eq!(ids(&history.events), ["3", "7", "8"]);
-        assert_eq!(history.unheard, [MissingNode { node: name("r1"), why: "no answer".to_owned() }]);
+        assert_eq!(
+            history.unheard,
+            [MissingNode { node: name("r1"), why: "no answer".to_owned() }]
+        );
         assert_eq!(history.partial_before_unix_ms, Some(7));
     }
 }

@@ -1,7 +1,10 @@
 //! Tracks this node's state for each VIP group, and decides which change to send to a receiver
 //! next. Pure.
 
-use lvs_model::{GroupMove, Holding, MoveState, MoveSubject, HoldBlockers, Ownership, SyncName, VipGroup, VipName};
+use lvs_model::{
+    GroupMove, HoldBlockers, Holding, MoveState, MoveSubject, Ownership, SyncName, VipGroup,
+    VipName,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// keepalived's default priority, reported for leases, which have none.
@@ -27,7 +30,12 @@ pub struct MoveStates {
 
 impl MoveStates {
     /// Updates the states from the guard's report and the configured VIP groups.
-    pub fn update(&mut self, ownership: &Ownership, obstacles: &HoldBlockers, rules: &BTreeMap<VipName, VipGroup>) {
+    pub fn update(
+        &mut self,
+        ownership: &Ownership,
+        obstacles: &HoldBlockers,
+        rules: &BTreeMap<VipName, VipGroup>,
+    ) {
         self.is_known = true;
         self.groups.retain(|subject, _| match subject {
             MoveSubject::Vip(vip) => ownership.contains_key(vip),
@@ -58,13 +66,15 @@ impl MoveStates {
         }
         let mut present = BTreeSet::new();
         for (sync, vips) in &sync_groups {
-            let member_state = |vip: &VipName| self.groups.get(&MoveSubject::Vip(vip.clone())).map(|(_, now)| now);
+            let member_state =
+                |vip: &VipName| self.groups.get(&MoveSubject::Vip(vip.clone())).map(|(_, now)| now);
             let members: Vec<&GroupMove> = vips.iter().filter_map(member_state).collect();
             if members.is_empty() {
                 continue;
             }
             present.insert(sync.clone());
-            let (is_complete, now) = (members.len() == vips.len(), sync_group_state(sync, vips.len(), &members));
+            let (is_complete, now) =
+                (members.len() == vips.len(), sync_group_state(sync, vips.len(), &members));
             // Otherwise the guard is about to report or release the remaining members.
             if is_complete || !self.groups.contains_key(&now.subject) {
                 self.set(now);
@@ -99,7 +109,8 @@ impl MoveStates {
         if !self.is_known {
             return None;
         }
-        let is_named = |vip: &VipName| vips.is_empty() || vips.iter().any(|named| named.matches(vip));
+        let is_named =
+            |vip: &VipName| vips.is_empty() || vips.iter().any(|named| named.matches(vip));
         let is_gone = |previous: &&GroupMove| {
             let is_relevant = match &previous.subject {
                 MoveSubject::Vip(vip) => is_named(vip),
@@ -113,26 +124,41 @@ impl MoveStates {
         }
         let is_selected = |subject: &MoveSubject| match subject {
             MoveSubject::Vip(vip) => is_named(vip),
-            MoveSubject::Sync(sync) => self.sync_groups.iter().filter_map(|sync_groups| sync_groups.get(sync)).flatten().any(is_named),
+            MoveSubject::Sync(sync) => self
+                .sync_groups
+                .iter()
+                .filter_map(|sync_groups| sync_groups.get(sync))
+                .flatten()
+                .any(is_named),
         };
-        let is_changed =
-            |now: &GroupMove| is_selected(&now.subject) && last_sent.get(&now.subject).is_none_or(|previous| !previous.is_same(now));
-        let (_, now) = self.groups.values().filter(|(_, now)| is_changed(now)).min_by_key(|(change, _)| *change)?;
+        let is_changed = |now: &GroupMove| {
+            is_selected(&now.subject)
+                && last_sent.get(&now.subject).is_none_or(|previous| !previous.is_same(now))
+        };
+        let (_, now) = self
+            .groups
+            .values()
+            .filter(|(_, now)| is_changed(now))
+            .min_by_key(|(change, _)| *change)?;
         let previous = last_sent.get(&now.subject);
         match (previous, now.state) {
             // The group was released and taken again in the meantime.
             (Some(previous), MoveState::Master)
-                if previous.state == MoveState::Master && previous.since_unix_ms != now.since_unix_ms =>
+                if previous.state == MoveState::Master
+                    && previous.since_unix_ms != now.since_unix_ms =>
             {
                 Some(GroupMove { state: MoveState::Backup, since_unix_ms: 0, ..previous.clone() })
             }
-            (Some(previous), MoveState::Master) if previous.state == MoveState::Master && previous.rivals != now.rivals => {
+            (Some(previous), MoveState::Master)
+                if previous.state == MoveState::Master && previous.rivals != now.rivals =>
+            {
                 Some(GroupMove { state: MoveState::MasterRxLowerPri, ..now.clone() })
             }
             (_, MoveState::Master | MoveState::MasterRxLowerPri) => Some(now.clone()),
-            (_, MoveState::Backup | MoveState::Fault | MoveState::Stop) => {
-                Some(GroupMove { epoch: previous.and_then(|previous| previous.epoch), ..now.clone() })
-            }
+            (_, MoveState::Backup | MoveState::Fault | MoveState::Stop) => Some(GroupMove {
+                epoch: previous.and_then(|previous| previous.epoch),
+                ..now.clone()
+            }),
         }
     }
 }
@@ -142,27 +168,57 @@ pub fn record_sent(last_sent: &mut LastSent, change: GroupMove) {
     match change.state {
         MoveState::Stop => drop(last_sent.remove(&change.subject)),
         MoveState::MasterRxLowerPri => {
-            drop(last_sent.insert(change.subject.clone(), GroupMove { state: MoveState::Master, ..change }));
+            drop(
+                last_sent.insert(
+                    change.subject.clone(),
+                    GroupMove { state: MoveState::Master, ..change },
+                ),
+            );
         }
-        MoveState::Master | MoveState::Backup | MoveState::Fault => drop(last_sent.insert(change.subject.clone(), change)),
+        MoveState::Master | MoveState::Backup | MoveState::Fault => {
+            drop(last_sent.insert(change.subject.clone(), change))
+        }
     }
 }
 
 fn state_of(vip: &VipName, holding: &Holding, is_blocked: bool) -> GroupMove {
     let rivals = if let Holding::Master { rivals, .. } = holding { *rivals } else { 0 };
     let (state, priority, epoch, since_unix_ms) = match *holding {
-        Holding::Held { epoch, since_unix_ms } => (MoveState::Master, DEFAULT_PRIORITY, Some(epoch), since_unix_ms),
-        Holding::Fallback { since_unix_ms } => (MoveState::Master, DEFAULT_PRIORITY, None, since_unix_ms),
-        Holding::Master { since_unix_ms, priority, .. } => (MoveState::Master, priority, None, since_unix_ms),
-        Holding::Backup { priority, .. } => (if is_blocked { MoveState::Fault } else { MoveState::Backup }, priority, None, 0),
-        Holding::NotHeld => (if is_blocked { MoveState::Fault } else { MoveState::Backup }, DEFAULT_PRIORITY, None, 0),
+        Holding::Held { epoch, since_unix_ms } => {
+            (MoveState::Master, DEFAULT_PRIORITY, Some(epoch), since_unix_ms)
+        }
+        Holding::Fallback { since_unix_ms } => {
+            (MoveState::Master, DEFAULT_PRIORITY, None, since_unix_ms)
+        }
+        Holding::Master { since_unix_ms, priority, .. } => {
+            (MoveState::Master, priority, None, since_unix_ms)
+        }
+        Holding::Backup { priority, .. } => {
+            (if is_blocked { MoveState::Fault } else { MoveState::Backup }, priority, None, 0)
+        }
+        Holding::NotHeld => (
+            if is_blocked { MoveState::Fault } else { MoveState::Backup },
+            DEFAULT_PRIORITY,
+            None,
+            0,
+        ),
     };
-    GroupMove { subject: MoveSubject::Vip(vip.clone()), state, priority, epoch, since_unix_ms, rivals }
+    GroupMove {
+        subject: MoveSubject::Vip(vip.clone()),
+        state,
+        priority,
+        epoch,
+        since_unix_ms,
+        rivals,
+    }
 }
 
 /// Returns the state of a sync group with `count` members. It is MASTER once all of them are.
 fn sync_group_state(sync: &SyncName, count: usize, members: &[&GroupMove]) -> GroupMove {
-    let since = members.iter().filter(|member| member.state == MoveState::Master).map(|member| member.since_unix_ms);
+    let since = members
+        .iter()
+        .filter(|member| member.state == MoveState::Master)
+        .map(|member| member.since_unix_ms);
     let (state, since_unix_ms) = if since.clone().count() == count {
         (MoveState::Master, since.max().unwrap_or_default())
     } else if members.iter().any(|member| member.state == MoveState::Fault) {
@@ -170,13 +226,23 @@ fn sync_group_state(sync: &SyncName, count: usize, members: &[&GroupMove]) -> Gr
     } else {
         (MoveState::Backup, 0)
     };
-    GroupMove { subject: MoveSubject::Sync(sync.clone()), state, priority: 0, epoch: None, since_unix_ms, rivals: 0 }
+    GroupMove {
+        subject: MoveSubject::Sync(sync.clone()),
+        state,
+        priority: 0,
+        epoch: None,
+        since_unix_ms,
+        rivals: 0,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{VrrpInstance, state::fixture::{name, vip}};
+    use lvs_model::{
+        VrrpInstance,
+        state::fixture::{name, vip},
+    };
 
     const HELD: Holding = Holding::Held { epoch: 5, since_unix_ms: 1000 };
 
@@ -189,12 +255,19 @@ mod tests {
 
     impl Listener {
         fn new() -> Self {
-            Self { states: MoveStates::default(), last_sent: LastSent::new(), vips: BTreeSet::new(), rules: BTreeMap::new() }
+            Self {
+                states: MoveStates::default(),
+                last_sent: LastSent::new(),
+                vips: BTreeSet::new(),
+                rules: BTreeMap::new(),
+            }
         }
 
         fn update(&mut self, groups: &[(&str, Holding)], blocked: &[&str]) {
-            let ownership = groups.iter().map(|(vip, holding)| (vip.parse().unwrap(), *holding)).collect();
-            let obstacles = blocked.iter().map(|vip| (vip.parse().unwrap(), "no carrier".to_owned())).collect();
+            let ownership =
+                groups.iter().map(|(vip, holding)| (vip.parse().unwrap(), *holding)).collect();
+            let obstacles =
+                blocked.iter().map(|vip| (vip.parse().unwrap(), "no carrier".to_owned())).collect();
             self.states.update(&ownership, &obstacles, &self.rules);
         }
 
@@ -202,7 +275,10 @@ mod tests {
         fn drain(&mut self) -> Vec<String> {
             let mut lines = Vec::new();
             while let Some(next) = self.states.next(&self.last_sent, &self.vips) {
-                lines.push(format!("{next} {}", next.epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string())));
+                lines.push(format!(
+                    "{next} {}",
+                    next.epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string())
+                ));
                 record_sent(&mut self.last_sent, next);
             }
             lines
@@ -222,14 +298,27 @@ mod tests {
         assert_eq!(listener.drain(), ["INSTANCE \"web\" FAULT 100 5"], "it keeps the last epoch");
         listener.update(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
         assert_eq!(listener.drain(), ["INSTANCE \"web\" BACKUP 140 5"]);
-        listener.update(&[("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals: 0 })], &[]);
-        listener.update(&[("web", Holding::Master { priority: 40, since_unix_ms: 7, rivals: 0 })], &[]);
-        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 140 -"], "a priority change is not sent");
-        let with_rivals = |rivals| [("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals })];
+        listener.update(
+            &[("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals: 0 })],
+            &[],
+        );
+        listener
+            .update(&[("web", Holding::Master { priority: 40, since_unix_ms: 7, rivals: 0 })], &[]);
+        assert_eq!(
+            listener.drain(),
+            ["INSTANCE \"web\" MASTER 140 -"],
+            "a priority change is not sent"
+        );
+        let with_rivals =
+            |rivals| [("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals })];
         for rivals in [1, 3] {
             listener.update(&with_rivals(rivals), &[]);
             let next = listener.states.next(&listener.last_sent, &listener.vips).unwrap();
-            assert_eq!(next.args(), ["INSTANCE", "web", "MASTER", "140"], "a script claims the address again");
+            assert_eq!(
+                next.args(),
+                ["INSTANCE", "web", "MASTER", "140"],
+                "a script claims the address again"
+            );
             assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER_RX_LOWER_PRI 140 -"]);
         }
         listener.update(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
@@ -247,7 +336,11 @@ mod tests {
         listener.update(&[("a", Holding::NotHeld), ("b", HELD), ("c", HELD)], &[]);
         let again = Holding::Held { epoch: 7, since_unix_ms: 2000 };
         listener.update(&[("a", again), ("b", Holding::NotHeld), ("c", HELD)], &[]);
-        let expected = ["INSTANCE \"c\" MASTER 100 5", "INSTANCE \"a\" BACKUP 100 5", "INSTANCE \"a\" MASTER 100 7"];
+        let expected = [
+            "INSTANCE \"c\" MASTER 100 5",
+            "INSTANCE \"a\" BACKUP 100 5",
+            "INSTANCE \"a\" MASTER 100 7",
+        ];
         assert_eq!(listener.drain(), expected, "in order of change, without the unchanged b");
     }
 
@@ -266,7 +359,11 @@ mod tests {
         let mut listener = Listener::new();
         listener.vips = ["web".parse().unwrap()].into();
         listener.update(&[("db", HELD), ("web", HELD)], &[]);
-        assert_eq!(listener.drain(), ["INSTANCE \"web\" MASTER 100 5"], "other groups are filtered out");
+        assert_eq!(
+            listener.drain(),
+            ["INSTANCE \"web\" MASTER 100 5"],
+            "other groups are filtered out"
+        );
         listener.update(&[("db", HELD)], &[]);
         assert_eq!(listener.drain(), ["INSTANCE \"web\" STOP 100 5"]);
         listener.update(&[("web", HELD)], &[]);
@@ -278,32 +375,47 @@ mod tests {
         successor.update(&[("web", HELD)], &[]);
         assert_eq!(successor.drain(), [""; 0], "nothing has changed meanwhile");
         listener.states.end(true);
-        assert_eq!((listener.drain(), listener.last_sent.len()), (vec!["INSTANCE \"web\" STOP 100 5".to_owned()], 0));
+        assert_eq!(
+            (listener.drain(), listener.last_sent.len()),
+            (vec!["INSTANCE \"web\" STOP 100 5".to_owned()], 0)
+        );
     }
 
     #[test]
     fn sync_group_changes_once_all_members_have() {
         let sync = Some("gateway".parse().unwrap());
-        let sync_groups =
-            |group| VipGroup { vrrp: Some(VrrpInstance { sync: sync.clone(), ..VrrpInstance::new(51) }), ..vip(group, 1) };
+        let sync_groups = |group| VipGroup {
+            vrrp: Some(VrrpInstance { sync: sync.clone(), ..VrrpInstance::new(51) }),
+            ..vip(group, 1)
+        };
         let mut listener = Listener::new();
         listener.rules = ["in", "out"].map(|group| (name(group), sync_groups(group))).into();
         let backup = Holding::Backup { priority: 150, master: None };
         let master = |since_unix_ms| Holding::Master { priority: 150, since_unix_ms, rivals: 0 };
         listener.update(&[("in", backup), ("out", backup)], &[]);
-        let last_sent = ["INSTANCE \"in\" BACKUP 150 -", "INSTANCE \"out\" BACKUP 150 -", "GROUP \"gateway\" BACKUP 0 -"];
+        let last_sent = [
+            "INSTANCE \"in\" BACKUP 150 -",
+            "INSTANCE \"out\" BACKUP 150 -",
+            "GROUP \"gateway\" BACKUP 0 -",
+        ];
         assert_eq!(listener.drain(), last_sent);
         listener.update(&[("in", master(7)), ("out", backup)], &[]);
         assert_eq!(listener.drain(), ["INSTANCE \"in\" MASTER 150 -"]);
         listener.update(&[("in", master(7)), ("out", master(8))], &[]);
-        assert_eq!(listener.drain(), ["INSTANCE \"out\" MASTER 150 -", "GROUP \"gateway\" MASTER 0 -"]);
+        assert_eq!(
+            listener.drain(),
+            ["INSTANCE \"out\" MASTER 150 -", "GROUP \"gateway\" MASTER 0 -"]
+        );
         // A new worker has not loaded the configuration yet, and another listener filters these
         // groups out.
         let mut successor = Listener { last_sent: listener.last_sent.clone(), ..Listener::new() };
         successor.update(&[("in", master(7)), ("out", master(8))], &[]);
         assert_eq!(successor.drain(), [""; 0]);
         let vips = ["web".parse().unwrap()].into();
-        assert_eq!(Listener { states: listener.states.clone(), vips, ..Listener::new() }.drain(), [""; 0]);
+        assert_eq!(
+            Listener { states: listener.states.clone(), vips, ..Listener::new() }.drain(),
+            [""; 0]
+        );
         // The node is withdrawn: the guard releases the groups one at a time.
         listener.update(&[("out", master(8))], &[]);
         assert_eq!(listener.drain(), ["INSTANCE \"in\" STOP 150 -"]);

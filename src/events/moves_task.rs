@@ -3,12 +3,15 @@
 
 use super::{
     io::fifo::Fifo,
-    moves::{MoveStates, LastSent, record_sent},
+    moves::{LastSent, MoveStates, record_sent},
 };
+use futures_util::future::join_all;
 use lvs_base::{errors::with_sources, io::durable};
 use lvs_health::ScriptRunner;
-use lvs_model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, HoldBlockers, Ownership, ScriptName, VipName, state::ClusterState};
-use futures_util::future::join_all;
+use lvs_model::{
+    GroupMove, HoldBlockers, MoveReceiver, MoveState, MoveSubject, MoveTarget, Ownership,
+    ScriptName, VipName, state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
@@ -62,7 +65,12 @@ pub struct MoveNotifier {
 }
 
 /// Sends changes until `shutdown`, then briefly sends the final ones.
-pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, notifier: MoveNotifier, shutdown: CancellationToken) {
+pub async fn run(
+    targets: Vec<MoveTarget>,
+    sources: MoveSources,
+    notifier: MoveNotifier,
+    shutdown: CancellationToken,
+) {
     if targets.is_empty() {
         return shutdown.cancelled().await;
     }
@@ -85,7 +93,9 @@ pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, notifier: MoveN
     let (notifier, seen) = (&notifier, &seen);
     let sending = targets.iter().map(|MoveTarget { receiver, vips }| async move {
         match receiver {
-            MoveReceiver::Script(script, limit) => notifier.notify_script((script, *limit), vips, seen.clone()).await,
+            MoveReceiver::Script(script, limit) => {
+                notifier.notify_script((script, *limit), vips, seen.clone()).await
+            }
             MoveReceiver::Fifo(path) => notifier.notify_fifo(path, vips, seen.clone()).await,
         }
     });
@@ -147,9 +157,14 @@ impl Retries {
     /// Records the result of running the script for `change`.
     fn record(&mut self, change: &GroupMove, succeeded: bool, now: Instant) {
         let before = self.0.remove(&change.subject).filter(|failed| failed.change == *change);
-        let (since, backoff) = before.map_or((now, FIRST_BACKOFF), |failed| (failed.since, (failed.backoff * 2).min(MAX_BACKOFF)));
+        let (since, backoff) = before.map_or((now, FIRST_BACKOFF), |failed| {
+            (failed.since, (failed.backoff * 2).min(MAX_BACKOFF))
+        });
         if !succeeded && now - since < GIVE_UP {
-            self.0.insert(change.subject.clone(), FailedChange { change: change.clone(), since, next: now + backoff, backoff });
+            self.0.insert(
+                change.subject.clone(),
+                FailedChange { change: change.clone(), since, next: now + backoff, backoff },
+            );
         }
     }
 
@@ -160,7 +175,8 @@ impl Retries {
         let mut to_save = last_sent.clone();
         let unsure = self.0.values().map(|failed| &failed.change).chain(in_flight);
         to_save.extend(unsure.map(|change| {
-            let unknown = GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..change.clone() };
+            let unknown =
+                GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..change.clone() };
             (change.subject.clone(), unknown)
         }));
         to_save
@@ -219,11 +235,22 @@ impl MoveNotifier {
         }
     }
 
-    async fn notify_fifo(&self, path: &Path, vips: &BTreeSet<VipName>, mut states: watch::Receiver<MoveStates>) {
+    async fn notify_fifo(
+        &self,
+        path: &Path,
+        vips: &BTreeSet<VipName>,
+        mut states: watch::Receiver<MoveStates>,
+    ) {
         let name = path.display().to_string();
         loop {
             let opened = Fifo::open(path);
-            self.set_error(&name, opened.as_ref().err().map(|error| format!("cannot be written: {}", with_sources(error))));
+            self.set_error(
+                &name,
+                opened
+                    .as_ref()
+                    .err()
+                    .map(|error| format!("cannot be written: {}", with_sources(error))),
+            );
             let Ok(Some(fifo)) = opened else {
                 if states.borrow().is_last() {
                     return;
@@ -286,13 +313,15 @@ fn load(file: &Path) -> LastSent {
         tracing::warn!(error = %with_sources(&error), "cannot read the VIP states last sent to a script");
         None
     });
-    let last_sent: Vec<GroupMove> = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let last_sent: Vec<GroupMove> =
+        read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     last_sent.into_iter().map(|change| (change.subject.clone(), change)).collect()
 }
 
 async fn save(file: &Path, last_sent: LastSent) {
     let last_sent: Vec<GroupMove> = last_sent.into_values().collect();
-    let (path, text) = (file.to_owned(), serde_json::to_vec(&last_sent).expect("a move is always serialisable"));
+    let (path, text) =
+        (file.to_owned(), serde_json::to_vec(&last_sent).expect("a move is always serialisable"));
     if let Ok(Err(error)) = spawn_blocking(move || durable::write(&path, &text)).await {
         tracing::warn!(error = %with_sources(&error), "cannot save the VIP states sent to a script; it may get them again after a restart");
     }
@@ -318,12 +347,18 @@ mod tests {
         failed.record(&change_for("b"), false, started + Duration::from_millis(1));
         let mut turns = Vec::new();
         for _ in 0..5 {
-            let Some(FailedChange { change, next, backoff, .. }) = failed.first() else { panic!("no retry is pending") };
+            let Some(FailedChange { change, next, backoff, .. }) = failed.first() else {
+                panic!("no retry is pending")
+            };
             let (change, next) = (change.clone(), *next);
             turns.push((change.args()[1].clone(), backoff.as_secs()));
             failed.record(&change, false, next);
         }
-        assert_eq!(turns, [("a", 1), ("b", 1), ("a", 2), ("b", 2), ("a", 4)].map(|(vip, backoff)| (vip.to_owned(), backoff)));
+        assert_eq!(
+            turns,
+            [("a", 1), ("b", 1), ("a", 2), ("b", 2), ("a", 4)]
+                .map(|(vip, backoff)| (vip.to_owned(), backoff))
+        );
         failed.record(&change_for("a"), true, started);
         assert!(failed.first().is_some_and(|failed| failed.change == change_for("b")));
         failed.record(&change_for("b"), false, started + GIVE_UP * 2);
@@ -335,15 +370,22 @@ mod tests {
         let vip: VipName = "web".parse().unwrap();
         let (state, epoch) = (MoveState::Master, Some(5));
         let subject = MoveSubject::Vip(vip.clone());
-        let in_flight = GroupMove { subject, state, priority: 100, epoch, since_unix_ms: 1000, rivals: 0 };
+        let in_flight =
+            GroupMove { subject, state, priority: 100, epoch, since_unix_ms: 1000, rivals: 0 };
         let to_save = Retries::default().to_save(&LastSent::new(), Some(&in_flight));
         let next = |ownership: Ownership| {
             let mut states = MoveStates::default();
             states.update(&ownership, &HoldBlockers::new(), &BTreeMap::new());
             states.next(&to_save, &BTreeSet::new()).map(|next| (next.state, next.epoch))
         };
-        assert_eq!(next([(vip.clone(), Holding::NotHeld)].into()), Some((MoveState::Backup, epoch)));
-        assert_eq!(next([(vip, Holding::Held { epoch: 5, since_unix_ms: 1000 })].into()), Some((MoveState::Master, epoch)));
+        assert_eq!(
+            next([(vip.clone(), Holding::NotHeld)].into()),
+            Some((MoveState::Backup, epoch))
+        );
+        assert_eq!(
+            next([(vip, Holding::Held { epoch: 5, since_unix_ms: 1000 })].into()),
+            Some((MoveState::Master, epoch))
+        );
         assert_eq!(next(Ownership::new()), Some((MoveState::Stop, epoch)));
     }
 }

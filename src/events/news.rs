@@ -19,7 +19,8 @@ pub struct SeenEvents {
 impl SeenEvents {
     /// Returns the events not seen before, and remembers them.
     pub fn filter_new(&mut self, events: &[Event]) -> Vec<Event> {
-        let fresh: Vec<Event> = events.iter().filter(|event| !self.contains(event)).cloned().collect();
+        let fresh: Vec<Event> =
+            events.iter().filter(|event| !self.contains(event)).cloned().collect();
         for event in &fresh {
             self.count += 1;
             self.ids.insert(event.id.clone(), self.count);
@@ -35,7 +36,8 @@ impl SeenEvents {
     /// An occurrence that several nodes observe counts as seen once any of their events has been.
     fn contains(&self, event: &Event) -> bool {
         self.ids.contains_key(&event.id)
-            || event.kind.is_observed_independently() && self.known.values().rev().any(|known| is_same_observation(known, event))
+            || event.kind.is_observed_independently()
+                && self.known.values().rev().any(|known| is_same_observation(known, event))
     }
 }
 
@@ -51,8 +53,12 @@ mod tests {
     #[test]
     fn events_and_shared_observations_are_new_once() {
         let mut fresh = SeenEvents::default();
-        let (down, silent) = (event("1", 1000, EventKind::ServerDown), event("2", 3000, EventKind::NodeSilent));
-        assert_eq!(fresh.filter_new(&[down.clone(), silent.clone()]), [down.clone(), silent.clone()]);
+        let (down, silent) =
+            (event("1", 1000, EventKind::ServerDown), event("2", 3000, EventKind::NodeSilent));
+        assert_eq!(
+            fresh.filter_new(&[down.clone(), silent.clone()]),
+            [down.clone(), silent.clone()]
+        );
         // Another node's clock is behind, and its event arrives later.
         let seen_before = event("3", 2000, EventKind::NodeSilent);
         assert_eq!(fresh.filter_new(&[down, seen_before]), []);
@@ -64,7 +70,8 @@ mod tests {
     fn memory_is_bounded() {
         let mut fresh = SeenEvents::default();
         for n in 0..3_u64 {
-            let events: Vec<Event> = (0..10_000).map(|m| event(&format!("{n}/{m}"), n, EventKind::ServerDown)).collect();
+            let events: Vec<Event> =
+                (0..10_000).map(|m| event(&format!("{n}/{m}"), n, EventKind::ServerDown)).collect();
             assert_eq!(fresh.filter_new(&events).len(), 10_000);
         }
         assert_eq!((fresh.known.len(), fresh.ids.len()), (MAX_REMEMBERED, MAX_REMEMBERED));

@@ -49,7 +49,14 @@ enum Peer {
 impl Notifier {
     /// Creates the state. Events up to `begin_unix_ms` count as delivered.
     pub fn new(me: NodeName, key: String, begin_unix_ms: u64) -> Self {
-        Self { me, key, begin_unix_ms, others: BTreeMap::new(), is_sending: false, seen: SeenEvents::default() }
+        Self {
+            me,
+            key,
+            begin_unix_ms,
+            others: BTreeMap::new(),
+            is_sending: false,
+            seen: SeenEvents::default(),
+        }
     }
 
     /// Returns the progress to report to other nodes. `done_unix_ms` is this node's own.
@@ -70,15 +77,24 @@ impl Notifier {
 
     /// Returns the events to deliver now, given the progress `reported` by the nodes that responded
     /// and the `live` nodes.
-    pub fn due(&mut self, events: &[Event], reported: &BTreeMap<NodeName, ProgressByReceiver>, live: &BTreeSet<NodeName>) -> Vec<Event> {
+    pub fn due(
+        &mut self,
+        events: &[Event],
+        reported: &BTreeMap<NodeName, ProgressByReceiver>,
+        live: &BTreeSet<NodeName>,
+    ) -> Vec<Event> {
         let was_sending = self.is_sending;
         let mut furthest = 0;
         for (node, progress_by_receiver) in reported.iter().filter(|(node, _)| **node != self.me) {
-            match progress_by_receiver.iter().find(|(key, _)| public_key((*key).clone()) == self.key) {
+            match progress_by_receiver
+                .iter()
+                .find(|(key, _)| public_key((*key).clone()) == self.key)
+            {
                 Some((key, Progress { done_unix_ms, tells })) => {
                     furthest = furthest.max(*done_unix_ms);
                     let aware = if *tells { Peer::Sender } else { Peer::Standby };
-                    self.others.insert(node.clone(), if *key == self.key { aware } else { Peer::Unaware });
+                    self.others
+                        .insert(node.clone(), if *key == self.key { aware } else { Peer::Unaware });
                 }
                 None => drop(self.others.remove(node)),
             }
@@ -98,7 +114,8 @@ impl Notifier {
         if !self.is_sending {
             return Vec::new();
         }
-        let after: Vec<Event> = events.iter().filter(|event| event.unix_ms > self.begin_unix_ms).cloned().collect();
+        let after: Vec<Event> =
+            events.iter().filter(|event| event.unix_ms > self.begin_unix_ms).cloned().collect();
         self.seen.filter_new(&after)
     }
 }
@@ -109,13 +126,25 @@ mod tests {
     use lvs_model::{EventKind, state::fixture::name};
 
     fn event(unix_ms: u64) -> Event {
-        Event::new(unix_ms.to_string(), unix_ms, &name("r1"), EventKind::ServerDown, "http/r1", "is down")
+        Event::new(
+            unix_ms.to_string(),
+            unix_ms,
+            &name("r1"),
+            EventKind::ServerDown,
+            "http/r1",
+            "is down",
+        )
     }
 
     /// Builds responses: for each node with the receiver, its progress and whether it sends.
     fn reported(nodes: &[(&str, Option<(u64, bool)>)]) -> BTreeMap<NodeName, ProgressByReceiver> {
-        let progress = |(done_unix_ms, tells): &(u64, bool)| Progress { done_unix_ms: *done_unix_ms, tells: *tells };
-        let of = |at: &Option<(u64, bool)>| at.iter().map(|at| ("script page".to_owned(), progress(at))).collect();
+        let progress = |(done_unix_ms, tells): &(u64, bool)| Progress {
+            done_unix_ms: *done_unix_ms,
+            tells: *tells,
+        };
+        let of = |at: &Option<(u64, bool)>| {
+            at.iter().map(|at| ("script page".to_owned(), progress(at))).collect()
+        };
         nodes.iter().map(|(node, at)| (name(node), of(at))).collect()
     }
 
@@ -132,7 +161,10 @@ mod tests {
         let (mut d2, all) = (notifier("d2"), live(&["d1", "d2"]));
         let others = reported(&[("d1", None), ("d2", Some((10, false)))]);
         assert_eq!(d2.due(&[event(9), event(10), event(12)], &others, &all), [event(12)]);
-        assert_eq!(d2.due(&[event(11), event(12), event(13)], &others, &all), [event(11), event(13)]);
+        assert_eq!(
+            d2.due(&[event(11), event(12), event(13)], &others, &all),
+            [event(11), event(13)]
+        );
     }
 
     #[test]
@@ -147,7 +179,10 @@ mod tests {
         assert_eq!(d2.progress(12), Progress { done_unix_ms: 12, tells: true });
         assert_eq!(d1.due(&all, &reported(&[("d2", Some((12, true)))]), &both), []);
         assert_eq!(d1.progress(0), Progress { done_unix_ms: 12, tells: false });
-        assert_eq!(d2.due(&[event(12), event(13)], &reported(&[("d1", Some((12, false)))]), &both), [event(13)]);
+        assert_eq!(
+            d2.due(&[event(12), event(13)], &reported(&[("d1", Some((12, false)))]), &both),
+            [event(13)]
+        );
     }
 
     #[test]
@@ -155,7 +190,10 @@ mod tests {
         let (mut d1, mut d2, both) = (notifier("d1"), notifier("d2"), live(&["d1", "d2"]));
         assert_eq!(d1.due(&[event(11)], &reported(&[]), &live(&["d1"])), [event(11)]);
         assert_eq!(d2.due(&[event(11)], &reported(&[]), &live(&["d2"])), [event(11)]);
-        assert_eq!(d1.due(&[event(12)], &reported(&[("d2", Some((11, true)))]), &both), [event(12)]);
+        assert_eq!(
+            d1.due(&[event(12)], &reported(&[("d2", Some((11, true)))]), &both),
+            [event(12)]
+        );
         assert_eq!(d2.due(&[event(12)], &reported(&[("d1", Some((11, true)))]), &both), []);
     }
 
@@ -163,7 +201,8 @@ mod tests {
     fn upgraded_node_yields_to_an_old_one_and_continues_after_it() {
         let url = "url true h 443 /TOKEN".to_owned();
         let mut d1 = Notifier::new(name("d1"), public_key(url.clone()), 10);
-        let old = [(name("d2"), [(url, Progress { done_unix_ms: 11, tells: false })].into())].into();
+        let old =
+            [(name("d2"), [(url, Progress { done_unix_ms: 11, tells: false })].into())].into();
         let events = [event(11), event(12)];
         assert_eq!(d1.due(&events, &old, &live(&["d1", "d2"])), []);
         assert_eq!(d1.due(&events, &reported(&[]), &live(&["d1"])), [event(12)]);
@@ -179,7 +218,13 @@ mod tests {
     #[test]
     fn echoed_progress_does_not_skip_late_events() {
         let (mut d1, both) = (notifier("d1"), live(&["d1", "d2"]));
-        assert_eq!(d1.due(&[event(12)], &reported(&[("d2", Some((10, false)))]), &both), [event(12)]);
-        assert_eq!(d1.due(&[event(11), event(12)], &reported(&[("d2", Some((12, false)))]), &both), [event(11)]);
+        assert_eq!(
+            d1.due(&[event(12)], &reported(&[("d2", Some((10, false)))]), &both),
+            [event(12)]
+        );
+        assert_eq!(
+            d1.due(&[event(11), event(12)], &reported(&[("d2", Some((12, false)))]), &both),
+            [event(11)]
+        );
     }
 }

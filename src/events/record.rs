@@ -56,11 +56,18 @@ impl Record {
 
     /// Returns the matching events in time order.
     pub fn since(&self, query: EventQuery) -> Vec<Event> {
-        let matching = self.older.iter().chain(&self.newer).filter(|event| event.unix_ms >= query.since_unix_ms);
+        let matching = self
+            .older
+            .iter()
+            .chain(&self.newer)
+            .filter(|event| event.unix_ms >= query.since_unix_ms);
         let mut matching: Vec<&Event> = matching.collect();
         matching.sort_by_key(|event| event.unix_ms);
         let most = usize::try_from(query.most).unwrap_or(usize::MAX);
-        matching[matching.len().saturating_sub(most)..].iter().map(|event| (*event).clone()).collect()
+        matching[matching.len().saturating_sub(most)..]
+            .iter()
+            .map(|event| (*event).clone())
+            .collect()
     }
 }
 
@@ -86,7 +93,9 @@ mod tests {
     fn events_are_deduplicated_and_sorted() {
         let mut record = Record::default();
         for n in [3, 1, 2] {
-            assert!(matches!(record.add(event(n)), Some(Write::Append(line)) if line.ends_with("}\n")));
+            assert!(
+                matches!(record.add(event(n)), Some(Write::Append(line)) if line.ends_with("}\n"))
+            );
         }
         assert_eq!(record.add(event(1)), None);
         assert_eq!(record.since(ALL), [event(1), event(2), event(3)]);
@@ -97,7 +106,9 @@ mod tests {
     #[test]
     fn size_is_bounded_and_discarded_events_stay_out() {
         let mut record = Record::default();
-        let rotations: Vec<u64> = (1..20_000).filter(|n| matches!(record.add(event(*n)), Some(Write::Rotate(_)))).collect();
+        let rotations: Vec<u64> = (1..20_000)
+            .filter(|n| matches!(record.add(event(*n)), Some(Write::Rotate(_))))
+            .collect();
         assert!(rotations.len() > 2, "{rotations:?}");
         let kept = record.since(ALL);
         let bytes: usize = kept.iter().map(|event| line(event).len()).sum();

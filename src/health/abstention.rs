@@ -7,7 +7,11 @@
 
 use super::assign::{Assignment, Assignments};
 use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
-use lvs_model::{NodeName, state::Target, verdict::{Cause, HealthState, Observation, ObserverReports, Reason, others_find_up}};
+use lvs_model::{
+    NodeName,
+    state::Target,
+    verdict::{Cause, HealthState, Observation, ObserverReports, Reason, others_find_up},
+};
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
 /// A failure makes the other observers probe at once. If they still see none after this long, the
@@ -49,12 +53,20 @@ impl AbstentionInputs<'_> {
         let down = self.own.iter().filter(|(_, found)| found.state == HealthState::Down);
         down.filter_map(move |(target, found)| {
             let Assignment { check, node, .. } = &**self.assignments.get(target)?;
-            let others = self.reports.iter().filter(|(name, _)| **name != self.me && Some(**name) != node.as_ref());
+            let others = self
+                .reports
+                .iter()
+                .filter(|(name, _)| **name != self.me && Some(**name) != node.as_ref());
             let is_alone = others.filter(|(_, report)| report.live).all(|(_, report)| {
                 let found = report.observation(target, found.fingerprint);
-                report.is_readable() && found.is_none_or(|other_observation| other_observation.state == HealthState::Unable)
+                report.is_readable()
+                    && found.is_none_or(|other_observation| {
+                        other_observation.state == HealthState::Unable
+                    })
             });
-            let delay = (check.interval + check.timeout.max(check.retry.unwrap_or_default()) * u32::from(check.fall)) * LATE_VOTE_FACTOR;
+            let delay = (check.interval
+                + check.timeout.max(check.retry.unwrap_or_default()) * u32::from(check.fall))
+                * LATE_VOTE_FACTOR;
             is_alone.then(|| (target.clone(), delay.max(MIN_LATE_VOTE_DELAY)))
         })
     }
@@ -85,7 +97,9 @@ impl Abstention {
         let why = if inputs.others_suffice && inputs.runs_late {
             Some((HealthState::Late, LATE_REASON))
         } else {
-            self.fails_since.filter(|since| *since + LONE_FAILURE_DELAY <= now.boot).map(|_| (HealthState::Unable, ALONE_REASON))
+            self.fails_since
+                .filter(|since| *since + LONE_FAILURE_DELAY <= now.boot)
+                .map(|_| (HealthState::Unable, ALONE_REASON))
         };
         let has_changed = self.lost.map(|(told, why, _)| (told, why)) != why;
         if has_changed {
@@ -109,26 +123,42 @@ impl Abstention {
 
     /// The next time at which [`Abstention::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
-        let settled = self.fails_since.filter(|_| self.lost.is_none()).map(|since| since + LONE_FAILURE_DELAY);
-        let late_votes = self.late_votes.values().filter(|(_, is_vote)| !is_vote).map(|(from, _)| *from);
+        let settled = self
+            .fails_since
+            .filter(|_| self.lost.is_none())
+            .map(|since| since + LONE_FAILURE_DELAY);
+        let late_votes =
+            self.late_votes.values().filter(|(_, is_vote)| !is_vote).map(|(from, _)| *from);
         settled.into_iter().chain(late_votes).min()
     }
 
     /// The observations to gossip. Probing continues while abstaining, and a director still acts on
     /// its own unfiltered results.
-    pub fn told<'a>(&'a self, own: &'a BTreeMap<Target, Observation>) -> impl Iterator<Item = (Target, Observation)> + 'a {
+    pub fn told<'a>(
+        &'a self,
+        own: &'a BTreeMap<Target, Observation>,
+    ) -> impl Iterator<Item = (Target, Observation)> + 'a {
         own.iter().map(|(target, found)| {
             // A response is proof regardless of who received it, so only `Down` is replaced. If
             // another check fails for a different reason, the server is down whatever the route.
-            let is_unreached = found.state == HealthState::Down && found.reason.causes().iter().all(|cause| **cause == Cause::NoRoute);
-            let no_route = is_unreached.then(|| (HealthState::Unable, Reason::from(Cause::NoRoute), found.since_unix_ms));
-            let lost = self.lost.filter(|_| self.late_votes.get(target).is_none_or(|(_, is_vote)| !is_vote));
-            let told = match no_route
-                .or_else(|| lost.filter(|_| found.state == HealthState::Down).map(|(seen, why, since)| (seen, why.into(), since)))
-            {
-                Some((seen, reason, since_unix_ms)) => {
-                    Observation { state: seen, reason, weight: None, since_unix_ms, fingerprint: found.fingerprint }
-                }
+            let is_unreached = found.state == HealthState::Down
+                && found.reason.causes().iter().all(|cause| **cause == Cause::NoRoute);
+            let no_route = is_unreached
+                .then(|| (HealthState::Unable, Reason::from(Cause::NoRoute), found.since_unix_ms));
+            let lost = self
+                .lost
+                .filter(|_| self.late_votes.get(target).is_none_or(|(_, is_vote)| !is_vote));
+            let told = match no_route.or_else(|| {
+                lost.filter(|_| found.state == HealthState::Down)
+                    .map(|(seen, why, since)| (seen, why.into(), since))
+            }) {
+                Some((seen, reason, since_unix_ms)) => Observation {
+                    state: seen,
+                    reason,
+                    weight: None,
+                    since_unix_ms,
+                    fingerprint: found.fingerprint,
+                },
                 None => found.clone(),
             };
             (target.clone(), told)
@@ -145,12 +175,15 @@ fn votes(late_votes: &LateVotes) -> impl Iterator<Item = &Target> {
 fn fails_alone(inputs: &AbstentionInputs<'_>) -> bool {
     let AbstentionInputs { me, own, reports, .. } = inputs;
     let down = || own.iter().filter(|(_, found)| found.state == HealthState::Down);
-    let (failing, probed) = (down().count(), own.values().filter(|found| found.state != HealthState::Unable).count());
+    let (failing, probed) =
+        (down().count(), own.values().filter(|found| found.state != HealthState::Unable).count());
     if failing < MIN_FAILING || !is_nearly_all(failing, probed) {
         return false;
     }
     let compared = down().step_by(failing.div_ceil(SAMPLE_SIZE));
-    let are_up: Vec<bool> = compared.map(|(target, found)| others_find_up(me, reports, target, found.fingerprint)).collect();
+    let are_up: Vec<bool> = compared
+        .map(|(target, found)| others_find_up(me, reports, target, found.fingerprint))
+        .collect();
     // Servers that are also down for others say nothing about this node.
     let alone = failing * are_up.iter().filter(|is_up| **is_up).count() / are_up.len();
     alone >= MIN_FAILING && is_nearly_all(alone, probed - failing + alone)
@@ -176,14 +209,29 @@ mod tests {
                 '-' => HealthState::Down,
                 _ => HealthState::Unable,
             };
-            let target = Target { service: "web".parse().unwrap(), server: format!("r{number:02}").parse().unwrap() };
-            (target, Observation { state: seen, reason: "refused".into(), weight: None, since_unix_ms: 7, fingerprint: 1 })
+            let target = Target {
+                service: "web".parse().unwrap(),
+                server: format!("r{number:02}").parse().unwrap(),
+            };
+            (
+                target,
+                Observation {
+                    state: seen,
+                    reason: "refused".into(),
+                    weight: None,
+                    since_unix_ms: 7,
+                    fingerprint: 1,
+                },
+            )
         };
         letters.chars().enumerate().map(of).collect()
     }
 
     fn at(seconds: u64) -> BothClocks {
-        BothClocks { boot: BootInstant::from_boot(Duration::from_secs(100 + seconds)), unix: Duration::from_secs(seconds) }
+        BothClocks {
+            boot: BootInstant::from_boot(Duration::from_secs(100 + seconds)),
+            unix: Duration::from_secs(seconds),
+        }
     }
 
     /// The reason for which d1 abstains in each second, given the results of d1 and two other
@@ -193,12 +241,13 @@ mod tests {
         let mut vote = Abstention::default();
         let each = seconds.iter().zip(0..).map(|(letters, second)| {
             let all = letters.map(found);
-            let reports = names
-                .iter()
-                .zip(&all)
-                .map(|(name, observations)| (name, ObserverReport { live: true, observations, up_bitmap: None }));
-            let (me, own, assignments, reports) = (&names[0], &all[0], &BTreeMap::new(), &reports.collect());
-            let inputs = AbstentionInputs { me, own, assignments, reports, runs_late, others_suffice: true };
+            let reports = names.iter().zip(&all).map(|(name, observations)| {
+                (name, ObserverReport { live: true, observations, up_bitmap: None })
+            });
+            let (me, own, assignments, reports) =
+                (&names[0], &all[0], &BTreeMap::new(), &reports.collect());
+            let inputs =
+                AbstentionInputs { me, own, assignments, reports, runs_late, others_suffice: true };
             vote.step(&inputs, at(second));
             vote.lost()
         });
@@ -209,16 +258,31 @@ mod tests {
     fn lone_failures_cause_abstention_until_they_end() {
         let blind = ["---", "+++", "+++"];
         let seconds = [[blind; 6].as_slice(), &[["--+", "+++", "+++"], blind]].concat();
-        assert_eq!(lost(&seconds, false), [None, None, None, None, None, Some(ALONE_REASON), None, None]);
-        assert_eq!(lost(&[["-----", "-++++", "-++++"]; 6], false)[5], Some(ALONE_REASON), "one server is really down");
+        assert_eq!(
+            lost(&seconds, false),
+            [None, None, None, None, None, Some(ALONE_REASON), None, None]
+        );
+        assert_eq!(
+            lost(&[["-----", "-++++", "-++++"]; 6], false)[5],
+            Some(ALONE_REASON),
+            "one server is really down"
+        );
         assert_eq!(lost(&[["+++"; 3]], true), [Some(LATE_REASON)]);
     }
 
     #[test]
     fn irreplaceable_observer_keeps_its_vote() {
-        let (me, own, reports) = ("d1".parse::<NodeName>().unwrap(), found("---"), ObserverReports::new());
+        let (me, own, reports) =
+            ("d1".parse::<NodeName>().unwrap(), found("---"), ObserverReports::new());
         let (assignments, others_suffice) = (&BTreeMap::new(), false);
-        let inputs = AbstentionInputs { me: &me, own: &own, assignments, reports: &reports, runs_late: true, others_suffice };
+        let inputs = AbstentionInputs {
+            me: &me,
+            own: &own,
+            assignments,
+            reports: &reports,
+            runs_late: true,
+            others_suffice,
+        };
         let mut vote = Abstention::default();
         assert!(!vote.step(&inputs, at(0)));
         assert!(vote.step(&AbstentionInputs { others_suffice: true, ..inputs }, at(1)));
@@ -231,7 +295,8 @@ mod tests {
         let probed = |interval| Assignment {
             address: "10.0.0.1:80".parse().unwrap(),
             fingerprint: 1,
-            check: Check { interval: Duration::from_secs(interval), ..Check::new(CheckKind::Tcp) }.into(),
+            check: Check { interval: Duration::from_secs(interval), ..Check::new(CheckKind::Tcp) }
+                .into(),
             position: 0,
             observer_count: 1,
             node: None,
@@ -240,7 +305,8 @@ mod tests {
             further: Vec::new(),
         };
         let own = found("---");
-        let assignments: Assignments = own.keys().cloned().zip([1, 1, 2].map(|interval| probed(interval).into())).collect();
+        let assignments: Assignments =
+            own.keys().cloned().zip([1, 1, 2].map(|interval| probed(interval).into())).collect();
         let mut vote = Abstention::default();
         // d2's results and the time, then d1's down votes, whether they changed, and the next
         // deadline.
@@ -254,13 +320,26 @@ mod tests {
         ] {
             let others = found(others);
             let reports: ObserverReports<'_> =
-                [(&other, ObserverReport { live: true, observations: &others, up_bitmap: None })].into();
+                [(&other, ObserverReport { live: true, observations: &others, up_bitmap: None })]
+                    .into();
             let (me, own, assignments, reports) = (&me, &own, &assignments, &reports);
-            let inputs = AbstentionInputs { me, own, assignments, reports, runs_late: true, others_suffice: true };
+            let inputs = AbstentionInputs {
+                me,
+                own,
+                assignments,
+                reports,
+                runs_late: true,
+                others_suffice: true,
+            };
             let changed = vote.step(&inputs, at(second));
-            let told = vote.told(own).map(|(_, told)| if told.state == HealthState::Down { '-' } else { '.' });
+            let told = vote
+                .told(own)
+                .map(|(_, told)| if told.state == HealthState::Down { '-' } else { '.' });
             let told: String = told.collect();
-            assert_eq!((&*told, changed, vote.deadline()), (expected.0, expected.1, expected.2.map(|second| at(second).boot)));
+            assert_eq!(
+                (&*told, changed, vote.deadline()),
+                (expected.0, expected.1, expected.2.map(|second| at(second).boot))
+            );
         }
     }
 
@@ -285,30 +364,65 @@ mod tests {
     #[test]
     fn abstention_replaces_only_down_observations() {
         let own = found("--x+");
-        let vote = Abstention { lost: Some((HealthState::Unable, ALONE_REASON, 12)), ..Abstention::default() };
-        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.state, told.reason.to_string(), told.since_unix_ms)).collect();
+        let vote = Abstention {
+            lost: Some((HealthState::Unable, ALONE_REASON, 12)),
+            ..Abstention::default()
+        };
+        let told: Vec<_> = vote
+            .told(&own)
+            .map(|(_, told)| (told.state, told.reason.to_string(), told.since_unix_ms))
+            .collect();
         let without = |reason: &str, since| (HealthState::Unable, reason.to_owned(), since);
         let up = (HealthState::Up, "refused".to_owned(), 7);
-        assert_eq!(told, [without(ALONE_REASON, 12), without(ALONE_REASON, 12), without("refused", 7), up]);
+        assert_eq!(
+            told,
+            [without(ALONE_REASON, 12), without(ALONE_REASON, 12), without("refused", 7), up]
+        );
         assert!(Abstention::default().told(&own).eq(own.clone()));
-        let late = Abstention { lost: Some((HealthState::Late, LATE_REASON, 12)), ..Abstention::default() };
+        let late = Abstention {
+            lost: Some((HealthState::Late, LATE_REASON, 12)),
+            ..Abstention::default()
+        };
         let told: Vec<_> = late.told(&own).map(|(_, told)| told.state).collect();
-        assert_eq!(told, [HealthState::Late, HealthState::Late, HealthState::Unable, HealthState::Up]);
+        assert_eq!(
+            told,
+            [HealthState::Late, HealthState::Late, HealthState::Unable, HealthState::Up]
+        );
     }
 
     #[test]
     fn missing_route_abstains_for_that_server_only() {
         let mut own = found("--?");
-        own.values_mut().skip(1).for_each(|found| found.reason = Reason::from(Cause::NoRoute).labelled("/ready"));
-        let vote = Abstention::default();
-        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.state, told.reason.to_string(), told.since_unix_ms)).collect();
-        let suspected = (HealthState::Suspect, format!("/ready: {NO_ROUTE}"), 7);
-        assert_eq!(told, [(HealthState::Down, "refused".to_owned(), 7), (HealthState::Unable, NO_ROUTE.to_owned(), 7), suspected]);
-        let late = Abstention { lost: Some((HealthState::Late, LATE_REASON, 12)), ..Abstention::default() };
-        let told: Vec<_> = late.told(&own).map(|(_, told)| told.state).collect();
-        assert_eq!(told, [HealthState::Late, HealthState::Unable, HealthState::Suspect], "no route takes precedence over running late");
         own.values_mut()
-            .for_each(|found| found.reason = [Cause::Refused, Cause::NoRoute].map(Reason::from).into_iter().collect());
+            .skip(1)
+            .for_each(|found| found.reason = Reason::from(Cause::NoRoute).labelled("/ready"));
+        let vote = Abstention::default();
+        let told: Vec<_> = vote
+            .told(&own)
+            .map(|(_, told)| (told.state, told.reason.to_string(), told.since_unix_ms))
+            .collect();
+        let suspected = (HealthState::Suspect, format!("/ready: {NO_ROUTE}"), 7);
+        assert_eq!(
+            told,
+            [
+                (HealthState::Down, "refused".to_owned(), 7),
+                (HealthState::Unable, NO_ROUTE.to_owned(), 7),
+                suspected
+            ]
+        );
+        let late = Abstention {
+            lost: Some((HealthState::Late, LATE_REASON, 12)),
+            ..Abstention::default()
+        };
+        let told: Vec<_> = late.told(&own).map(|(_, told)| told.state).collect();
+        assert_eq!(
+            told,
+            [HealthState::Late, HealthState::Unable, HealthState::Suspect],
+            "no route takes precedence over running late"
+        );
+        own.values_mut().for_each(|found| {
+            found.reason = [Cause::Refused, Cause::NoRoute].map(Reason::from).into_iter().collect()
+        });
         assert!(vote.told(&own).eq(own.clone()), "another check really fails");
     }
 }

@@ -4,8 +4,15 @@ use super::{
     in_path::{InPath, ServerInPath},
     schedule,
 };
-use lvs_model::{shared::Shared, Check, NodeName, VipName, Weight, state::{ClusterState, Target}, verdict::{HealthState, ObserverReports, TargetObservers, single_check_fingerprint, check_address}};
 use lvs_dataplane::reconcile::VipsReady;
+use lvs_model::{
+    Check, NodeName, VipName, Weight,
+    shared::Shared,
+    state::{ClusterState, Target},
+    verdict::{
+        HealthState, ObserverReports, TargetObservers, check_address, single_check_fingerprint,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -89,7 +96,11 @@ impl HealthInputs {
 }
 
 /// The targets that `me` observes.
-pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObservers) -> Assignments {
+pub fn assignments(
+    me: &NodeName,
+    state: &ClusterState,
+    observers: &TargetObservers,
+) -> Assignments {
     // Deduplicate checks by their address in `state`: most servers use their service's check.
     let mut checks = BTreeMap::<*const Check, Shared<Check>>::new();
     let mut in_paths = BTreeMap::<InPath, Shared<InPath>>::new();
@@ -103,12 +114,21 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
             let mut each = service.checks_of(server).map(|check| Assignment {
                 address: check_address(service, server, check),
                 fingerprint: single_check_fingerprint(service, server, check),
-                check: checks.entry(ptr::from_ref(check)).or_insert_with(|| check.clone().into()).clone(),
+                check: checks
+                    .entry(ptr::from_ref(check))
+                    .or_insert_with(|| check.clone().into())
+                    .clone(),
                 position,
                 observer_count: chosen.names.len(),
                 node: node.clone(),
                 in_path: InPath::for_server(me, state, service, server, check).map(|in_path| {
-                    (server.address, in_paths.entry(in_path).or_insert_with_key(|in_path| in_path.clone().into()).clone())
+                    (
+                        server.address,
+                        in_paths
+                            .entry(in_path)
+                            .or_insert_with_key(|in_path| in_path.clone().into())
+                            .clone(),
+                    )
                 }),
                 weight: server.weight,
                 further: Vec::new(),
@@ -116,21 +136,33 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
             let (first, further) = (each.next()?, each.map(Shared::from).collect::<Vec<_>>());
             // With a single check, a weight change must not restart the observer.
             let weight = if further.is_empty() { Weight(0) } else { server.weight };
-            Some((target, Assignment { fingerprint: chosen.fingerprint, weight, further, ..first }.into()))
+            Some((
+                target,
+                Assignment { fingerprint: chosen.fingerprint, weight, further, ..first }.into(),
+            ))
         })
         .collect()
 }
 
 /// The alarms of other live observers for this node's targets. Observations of an outdated address
 /// or check are ignored.
-pub fn peer_alarms(me: &NodeName, reports: &ObserverReports<'_>, assignments: &Assignments) -> BTreeMap<Target, BTreeSet<Alarm>> {
+pub fn peer_alarms(
+    me: &NodeName,
+    reports: &ObserverReports<'_>,
+    assignments: &Assignments,
+) -> BTreeMap<Target, BTreeSet<Alarm>> {
     let mut alarms: BTreeMap<Target, BTreeSet<Alarm>> = BTreeMap::new();
-    for (observer, report) in reports.iter().filter(|(observer, report)| **observer != me && report.live) {
+    for (observer, report) in
+        reports.iter().filter(|(observer, report)| **observer != me && report.live)
+    {
         for (target, observation) in report.observations {
             let bad = matches!(observation.state, HealthState::Suspect | HealthState::Down);
             let Some(assignment) = assignments.get(target).filter(|_| bad) else { continue };
             if assignment.fingerprint == observation.fingerprint {
-                let alarm = Alarm { observer: (*observer).clone(), since_unix_ms: observation.since_unix_ms };
+                let alarm = Alarm {
+                    observer: (*observer).clone(),
+                    since_unix_ms: observation.since_unix_ms,
+                };
                 alarms.entry(target.clone()).or_default().insert(alarm);
             }
         }
@@ -141,7 +173,11 @@ pub fn peer_alarms(me: &NodeName, reports: &ObserverReports<'_>, assignments: &A
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service, state::fixture, verdict::{Observation, ObserverReport, ObserverPool, observers_of_targets}};
+    use lvs_model::{
+        CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service,
+        state::fixture,
+        verdict::{Observation, ObserverPool, ObserverReport, observers_of_targets},
+    };
 
     fn node(text: &str) -> NodeName {
         text.parse().unwrap()
@@ -152,7 +188,8 @@ mod tests {
         let mut state = ClusterState::default();
         for (i, name) in ["d1", "d2", "r1", "r2"].iter().enumerate() {
             let role = if name.starts_with('d') { Role::Director } else { Role::RealServer };
-            let (roles, addr) = (Roles::new([role]).unwrap(), format!("10.0.0.{i}:7400").parse().unwrap());
+            let (roles, addr) =
+                (Roles::new([role]).unwrap(), format!("10.0.0.{i}:7400").parse().unwrap());
             state.nodes.insert(
                 node(name),
                 NodeRecord {
@@ -174,7 +211,12 @@ mod tests {
         let service = Service {
             when_down: lvs_model::WhenDown::default(),
             name: "web".parse().unwrap(),
-            check: Some(Check { port: Some(8080), timeout: second, fall: 3, ..Check::new(CheckKind::Tcp) }),
+            check: Some(Check {
+                port: Some(8080),
+                timeout: second,
+                fall: 3,
+                ..Check::new(CheckKind::Tcp)
+            }),
             servers: servers.into_iter().map(|server| (server.name.clone(), server)).collect(),
             ..fixture::service(&mut fixture::web()).clone()
         };
@@ -193,14 +235,22 @@ mod tests {
     fn assigned(me: &str) -> Vec<String> {
         let state = state();
         let observers = observers_of_targets(&state, &all_live(&state));
-        let line = |(target, a): (Target, Shared<Assignment>)| format!("{target} at {}: {} of {}", a.address, a.position, a.observer_count);
+        let line = |(target, a): (Target, Shared<Assignment>)| {
+            format!("{target} at {}: {} of {}", a.address, a.position, a.observer_count)
+        };
         assignments(&node(me), &state, &observers).into_iter().map(line).collect()
     }
 
     #[test]
     fn observers_get_distinct_positions_and_skip_themselves() {
-        assert_eq!(assigned("d1"), ["web/r1 at 10.0.0.2:8080: 0 of 3", "web/r2 at 10.0.0.3:8080: 0 of 3"]);
-        assert_eq!(assigned("d2"), ["web/r1 at 10.0.0.2:8080: 1 of 3", "web/r2 at 10.0.0.3:8080: 1 of 3"]);
+        assert_eq!(
+            assigned("d1"),
+            ["web/r1 at 10.0.0.2:8080: 0 of 3", "web/r2 at 10.0.0.3:8080: 0 of 3"]
+        );
+        assert_eq!(
+            assigned("d2"),
+            ["web/r1 at 10.0.0.2:8080: 1 of 3", "web/r2 at 10.0.0.3:8080: 1 of 3"]
+        );
         assert_eq!(assigned("r1"), ["web/r2 at 10.0.0.3:8080: 2 of 3"]);
         assert_eq!(assigned("x"), [""; 0]);
     }
@@ -209,12 +259,16 @@ mod tests {
     fn identical_in_path_checks_are_shared() {
         let mut state = fixture::cluster();
         let in_path = |state: &ClusterState| {
-            let all = assignments(&node("d1"), state, &observers_of_targets(state, &all_live(state)));
-            ["r1", "r2"].map(|server| all[&fixture::target("http", server)].in_path.clone().unwrap())
+            let all =
+                assignments(&node("d1"), state, &observers_of_targets(state, &all_live(state)));
+            ["r1", "r2"]
+                .map(|server| all[&fixture::target("http", server)].in_path.clone().unwrap())
         };
         let [(_, r1), (_, r2)] = in_path(&state);
         assert_ne!(r1, r2, "each server has its own agent");
-        ["r1", "r2"].into_iter().for_each(|server| fixture::server_of(&mut state.rules, server).agentless = true);
+        ["r1", "r2"]
+            .into_iter()
+            .for_each(|server| fixture::server_of(&mut state.rules, server).agentless = true);
         let [(r1, of_r1), (r2, of_r2)] = in_path(&state);
         assert!(r1 != r2 && of_r1.is_same(&of_r2));
     }
@@ -226,9 +280,17 @@ mod tests {
         let mine = assignments(&me, &state, &observers_of_targets(&state, &all_live(&state)));
         let fingerprint = mine[&target("r1")].fingerprint;
         let alarms = |who: &NodeName, live, health, fingerprint| {
-            let observation = Observation { state: health, reason: "".into(), weight: None, since_unix_ms: 7, fingerprint };
+            let observation = Observation {
+                state: health,
+                reason: "".into(),
+                weight: None,
+                since_unix_ms: 7,
+                fingerprint,
+            };
             let observations = [(target("r1"), observation)].into();
-            let reports = [(who, ObserverReport { live, observations: &observations, up_bitmap: None })].into();
+            let reports =
+                [(who, ObserverReport { live, observations: &observations, up_bitmap: None })]
+                    .into();
             peer_alarms(&me, &reports, &mine).into_values().flatten().count()
         };
         assert_eq!(alarms(&other, true, HealthState::Suspect, fingerprint), 1);

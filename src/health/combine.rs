@@ -1,7 +1,11 @@
 //! Combines the results of a target's checks. A server must pass all of them.
 
 use super::assign::{Assignment, TargetCheck};
-use lvs_model::{Weight, state::Target, verdict::{HealthState, Observation, Reason}};
+use lvs_model::{
+    Weight,
+    state::Target,
+    verdict::{HealthState, Observation, Reason},
+};
 use std::collections::BTreeMap;
 
 /// The latest observation of each check, for targets that have several.
@@ -10,7 +14,12 @@ pub(super) struct CheckResults(BTreeMap<TargetCheck, Observation>);
 
 impl CheckResults {
     /// Records one check's observation and returns the target's combined one, if there is one yet.
-    pub(super) fn record(&mut self, check: &TargetCheck, found: Observation, assignment: &Assignment) -> Option<Observation> {
+    pub(super) fn record(
+        &mut self,
+        check: &TargetCheck,
+        found: Observation,
+        assignment: &Assignment,
+    ) -> Option<Observation> {
         if assignment.further.is_empty() {
             return Some(found);
         }
@@ -36,27 +45,43 @@ impl CheckResults {
 /// The worst state, with the reasons of all checks in that state.
 pub(super) fn worst(found: Vec<(HealthState, Reason)>) -> (HealthState, Reason) {
     let bad = [HealthState::Down, HealthState::Unable, HealthState::Suspect];
-    let worst = bad.into_iter().find(|bad| found.iter().any(|(state, _)| state == bad)).unwrap_or(HealthState::Up);
-    (worst, found.into_iter().filter(|(state, _)| *state == worst).map(|(_, reason)| reason).collect())
+    let worst = bad
+        .into_iter()
+        .find(|bad| found.iter().any(|(state, _)| state == bad))
+        .unwrap_or(HealthState::Up);
+    (
+        worst,
+        found.into_iter().filter(|(state, _)| *state == worst).map(|(_, reason)| reason).collect(),
+    )
 }
 
 /// Combines the observations of the checks, given in order. Returns `None` while a check has no
 /// result and none is down.
 fn combine(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<Observation> {
     let known = || found.iter().enumerate().filter_map(|(nth, found)| Some((nth, (*found)?)));
-    let check = |nth: usize| nth.checked_sub(1).map_or(&assignment.check, |further| &assignment.further[further].check);
+    let check = |nth: usize| {
+        nth.checked_sub(1).map_or(&assignment.check, |further| &assignment.further[further].check)
+    };
     let named = |nth, found: &Observation| found.reason.clone().labelled(check(nth).label(nth));
-    let (state, reason) = worst(known().map(|(nth, found)| (found.state, named(nth, found))).collect());
+    let (state, reason) =
+        worst(known().map(|(nth, found)| (found.state, named(nth, found))).collect());
     if state != HealthState::Down && found.iter().any(Option::is_none) {
         return None;
     }
     // The target is up since its last check passed, and in any other state since the first check
     // entered it.
-    let since = known().filter(|(_, found)| found.state == state).map(|(_, found)| found.since_unix_ms);
+    let since =
+        known().filter(|(_, found)| found.state == state).map(|(_, found)| found.since_unix_ms);
     let since_unix_ms = if state == HealthState::Up { since.max() } else { since.min() };
     let told: Vec<Weight> = known().filter_map(|(_, found)| found.weight).collect();
     let weight = (!told.is_empty()).then(|| sum(assignment.weight, &told));
-    Some(Observation { state, reason, weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
+    Some(Observation {
+        state,
+        reason,
+        weight,
+        since_unix_ms: since_unix_ms?,
+        fingerprint: assignment.fingerprint,
+    })
 }
 
 /// Adds each check's difference from the configured weight, as keepalived does (`misc_dynamic` in
@@ -88,7 +113,13 @@ mod tests {
     }
 
     fn found(state: HealthState, weight: Option<u16>, since_unix_ms: u64) -> Observation {
-        Observation { state, reason: format!("{state:?}").into(), weight: weight.map(Weight), since_unix_ms, fingerprint: 9 }
+        Observation {
+            state,
+            reason: format!("{state:?}").into(),
+            weight: weight.map(Weight),
+            since_unix_ms,
+            fingerprint: 9,
+        }
     }
 
     #[test]
@@ -105,11 +136,17 @@ mod tests {
             (Some(Up), None, None),
             (None, None, None),
         ] {
-            let (first, second) = (first.map(|state| found(state, None, 4)), second.map(|state| found(state, None, 5)));
+            let (first, second) = (
+                first.map(|state| found(state, None, 4)),
+                second.map(|state| found(state, None, 5)),
+            );
             let told = combine(&assignment(), &[first.as_ref(), second.as_ref()]);
             assert!(told.iter().all(|told| told.fingerprint == 1 && told.weight.is_none()));
             let told = told.map(|told| (told.state, told.reason.to_string(), told.since_unix_ms));
-            assert_eq!(told, expected.map(|(state, reason, since)| (state, reason.to_owned(), since)));
+            assert_eq!(
+                told,
+                expected.map(|(state, reason, since)| (state, reason.to_owned(), since))
+            );
         }
     }
 

@@ -49,10 +49,14 @@ mod tests {
     fn expired_deadlines_are_popped_in_order() {
         let at = |second| BootInstant::from_boot(Duration::from_secs(second));
         let check = |server| TargetCheck { target: target("http", server), nth: 0 };
-        let mut deadlines = Deadlines::new([(at(3), check("r1")), (at(2), check("r2"))].into_iter());
+        let mut deadlines =
+            Deadlines::new([(at(3), check("r1")), (at(2), check("r2"))].into_iter());
         deadlines.add(at(1), check("r3"));
         assert_eq!([1, 2].map(|observers| deadlines.is_mostly_stale(observers)), [true, false]);
-        assert_eq!(from_fn(|| deadlines.pop_due(at(2))).collect::<Vec<_>>(), [check("r3"), check("r2")]);
+        assert_eq!(
+            from_fn(|| deadlines.pop_due(at(2))).collect::<Vec<_>>(),
+            [check("r3"), check("r2")]
+        );
         assert_eq!(deadlines.next(), Some(at(3)));
     }
 }

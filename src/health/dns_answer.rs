@@ -22,7 +22,8 @@ fn fields(text: &str) -> Vec<Vec<u8>> {
     let (mut fields, mut field, mut is_quoted) = (Vec::new(), None::<Vec<u8>>, false);
     let mut rest = text.as_bytes();
     while !rest.is_empty() {
-        let decimal = rest.get(1..4).and_then(|digits| std::str::from_utf8(digits).ok()?.parse::<u8>().ok());
+        let decimal =
+            rest.get(1..4).and_then(|digits| std::str::from_utf8(digits).ok()?.parse::<u8>().ok());
         let (byte, length) = match (rest, decimal) {
             ([b'\\', ..], Some(byte)) => (Some(byte), 4),
             ([b'\\', byte, ..], None) => (Some(*byte), 2),
@@ -37,7 +38,8 @@ fn fields(text: &str) -> Vec<Vec<u8>> {
             }
             _ => (Some(rest[0]), 1),
         };
-        byte.into_iter().for_each(|byte| field.get_or_insert_default().push(byte.to_ascii_lowercase()));
+        byte.into_iter()
+            .for_each(|byte| field.get_or_insert_default().push(byte.to_ascii_lowercase()));
         rest = &rest[length..];
     }
     fields.extend(field);

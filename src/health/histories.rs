@@ -1,8 +1,11 @@
 //! Property test from probe results to the vote count. While fewer than half of the able observers
 //! lie, lag or are cut off, the verdict matches the server's real history.
 
-use super::hysteresis::{ProbeOutcome, Hysteresis};
-use lvs_model::{state::Verdict, verdict::{Ballot, HealthState, Observation, VoteOutcome, decide}};
+use super::hysteresis::{Hysteresis, ProbeOutcome};
+use lvs_model::{
+    state::Verdict,
+    verdict::{Ballot, HealthState, Observation, VoteOutcome, decide},
+};
 use proptest::prelude::*;
 use std::borrow::Cow;
 
@@ -24,13 +27,23 @@ enum Fault {
 }
 
 fn fault() -> impl Strategy<Value = Fault> {
-    prop_oneof![any::<u64>().prop_map(Fault::Lies), (1_usize..20).prop_map(Fault::IsLate), any::<u64>().prop_map(Fault::IsCutOff)]
+    prop_oneof![
+        any::<u64>().prop_map(Fault::Lies),
+        (1_usize..20).prop_map(Fault::IsLate),
+        any::<u64>().prop_map(Fault::IsCutOff)
+    ]
 }
 
 /// An observer's health state after each round, given whether the server was up in each.
 fn health_states(history: &[bool], delay: usize) -> Vec<Option<HealthState>> {
     let mut state = Hysteresis::default();
-    let seen = |turn: usize| if history[turn.saturating_sub(delay)] { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
+    let seen = |turn: usize| {
+        if history[turn.saturating_sub(delay)] {
+            ProbeOutcome::Passed
+        } else {
+            ProbeOutcome::Failed
+        }
+    };
     let step = |turn| {
         state = state.after(seen(turn), FALL, RISE);
         state.health_state()
@@ -39,11 +52,22 @@ fn health_states(history: &[bool], delay: usize) -> Vec<Option<HealthState>> {
 }
 
 fn ballot() -> Ballot<'static> {
-    Ballot { is_self_report: false, observer: "o".parse().unwrap(), reachable: true, observation: None }
+    Ballot {
+        is_self_report: false,
+        observer: "o".parse().unwrap(),
+        reachable: true,
+        observation: None,
+    }
 }
 
 fn observation(seen: HealthState) -> Cow<'static, Observation> {
-    Cow::Owned(Observation { state: seen, reason: "".into(), weight: None, since_unix_ms: 0, fingerprint: 0 })
+    Cow::Owned(Observation {
+        state: seen,
+        reason: "".into(),
+        weight: None,
+        since_unix_ms: 0,
+        fingerprint: 0,
+    })
 }
 
 fn is_set(bits: u64, turn: usize) -> bool {

@@ -53,15 +53,31 @@ impl Hysteresis {
             (unchanged, ProbeOutcome::Skipped) => unchanged,
             (_, ProbeOutcome::Unable) => Hysteresis::Unable,
             (
-                Hysteresis::Unknown | Hysteresis::Unable | Hysteresis::Doubtful(_) | Hysteresis::Up | Hysteresis::Suspect(_),
+                Hysteresis::Unknown
+                | Hysteresis::Unable
+                | Hysteresis::Doubtful(_)
+                | Hysteresis::Up
+                | Hysteresis::Suspect(_),
                 ProbeOutcome::Passed,
             ) => Hysteresis::Up,
-            (Hysteresis::Unknown | Hysteresis::Unable, ProbeOutcome::Failed) => after_failure(1, fall, Hysteresis::Doubtful),
-            (Hysteresis::Doubtful(failed), ProbeOutcome::Failed) => after_failure(failed.saturating_add(1), fall, Hysteresis::Doubtful),
+            (Hysteresis::Unknown | Hysteresis::Unable, ProbeOutcome::Failed) => {
+                after_failure(1, fall, Hysteresis::Doubtful)
+            }
+            (Hysteresis::Doubtful(failed), ProbeOutcome::Failed) => {
+                after_failure(failed.saturating_add(1), fall, Hysteresis::Doubtful)
+            }
             (Hysteresis::Up, ProbeOutcome::Failed) => after_failure(1, fall, Hysteresis::Suspect),
-            (Hysteresis::Suspect(failed), ProbeOutcome::Failed) => after_failure(failed.saturating_add(1), fall, Hysteresis::Suspect),
-            (Hysteresis::Down(passed), ProbeOutcome::Passed) if passed.saturating_add(1) >= rise => Hysteresis::Up,
-            (Hysteresis::Down(passed), ProbeOutcome::Passed) => Hysteresis::Down(passed.saturating_add(1)),
+            (Hysteresis::Suspect(failed), ProbeOutcome::Failed) => {
+                after_failure(failed.saturating_add(1), fall, Hysteresis::Suspect)
+            }
+            (Hysteresis::Down(passed), ProbeOutcome::Passed)
+                if passed.saturating_add(1) >= rise =>
+            {
+                Hysteresis::Up
+            }
+            (Hysteresis::Down(passed), ProbeOutcome::Passed) => {
+                Hysteresis::Down(passed.saturating_add(1))
+            }
             (Hysteresis::Down(_), ProbeOutcome::Failed) => Hysteresis::Down(0),
         }
     }
@@ -82,7 +98,9 @@ impl Hysteresis {
     pub const fn is_confirming(self) -> bool {
         match self {
             Hysteresis::Doubtful(_) | Hysteresis::Suspect(_) => true,
-            Hysteresis::Unknown | Hysteresis::Up | Hysteresis::Down(_) | Hysteresis::Unable => false,
+            Hysteresis::Unknown | Hysteresis::Up | Hysteresis::Down(_) | Hysteresis::Unable => {
+                false
+            }
         }
     }
 }
@@ -107,7 +125,9 @@ mod tests {
     }
 
     fn after(probes: &str, fall: u8, rise: u8) -> Hysteresis {
-        probes.chars().fold(Hysteresis::default(), |state, letter| state.after(outcome(letter), fall, rise))
+        probes
+            .chars()
+            .fold(Hysteresis::default(), |state, letter| state.after(outcome(letter), fall, rise))
     }
 
     #[test]
@@ -145,18 +165,30 @@ mod tests {
     /// Reference model that rescans the whole sequence: the last completed run decides. Probes
     /// before an `x` do not count.
     fn reference_model(probes: &str, fall: usize, rise: usize) -> Option<HealthState> {
-        let results: Vec<char> = probes.rsplit('x').next().unwrap_or("").chars().filter(|letter| *letter != '.').collect();
+        let results: Vec<char> = probes
+            .rsplit('x')
+            .next()
+            .unwrap_or("")
+            .chars()
+            .filter(|letter| *letter != '.')
+            .collect();
         if probes.contains('x') && results.is_empty() {
             return Some(HealthState::Unable);
         }
         let mut state = None;
         for end in 1..=results.len() {
-            let run = results[..end].iter().rev().take_while(|letter| **letter == results[end - 1]).count();
+            let run = results[..end]
+                .iter()
+                .rev()
+                .take_while(|letter| **letter == results[end - 1])
+                .count();
             let enough = if state.is_none() { 1 } else { rise };
             state = match results[end - 1] {
                 '-' if run >= fall => Some(HealthState::Down),
                 '+' if run >= enough || state != Some(HealthState::Down) => Some(HealthState::Up),
-                '-' if matches!(state, Some(HealthState::Up | HealthState::Suspect)) => Some(HealthState::Suspect),
+                '-' if matches!(state, Some(HealthState::Up | HealthState::Suspect)) => {
+                    Some(HealthState::Suspect)
+                }
                 _ => state,
             };
         }

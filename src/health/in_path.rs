@@ -1,9 +1,15 @@
 //! The in-path check: after a passing probe, verifies that the server also responds on the VIP, or
 //! that its NAT responses return through the director.
 
-use lvs_model::{shared::Shared, Check, ForwardMethod, NodeName, RealServer, Service, VipName, check::steps::Transport, state::ClusterState, verdict::{Cause, Reason, check_address}};
-use crate::path_probe::{PathReply, probe_destinations, describe_path, packets::ProbeDestination};
+use crate::path_probe::{PathReply, describe_path, packets::ProbeDestination, probe_destinations};
 use lvs_dataplane::reconcile::VipsReady;
+use lvs_model::{
+    Check, ForwardMethod, NodeName, RealServer, Service, VipName,
+    check::steps::Transport,
+    shared::Shared,
+    state::ClusterState,
+    verdict::{Cause, Reason, check_address},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -38,31 +44,45 @@ pub struct InPath {
 impl InPath {
     /// The in-path check that `me` runs. `None` if it is turned off or unnecessary, as with source
     /// NAT.
-    pub fn for_server(me: &NodeName, state: &ClusterState, service: &Service, server: &RealServer, check: &Check) -> Option<Self> {
+    pub fn for_server(
+        me: &NodeName,
+        state: &ClusterState,
+        service: &Service,
+        server: &RealServer,
+        check: &Check,
+    ) -> Option<Self> {
         let vips = probe_destinations(state, service, server);
         let port = match vips.first().filter(|_| !check.source.leaves_out_vip)? {
             ProbeDestination::Connection(to) => Some(to.port()),
             ProbeDestination::Echo(_) => None,
         };
-        let is_checked = |port| check_address(service, server, check) == SocketAddr::new(server.address, port);
+        let is_checked =
+            |port| check_address(service, server, check) == SocketAddr::new(server.address, port);
         let node = state.node_of(server).filter(|_| !server.agentless);
         Some(Self {
             forward: server.forward,
-            must_listen: check.kind.transport() == Some(Transport::Tcp) && port.is_some_and(is_checked),
+            must_listen: check.kind.transport() == Some(Transport::Tcp)
+                && port.is_some_and(is_checked),
             vips,
             reported_by: node.map(|node| (service.vip.clone(), node.name.clone())),
-            returns_to: (server.forward == ForwardMethod::Nat).then(|| (service.vip.clone(), me.clone())),
+            returns_to: (server.forward == ForwardMethod::Nat)
+                .then(|| (service.vip.clone(), me.clone())),
         })
     }
 
     /// Returns true if the check can run now: the server's agent has configured the VIP, and
     /// responses would reach this node. A server that holds the VIP as a director is skipped, since
     /// it would forward the probe like a client's packet.
-    pub fn can_run(&self, vips_ready: &BTreeMap<NodeName, VipsReady>, held: &BTreeSet<(VipName, NodeName)>) -> bool {
+    pub fn can_run(
+        &self,
+        vips_ready: &BTreeMap<NodeName, VipsReady>,
+        held: &BTreeSet<(VipName, NodeName)>,
+    ) -> bool {
         let gets_responses = self.returns_to.as_ref().is_none_or(|own| held.contains(own));
         let is_served = |word: &(VipName, NodeName)| {
             let (vip, node) = word;
-            vips_ready.get(node).and_then(|vips| vips.get(vip)).is_some_and(Result::is_ok) && !held.contains(word)
+            vips_ready.get(node).and_then(|vips| vips.get(vip)).is_some_and(Result::is_ok)
+                && !held.contains(word)
         };
         gets_responses && self.reported_by.as_ref().is_none_or(is_served)
     }
@@ -89,9 +109,11 @@ impl InPath {
     /// replied for this VIP, and this server replies at its own address.
     pub fn fault(&self, replies: &[PathReply]) -> Option<Reason> {
         if self.returns_to.is_some() {
-            return matches!(replies, [PathReply::Silence { .. }]).then(|| Cause::NoReturnPath.into());
+            return matches!(replies, [PathReply::Silence { .. }])
+                .then(|| Cause::NoReturnPath.into());
         }
-        let answers = replies.iter().any(|replies| matches!(replies, PathReply::Open | PathReply::Refused));
+        let answers =
+            replies.iter().any(|replies| matches!(replies, PathReply::Open | PathReply::Refused));
         let answers_pings = replies.get(self.vips.len()) == Some(&PathReply::Open);
         let by = describe_path(self.forward);
         let fault = self.vips.iter().zip(replies).find_map(|(in_path, replies)| match (in_path, replies) {
@@ -116,13 +138,22 @@ impl InPath {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{CheckKind, Listener, Ports, Protocol, state::fixture::{cluster, name, server_of, service}};
+    use lvs_model::{
+        CheckKind, Listener, Ports, Protocol,
+        state::fixture::{cluster, name, server_of, service},
+    };
 
     const R1: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 21));
 
     fn of(state: &ClusterState, server: &str) -> Option<InPath> {
         let service = &state.rules.services[&name("http")];
-        InPath::for_server(&name("d1"), state, service, &service.servers[&name(server)], service.check.as_ref()?)
+        InPath::for_server(
+            &name("d1"),
+            state,
+            service,
+            &service.servers[&name(server)],
+            service.check.as_ref()?,
+        )
     }
 
     #[test]
@@ -147,7 +178,8 @@ mod tests {
         service(&mut state.rules).check = Some(Check::new(CheckKind::Ping));
         let of_ping = of(&state, "r1").unwrap();
         let silence = "no response on 192.0.2.100:80 by direct routing (VIP missing? firewall?)";
-        let refused = "connection to 192.0.2.100:80 refused, but accepted on the server's own address";
+        let refused =
+            "connection to 192.0.2.100:80 refused, but accepted on the server's own address";
         let silent = |others_answer| PathReply::Silence { others_replied: others_answer };
         let mut of_two = of_tcp.clone();
         of_two.vips.insert(0, ProbeDestination::Connection("192.0.2.99:80".parse().unwrap()));
@@ -161,7 +193,11 @@ mod tests {
             (&of_two, vec![PathReply::Open, silent(true)], Some(silence)),
             (&of_two, vec![PathReply::Open, silent(false)], None),
         ] {
-            assert_eq!(in_path.fault(&replies).map(|fault| fault.to_string()).as_deref(), fault, "{replies:?}");
+            assert_eq!(
+                in_path.fault(&replies).map(|fault| fault.to_string()).as_deref(),
+                fault,
+                "{replies:?}"
+            );
         }
     }
 
@@ -170,7 +206,10 @@ mod tests {
         let mut state = cluster();
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
         let in_path = of(&state, "r1").unwrap();
-        let (vip, own) = (ProbeDestination::Echo("192.0.2.100".parse().unwrap()), ProbeDestination::Echo("192.0.2.21".parse().unwrap()));
+        let (vip, own) = (
+            ProbeDestination::Echo("192.0.2.100".parse().unwrap()),
+            ProbeDestination::Echo("192.0.2.21".parse().unwrap()),
+        );
         assert_eq!((in_path.destinations(R1), in_path.must_listen), (vec![vip, own], false));
         let silent = |others_answer| PathReply::Silence { others_replied: others_answer };
         let silence = "no ping reply on 192.0.2.100 by direct routing, but on the server's own address (VIP missing? firewall?)";
@@ -182,7 +221,11 @@ mod tests {
             ([silent(false), PathReply::Open], None),
             ([PathReply::Unknown, PathReply::Open], None),
         ] {
-            assert_eq!(in_path.fault(&replies).map(|fault| fault.to_string()).as_deref(), fault, "{replies:?}");
+            assert_eq!(
+                in_path.fault(&replies).map(|fault| fault.to_string()).as_deref(),
+                fault,
+                "{replies:?}"
+            );
         }
         service(&mut state.rules).listener = Listener::Mark(7);
         assert_eq!(of(&state, "r1").unwrap().vips, [vip]);
@@ -192,13 +235,18 @@ mod tests {
     fn check_waits_for_the_vip_and_skips_the_holder() {
         let mut state = cluster();
         let (vip, r1) = (name::<VipName>("front"), name::<NodeName>("r1"));
-        let report = |word: Result<(), String>| BTreeMap::from([(r1.clone(), VipsReady::from([(vip.clone(), word)]))]);
+        let report = |word: Result<(), String>| {
+            BTreeMap::from([(r1.clone(), VipsReady::from([(vip.clone(), word)]))])
+        };
         let (ready, leaving) = (report(Ok(())), report(Err("it leaves".to_owned())));
         let held = BTreeSet::from([(vip.clone(), r1.clone())]);
         let in_path = of(&state, "r1").unwrap();
         assert!(in_path.can_run(&ready, &BTreeSet::new()));
         assert!(!in_path.can_run(&ready, &held) && !in_path.can_run(&leaving, &BTreeSet::new()));
-        assert!(!in_path.can_run(&BTreeMap::new(), &BTreeSet::new()), "its agent has not reported yet");
+        assert!(
+            !in_path.can_run(&BTreeMap::new(), &BTreeSet::new()),
+            "its agent has not reported yet"
+        );
         server_of(&mut state.rules, "r1").agentless = true;
         assert!(of(&state, "r1").unwrap().can_run(&BTreeMap::new(), &BTreeSet::new()));
     }
@@ -209,19 +257,47 @@ mod tests {
         let r1 = server_of(&mut state.rules, "r1");
         (r1.forward, r1.port, r1.agentless) = (ForwardMethod::Nat, Some(8080), true);
         let in_path = of(&state, "r1").unwrap();
-        assert_eq!(in_path.destinations(R1), [ProbeDestination::Connection("192.0.2.21:8080".parse().unwrap())]);
-        let held_by = |node: &str| BTreeSet::from([(name::<VipName>("front"), name::<NodeName>(node))]);
-        assert!(in_path.can_run(&BTreeMap::new(), &held_by("d1")) && !in_path.can_run(&BTreeMap::new(), &held_by("d2")));
+        assert_eq!(
+            in_path.destinations(R1),
+            [ProbeDestination::Connection("192.0.2.21:8080".parse().unwrap())]
+        );
+        let held_by =
+            |node: &str| BTreeSet::from([(name::<VipName>("front"), name::<NodeName>(node))]);
+        assert!(
+            in_path.can_run(&BTreeMap::new(), &held_by("d1"))
+                && !in_path.can_run(&BTreeMap::new(), &held_by("d2"))
+        );
         let fault = |replies| in_path.fault(&[replies]);
-        assert_eq!(fault(PathReply::Silence { others_replied: false }), Some(Cause::NoReturnPath.into()));
-        assert_eq!([fault(PathReply::Open), fault(PathReply::Refused), fault(PathReply::Unknown)], [None, None, None]);
+        assert_eq!(
+            fault(PathReply::Silence { others_replied: false }),
+            Some(Cause::NoReturnPath.into())
+        );
+        assert_eq!(
+            [fault(PathReply::Open), fault(PathReply::Refused), fault(PathReply::Unknown)],
+            [None, None, None]
+        );
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
-        assert_eq!(of(&state, "r1"), None, "a ping reply does not follow the service's return path");
+        assert_eq!(
+            of(&state, "r1"),
+            None,
+            "a ping reply does not follow the service's return path"
+        );
     }
 
     #[test]
     fn timeout_scales_with_probe_time_within_bounds() {
-        let reply_timeout = |took, timeout| InPath::reply_timeout(Duration::from_millis(took), Duration::from_millis(timeout)).as_millis();
-        assert_eq!([reply_timeout(1, 500), reply_timeout(60, 500), reply_timeout(400, 500), reply_timeout(1, 100)], [150, 240, 500, 100]);
+        let reply_timeout = |took, timeout| {
+            InPath::reply_timeout(Duration::from_millis(took), Duration::from_millis(timeout))
+                .as_millis()
+        };
+        assert_eq!(
+            [
+                reply_timeout(1, 500),
+                reply_timeout(60, 500),
+                reply_timeout(400, 500),
+                reply_timeout(1, 100)
+            ],
+            [150, 240, 500, 100]
+        );
     }
 }

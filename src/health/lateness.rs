@@ -25,9 +25,14 @@ impl Lateness {
     pub fn record_start(&mut self, after: Duration, now: BootInstant) -> bool {
         let second = now.since_boot().as_secs();
         let elapsed = u32::try_from(second.saturating_sub(self.second)).unwrap_or(u32::MAX);
-        self.late = self.late.checked_shl(elapsed).unwrap_or(0) | u16::from(after >= LATE_THRESHOLD);
+        self.late =
+            self.late.checked_shl(elapsed).unwrap_or(0) | u16::from(after >= LATE_THRESHOLD);
         self.second = second;
-        self.runs_late = if self.runs_late { self.late != 0 } else { self.late.count_ones() >= MIN_LATE_SECONDS };
+        self.runs_late = if self.runs_late {
+            self.late != 0
+        } else {
+            self.late.count_ones() >= MIN_LATE_SECONDS
+        };
         self.runs_late
     }
 }
@@ -51,7 +56,14 @@ mod tests {
     fn repeated_pauses_count_as_late_until_they_stop() {
         assert_eq!(runs("++-++++++++++++++++-+", 1), ".".repeat(21));
         assert_eq!(runs("-+-+-+-", 1), "......L");
-        assert_eq!(runs(&("----".to_owned() + &"+".repeat(17)), 1), "...".to_owned() + &"L".repeat(16) + "..");
-        assert_eq!(runs(&"-".repeat(31), 10), ".".repeat(30) + "L", "many starts in one second are one pause");
+        assert_eq!(
+            runs(&("----".to_owned() + &"+".repeat(17)), 1),
+            "...".to_owned() + &"L".repeat(16) + ".."
+        );
+        assert_eq!(
+            runs(&"-".repeat(31), 10),
+            ".".repeat(30) + "L",
+            "many starts in one second are one pause"
+        );
     }
 }

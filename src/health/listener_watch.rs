@@ -1,7 +1,12 @@
 //! Detects that a local server's listening socket has closed, before any probe can.
 
 use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
-use lvs_model::{NodeName, NodeRecord, RealServer, Service, check::steps::Transport, state::{ClusterState, Target}, verdict::{HealthState, Observation, fingerprint_or_zero, check_address}};
+use lvs_model::{
+    NodeName, NodeRecord, RealServer, Service,
+    check::steps::Transport,
+    state::{ClusterState, Target},
+    verdict::{HealthState, Observation, check_address, fingerprint_or_zero},
+};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
@@ -30,7 +35,8 @@ impl SelfReports {
     pub fn merged(&self) -> BTreeMap<Target, Observation> {
         // A closed socket takes precedence over a running process.
         let found = self.processes.iter().chain(self.sockets.iter());
-        let mut all: BTreeMap<Target, Observation> = found.map(|(target, found)| (target.clone(), found.clone())).collect();
+        let mut all: BTreeMap<Target, Observation> =
+            found.map(|(target, found)| (target.clone(), found.clone())).collect();
         for (target, overridden) in self.overrides.iter() {
             match all.get_mut(target) {
                 None => drop(all.insert(target.clone(), overridden.clone())),
@@ -38,7 +44,8 @@ impl SelfReports {
                 Some(found) if overridden.state == HealthState::Down => *found = overridden.clone(),
                 Some(found) => {
                     found.weight = overridden.weight;
-                    found.reason = [found.reason.clone(), overridden.reason.clone()].into_iter().collect();
+                    found.reason =
+                        [found.reason.clone(), overridden.reason.clone()].into_iter().collect();
                 }
             }
         }
@@ -57,7 +64,8 @@ pub(super) struct ConfigCache<T> {
 impl<T> ConfigCache<T> {
     /// Recomputes the value if its inputs have changed, and returns true if it did.
     pub fn refresh(&mut self, state: &ClusterState, make: impl FnOnce() -> T) -> bool {
-        let is_current = |(revision, nodes): &(u64, _)| *revision == state.revision && *nodes == state.nodes;
+        let is_current =
+            |(revision, nodes): &(u64, _)| *revision == state.revision && *nodes == state.nodes;
         if self.key.as_ref().is_some_and(is_current) {
             return false;
         }
@@ -74,7 +82,10 @@ pub(super) fn servers_here(
 ) -> impl Iterator<Item = (Target, &Service, &RealServer)> {
     let services = state.rules.services.values().map(|service| -> &Service { service });
     services.flat_map(move |service| {
-        let here = service.servers.values().filter(move |server| !server.agentless && state.is_server_at(server, own));
+        let here = service
+            .servers
+            .values()
+            .filter(move |server| !server.agentless && state.is_server_at(server, own));
         here.filter(move |server| filter(service, server)).map(move |server| {
             let target = Target { service: service.name.clone(), server: server.name.clone() };
             (target, service, server)
@@ -94,16 +105,30 @@ pub struct LocalListener {
 
 /// This node's servers that are checked over TCP or UDP.
 pub fn local_listeners(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, LocalListener> {
-    let here = servers_here(state, own, Service::is_checked).filter_map(|(target, service, server)| {
-        let mut checked =
-            service.checks_of(server).filter_map(|check| Some((check.kind.transport()?, check_address(service, server, check))));
-        // A check of another address says nothing about local sockets. The first local check is
-        // enough; the observers cover the rest.
-        let (transport, checked) = checked.find(|(_, checked)| server.address == checked.ip())?;
-        let vips = state.rules.addresses_of(service).into_iter().map(|vip| SocketAddr::new(vip, checked.port()));
-        let addresses = std::iter::once(checked).chain(vips).collect();
-        Some((target, LocalListener { transport, addresses, fingerprint: fingerprint_or_zero(service, server) }))
-    });
+    let here =
+        servers_here(state, own, Service::is_checked).filter_map(|(target, service, server)| {
+            let mut checked = service.checks_of(server).filter_map(|check| {
+                Some((check.kind.transport()?, check_address(service, server, check)))
+            });
+            // A check of another address says nothing about local sockets. The first local check is
+            // enough; the observers cover the rest.
+            let (transport, checked) =
+                checked.find(|(_, checked)| server.address == checked.ip())?;
+            let vips = state
+                .rules
+                .addresses_of(service)
+                .into_iter()
+                .map(|vip| SocketAddr::new(vip, checked.port()));
+            let addresses = std::iter::once(checked).chain(vips).collect();
+            Some((
+                target,
+                LocalListener {
+                    transport,
+                    addresses,
+                    fingerprint: fingerprint_or_zero(service, server),
+                },
+            ))
+        });
     here.collect()
 }
 
@@ -133,7 +158,8 @@ impl ListenerStates {
                 (Some(false), Some(SocketState::Listening)) => {
                     let report = Observation {
                         state: HealthState::Down,
-                        reason: format!("no process listens on {} any more", service.addresses[0]).into(),
+                        reason: format!("no process listens on {} any more", service.addresses[0])
+                            .into(),
                         weight: None,
                         since_unix_ms: unix_ms(now.unix),
                         fingerprint: service.fingerprint,
@@ -144,7 +170,9 @@ impl ListenerStates {
             }
         }
         let recent = self.0.iter().filter_map(|(target, socket)| match socket {
-            SocketState::Gone { since, report } if now.boot.saturating_since(*since) < REPORT_LIFETIME => {
+            SocketState::Gone { since, report }
+                if now.boot.saturating_since(*since) < REPORT_LIFETIME =>
+            {
                 Some((target.clone(), report.clone()))
             }
             SocketState::Gone { .. } | SocketState::Listening => None,
@@ -156,10 +184,17 @@ impl ListenerStates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{CheckKind, check::steps::StepsCheck, state::fixture::{check, cluster, server_of, service, target}};
+    use lvs_model::{
+        CheckKind,
+        check::steps::StepsCheck,
+        state::fixture::{check, cluster, server_of, service, target},
+    };
 
     fn at(seconds: u64) -> BothClocks {
-        BothClocks { boot: BootInstant::from_boot(Duration::from_secs(seconds)), unix: Duration::from_secs(seconds) }
+        BothClocks {
+            boot: BootInstant::from_boot(Duration::from_secs(seconds)),
+            unix: Duration::from_secs(seconds),
+        }
     }
 
     #[test]
@@ -170,7 +205,8 @@ mod tests {
             LocalListener { transport: Transport::Tcp, addresses: vec![place], fingerprint: 7 },
         )]);
         let mut sockets = ListenerStates::default();
-        let mut report_count = |second, listens| sockets.poll(&services, at(second), |_| listens).len();
+        let mut report_count =
+            |second, listens| sockets.poll(&services, at(second), |_| listens).len();
         for (second, listens, expected_reports) in [
             (1, Some(false), 0),
             (2, None, 0),
@@ -216,7 +252,11 @@ mod tests {
             (&Arc::default(), &drained, &drained),
             (&up, &Arc::default(), &up),
         ] {
-            let expected_reports = SelfReports { processes: processes.clone(), overrides: orders.clone(), ..SelfReports::default() };
+            let expected_reports = SelfReports {
+                processes: processes.clone(),
+                overrides: orders.clone(),
+                ..SelfReports::default()
+            };
             assert_eq!(expected_reports.merged(), **expected);
         }
     }
@@ -225,10 +265,17 @@ mod tests {
     fn only_local_servers_with_an_agent_are_watched() {
         let mut state = cluster();
         let r1 = server_of(&mut state.rules, "r1").address;
-        let of =
-            |state: &ClusterState, own| local_listeners(state, own).into_keys().map(|target| target.to_string()).collect::<Vec<_>>();
+        let of = |state: &ClusterState, own| {
+            local_listeners(state, own)
+                .into_keys()
+                .map(|target| target.to_string())
+                .collect::<Vec<_>>()
+        };
         let served = of(&state, r1);
-        assert!(!served.is_empty() && served.iter().all(|target| target.ends_with("/r1")), "{served:?}");
+        assert!(
+            !served.is_empty() && served.iter().all(|target| target.ends_with("/r1")),
+            "{served:?}"
+        );
         assert_eq!(of(&state, "10.99.0.1".parse().unwrap()), [""; 0]);
         server_of(&mut state.rules, "r1").agentless = true;
         assert_eq!(of(&state, r1), [""; 0]);
@@ -239,11 +286,16 @@ mod tests {
         let mut state = cluster();
         let own = server_of(&mut state.rules, "r1").address;
         let by_udp = StepsCheck { transport: Transport::Udp, tls: None, steps: Vec::new() };
-        for (kind, transport) in
-            [(CheckKind::Tcp, Some(Transport::Tcp)), (CheckKind::Steps(by_udp), Some(Transport::Udp)), (CheckKind::Ping, None)]
-        {
+        for (kind, transport) in [
+            (CheckKind::Tcp, Some(Transport::Tcp)),
+            (CheckKind::Steps(by_udp), Some(Transport::Udp)),
+            (CheckKind::Ping, None),
+        ] {
             service(&mut state.rules).check = Some(check(kind));
-            assert_eq!(local_listeners(&state, own).values().next().map(|service| service.transport), transport);
+            assert_eq!(
+                local_listeners(&state, own).values().next().map(|service| service.transport),
+                transport
+            );
         }
     }
 }

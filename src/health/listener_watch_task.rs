@@ -2,9 +2,12 @@
 
 use super::{
     io::listeners::SockDiag,
-    listener_watch::{ConfigCache, LocalListener, ListenerStates, SelfReports, local_listeners},
+    listener_watch::{ConfigCache, ListenerStates, LocalListener, SelfReports, local_listeners},
 };
-use lvs_base::{clock::{BothClocks, Clock}, repeats::LogThrottles};
+use lvs_base::{
+    clock::{BothClocks, Clock},
+    repeats::LogThrottles,
+};
 use lvs_model::state::{ClusterState, Target};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -52,7 +55,11 @@ pub async fn run(
             }
             Some(false)
         };
-        let reports = sockets.poll(&services.value, BothClocks { boot: start, unix: clock.unix_now() }, listens);
+        let reports = sockets.poll(
+            &services.value,
+            BothClocks { boot: start, unix: clock.unix_now() },
+            listens,
+        );
         out.send_if_modified(|current_reports| {
             let changed_reports = *current_reports.sockets != reports;
             if changed_reports {

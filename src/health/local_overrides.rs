@@ -3,7 +3,11 @@
 
 use super::listener_watch::servers_here;
 use lvs_base::clock::unix_ms;
-use lvs_model::{ServiceName, Weight, state::{ClusterState, Target}, verdict::{HealthState, Observation, Reason, fingerprint_or_zero}};
+use lvs_model::{
+    ServiceName, Weight,
+    state::{ClusterState, Target},
+    verdict::{HealthState, Observation, Reason, fingerprint_or_zero},
+};
 use std::{
     collections::BTreeMap,
     net::IpAddr,
@@ -36,7 +40,9 @@ impl FromStr for LocalOverride {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let self_reports: Vec<&str> = text.split_whitespace().collect();
-        let percent = |text: &str| text.strip_suffix('%')?.parse().ok().filter(|percent| (1..=100).contains(percent));
+        let percent = |text: &str| {
+            text.strip_suffix('%')?.parse().ok().filter(|percent| (1..=100).contains(percent))
+        };
         let parsed = match self_reports[..] {
             ["drain"] => Some(Self::Drain),
             ["stop"] => Some(Self::Stop),
@@ -73,7 +79,14 @@ pub fn local_servers(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, Loca
             true if service.needs_process(server) => CheckClass::Process,
             true => CheckClass::Other,
         };
-        (target, LocalServer { weight: server.weight, check, fingerprint: fingerprint_or_zero(service, server) })
+        (
+            target,
+            LocalServer {
+                weight: server.weight,
+                check,
+                fingerprint: fingerprint_or_zero(service, server),
+            },
+        )
     });
     here.collect()
 }
@@ -88,17 +101,28 @@ pub fn self_reports(
     unix: Duration,
 ) -> BTreeMap<Target, Observation> {
     let overridden = servers.iter().filter_map(|(target, server)| {
-        let files = [override_path(directory, Some(&target.service)), override_path(directory, None)];
+        let files =
+            [override_path(directory, Some(&target.service)), override_path(directory, None)];
         let (file, parsed) = files.iter().find_map(|file| overrides.get_key_value(file))?;
         Some((target, server, file.display(), parsed))
     });
-    let report = |(target, server, file, parsed): (&Target, &LocalServer, std::path::Display<'_>, &Result<LocalOverride, String>)| {
+    let report = |(target, server, file, parsed): (
+        &Target,
+        &LocalServer,
+        std::path::Display<'_>,
+        &Result<LocalOverride, String>,
+    )| {
         // An override must not vouch for a process check.
-        let in_service = if server.check == CheckClass::Process { HealthState::Unable } else { HealthState::Up };
+        let in_service =
+            if server.check == CheckClass::Process { HealthState::Unable } else { HealthState::Up };
         let (seen, weight, reason) = match parsed {
             // An unchecked server has no verdict, so `stop` falls back to draining.
-            Ok(LocalOverride::Stop) if server.check != CheckClass::None => (HealthState::Down, None, format!("stopped by {file}")),
-            Ok(LocalOverride::Stop | LocalOverride::Drain) => (in_service, Some(Weight(0)), format!("drained by {file}")),
+            Ok(LocalOverride::Stop) if server.check != CheckClass::None => {
+                (HealthState::Down, None, format!("stopped by {file}"))
+            }
+            Ok(LocalOverride::Stop | LocalOverride::Drain) => {
+                (in_service, Some(Weight(0)), format!("drained by {file}"))
+            }
             Ok(LocalOverride::Weight(percent)) => {
                 let part = (u32::from(server.weight.0) * u32::from(*percent)).div_ceil(100);
                 let weight = Weight(u16::try_from(part).unwrap_or(server.weight.0));
@@ -107,10 +131,21 @@ pub fn self_reports(
             Err(why) => (HealthState::Unable, None, format!("{file} {why}")),
         };
         let reason = Reason::from(reason);
-        let unchanged = previous.get(target).filter(|report| report.reason == reason && report.fingerprint == server.fingerprint);
+        let unchanged = previous
+            .get(target)
+            .filter(|report| report.reason == reason && report.fingerprint == server.fingerprint);
         let now = unix_ms(unix);
         let since_unix_ms = unchanged.map_or(now, |report| report.since_unix_ms);
-        (target.clone(), Observation { state: seen, reason, weight, since_unix_ms, fingerprint: server.fingerprint })
+        (
+            target.clone(),
+            Observation {
+                state: seen,
+                reason,
+                weight,
+                since_unix_ms,
+                fingerprint: server.fingerprint,
+            },
+        )
     };
     overridden.map(report).collect()
 }
@@ -128,7 +163,10 @@ mod tests {
             [LocalOverride::Drain, LocalOverride::Stop, LocalOverride::Weight(30)].map(Ok)
         );
         for text in ["", "drained", "weight 30", "weight 0%", "weight 101%", "weight 30% please"] {
-            assert!(read(text).unwrap_err().ends_with("write drain, stop or weight 50%, or remove it"), "{text}");
+            assert!(
+                read(text).unwrap_err().ends_with("write drain, stop or weight 50%, or remove it"),
+                "{text}"
+            );
         }
     }
 
@@ -139,19 +177,40 @@ mod tests {
         let own = server_of(&mut state.rules, "r1").address;
         let directory = Path::new("/run/x");
         let report_for = |state: &ClusterState, files: &[(&str, &str)]| {
-            let overrides = files.iter().map(|(file, text)| (directory.join(file), text.parse())).collect();
-            let self_reports = self_reports(&local_servers(state, own), &overrides, directory, &BTreeMap::new(), Duration::from_secs(1));
+            let overrides =
+                files.iter().map(|(file, text)| (directory.join(file), text.parse())).collect();
+            let self_reports = self_reports(
+                &local_servers(state, own),
+                &overrides,
+                directory,
+                &BTreeMap::new(),
+                Duration::from_secs(1),
+            );
             let report = self_reports.get(&target("http", "r1"));
-            report.map(|report| (report.state, report.weight.map(|weight| weight.0), report.reason.to_string()))
+            report.map(|report| {
+                (report.state, report.weight.map(|weight| weight.0), report.reason.to_string())
+            })
         };
         let expected = |seen, weight, reason: &str| Some((seen, weight, reason.to_owned()));
         assert_eq!(report_for(&state, &[]), None);
-        assert_eq!(report_for(&state, &[("serving", "stop")]), expected(HealthState::Down, None, "stopped by /run/x/serving"));
+        assert_eq!(
+            report_for(&state, &[("serving", "stop")]),
+            expected(HealthState::Down, None, "stopped by /run/x/serving")
+        );
         let both = [("serving", "stop"), ("serving.http", "weight 50%")];
-        assert_eq!(report_for(&state, &both), expected(HealthState::Up, Some(3), "weight reduced to 50% by /run/x/serving.http"));
-        assert_eq!(report_for(&state, &[("serving", "drain")]), expected(HealthState::Up, Some(0), "drained by /run/x/serving"));
+        assert_eq!(
+            report_for(&state, &both),
+            expected(HealthState::Up, Some(3), "weight reduced to 50% by /run/x/serving.http")
+        );
+        assert_eq!(
+            report_for(&state, &[("serving", "drain")]),
+            expected(HealthState::Up, Some(0), "drained by /run/x/serving")
+        );
         assert_eq!(report_for(&state, &[("serving", "x")]).unwrap().0, HealthState::Unable);
         service(&mut state.rules).check = None;
-        assert_eq!(report_for(&state, &[("serving", "stop")]), expected(HealthState::Up, Some(0), "drained by /run/x/serving"));
+        assert_eq!(
+            report_for(&state, &[("serving", "stop")]),
+            expected(HealthState::Up, Some(0), "drained by /run/x/serving")
+        );
     }
 }

@@ -2,11 +2,20 @@
 
 use super::{
     io::file_watch::FileWatch,
-    local_overrides::{FILE, LocalOverride, LocalServer, override_path, local_servers, self_reports},
     listener_watch::{ConfigCache, SelfReports},
+    local_overrides::{
+        FILE, LocalOverride, LocalServer, local_servers, override_path, self_reports,
+    },
 };
-use lvs_base::{io::plain_file, clock::{Clock, unix_ms}};
-use lvs_model::{Event, EventKind, NodeName, state::{ClusterState, Target}, verdict::Observation};
+use lvs_base::{
+    clock::{Clock, unix_ms},
+    io::plain_file,
+};
+use lvs_model::{
+    Event, EventKind, NodeName,
+    state::{ClusterState, Target},
+    verdict::Observation,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -59,7 +68,14 @@ pub async fn run(
             for (target, text) in changes(servers, &previous, &reports) {
                 tracing::info!(service = %target.service, real_server = %target.server, text, "local override changed");
                 let (id, subject) = (format!("order/{target}/{unix_ms}"), target.to_string());
-                emit(Event::new(id, unix_ms, &node, EventKind::ServerMaintained, &subject, &format!("local override on {node}: {text}")));
+                emit(Event::new(
+                    id,
+                    unix_ms,
+                    &node,
+                    EventKind::ServerMaintained,
+                    &subject,
+                    &format!("local override on {node}: {text}"),
+                ));
             }
             out.send_modify(|current_reports| current_reports.overrides = Arc::new(reports));
         }
@@ -78,10 +94,15 @@ pub async fn run(
     }
 }
 
-fn watched(servers: &BTreeMap<Target, LocalServer>, directory: &Path) -> BTreeMap<PathBuf, BTreeSet<Target>> {
+fn watched(
+    servers: &BTreeMap<Target, LocalServer>,
+    directory: &Path,
+) -> BTreeMap<PathBuf, BTreeSet<Target>> {
     let mut files = BTreeMap::<PathBuf, BTreeSet<Target>>::new();
     for target in servers.keys() {
-        for file in [override_path(directory, None), override_path(directory, Some(&target.service))] {
+        for file in
+            [override_path(directory, None), override_path(directory, Some(&target.service))]
+        {
             files.entry(file).or_default().insert(target.clone());
         }
     }
@@ -91,7 +112,8 @@ fn watched(servers: &BTreeMap<Target, LocalServer>, directory: &Path) -> BTreeMa
 /// Reads all non-empty override files. They are on a tmpfs, so this does not block.
 fn read(directory: &Path) -> BTreeMap<PathBuf, Result<LocalOverride, String>> {
     let entries = fs::read_dir(directory).ok().into_iter().flatten().flatten();
-    let ours = entries.filter(|entry| entry.file_name().to_str().is_some_and(|name| name.starts_with(FILE)));
+    let ours = entries
+        .filter(|entry| entry.file_name().to_str().is_some_and(|name| name.starts_with(FILE)));
     let parse = |path: &Path| match text(path) {
         // An empty file may be pre-created for a program that cannot create files.
         Ok(text) if text.trim().is_empty() => None,
@@ -115,8 +137,13 @@ fn changes<'a>(
     reports: &'a BTreeMap<Target, Observation>,
 ) -> impl Iterator<Item = (&'a Target, String)> {
     let kind = |report: &Observation| (report.state, report.weight.map(|weight| weight.0 == 0));
-    let changed_reports = reports.iter().filter(move |(target, report)| previous.get(*target).is_none_or(|previous| kind(previous) != kind(report)));
-    let removed = previous.keys().filter(|target| !reports.contains_key(*target) && servers.contains_key(*target));
-    changed_reports.map(|(target, report)| (target, report.reason.to_string()))
+    let changed_reports = reports.iter().filter(move |(target, report)| {
+        previous.get(*target).is_none_or(|previous| kind(previous) != kind(report))
+    });
+    let removed = previous
+        .keys()
+        .filter(|target| !reports.contains_key(*target) && servers.contains_key(*target));
+    changed_reports
+        .map(|(target, report)| (target, report.reason.to_string()))
         .chain(removed.map(|target| (target, "back in service".to_owned())))
 }

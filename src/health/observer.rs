@@ -2,11 +2,15 @@
 
 use super::{
     assign::Assignment,
-    hysteresis::{ProbeOutcome, Hysteresis},
+    hysteresis::{Hysteresis, ProbeOutcome},
     schedule,
 };
-use lvs_model::{shared::Shared, CheckKind, Weight, verdict::{Cause, HealthState, Observation, Reason}};
 use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
+use lvs_model::{
+    CheckKind, Weight,
+    shared::Shared,
+    verdict::{Cause, HealthState, Observation, Reason},
+};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     time::Duration,
@@ -31,11 +35,18 @@ impl ProbeResult {
     /// The result with its duration: `200 in 1 ms`, `status 503, expected 200-299 (after 812 ms)`.
     pub fn timed_reason(&self) -> Reason {
         // A timeout already states its duration.
-        let is_late = self.took >= SLOW_FAILURE && !self.reason.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
+        let is_late = self.took >= SLOW_FAILURE
+            && !self.reason.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
         match self.outcome {
-            ProbeOutcome::Failed if is_late => Cause::FailedAfter(self.reason.clone(), self.took.as_millis()).into(),
-            ProbeOutcome::Passed => Cause::PassedIn(self.reason.clone(), self.took.as_millis().max(1)).into(),
-            ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable => self.reason.clone(),
+            ProbeOutcome::Failed if is_late => {
+                Cause::FailedAfter(self.reason.clone(), self.took.as_millis()).into()
+            }
+            ProbeOutcome::Passed => {
+                Cause::PassedIn(self.reason.clone(), self.took.as_millis().max(1)).into()
+            }
+            ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable => {
+                self.reason.clone()
+            }
         }
     }
 }
@@ -120,7 +131,14 @@ impl Observer {
     /// Creates an observer whose first probe is due immediately.
     pub fn new(assignment: Shared<Assignment>, now: BothClocks) -> Self {
         let phase = ProbePhase::Waiting { until: now.boot };
-        Self { assignment, hysteresis: Hysteresis::default(), phase, last_start: now.boot, is_node_unreachable: false, published: None }
+        Self {
+            assignment,
+            hysteresis: Hysteresis::default(),
+            phase,
+            last_start: now.boot,
+            is_node_unreachable: false,
+            published: None,
+        }
     }
 
     pub fn assignment(&self) -> &Shared<Assignment> {
@@ -151,28 +169,41 @@ impl Observer {
     /// Handles one event and returns its effects.
     pub fn step(&mut self, event: ObserverEvent, now: BothClocks) -> Vec<ObserverEffect> {
         match (event, self.phase) {
-            (ObserverEvent::Due, ProbePhase::Waiting { until }) if until <= now.boot => self.start_probe(false, now),
+            (ObserverEvent::Due, ProbePhase::Waiting { until }) if until <= now.boot => {
+                self.start_probe(false, now)
+            }
             (ObserverEvent::Shared, ProbePhase::Waiting { .. }) => self.start_probe(false, now),
             // Only relevant while the target is up. If just the agent has stopped, the probe
             // passes.
-            (ObserverEvent::NodeUnreachable, _) if matches!(self.hysteresis, Hysteresis::Up | Hysteresis::Suspect(_)) => {
+            (ObserverEvent::NodeUnreachable, _)
+                if matches!(self.hysteresis, Hysteresis::Up | Hysteresis::Suspect(_)) =>
+            {
                 self.is_node_unreachable = true;
                 self.start_probe(false, now);
-                vec![ObserverEffect::Probe { timeout: schedule::short_timeout(self.assignment.check.timeout), replaces: true }]
+                vec![ObserverEffect::Probe {
+                    timeout: schedule::short_timeout(self.assignment.check.timeout),
+                    replaces: true,
+                }]
             }
             (ObserverEvent::Finished(result), ProbePhase::Probing { repeat, overlapping }) => {
                 let Assignment { check, .. } = &*self.assignment;
-                let fall = if std::mem::take(&mut self.is_node_unreachable) { 1 } else { check.fall };
+                let fall =
+                    if std::mem::take(&mut self.is_node_unreachable) { 1 } else { check.fall };
                 self.hysteresis = self.hysteresis.after(result.outcome, fall, check.rise);
                 self.phase = match overlapping {
                     true => ProbePhase::Probing { repeat, overlapping: false },
                     false => ProbePhase::Waiting { until: self.next_probe_time(now, repeat) },
                 };
-                self.publish_if_changed(&result, now).map(ObserverEffect::Publish).into_iter().collect()
+                self.publish_if_changed(&result, now)
+                    .map(ObserverEffect::Publish)
+                    .into_iter()
+                    .collect()
             }
             // Each probe of a silent server takes the whole timeout, so start the second without
             // waiting.
-            (ObserverEvent::Alarm, ProbePhase::Probing { overlapping: false, .. }) if self.reacts_to_alarms() && self.may_probe_early(now) => {
+            (ObserverEvent::Alarm, ProbePhase::Probing { overlapping: false, .. })
+                if self.reacts_to_alarms() && self.may_probe_early(now) =>
+            {
                 self.start_probe(true, now)
             }
             (ObserverEvent::Alarm, ProbePhase::Probing { overlapping, .. }) => {
@@ -180,11 +211,13 @@ impl Observer {
                 Vec::new()
             }
             (ObserverEvent::Alarm, ProbePhase::Waiting { until }) if self.reacts_to_alarms() => {
-                self.phase = ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
+                self.phase =
+                    ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
             (ObserverEvent::FileChanged, ProbePhase::Waiting { until }) => {
-                self.phase = ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
+                self.phase =
+                    ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
             (ObserverEvent::FileChanged, ProbePhase::Probing { overlapping, .. }) => {
@@ -204,7 +237,8 @@ impl Observer {
     }
 
     fn start_probe(&mut self, overlapping: bool, now: BothClocks) -> Vec<ObserverEffect> {
-        (self.phase, self.last_start) = (ProbePhase::Probing { repeat: false, overlapping }, now.boot);
+        (self.phase, self.last_start) =
+            (ProbePhase::Probing { repeat: false, overlapping }, now.boot);
         vec![ObserverEffect::Probe { timeout: self.assignment.check.timeout, replaces: false }]
     }
 
@@ -215,7 +249,10 @@ impl Observer {
 
     fn reacts_to_alarms(&self) -> bool {
         match self.hysteresis {
-            Hysteresis::Unknown | Hysteresis::Doubtful(_) | Hysteresis::Up | Hysteresis::Suspect(_) => true,
+            Hysteresis::Unknown
+            | Hysteresis::Doubtful(_)
+            | Hysteresis::Up
+            | Hysteresis::Suspect(_) => true,
             Hysteresis::Down(_) | Hysteresis::Unable => false,
         }
     }
@@ -236,8 +273,18 @@ impl Observer {
             // While the target is not up, every observer probes in every interval, so that many
             // observers do not slow down its recovery.
             let shares_slots = self.hysteresis == Hysteresis::Up && !is_file;
-            let period = if shares_slots { schedule::period(check.interval, self.assignment.observer_count) } else { check.interval };
-            schedule::next_slot(self.last_start, now, check.interval, period, self.assignment.phase(period))
+            let period = if shares_slots {
+                schedule::period(check.interval, self.assignment.observer_count)
+            } else {
+                check.interval
+            };
+            schedule::next_slot(
+                self.last_start,
+                now,
+                check.interval,
+                period,
+                self.assignment.phase(period),
+            )
         };
         next.max(now.boot)
     }
@@ -246,7 +293,13 @@ impl Observer {
         let seen = self.hysteresis.health_state()?;
         let what = BuildHasherDefault::<DefaultHasher>::default().hash_one(&result.reason);
         let since_unix_ms = match self.published {
-            Some(published) if published.state == seen && (published.reason_hash == what || result.outcome == ProbeOutcome::Skipped) => return None,
+            Some(published)
+                if published.state == seen
+                    && (published.reason_hash == what
+                        || result.outcome == ProbeOutcome::Skipped) =>
+            {
+                return None;
+            }
             Some(published) if published.state == seen => published.since_unix_ms,
             Some(_) | None => unix_ms(now.unix),
         };
@@ -254,10 +307,19 @@ impl Observer {
         // A failed probe reports no weight, so the last one stays while the server is suspect.
         let weight = match (result.outcome, self.published) {
             (ProbeOutcome::Passed, _) | (_, None) => result.weight,
-            (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable, Some(published)) => published.weight,
+            (
+                ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable,
+                Some(published),
+            ) => published.weight,
         };
         self.published = Some(Published { state: seen, weight, since_unix_ms, reason_hash: what });
-        Some(Observation { state: seen, reason: result.timed_reason(), weight, since_unix_ms, fingerprint })
+        Some(Observation {
+            state: seen,
+            reason: result.timed_reason(),
+            weight,
+            since_unix_ms,
+            fingerprint,
+        })
     }
 }
 

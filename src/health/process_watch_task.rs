@@ -2,12 +2,19 @@
 
 use super::{
     io::processes::{Process, WatchedProcess, find},
-    process_watch::{RequiredProcesses, ProcessState, required_processes, self_reports},
     listener_watch::{ConfigCache, SelfReports},
+    process_watch::{ProcessState, RequiredProcesses, required_processes, self_reports},
 };
-use lvs_base::{clock::{BootInstant, Clock}, tasks::blocking};
-use lvs_model::{check::process::ProcessCheck, state::{ClusterState, Target}, verdict::Observation};
 use futures_util::future::select_all;
+use lvs_base::{
+    clock::{BootInstant, Clock},
+    tasks::blocking,
+};
+use lvs_model::{
+    check::process::ProcessCheck,
+    state::{ClusterState, Target},
+    verdict::Observation,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
@@ -80,7 +87,8 @@ struct Processes {
 impl Processes {
     /// Searches for processes without a state, and for missing ones if that is due.
     async fn search(&mut self, services: &BTreeMap<Target, RequiredProcesses>, clock: &dyn Clock) {
-        let needed: BTreeSet<&ProcessCheck> = services.values().flat_map(|own| &own.needed).map(|(process, _)| process).collect();
+        let needed: BTreeSet<&ProcessCheck> =
+            services.values().flat_map(|own| &own.needed).map(|(process, _)| process).collect();
         self.states.retain(|process, _| needed.contains(process));
         self.running.retain(|process, _| needed.contains(process));
         let start = clock.now();
@@ -89,25 +97,32 @@ impl Processes {
             None => true,
             Some(state) => is_due && !matches!(state, ProcessState::Running(_)),
         };
-        let wanted: BTreeSet<ProcessCheck> = needed.into_iter().filter(is_wanted).cloned().collect();
+        let wanted: BTreeSet<ProcessCheck> =
+            needed.into_iter().filter(is_wanted).cloned().collect();
         if !wanted.is_empty() {
             for (process, found) in blocking(move || find(wanted)).await {
                 self.record(process, found);
             }
         }
-        let missing = services.values().flat_map(|own| &own.needed).filter(|(process, _)| !self.running.contains_key(process));
+        let missing = services
+            .values()
+            .flat_map(|own| &own.needed)
+            .filter(|(process, _)| !self.running.contains_key(process));
         let interval = missing.map(|(_, interval)| *interval).min();
         let took = clock.now().saturating_since(start);
         let next = interval.map(|interval| start + interval.max(took * IDLE_FACTOR));
         // Wakeups for other reasons do not postpone the search.
-        self.next_search = next.map(|next| self.next_search.filter(|due| *due > start).map_or(next, |due| due.min(next)));
+        self.next_search = next.map(|next| {
+            self.next_search.filter(|due| *due > start).map_or(next, |due| due.min(next))
+        });
     }
 
     fn record(&mut self, process: ProcessCheck, found: Result<Process, ProcessState>) {
         let watched = found.and_then(|found| {
             let number = found.pid;
-            let watched =
-                found.watch().map_err(|error| ProcessState::Hidden(format!("cannot watch process {number}: {error}")))?;
+            let watched = found.watch().map_err(|error| {
+                ProcessState::Hidden(format!("cannot watch process {number}: {error}"))
+            })?;
             Ok((number, watched))
         });
         let state = match watched {

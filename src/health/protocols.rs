@@ -11,8 +11,8 @@ mod redis;
 mod scram;
 mod sip;
 
-use lvs_model::check::protocol::{AppProtocol, ProtocolCheck};
 use conversation::Conversation;
+use lvs_model::check::protocol::{AppProtocol, ProtocolCheck};
 use std::net::SocketAddr;
 
 /// The values that differ from probe to probe.
@@ -36,7 +36,15 @@ pub struct ProbeParams<'a> {
 impl ProbeParams<'_> {
     /// Parameters without credentials or randomness.
     pub const fn plain(local: SocketAddr, server: SocketAddr) -> Self {
-        Self { local, server, password: None, secret: None, random: [7; 16], prefers_tls: false, user_name_index: 0 }
+        Self {
+            local,
+            server,
+            password: None,
+            secret: None,
+            random: [7; 16],
+            prefers_tls: false,
+            user_name_index: 0,
+        }
     }
 }
 
@@ -44,15 +52,22 @@ impl ProbeParams<'_> {
 const CLIENT_NAME: &str = "lvs-agent";
 
 /// Creates the state machine for one probe. Returns `None` for gRPC, which runs over HTTP/2.
-pub fn conversation<'a>(check: &'a ProtocolCheck, params: &ProbeParams<'a>) -> Option<Box<dyn Conversation + 'a>> {
+pub fn conversation<'a>(
+    check: &'a ProtocolCheck,
+    params: &ProbeParams<'a>,
+) -> Option<Box<dyn Conversation + 'a>> {
     let login = check.user.as_deref().zip(params.password);
     Some(match check.protocol {
-        AppProtocol::Smtp | AppProtocol::Ftp | AppProtocol::Nntp => Box::new(numbered::Numbered::new(check, login)),
+        AppProtocol::Smtp | AppProtocol::Ftp | AppProtocol::Nntp => {
+            Box::new(numbered::Numbered::new(check, login))
+        }
         AppProtocol::Pop3 | AppProtocol::Imap => Box::new(mailbox::Mailbox::new(check, login)),
         AppProtocol::Redis => Box::new(redis::Redis::new(check, params.password)),
         AppProtocol::Sip => Box::new(sip::Sip::new(check, params)),
         AppProtocol::Ldap => Box::new(ldap::Ldap::new(check, login)),
-        AppProtocol::Radius => Box::new(radius::Radius::new(login, params.secret.unwrap_or_default(), params.random)),
+        AppProtocol::Radius => {
+            Box::new(radius::Radius::new(login, params.secret.unwrap_or_default(), params.random))
+        }
         AppProtocol::Mysql => Box::new(mysql::Mysql::new(check, params)),
         AppProtocol::Postgresql => Box::new(postgresql::Postgresql::new(check, params)),
         AppProtocol::Grpc => return None,

@@ -31,7 +31,8 @@ mod tests {
     #[test]
     fn equal_reasons_are_shared_and_cache_is_bounded() {
         let mut reasons = Reasons::default();
-        let [first, other, again] = ["refused", "reset", "refused"].map(|text| reasons.share(text.into()));
+        let [first, other, again] =
+            ["refused", "reset", "refused"].map(|text| reasons.share(text.into()));
         assert!(std::ptr::eq(first.cause(), again.cause()) && other == "reset");
         (0..3 * MOST).for_each(|n| drop(reasons.share(n.to_string().into())));
         assert!(reasons.0.len() <= MOST);

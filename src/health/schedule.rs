@@ -33,12 +33,18 @@ pub fn short_timeout(timeout: Duration) -> Duration {
 
 /// The time between two slots of one observer, given the number of observers.
 pub fn period(interval: Duration, observers: usize) -> Duration {
-    interval * u32::try_from(observers).unwrap_or(u32::MAX).max(PROBES_PER_INTERVAL) / PROBES_PER_INTERVAL
+    interval * u32::try_from(observers).unwrap_or(u32::MAX).max(PROBES_PER_INTERVAL)
+        / PROBES_PER_INTERVAL
 }
 
 /// This observer's offset within its period. It differs between the observers of a target, and the
 /// fingerprint spreads different targets over the `SLOTS`.
-pub fn phase(fingerprint: u32, period: Duration, position: usize, observer_count: usize) -> Duration {
+pub fn phase(
+    fingerprint: u32,
+    period: Duration,
+    position: usize,
+    observer_count: usize,
+) -> Duration {
     let slots = SLOTS * u128::from(period.as_secs().max(1));
     let slot = u128::from(stable_hash(&fingerprint.to_be_bytes())) % slots;
     let period = nanos(period);
@@ -49,7 +55,13 @@ pub fn phase(fingerprint: u32, period: Duration, position: usize, observer_count
 /// The first slot more than half an interval after `last`, the start of the last probe. Using the
 /// interval rather than the period avoids a long gap after an alarm has made all observers probe at
 /// once.
-pub fn next_slot(last: BootInstant, now: BothClocks, interval: Duration, period: Duration, phase: Duration) -> BootInstant {
+pub fn next_slot(
+    last: BootInstant,
+    now: BothClocks,
+    interval: Duration,
+    period: Duration,
+    phase: Duration,
+) -> BootInstant {
     let last_unix = now.unix.saturating_sub(now.boot - last);
     let earliest = nanos(last_unix) + nanos(interval / 2) + 1;
     let since_turn = (earliest + nanos(period) - nanos(phase) % nanos(period)) % nanos(period);

@@ -2,7 +2,11 @@
 //! probe result.
 
 use super::hysteresis::ProbeOutcome;
-use lvs_model::{Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight, check::{MAX_ARGS, is_script_arg}, verdict::{Cause, Reason}};
+use lvs_model::{
+    Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight,
+    check::{MAX_ARGS, is_script_arg},
+    verdict::{Cause, Reason},
+};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 
@@ -14,7 +18,8 @@ pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 pub const MAX_LINE_CHARS: usize = 120;
 
 /// The reason given when agent.toml has no `[scripts]`.
-pub const SCRIPTS_DISABLED: &str = "script checks are disabled on this node: add [scripts] to agent.toml";
+pub const SCRIPTS_DISABLED: &str =
+    "script checks are disabled on this node: add [scripts] to agent.toml";
 /// The reason given after the runner has exited. The guard cannot restart it, having dropped the
 /// necessary privileges.
 pub const RUNNER_EXITED: &str = "the script runner has exited: restart the agent";
@@ -95,7 +100,9 @@ impl ScriptRequest {
     /// Returns true if the request is within the limits of a cluster file. The runner validates
     /// this itself because it has privileges that the worker lacks.
     pub fn is_valid(&self) -> bool {
-        self.args.len() <= MAX_ARGS && self.args.iter().all(|arg| is_script_arg(arg)) && self.timeout <= MAX_TIMEOUT
+        self.args.len() <= MAX_ARGS
+            && self.args.iter().all(|arg| is_script_arg(arg))
+            && self.timeout <= MAX_TIMEOUT
     }
 }
 
@@ -127,9 +134,15 @@ pub fn evaluate_exit(ended: ScriptEnd, line: &str, timeout: Duration) -> (ProbeO
     let detail = if line.is_empty() { String::new() } else { format!(": {line}") };
     let (grade, cause) = match ended {
         ScriptEnd::Exited(0) => (ProbeOutcome::Passed, Cause::Passed("exit 0".to_owned())),
-        ScriptEnd::Exited(code) => (ProbeOutcome::Failed, Cause::BadResponse(format!("exit {code}{detail}"))),
-        ScriptEnd::Killed(signal) => (ProbeOutcome::Failed, Cause::BadResponse(format!("killed by signal {signal}{detail}"))),
-        ScriptEnd::TimedOut => (ProbeOutcome::Failed, Cause::Timeout { after_ms: timeout.as_millis(), detail }),
+        ScriptEnd::Exited(code) => {
+            (ProbeOutcome::Failed, Cause::BadResponse(format!("exit {code}{detail}")))
+        }
+        ScriptEnd::Killed(signal) => {
+            (ProbeOutcome::Failed, Cause::BadResponse(format!("killed by signal {signal}{detail}")))
+        }
+        ScriptEnd::TimedOut => {
+            (ProbeOutcome::Failed, Cause::Timeout { after_ms: timeout.as_millis(), detail })
+        }
         ScriptEnd::NotNow(why) => (ProbeOutcome::Skipped, Cause::Skipped(why)),
         ScriptEnd::Unable(why) => (ProbeOutcome::Unable, Cause::Text(why)),
     };
@@ -171,7 +184,11 @@ impl FirstLine {
     /// The line without control characters, at most [`MAX_LINE_CHARS`] long.
     pub fn text(&self) -> String {
         let text = String::from_utf8_lossy(&self.bytes);
-        let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_LINE_CHARS).collect();
+        let clean: String = text
+            .chars()
+            .map(|c| if c.is_control() { ' ' } else { c })
+            .take(MAX_LINE_CHARS)
+            .collect();
         clean.trim_end().to_owned()
     }
 }
@@ -180,7 +197,7 @@ impl FirstLine {
 mod tests {
     use super::*;
     use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
-    use lvs_model::{codec, EventKind};
+    use lvs_model::{EventKind, codec};
     use proptest::prelude::*;
 
     fn line(pieces: &[&[u8]]) -> String {
@@ -215,12 +232,27 @@ mod tests {
         let evaluate_exit = |ended, line: &str| evaluate_exit(ended, line, timeout);
         for (ended, line, grade, what) in [
             (ScriptEnd::Exited(0), "12 queries", ProbeOutcome::Passed, "exit 0"),
-            (ScriptEnd::Exited(2), "no replication", ProbeOutcome::Failed, "exit 2: no replication"),
+            (
+                ScriptEnd::Exited(2),
+                "no replication",
+                ProbeOutcome::Failed,
+                "exit 2: no replication",
+            ),
             (ScriptEnd::Exited(1), "", ProbeOutcome::Failed, "exit 1"),
             (ScriptEnd::Killed(11), "", ProbeOutcome::Failed, "killed by signal 11"),
             (ScriptEnd::TimedOut, "waiting", ProbeOutcome::Failed, "timeout after 500 ms: waiting"),
-            (ScriptEnd::NotNow("too many".to_owned()), "", ProbeOutcome::Skipped, "probe skipped: too many"),
-            (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), "", ProbeOutcome::Unable, SCRIPTS_DISABLED),
+            (
+                ScriptEnd::NotNow("too many".to_owned()),
+                "",
+                ProbeOutcome::Skipped,
+                "probe skipped: too many",
+            ),
+            (
+                ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()),
+                "",
+                ProbeOutcome::Unable,
+                SCRIPTS_DISABLED,
+            ),
         ] {
             let (judged_grade, reason) = evaluate_exit(ended, line);
             assert_eq!((judged_grade, reason.to_string()), (grade, what.to_owned()));
@@ -229,7 +261,8 @@ mod tests {
 
     #[test]
     fn exit_codes_from_2_are_weights() {
-        let weights = [0, 1, 2, 12, 255, 256, -1].map(|code| exit_weight(&ScriptEnd::Exited(code)).map(|weight| weight.0));
+        let weights = [0, 1, 2, 12, 255, 256, -1]
+            .map(|code| exit_weight(&ScriptEnd::Exited(code)).map(|weight| weight.0));
         assert_eq!(weights, [None, None, Some(0), Some(10), Some(253), None, None]);
         assert_eq!(exit_weight(&ScriptEnd::Killed(9)), None);
     }
@@ -254,8 +287,19 @@ mod tests {
         let longest = request(vec![arg.clone(); MAX_ARGS], MAX_TIMEOUT);
         assert!(longest.is_valid() && codec::encode(&longest, MAX_RUN_BYTES).is_ok());
         let text = "\u{10ffff}".repeat(9999);
-        let event = Event::new("1".repeat(99), u64::MAX, &"d".repeat(63).parse().unwrap(), EventKind::ServerDown, &text, &text);
-        let notification = ScriptRequest { args: Vec::new(), subject: ScriptSubject::Event(event), ..longest.clone() };
+        let event = Event::new(
+            "1".repeat(99),
+            u64::MAX,
+            &"d".repeat(63).parse().unwrap(),
+            EventKind::ServerDown,
+            &text,
+            &text,
+        );
+        let notification = ScriptRequest {
+            args: Vec::new(),
+            subject: ScriptSubject::Event(event),
+            ..longest.clone()
+        };
         assert!(notification.is_valid() && codec::encode(&notification, MAX_RUN_BYTES).is_ok());
         let second = Duration::from_secs(1);
         for (args, timeout) in [
@@ -266,8 +310,11 @@ mod tests {
         ] {
             assert!(!request(args, timeout).is_valid());
         }
-        let report =
-            ScriptReport { id: longest.id, ended: ScriptEnd::Exited(i32::MIN), line: "\u{10ffff}".repeat(MAX_LINE_CHARS) };
+        let report = ScriptReport {
+            id: longest.id,
+            ended: ScriptEnd::Exited(i32::MIN),
+            line: "\u{10ffff}".repeat(MAX_LINE_CHARS),
+        };
         assert!(codec::encode(&report, MAX_REPORT_BYTES).is_ok());
     }
 }

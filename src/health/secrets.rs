@@ -17,24 +17,35 @@ pub type FileValue<T> = Result<T, String>;
 
 /// The first line.
 pub fn password(file: &[u8]) -> FileValue<Vec<u8>> {
-    let line = without_bom(file).split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
+    let line =
+        without_bom(file).split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
     if line.is_empty() || line.len() > MAX_PASSWORD_BYTES {
-        return Err(format!("the password or secret in its first line, 1 to {MAX_PASSWORD_BYTES} bytes"));
+        return Err(format!(
+            "the password or secret in its first line, 1 to {MAX_PASSWORD_BYTES} bytes"
+        ));
     }
     Ok(line.to_vec())
 }
 
 /// The only line, without the spaces around it. A second line would be another header.
 pub fn header_value(file: &[u8]) -> FileValue<String> {
-    let value = text(without_bom(file).trim_ascii()).filter(|value| value.chars().all(|c| c == ' ' || c.is_ascii_graphic()));
+    let value = text(without_bom(file).trim_ascii())
+        .filter(|value| value.chars().all(|c| c == ' ' || c.is_ascii_graphic()));
     let value = value.filter(|value| value.len() <= MAX_HEADER_BYTES);
-    value.ok_or_else(|| format!("a header's value: one line of ASCII, 1 to {MAX_HEADER_BYTES} bytes"))
+    value.ok_or_else(|| {
+        format!("a header's value: one line of ASCII, 1 to {MAX_HEADER_BYTES} bytes")
+    })
 }
 
 /// The only line.
 pub fn argument(file: &[u8]) -> FileValue<String> {
-    let argument = text(without_line_ends(without_bom(file))).filter(|argument| is_script_arg(argument));
-    argument.ok_or_else(|| format!("an argument: one line of UTF-8 without control characters, 1 to {MAX_ARG_BYTES} bytes"))
+    let argument =
+        text(without_line_ends(without_bom(file))).filter(|argument| is_script_arg(argument));
+    argument.ok_or_else(|| {
+        format!(
+            "an argument: one line of UTF-8 without control characters, 1 to {MAX_ARG_BYTES} bytes"
+        )
+    })
 }
 
 /// The body of an HTTP request. A single line loses its line end, which would corrupt a form's last
@@ -42,7 +53,8 @@ pub fn argument(file: &[u8]) -> FileValue<String> {
 pub fn body(file: &[u8]) -> FileValue<String> {
     let whole = without_bom(file);
     let line = without_line_ends(whole);
-    let body = text(if line.contains(&b'\n') { whole } else { line }).filter(|body| body.len() <= MAX_PAYLOAD_BYTES);
+    let body = text(if line.contains(&b'\n') { whole } else { line })
+        .filter(|body| body.len() <= MAX_PAYLOAD_BYTES);
     body.ok_or_else(|| format!("1 to {MAX_PAYLOAD_BYTES} bytes of UTF-8"))
 }
 
@@ -73,19 +85,30 @@ fn without_line_ends(mut bytes: &[u8]) -> &[u8] {
 
 /// Replaces the `secrets`, and their words, in output of a server or script that is to be shown.
 pub fn masked(output: &[u8], secrets: &[&[u8]]) -> Vec<u8> {
-    let is_separator = |byte: &u8| byte.is_ascii_whitespace() || byte.is_ascii_control() || b"\"'=&:;,?<>".contains(byte);
-    let words = secrets.iter().flat_map(|secret| secret.split(is_separator).chain([secret.trim_ascii()]));
+    let is_separator = |byte: &u8| {
+        byte.is_ascii_whitespace() || byte.is_ascii_control() || b"\"'=&:;,?<>".contains(byte)
+    };
+    let words =
+        secrets.iter().flat_map(|secret| secret.split(is_separator).chain([secret.trim_ascii()]));
     let words: Vec<&[u8]> = words.filter(|word| word.len() >= MIN_MASKED_BYTES).collect();
     let (mut shown, mut rest) = (Vec::new(), output);
     while let [first, ..] = rest {
         let matched = words.iter().filter_map(|word| {
             let common = word.iter().zip(rest).take_while(|(one, other)| one == other).count();
             // The output itself may have been cut in the middle of the word.
-            let enough = if common == rest.len() { MIN_MASKED_BYTES } else { word.len().min(MASKED_PREFIX_BYTES) };
+            let enough = if common == rest.len() {
+                MIN_MASKED_BYTES
+            } else {
+                word.len().min(MASKED_PREFIX_BYTES)
+            };
             (common >= enough).then_some(common)
         });
         let length = matched.max();
-        shown.extend_from_slice(if length.is_some() { REDACTED.as_bytes() } else { std::slice::from_ref(first) });
+        shown.extend_from_slice(if length.is_some() {
+            REDACTED.as_bytes()
+        } else {
+            std::slice::from_ref(first)
+        });
         rest = &rest[length.unwrap_or(1)..];
     }
     shown
@@ -98,7 +121,10 @@ mod tests {
     #[test]
     fn line_ends_and_bom_are_dropped() {
         for file in ["a b", "a b\n", "a b\r\n", "\u{feff}a b\r\n\r\n"].map(str::as_bytes) {
-            assert_eq!([header_value(file), argument(file), body(file)], ["a b"; 3].map(|value| Ok(value.to_owned())));
+            assert_eq!(
+                [header_value(file), argument(file), body(file)],
+                ["a b"; 3].map(|value| Ok(value.to_owned()))
+            );
             assert_eq!(password(file).unwrap(), b"a b");
         }
         assert_eq!(body(b"{}\n{}\n").unwrap(), "{}\n{}\n");
@@ -108,7 +134,15 @@ mod tests {
 
     #[test]
     fn injected_lines_are_refused_unquoted() {
-        for file in ["s3cret\r\nX-Admin: 1", "s3cret\nb\n", "s3cret\rb", "s3cret\0", "", "\n", &"s3cret".repeat(2000)] {
+        for file in [
+            "s3cret\r\nX-Admin: 1",
+            "s3cret\nb\n",
+            "s3cret\rb",
+            "s3cret\0",
+            "",
+            "\n",
+            &"s3cret".repeat(2000),
+        ] {
             for value in [header_value(file.as_bytes()), argument(file.as_bytes())] {
                 assert!(value.is_err_and(|why| !why.contains("s3cret")), "{file:?}");
             }

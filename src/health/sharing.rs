@@ -13,9 +13,11 @@ impl SharedProbes {
         // Scripts get the target in their environment and files may be per server, so neither is
         // shared.
         let exchanges = checks.filter(|(_, assignment)| assignment.check.kind.uses_network());
-        let mut all: Vec<(u32, &TargetCheck)> = exchanges.map(|(asked, assignment)| (assignment.fingerprint, asked)).collect();
+        let mut all: Vec<(u32, &TargetCheck)> =
+            exchanges.map(|(asked, assignment)| (assignment.fingerprint, asked)).collect();
         all.sort_unstable();
-        let alike = all.chunk_by(|one, next| one.0 == next.0).filter(|alike| alike.len() > 1).flatten();
+        let alike =
+            all.chunk_by(|one, next| one.0 == next.0).filter(|alike| alike.len() > 1).flatten();
         Self(alike.map(|(fingerprint, asked)| (*fingerprint, (*asked).clone())).collect())
     }
 
@@ -30,7 +32,10 @@ impl SharedProbes {
         let first = self.0.partition_point(|(of, _)| *of < assignment.fingerprint);
         let alike = self.0[first..].iter().take_while(|(of, _)| *of == assignment.fingerprint);
         let others = alike.map(|(_, other)| other).filter(|other| *other != asked);
-        others.filter(|other| assigned(other).is_some_and(|other| is_same(other, assignment))).cloned().collect()
+        others
+            .filter(|other| assigned(other).is_some_and(|other| is_same(other, assignment)))
+            .cloned()
+            .collect()
     }
 }
 
@@ -51,13 +56,26 @@ mod tests {
     use std::time::Duration;
 
     fn target(service: &str) -> TargetCheck {
-        TargetCheck { target: Target { service: service.parse().unwrap(), server: "r1".parse().unwrap() }, nth: 0 }
+        TargetCheck {
+            target: Target { service: service.parse().unwrap(), server: "r1".parse().unwrap() },
+            nth: 0,
+        }
     }
 
     fn asked(kind: CheckKind) -> Assignment {
         let (address, check) = ("10.0.0.1:80".parse().unwrap(), Check::new(kind).into());
         let (weight, further) = (Weight(1), Vec::new());
-        Assignment { address, fingerprint: 1, check, position: 0, observer_count: 3, node: None, in_path: None, weight, further }
+        Assignment {
+            address,
+            fingerprint: 1,
+            check,
+            position: 0,
+            observer_count: 3,
+            node: None,
+            in_path: None,
+            weight,
+            further,
+        }
     }
 
     #[test]
@@ -77,10 +95,14 @@ mod tests {
             (&tcp, &elsewhere, false),
             (&file, &file, false),
         ] {
-            let shared_probes = SharedProbes::new([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
+            let shared_probes =
+                SharedProbes::new([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
             let others = shared_probes.others(&web, one, |asked| (*asked == shop).then_some(other));
             assert_eq!(others, if shared { vec![shop.clone()] } else { Vec::new() }, "{other:?}");
-            assert!(shared_probes.0.iter().all(|(_, asked)| *asked != mail), "a unique check is not indexed");
+            assert!(
+                shared_probes.0.iter().all(|(_, asked)| *asked != mail),
+                "a unique check is not indexed"
+            );
         }
     }
 }

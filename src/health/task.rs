@@ -4,6 +4,7 @@
 use super::{
     Assignment, HealthInputs,
     assign::TargetCheck,
+    combine::CheckResults,
     deadlines::Deadlines,
     hysteresis::ProbeOutcome,
     in_path::ServerInPath,
@@ -15,11 +16,21 @@ use super::{
     lateness::Lateness,
     observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
     reasons::Reasons,
-    combine::CheckResults,
     sharing::SharedProbes,
 };
-use lvs_base::{debounce::debounce_interval, clock::{BootInstant, BothClocks, Clock, QuickClocks}, tasks::send_if_changed};
-use lvs_model::{shared::Shared, CheckKind, NodeName, check::server_file_path, tables::fill, state::Target, verdict::{HealthState, Observation}};
+use lvs_base::{
+    clock::{BootInstant, BothClocks, Clock, QuickClocks},
+    debounce::debounce_interval,
+    tasks::send_if_changed,
+};
+use lvs_model::{
+    CheckKind, NodeName,
+    check::server_file_path,
+    shared::Shared,
+    state::Target,
+    tables::fill,
+    verdict::{HealthState, Observation},
+};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::PathBuf,
@@ -133,7 +144,11 @@ struct HealthTask<P> {
 }
 
 impl<P: Prober> HealthTask<P> {
-    fn new(prober: P, out: watch::Sender<Arc<BTreeMap<Target, Observation>>>, clock: Arc<dyn Clock>) -> Self {
+    fn new(
+        prober: P,
+        out: watch::Sender<Arc<BTreeMap<Target, Observation>>>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let mut clocks = QuickClocks::new(clock);
         Self {
             out,
@@ -177,35 +192,55 @@ impl<P: Prober> HealthTask<P> {
                 self.step_each(target, &ObserverEvent::Alarm);
             }
         }
-        let newly_unreachable: BTreeSet<&NodeName> = inputs.unreachable.difference(&previous.unreachable).collect();
+        let newly_unreachable: BTreeSet<&NodeName> =
+            inputs.unreachable.difference(&previous.unreachable).collect();
         if !newly_unreachable.is_empty() {
-            let on_them = inputs.assignments.iter().filter(|(_, on)| on.node.as_ref().is_some_and(|node| newly_unreachable.contains(node)));
+            let on_them = inputs.assignments.iter().filter(|(_, on)| {
+                on.node.as_ref().is_some_and(|node| newly_unreachable.contains(node))
+            });
             on_them.for_each(|(target, _)| self.step_each(target, &ObserverEvent::NodeUnreachable));
         }
     }
 
     fn set_assignments(&mut self, previous: &HealthInputs, inputs: &HealthInputs) {
         let is_gone = |(check_key, watched): &(&TargetCheck, &ObserverEntry)| {
-            inputs.assigned(check_key).is_none_or(|now| now.fingerprint != watched.observer.assignment().fingerprint)
+            inputs
+                .assigned(check_key)
+                .is_none_or(|now| now.fingerprint != watched.observer.assignment().fingerprint)
         };
-        let gone: Vec<TargetCheck> = self.observers.iter().filter(is_gone).map(|(check_key, _)| check_key.clone()).collect();
+        let gone: Vec<TargetCheck> =
+            self.observers.iter().filter(is_gone).map(|(check_key, _)| check_key.clone()).collect();
         gone.iter().for_each(|check_key| self.stop(check_key));
-        let changed = inputs.assignments.iter().filter(|(target, now)| previous.assignments.get(*target) != Some(*now));
+        let changed = inputs
+            .assignments
+            .iter()
+            .filter(|(target, now)| previous.assignments.get(*target) != Some(*now));
         for (target, assignment) in changed {
             for (nth, check) in Assignment::all_checks(assignment).enumerate() {
                 self.assign(TargetCheck { target: target.clone(), nth }, check.clone());
             }
             // The configured weight may have changed.
-            self.by_check.combined(target, assignment).into_iter().for_each(|combined| self.record(target, combined));
+            self.by_check
+                .combined(target, assignment)
+                .into_iter()
+                .for_each(|combined| self.record(target, combined));
         }
         fill(&mut self.observers);
         self.rebuild_deadlines();
-        self.shared_probes = SharedProbes::new(self.observers.iter().map(|(check_key, watched)| (check_key, &**watched.observer.assignment())));
+        self.shared_probes = SharedProbes::new(
+            self.observers
+                .iter()
+                .map(|(check_key, watched)| (check_key, &**watched.observer.assignment())),
+        );
     }
 
     /// Rebuilds the deadline queue without superseded entries.
     fn rebuild_deadlines(&mut self) {
-        self.due = Deadlines::new(self.observers.iter().filter_map(|(check_key, it)| Some((it.observer.deadline()?, check_key.clone()))));
+        self.due = Deadlines::new(
+            self.observers
+                .iter()
+                .filter_map(|(check_key, it)| Some((it.observer.deadline()?, check_key.clone()))),
+        );
     }
 
     fn watch_files(&mut self) {
@@ -213,7 +248,10 @@ impl<P: Prober> HealthTask<P> {
         for (target, assignment) in self.inputs.assignments.iter() {
             for assigned in Assignment::all_checks(assignment) {
                 if let CheckKind::File { path } = &assigned.check.kind {
-                    files.entry(server_file_path(path, &target.server)).or_default().insert(target.clone());
+                    files
+                        .entry(server_file_path(path, &target.server))
+                        .or_default()
+                        .insert(target.clone());
                 }
             }
         }
@@ -233,19 +271,29 @@ impl<P: Prober> HealthTask<P> {
         match self.observers.entry(check_key) {
             Entry::Occupied(known) => known.into_mut().observer.reassign(assignment, self.now),
             Entry::Vacant(new) => {
-                new.insert(ObserverEntry { first_valid_probe: self.last_probe_number + 1, observer: Observer::new(assignment, self.now) });
+                new.insert(ObserverEntry {
+                    first_valid_probe: self.last_probe_number + 1,
+                    observer: Observer::new(assignment, self.now),
+                });
             }
         }
     }
 
     /// Sends an event to all observers of a target.
     fn step_each(&mut self, target: &Target, event: &ObserverEvent) {
-        let checks = self.inputs.assignments.get(target).map_or(0, |assignment| Assignment::all_checks(assignment).count());
-        (0..checks).for_each(|nth| self.step(&TargetCheck { target: target.clone(), nth }, event.clone()));
+        let checks = self
+            .inputs
+            .assignments
+            .get(target)
+            .map_or(0, |assignment| Assignment::all_checks(assignment).count());
+        (0..checks)
+            .for_each(|nth| self.step(&TargetCheck { target: target.clone(), nth }, event.clone()));
     }
 
     fn step(&mut self, check_key: &TargetCheck, event: ObserverEvent) {
-        let Some(ObserverEntry { observer, .. }) = self.observers.get_mut(check_key) else { return };
+        let Some(ObserverEntry { observer, .. }) = self.observers.get_mut(check_key) else {
+            return;
+        };
         let before = observer.deadline();
         let effects = observer.step(event, self.now);
         if let Some(at) = observer.deadline().filter(|at| Some(*at) != before) {
@@ -258,8 +306,11 @@ impl<P: Prober> HealthTask<P> {
                 }
                 ObserverEffect::Publish(found) => {
                     let assignment = self.inputs.assignments.get(&check_key.target);
-                    let combined = assignment.and_then(|assignment| self.by_check.record(check_key, found, assignment));
-                    combined.into_iter().for_each(|combined| self.record(&check_key.target, combined));
+                    let combined = assignment
+                        .and_then(|assignment| self.by_check.record(check_key, found, assignment));
+                    combined
+                        .into_iter()
+                        .for_each(|combined| self.record(&check_key.target, combined));
                 }
             }
         }
@@ -285,13 +336,16 @@ impl<P: Prober> HealthTask<P> {
         while let Some((check_key, wanted)) = self.wanted.pop_first() {
             let Some(watched) = self.observers.get(&check_key) else { continue };
             let mut assignment = watched.observer.assignment().clone();
-            let others = self.shared_probes.others(&check_key, &assignment, |other| Some(self.observers.get(other)?.observer.assignment()));
+            let others = self.shared_probes.others(&check_key, &assignment, |other| {
+                Some(self.observers.get(other)?.observer.assignment())
+            });
             // An unreachable node only concerns targets that were up, and those are already in
             // `wanted`.
             if !wanted.replaces {
                 others.iter().for_each(|other| self.step(other, ObserverEvent::Shared));
             }
-            let mut together: Vec<ProbedTarget> = self.number_probe(check_key, wanted).into_iter().collect();
+            let mut together: Vec<ProbedTarget> =
+                self.number_probe(check_key, wanted).into_iter().collect();
             for other in others {
                 if self.wanted.get(&other) == Some(&wanted) {
                     self.wanted.remove(&other);
@@ -307,14 +361,19 @@ impl<P: Prober> HealthTask<P> {
     }
 
     /// Assigns a probe number. Returns `None` if this node no longer runs the check.
-    fn number_probe(&mut self, check_key: TargetCheck, wanted: ProbeRequest) -> Option<ProbedTarget> {
+    fn number_probe(
+        &mut self,
+        check_key: TargetCheck,
+        wanted: ProbeRequest,
+    ) -> Option<ProbedTarget> {
         let watched = self.observers.get_mut(&check_key)?;
         self.last_probe_number += 1;
         if wanted.replaces {
             watched.first_valid_probe = self.last_probe_number;
         }
         let in_path = watched.observer.assignment().in_path.clone();
-        let in_path = in_path.filter(|(_, in_path)| in_path.can_run(&self.inputs.vips_ready, &self.inputs.held));
+        let in_path = in_path
+            .filter(|(_, in_path)| in_path.can_run(&self.inputs.vips_ready, &self.inputs.held));
         Some(ProbedTarget { check: check_key, number: self.last_probe_number, in_path })
     }
 
@@ -329,14 +388,22 @@ impl<P: Prober> HealthTask<P> {
     }
 
     fn on_result(&mut self, probed: ProbedTarget, mut result: ProbeResult) {
-        let Some(watched) = self.observers.get(&probed.check).filter(|watched| watched.first_valid_probe <= probed.number) else { return };
+        let Some(watched) = self
+            .observers
+            .get(&probed.check)
+            .filter(|watched| watched.first_valid_probe <= probed.number)
+        else {
+            return;
+        };
         // A failure means nothing if the in-path check changed or the VIP was removed during the
         // probe.
         let still_applies = |check_key: &ServerInPath| {
             watched.observer.assignment().in_path.as_ref() == Some(check_key)
                 && check_key.1.can_run(&self.inputs.vips_ready, &self.inputs.held)
         };
-        if result.outcome == ProbeOutcome::Failed && !probed.in_path.as_ref().is_none_or(still_applies) {
+        if result.outcome == ProbeOutcome::Failed
+            && !probed.in_path.as_ref().is_none_or(still_applies)
+        {
             result.outcome = ProbeOutcome::Skipped;
         }
         self.step(&probed.check, ObserverEvent::Finished(result));
@@ -347,10 +414,16 @@ impl<P: Prober> HealthTask<P> {
         if self.observations.get(target) == Some(&observation) {
             return;
         }
-        let previous = Arc::make_mut(&mut self.observations).insert(target.clone(), observation.clone());
+        let previous =
+            Arc::make_mut(&mut self.observations).insert(target.clone(), observation.clone());
         let by = |combined: &Observation| (combined.state, combined.weight, combined.fingerprint);
-        let only_reason_changed = previous.as_ref().is_some_and(|previous| by(previous) == by(&observation));
-        self.schedule_publish(self.debounce_until + debounce_interval(self.observations.len()) * if only_reason_changed { REASON_DEBOUNCE_FACTOR } else { 0 });
+        let only_reason_changed =
+            previous.as_ref().is_some_and(|previous| by(previous) == by(&observation));
+        self.schedule_publish(
+            self.debounce_until
+                + debounce_interval(self.observations.len())
+                    * if only_reason_changed { REASON_DEBOUNCE_FACTOR } else { 0 },
+        );
         let from = previous.map(|observation| observation.state);
         let Observation { state: to, reason: why, .. } = observation;
         self.state_changes += usize::from(from != Some(to));

@@ -1,6 +1,6 @@
 //! Turns the poll results of this node's tracks into their effect on its fitness or VRRP priority.
 
-use super::hysteresis::{ProbeOutcome, Hysteresis};
+use super::hysteresis::{Hysteresis, ProbeOutcome};
 use lvs_model::{Fitness, Track, TrackName, VipGroup, VipName};
 use std::collections::BTreeMap;
 
@@ -51,27 +51,52 @@ pub struct Tracker {
 impl Tracker {
     pub fn new(track: Track) -> Self {
         let failed = TrackState::Fails { cost: None, priority_delta: 0, why: String::new() };
-        Self { track, hysteresis: Hysteresis::default(), passed: TrackState::Passes { priority_delta: 0 }, failed }
+        Self {
+            track,
+            hysteresis: Hysteresis::default(),
+            passed: TrackState::Passes { priority_delta: 0 },
+            failed,
+        }
     }
 
     /// Records one poll result.
     pub fn step(&mut self, result: TrackResult) {
         let (weight, reverse) = (self.track.signed_weight(), self.track.reverse);
         let result = match result {
-            TrackResult::Passed if reverse => TrackResult::Failed("it passes, and `reverse` is set".to_owned()),
+            TrackResult::Passed if reverse => {
+                TrackResult::Failed("it passes, and `reverse` is set".to_owned())
+            }
             TrackResult::Failed(_) if reverse => TrackResult::Passed,
             result => result,
         };
-        let fails = |cost: Option<i64>, priority_delta, why| TrackState::Fails { cost: cost.map(i64::unsigned_abs), priority_delta, why };
+        let fails = |cost: Option<i64>, priority_delta, why| TrackState::Fails {
+            cost: cost.map(i64::unsigned_abs),
+            priority_delta,
+            why,
+        };
         let found = match result {
-            TrackResult::Passed => Some(TrackState::Passes { priority_delta: weight.map_or(0, |weight| weight.max(0)) }),
-            TrackResult::Skipped => None,
-            TrackResult::Failed(why) => Some(fails(weight, weight.map_or(0, |weight| weight.min(0)), why)),
-            TrackResult::Number(number) => Some(match weight.map(|weight| number.saturating_mul(weight)) {
-                None if (number != 0) != reverse => fails(None, 0, format!("file contains {number}")),
-                Some(priority_delta) if priority_delta < 0 => fails(Some(priority_delta), priority_delta, format!("file contains {number}")),
-                priority_delta => TrackState::Passes { priority_delta: priority_delta.unwrap_or(0) },
+            TrackResult::Passed => Some(TrackState::Passes {
+                priority_delta: weight.map_or(0, |weight| weight.max(0)),
             }),
+            TrackResult::Skipped => None,
+            TrackResult::Failed(why) => {
+                Some(fails(weight, weight.map_or(0, |weight| weight.min(0)), why))
+            }
+            TrackResult::Number(number) => {
+                Some(match weight.map(|weight| number.saturating_mul(weight)) {
+                    None if (number != 0) != reverse => {
+                        fails(None, 0, format!("file contains {number}"))
+                    }
+                    Some(priority_delta) if priority_delta < 0 => fails(
+                        Some(priority_delta),
+                        priority_delta,
+                        format!("file contains {number}"),
+                    ),
+                    priority_delta => {
+                        TrackState::Passes { priority_delta: priority_delta.unwrap_or(0) }
+                    }
+                })
+            }
         };
         let outcome = match found {
             None => ProbeOutcome::Skipped,
@@ -106,14 +131,23 @@ pub fn fitness_by_group<'a>(
 ) -> Vec<(VipName, Fitness, String)> {
     let failing = tracks.iter().filter_map(|track| match states.get(&track.name)? {
         TrackState::Passes { .. } => None,
-        TrackState::Fails { cost, priority_delta, why } => Some((track, cost, why, cost.is_none() || *priority_delta < -MAX_PRIORITY_LOSS)),
+        TrackState::Fails { cost, priority_delta, why } => {
+            Some((track, cost, why, cost.is_none() || *priority_delta < -MAX_PRIORITY_LOSS))
+        }
     });
     let failing: Vec<_> = failing.collect();
     let of_group = |VipGroup { name, vrrp, .. }: &VipGroup| {
         let counts = |is_fault: bool| is_fault || vrrp.is_none();
-        let concerned = || failing.iter().filter(|(track, .., is_fault)| track.applies_to(name) && counts(*is_fault));
-        let reasons: Vec<String> = concerned().map(|(track, _, why, _)| format!("track {} fails: {why}", track.name)).collect();
-        let lost = concerned().map(|(_, cost, ..)| cost.unwrap_or(u64::MAX)).fold(0, u64::saturating_add);
+        let concerned = || {
+            failing
+                .iter()
+                .filter(|(track, .., is_fault)| track.applies_to(name) && counts(*is_fault))
+        };
+        let reasons: Vec<String> = concerned()
+            .map(|(track, _, why, _)| format!("track {} fails: {why}", track.name))
+            .collect();
+        let lost =
+            concerned().map(|(_, cost, ..)| cost.unwrap_or(u64::MAX)).fold(0, u64::saturating_add);
         let left = u64::from(Fitness::FULL.0).saturating_sub(lost);
         let fitness = match vrrp {
             Some(_) => Fitness::NONE,
@@ -129,7 +163,9 @@ pub fn fitness_by_group<'a>(
 /// not take a group because of it.
 pub fn priority_delta_of<'a>(tracks: impl Iterator<Item = &'a Track>, states: &TrackStates) -> i64 {
     let of_track = |track: &Track| match states.get(&track.name) {
-        Some(TrackState::Passes { priority_delta } | TrackState::Fails { priority_delta, .. }) => *priority_delta,
+        Some(TrackState::Passes { priority_delta } | TrackState::Fails { priority_delta, .. }) => {
+            *priority_delta
+        }
         None => track.signed_weight().map_or(0, |weight| weight.min(0)),
     };
     tracks.map(of_track).fold(0, i64::saturating_add)
@@ -172,10 +208,15 @@ mod tests {
     #[test]
     fn track_follows_fall_and_rise() {
         let (passed, failed) = (TrackResult::Passed, TrackResult::Failed("exit 2".to_owned()));
-        let results = [&passed, &failed, &failed, &passed, &TrackResult::Skipped, &passed].map(TrackResult::clone);
-        let states: Vec<_> = (0..=results.len()).map(|count| after(Some(-20), &results[..count])).collect();
+        let results = [&passed, &failed, &failed, &passed, &TrackResult::Skipped, &passed]
+            .map(TrackResult::clone);
+        let states: Vec<_> =
+            (0..=results.len()).map(|count| after(Some(-20), &results[..count])).collect();
         let down = fails(Some(20), -20, "exit 2");
-        assert_eq!(states, [None, passes(0), passes(0), down.clone(), down.clone(), down, passes(0)]);
+        assert_eq!(
+            states,
+            [None, passes(0), passes(0), down.clone(), down.clone(), down, passes(0)]
+        );
         assert_eq!(after(None, std::slice::from_ref(&failed)), None);
         // The sign affects the VRRP priority but not the fitness.
         assert_eq!(after(Some(20), &[failed.clone(), failed]), fails(Some(20), 0, "exit 2"));
@@ -192,28 +233,53 @@ mod tests {
         let (passed, failed) = (TrackResult::Passed, TrackResult::Failed("exit 2".to_owned()));
         let why = "it passes, and `reverse` is set";
         assert_eq!([after(None, &passed), after(None, &failed)], [fails(None, 0, why), passes(0)]);
-        assert_eq!([after(Some(10), &passed), after(Some(10), &failed)], [fails(Some(10), -10, why), passes(0)]);
-        assert_eq!([after(Some(-10), &passed), after(Some(-10), &failed)], [fails(Some(10), 0, why), passes(10)]);
+        assert_eq!(
+            [after(Some(10), &passed), after(Some(10), &failed)],
+            [fails(Some(10), -10, why), passes(0)]
+        );
+        assert_eq!(
+            [after(Some(-10), &passed), after(Some(-10), &failed)],
+            [fails(Some(10), 0, why), passes(10)]
+        );
         let zero = fails(None, 0, "file contains 0");
-        assert_eq!([after(None, &TrackResult::Number(0)), after(None, &TrackResult::Number(3))], [zero, passes(0)]);
-        assert_eq!(after(Some(5), &TrackResult::Number(3)), fails(Some(15), -15, "file contains 3"));
+        assert_eq!(
+            [after(None, &TrackResult::Number(0)), after(None, &TrackResult::Number(3))],
+            [zero, passes(0)]
+        );
+        assert_eq!(
+            after(Some(5), &TrackResult::Number(3)),
+            fails(Some(15), -15, "file contains 3")
+        );
     }
 
     #[test]
     fn number_times_weight_fails_if_negative() {
-        let number = |weight, number| after(weight, &[TrackResult::Number(number), TrackResult::Number(number)]);
-        assert_eq!((number(None, 0), number(Some(5), 7), number(Some(-5), 0)), (passes(0), passes(35), passes(0)));
+        let number = |weight, number| {
+            after(weight, &[TrackResult::Number(number), TrackResult::Number(number)])
+        };
+        assert_eq!(
+            (number(None, 0), number(Some(5), 7), number(Some(-5), 0)),
+            (passes(0), passes(35), passes(0))
+        );
         assert_eq!(number(None, 3), fails(None, 0, "file contains 3"));
         assert_eq!(number(Some(-5), 7), fails(Some(35), -35, "file contains 7"));
         assert_eq!(number(Some(5), -7), fails(Some(35), -35, "file contains -7"));
-        assert_eq!(number(Some(-999), i64::MAX), fails(Some(1 << 63), i64::MIN, "file contains 9223372036854775807"));
+        assert_eq!(
+            number(Some(-999), i64::MAX),
+            fails(Some(1 << 63), i64::MIN, "file contains 9223372036854775807")
+        );
     }
 
     #[test]
     fn costs_add_up_per_group_down_to_last_resort() {
-        let tracks =
-            [track("a", Some(-200), &[]), track("b", Some(-300), &["web"]), track("c", None, &["db"]), track("d", None, &[])];
-        let state = |cost, why: &str| TrackState::Fails { cost, priority_delta: 0, why: why.to_owned() };
+        let tracks = [
+            track("a", Some(-200), &[]),
+            track("b", Some(-300), &["web"]),
+            track("c", None, &["db"]),
+            track("d", None, &[]),
+        ];
+        let state =
+            |cost, why: &str| TrackState::Fails { cost, priority_delta: 0, why: why.to_owned() };
         let states: TrackStates = [
             ("a", state(Some(200), "x")),
             ("b", state(Some(300), "y")),
@@ -229,23 +295,47 @@ mod tests {
             ("mail", 800, "track a fails: x"),
             ("web", 500, "track a fails: x; track b fails: y"),
         ];
-        assert_eq!(fitness, expected.map(|(group, left, why)| (group.parse().unwrap(), Fitness(left), why.to_owned())));
+        assert_eq!(
+            fitness,
+            expected.map(|(group, left, why)| (
+                group.parse().unwrap(),
+                Fitness(left),
+                why.to_owned()
+            ))
+        );
         assert_eq!(fitness_by_group(&tracks, &TrackStates::new(), groups.iter()), []);
     }
 
     #[test]
     fn vrrp_weight_changes_priority_and_no_weight_is_a_fault() {
-        let tracks = [track("a", Some(-10), &[]), track("b", Some(30), &[]), track("c", None, &[]), track("d", Some(-254), &[])];
+        let tracks = [
+            track("a", Some(-10), &[]),
+            track("b", Some(30), &[]),
+            track("c", None, &[]),
+            track("d", Some(-254), &[]),
+        ];
         let group = VipGroup { vrrp: Some(VrrpInstance::new(51)), ..vip("web", 1) };
         let after = |result: &TrackResult| -> TrackStates {
-            let state = |track: &Track| (track.name.clone(), after(track.weight, &[result.clone(), result.clone()]).unwrap());
+            let state = |track: &Track| {
+                (
+                    track.name.clone(),
+                    after(track.weight, &[result.clone(), result.clone()]).unwrap(),
+                )
+            };
             tracks.iter().map(state).collect()
         };
-        let effects =
-            |states: &TrackStates| (priority_delta_of(tracks[..2].iter(), states), fitness_by_group(&tracks, states, std::iter::once(&group)));
+        let effects = |states: &TrackStates| {
+            (
+                priority_delta_of(tracks[..2].iter(), states),
+                fitness_by_group(&tracks, states, std::iter::once(&group)),
+            )
+        };
         assert_eq!(effects(&TrackStates::new()), (-10, vec![]), "no results yet");
         assert_eq!(effects(&after(&TrackResult::Passed)), (30, vec![]));
         let why = "track c fails: x; track d fails: x".to_owned();
-        assert_eq!(effects(&after(&TrackResult::Failed("x".to_owned()))), (-10, vec![(group.name.clone(), Fitness::NONE, why)]));
+        assert_eq!(
+            effects(&after(&TrackResult::Failed("x".to_owned()))),
+            (-10, vec![(group.name.clone(), Fitness::NONE, why)])
+        );
     }
 }

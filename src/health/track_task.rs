@@ -4,8 +4,8 @@ use super::{
     io::{script_client::ScriptRunner, track::TrackPoller},
     track::{TrackState, TrackStates, Tracker},
 };
-use lvs_model::Track;
 use futures_util::future::join_all;
+use lvs_model::Track;
 use std::sync::Arc;
 use tokio::{
     sync::watch,
@@ -43,11 +43,15 @@ async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<Tr
                 return false;
             }
             match (&state, before) {
-                (TrackState::Fails { why, .. }, _) => tracing::warn!(track = %track.name, why, "track fails"),
+                (TrackState::Fails { why, .. }, _) => {
+                    tracing::warn!(track = %track.name, why, "track fails")
+                }
                 (TrackState::Passes { .. }, Some(TrackState::Fails { .. })) => {
                     tracing::info!(track = %track.name, "track passes again");
                 }
-                (TrackState::Passes { .. }, None) => tracing::info!(track = %track.name, "track passes"),
+                (TrackState::Passes { .. }, None) => {
+                    tracing::info!(track = %track.name, "track passes")
+                }
                 // Only the number changed.
                 (TrackState::Passes { .. }, Some(TrackState::Passes { .. })) => {}
             }
@@ -82,12 +86,29 @@ mod tests {
         };
         let (out, mut states) = watch::channel(Arc::default());
         let shutdown = CancellationToken::new();
-        let task = tokio::spawn(run(Arc::new(vec![track.clone()]), ScriptRunner::off(), out, shutdown.clone()));
-        let passes = |states: &Arc<TrackStates>| states.get(&track.name) == Some(&TrackState::Passes { priority_delta: 0 });
+        let task = tokio::spawn(run(
+            Arc::new(vec![track.clone()]),
+            ScriptRunner::off(),
+            out,
+            shutdown.clone(),
+        ));
+        let passes = |states: &Arc<TrackStates>| {
+            states.get(&track.name) == Some(&TrackState::Passes { priority_delta: 0 })
+        };
         tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
         std::fs::write(&path, "").unwrap();
-        let fails = TrackState::Fails { cost: Some(5), priority_delta: -5, why: format!("{} exists", path.display()) };
-        tokio::time::timeout(limit, states.wait_for(|found| found.get(&track.name) == Some(&fails))).await.unwrap().unwrap();
+        let fails = TrackState::Fails {
+            cost: Some(5),
+            priority_delta: -5,
+            why: format!("{} exists", path.display()),
+        };
+        tokio::time::timeout(
+            limit,
+            states.wait_for(|found| found.get(&track.name) == Some(&fails)),
+        )
+        .await
+        .unwrap()
+        .unwrap();
         std::fs::remove_file(&path).unwrap();
         tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
         shutdown.cancel();

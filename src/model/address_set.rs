@@ -26,7 +26,11 @@ pub fn to_bytes(addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
                 (IPV6, 16)
             }
         };
-        let shared = octets[..length].iter().zip(&previous).take_while(|(octet, previous)| octet == previous).count();
+        let shared = octets[..length]
+            .iter()
+            .zip(&previous)
+            .take_while(|(octet, previous)| octet == previous)
+            .count();
         bytes.push(family + u8::try_from(shared).expect("an address has at most 16 bytes"));
         bytes.extend_from_slice(&octets[shared..length]);
         previous = octets;
@@ -43,19 +47,28 @@ fn from_bytes(mut bytes: &[u8]) -> Option<BTreeSet<IpAddr>> {
         let (own, rest) = rest.split_at_checked(differing.len())?;
         differing.copy_from_slice(own);
         let [a, b, c, d, ..] = octets;
-        addresses.insert(if length == 4 { IpAddr::from([a, b, c, d]) } else { IpAddr::from(octets) });
+        addresses.insert(if length == 4 {
+            IpAddr::from([a, b, c, d])
+        } else {
+            IpAddr::from(octets)
+        });
         bytes = rest;
     }
     Some(addresses)
 }
 
 /// For `#[serde(with = …)]`.
-pub fn serialize<S: Serializer>(addresses: &BTreeSet<IpAddr>, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn serialize<S: Serializer>(
+    addresses: &BTreeSet<IpAddr>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(&to_bytes(addresses))
 }
 
 /// For `#[serde(with = …)]`.
-pub fn deserialize<'de, D: Deserializer<'de>, A: From<BTreeSet<IpAddr>>>(deserializer: D) -> Result<A, D::Error> {
+pub fn deserialize<'de, D: Deserializer<'de>, A: From<BTreeSet<IpAddr>>>(
+    deserializer: D,
+) -> Result<A, D::Error> {
     let bytes = ByteBuf::deserialize(deserializer)?;
     from_bytes(&bytes).map(A::from).ok_or_else(|| D::Error::custom("not a list of addresses"))
 }
@@ -81,10 +94,16 @@ mod tests {
 
     #[test]
     fn adjacent_addresses_take_two_bytes_each() {
-        let neighbours = (0x100..0x140).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, n])).collect();
+        let neighbours =
+            (0x100..0x140).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, n])).collect();
         assert_eq!(to_bytes(&neighbours).len(), 17 + 63 * 2);
-        let both = ["192.0.2.1", "192.0.2.2", "2001:db8::1"].map(|address| address.parse().unwrap()).into();
-        assert_eq!(to_bytes(&both), [&[0, 192, 0, 2, 1, 3, 2, 16][..], &[0x20, 1, 0xd, 0xb8], &[0; 11], &[1]].concat());
+        let both = ["192.0.2.1", "192.0.2.2", "2001:db8::1"]
+            .map(|address| address.parse().unwrap())
+            .into();
+        assert_eq!(
+            to_bytes(&both),
+            [&[0, 192, 0, 2, 1, 3, 2, 16][..], &[0x20, 1, 0xd, 0xb8], &[0; 11], &[1]].concat()
+        );
     }
 
     #[test]

@@ -12,7 +12,6 @@ pub mod secret_file;
 pub mod steps;
 pub mod tls;
 
-
 use super::{
     duration::DurationText,
     level::is_default,
@@ -105,7 +104,9 @@ impl CheckKind {
             CheckKind::Script { script, args, dynamic_weight, arg_files } => {
                 let mut keys = CheckKeys::default();
                 keys.text("script", script.as_str());
-                let written = |(nth, arg): (usize, &String)| arg_files.get(&nth).map_or_else(|| quoted(arg), ToString::to_string);
+                let written = |(nth, arg): (usize, &String)| {
+                    arg_files.get(&nth).map_or_else(|| quoted(arg), ToString::to_string)
+                };
                 keys.list("args", args.iter().enumerate().map(written));
                 keys.flag("dynamic_weight", *dynamic_weight);
                 ("script", keys)
@@ -128,7 +129,10 @@ impl CheckKind {
             CheckKind::Steps(StepsCheck { transport, .. })
             | CheckKind::Protocol(ProtocolCheck { transport, .. })
             | CheckKind::Dns(DnsCheck { transport, .. }) => Some(*transport),
-            CheckKind::Ping | CheckKind::Script { .. } | CheckKind::File { .. } | CheckKind::Process(_) => None,
+            CheckKind::Ping
+            | CheckKind::Script { .. }
+            | CheckKind::File { .. }
+            | CheckKind::Process(_) => None,
         }
     }
 
@@ -307,8 +311,11 @@ impl Check {
             keys.literal("port", port);
         }
         if !self.connect.is_empty() {
-            let each: Vec<String> =
-                self.connect.iter().map(|(server, address)| format!("{} = \"{address}\"", quoted(server.as_str()))).collect();
+            let each: Vec<String> = self
+                .connect
+                .iter()
+                .map(|(server, address)| format!("{} = \"{address}\"", quoted(server.as_str())))
+                .collect();
             keys.literal("connect_address", format_args!("{{ {} }}", each.join(", ")));
         }
         self.source.append_keys(&mut keys);
@@ -335,8 +342,19 @@ impl ProbeSource {
 /// The check in one line: `tcp every 1s, timeout 500ms, fall 2, rise 2`.
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Check { kind, port: _, connect: _, source: _, interval, timeout, retry, fall, rise, witnesses, outlasts_interval: _ } =
-            self;
+        let Check {
+            kind,
+            port: _,
+            connect: _,
+            source: _,
+            interval,
+            timeout,
+            retry,
+            fall,
+            rise,
+            witnesses,
+            outlasts_interval: _,
+        } = self;
         let (interval, timeout) = (DurationText(*interval), DurationText(*timeout));
         write!(f, "{kind}{} every {interval}, timeout {timeout}", self.connection_keys())?;
         if let Some(retry) = retry {
@@ -361,6 +379,9 @@ mod tests {
     fn script_arguments_are_redacted() {
         let args = ["--user", "lvs check", "", "-pa\"b"].map(str::to_owned).to_vec();
         let kind = CheckKind::script("check-mysql".parse().unwrap(), args, true);
-        assert_eq!(kind.to_string(), r#"script check-mysql --user <redacted> "" -p<redacted> (tells the weight)"#);
+        assert_eq!(
+            kind.to_string(),
+            r#"script check-mysql --user <redacted> "" -p<redacted> (tells the weight)"#
+        );
     }
 }

@@ -10,10 +10,7 @@ use std::{io, marker::PhantomData};
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
     #[error("message of {bytes} bytes is longer than the limit of {limit}")]
-    TooLong {
-        bytes: usize,
-        limit: usize,
-    },
+    TooLong { bytes: usize, limit: usize },
     #[error("value cannot be encoded")]
     Encode(#[source] bincode::error::EncodeError),
     /// The value uses a feature that builds of this level do not support.
@@ -43,11 +40,19 @@ pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecErr
 }
 
 /// Encodes `value` for builds of `level`, in at most `limit` bytes.
-pub fn encode_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
+pub fn encode_at<T: Serialize>(
+    value: &T,
+    level: Level,
+    limit: usize,
+) -> Result<Vec<u8>, CodecError> {
     encode_with_schema(value, &Schema::at(level), limit)
 }
 
-fn encode_with_schema<T: Serialize>(value: &T, schema: &Schema, limit: usize) -> Result<Vec<u8>, CodecError> {
+fn encode_with_schema<T: Serialize>(
+    value: &T,
+    schema: &Schema,
+    limit: usize,
+) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
     write_with_schema(value, schema, &mut bytes)?;
     if bytes.len() > limit {
@@ -57,14 +62,28 @@ fn encode_with_schema<T: Serialize>(value: &T, schema: &Schema, limit: usize) ->
 }
 
 /// Writes the bytes of [`encode_at`] without holding them in memory.
-pub fn write_at<T: Serialize>(value: &T, level: Level, out: &mut dyn io::Write) -> Result<(), CodecError> {
+pub fn write_at<T: Serialize>(
+    value: &T,
+    level: Level,
+    out: &mut dyn io::Write,
+) -> Result<(), CodecError> {
     write_with_schema(value, &Schema::at(level), out)
 }
 
-fn write_with_schema<T: Serialize>(value: &T, schema: &Schema, mut out: &mut dyn io::Write) -> Result<(), CodecError> {
-    let written = bincode::serde::encode_into_std_write(Writer(value, schema), &mut out, bincode::config::standard());
+fn write_with_schema<T: Serialize>(
+    value: &T,
+    schema: &Schema,
+    mut out: &mut dyn io::Write,
+) -> Result<(), CodecError> {
+    let written = bincode::serde::encode_into_std_write(
+        Writer(value, schema),
+        &mut out,
+        bincode::config::standard(),
+    );
     written.map(drop).map_err(|error| match schema.refused() {
-        Some(added) => CodecError::NeedsLevel { key: added.key, needed: added.level, level: schema.level },
+        Some(added) => {
+            CodecError::NeedsLevel { key: added.key, needed: added.level, level: schema.level }
+        }
         None => CodecError::Encode(error),
     })
 }
@@ -93,7 +112,11 @@ impl<T: Serialize> ListBatcher<T> {
 
     pub fn push(&mut self, value: &T) -> Result<(), CodecError> {
         let begin = self.values.len();
-        let encoded = bincode::serde::encode_into_std_write(value, &mut self.values, bincode::config::standard());
+        let encoded = bincode::serde::encode_into_std_write(
+            value,
+            &mut self.values,
+            bincode::config::standard(),
+        );
         let bytes = self.values.len() - begin + Self::COUNT_BYTES;
         let refused = match encoded {
             Err(error) => CodecError::Encode(error),
@@ -112,12 +135,20 @@ impl<T: Serialize> ListBatcher<T> {
         let (mut first, mut from) = (0, 0);
         while first < self.ends.len() {
             let fits = |end: &usize| *end - from + Self::COUNT_BYTES <= self.limit;
-            let count = self.ends[first..].iter().take(usize::from(u16::MAX)).take_while(|end| fits(end)).count();
+            let count = self.ends[first..]
+                .iter()
+                .take(usize::from(u16::MAX))
+                .take_while(|end| fits(end))
+                .count();
             let to = self.ends[first + count - 1];
             self.list.clear();
             // Same layout as a `Vec`: the count, then the elements.
-            bincode::serde::encode_into_std_write(count, &mut self.list, bincode::config::standard())
-                .expect("writing to a Vec cannot fail");
+            bincode::serde::encode_into_std_write(
+                count,
+                &mut self.list,
+                bincode::config::standard(),
+            )
+            .expect("writing to a Vec cannot fail");
             self.list.extend_from_slice(&self.values[from..to]);
             each(&self.list);
             (first, from) = (first + count, to);
@@ -133,7 +164,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Code
 }
 
 /// Like [`decode`], for bytes encoded at `level`.
-pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) -> Result<T, CodecError> {
+pub fn decode_at<T: DeserializeOwned>(
+    bytes: &[u8],
+    level: Level,
+    limit: usize,
+) -> Result<T, CodecError> {
     if !level.is_supported() {
         return Err(CodecError::UnsupportedLevel(level));
     }
@@ -151,7 +186,10 @@ pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) 
 ///
 /// bincode needs the bound as a constant and counts in-memory sizes (8 bytes for a number that took
 /// 1 on the wire). Hence the size classes, each allowing 16 times its longest message.
-fn decode_bounded<T: DeserializeOwned>(bytes: &[u8], schema: &Schema) -> Result<(T, usize), bincode::error::DecodeError> {
+fn decode_bounded<T: DeserializeOwned>(
+    bytes: &[u8],
+    schema: &Schema,
+) -> Result<(T, usize), bincode::error::DecodeError> {
     const SMALL: usize = 64 << 10;
     const LARGE: usize = 4 << 20;
     let (config, seed) = (bincode::config::standard(), Reader(PhantomData, schema));
@@ -208,7 +246,10 @@ mod tests {
     fn oversized_value_is_rejected_and_others_remain() {
         let mut lists = ListBatcher::new(20);
         lists.push(&"one".to_owned()).unwrap();
-        assert!(matches!(lists.push(&"x".repeat(17)), Err(CodecError::TooLong { bytes: 21, limit: 20 })));
+        assert!(matches!(
+            lists.push(&"x".repeat(17)),
+            Err(CodecError::TooLong { bytes: 21, limit: 20 })
+        ));
         lists.push(&"two".to_owned()).unwrap();
         let mut found: Vec<Vec<String>> = Vec::new();
         lists.drain(|list| found.push(decode(list, 20).unwrap()));
@@ -229,7 +270,10 @@ mod tests {
         let text = "x".repeat(100);
         assert!(matches!(encode(&text, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 })));
         let bytes = encode(&text, 101).unwrap();
-        assert!(matches!(decode::<String>(&bytes, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 })));
+        assert!(matches!(
+            decode::<String>(&bytes, 100),
+            Err(CodecError::TooLong { bytes: 101, limit: 100 })
+        ));
     }
 
     #[test]

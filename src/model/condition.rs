@@ -136,7 +136,9 @@ impl Condition {
             severity: problem.severity(),
             scope,
             subject,
-            node: problem.node().or_else(|| (problem.subject() == Subject::ThisNode).then(|| observer.clone())),
+            node: problem
+                .node()
+                .or_else(|| (problem.subject() == Subject::ThisNode).then(|| observer.clone())),
             since_unix_ms: problem.since_unix_ms().unwrap_or(now_unix_ms),
             message: problem.to_string(),
             fix: problem.fix(),
@@ -152,7 +154,11 @@ impl Condition {
 
     /// Identifies a condition over time, while its message and severity may change.
     pub fn key(&self) -> ConditionKey {
-        ConditionKey { code: self.code.clone(), subject: self.subject.clone(), node: self.node.clone() }
+        ConditionKey {
+            code: self.code.clone(),
+            subject: self.subject.clone(),
+            node: self.node.clone(),
+        }
     }
 }
 

@@ -16,12 +16,12 @@ impl FromStr for DurationText {
         match milliseconds(number) {
             Some(ms) => Ok(Self(Duration::from_millis(ms))),
             None if number == "0" => Ok(Self(Duration::ZERO)),
-            None if scaled(number, 1_000).is_some() => {
-                Err(format!("{number} has no unit: write \"{number}s\" for seconds, or use ms, m, h or d"))
-            }
-            None => {
-                Err(format!("`{text}` is not a duration: write whole milliseconds or more, like 500ms, 1.5s, 1m30s, 2h or 14d"))
-            }
+            None if scaled(number, 1_000).is_some() => Err(format!(
+                "{number} has no unit: write \"{number}s\" for seconds, or use ms, m, h or d"
+            )),
+            None => Err(format!(
+                "`{text}` is not a duration: write whole milliseconds or more, like 500ms, 1.5s, 1m30s, 2h or 14d"
+            )),
         }
     }
 }
@@ -32,7 +32,8 @@ fn milliseconds(mut text: &str) -> Option<u64> {
     loop {
         let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
         let rest = rest.trim_start();
-        let (unit, rest) = rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len()));
+        let (unit, rest) =
+            rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len()));
         previous_ms = unit_ms(unit).filter(|ms| *ms < previous_ms)?;
         sum = sum.checked_add(scaled(number, previous_ms)?)?;
         text = rest.trim_start();
@@ -61,13 +62,17 @@ fn scaled(number: &str, factor: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: u64 = [whole, fraction].concat().parse().ok()?;
     let divisor = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    digits.checked_mul(factor).filter(|product| product % divisor == 0).map(|product| product / divisor)
+    digits
+        .checked_mul(factor)
+        .filter(|product| product % divisor == 0)
+        .map(|product| product / divisor)
 }
 
 impl fmt::Display for DurationText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX);
-        let (unit, unit_ms) = UNITS.into_iter().find(|(_, unit_ms)| ms > 0 && ms % unit_ms == 0).unwrap_or(("ms", 1));
+        let (unit, unit_ms) =
+            UNITS.into_iter().find(|(_, unit_ms)| ms > 0 && ms % unit_ms == 0).unwrap_or(("ms", 1));
         f.pad(&format!("{}{unit}", ms / unit_ms))
     }
 }
@@ -94,10 +99,28 @@ mod tests {
 
     #[test]
     fn ambiguous_spellings_are_rejected() {
-        for bad in ["", "ms", ".s", "-1s", "0.5ms", "1,5s", "1.2.3s", "1m30", "1s1m", "1M", "1y", "18446744073709551615h"] {
-            assert!(bad.parse::<DurationText>().unwrap_err().contains("is not a duration"), "{bad:?}");
+        for bad in [
+            "",
+            "ms",
+            ".s",
+            "-1s",
+            "0.5ms",
+            "1,5s",
+            "1.2.3s",
+            "1m30",
+            "1s1m",
+            "1M",
+            "1y",
+            "18446744073709551615h",
+        ] {
+            assert!(
+                bad.parse::<DurationText>().unwrap_err().contains("is not a duration"),
+                "{bad:?}"
+            );
         }
-        assert!("5".parse::<DurationText>().unwrap_err().starts_with("5 has no unit: write \"5s\""));
+        assert!(
+            "5".parse::<DurationText>().unwrap_err().starts_with("5 has no unit: write \"5s\"")
+        );
     }
 
     proptest! {

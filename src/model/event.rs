@@ -84,7 +84,10 @@ kinds! {
 impl EventKind {
     /// True if several nodes observe the event independently.
     pub const fn is_observed_independently(self) -> bool {
-        matches!(self, Self::NodeSilent | Self::NodeHeard | Self::ConditionRaised | Self::ConditionCleared)
+        matches!(
+            self,
+            Self::NodeSilent | Self::NodeHeard | Self::ConditionRaised | Self::ConditionCleared
+        )
     }
 
     /// True if every release knows this kind. Later kinds are sent to other nodes only by name, in
@@ -131,10 +134,32 @@ pub struct Event {
 
 impl Event {
     /// Creates an event, replacing control characters and truncating long text.
-    pub fn new(id: String, unix_ms: u64, node: &NodeName, kind: EventKind, subject: &str, text: &str) -> Self {
-        let line = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_TEXT_CHARS).collect();
-        let seen_by = if kind.is_observed_independently() { [node.clone()].into() } else { BTreeSet::new() };
-        Self { id, unix_ms, node: node.clone(), kind, subject: line(subject), text: line(text), seen_by, epoch: None }
+    pub fn new(
+        id: String,
+        unix_ms: u64,
+        node: &NodeName,
+        kind: EventKind,
+        subject: &str,
+        text: &str,
+    ) -> Self {
+        let line = |text: &str| {
+            text.chars()
+                .map(|c| if c.is_control() { ' ' } else { c })
+                .take(MAX_TEXT_CHARS)
+                .collect()
+        };
+        let seen_by =
+            if kind.is_observed_independently() { [node.clone()].into() } else { BTreeSet::new() };
+        Self {
+            id,
+            unix_ms,
+            node: node.clone(),
+            kind,
+            subject: line(subject),
+            text: line(text),
+            seen_by,
+            epoch: None,
+        }
     }
 }
 
@@ -151,10 +176,9 @@ impl KindSelector {
 impl FromStr for KindSelector {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let selected = EventKind::ALL
-            .iter()
-            .copied()
-            .filter(|kind| [kind.text(), kind.family()].iter().any(|name| name.eq_ignore_ascii_case(text)));
+        let selected = EventKind::ALL.iter().copied().filter(|kind| {
+            [kind.text(), kind.family()].iter().any(|name| name.eq_ignore_ascii_case(text))
+        });
         let selected: BTreeSet<EventKind> = selected.collect();
         if selected.is_empty() {
             let all: Vec<&str> = EventKind::ALL.iter().map(|kind| kind.text()).collect();
@@ -182,7 +206,9 @@ mod tests {
     #[test]
     fn selector_accepts_kinds_and_families() {
         let server: KindSelector = "server".parse().unwrap();
-        assert!(server.matches(EventKind::ServerDown) && server.matches(EventKind::ServerMaintained));
+        assert!(
+            server.matches(EventKind::ServerDown) && server.matches(EventKind::ServerMaintained)
+        );
         assert!(!server.matches(EventKind::VipTaken));
         let down: KindSelector = "server-down".parse().unwrap();
         assert!(down.matches(EventKind::ServerDown) && !down.matches(EventKind::ServerUp));
@@ -192,8 +218,19 @@ mod tests {
     #[test]
     fn text_is_one_bounded_line() {
         let node = "d1".parse().unwrap();
-        let event = Event::new("1".to_owned(), 1, &node, EventKind::ServerDown, "http/r1", &"a\n\x1b".repeat(1000));
-        assert!(event.text.chars().count() == MAX_TEXT_CHARS && event.text.starts_with("a  a"), "{}", event.text);
+        let event = Event::new(
+            "1".to_owned(),
+            1,
+            &node,
+            EventKind::ServerDown,
+            "http/r1",
+            &"a\n\x1b".repeat(1000),
+        );
+        assert!(
+            event.text.chars().count() == MAX_TEXT_CHARS && event.text.starts_with("a  a"),
+            "{}",
+            event.text
+        );
         assert!(event.seen_by.is_empty());
     }
 }

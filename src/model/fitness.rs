@@ -20,8 +20,9 @@ impl Fitness {
     /// Scales [`Fitness::FULL`] by `part / whole`. Never returns [`Fitness::NONE`], so one director
     /// still holds the group when all are equally degraded.
     pub fn share(part: usize, whole: usize) -> Self {
-        let thousandths =
-            (part.saturating_mul(usize::from(Self::FULL.0))).checked_div(whole).unwrap_or(usize::from(Self::FULL.0));
+        let thousandths = (part.saturating_mul(usize::from(Self::FULL.0)))
+            .checked_div(whole)
+            .unwrap_or(usize::from(Self::FULL.0));
         Self(u16::try_from(thousandths).unwrap_or(u16::MAX)).clamp(Self::LAST_RESORT, Self::FULL)
     }
 }
@@ -49,7 +50,8 @@ mod tests {
 
     #[test]
     fn share_is_proportional_and_never_zero() {
-        let shares = [(0, 3), (1, 3), (3, 3), (5, 3), (0, 0), (1, 1_000_000)].map(|(part, whole)| Fitness::share(part, whole));
+        let shares = [(0, 3), (1, 3), (3, 3), (5, 3), (0, 0), (1, 1_000_000)]
+            .map(|(part, whole)| Fitness::share(part, whole));
         assert_eq!(shares.map(|share| share.0), [1, 333, 1000, 1000, 1000, 1]);
         assert!(Fitness::NONE < Fitness::LAST_RESORT && Fitness::LAST_RESORT < Fitness::FULL);
     }

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
 
 /// How packets reach a real server.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub enum ForwardMethod {
     /// Direct routing (`ipvsadm -g`): the packet is forwarded unchanged to the server's MAC
     /// address. The server has the VIP on `lo`.
@@ -36,7 +38,9 @@ impl ForwardMethod {
     /// families.
     pub const fn can_forward(self, vip: &IpAddr, address: &IpAddr) -> bool {
         match self {
-            ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => vip.is_ipv4() == address.is_ipv4(),
+            ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => {
+                vip.is_ipv4() == address.is_ipv4()
+            }
             ForwardMethod::Tun(_) => true,
         }
     }
@@ -56,7 +60,9 @@ impl ForwardMethod {
 impl fmt::Display for ForwardMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::Tun(Tunnel::Ipip) => f.pad(self.name()),
+            ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::Tun(Tunnel::Ipip) => {
+                f.pad(self.name())
+            }
             ForwardMethod::SourceNat => f.pad("nat from the director's address"),
             ForwardMethod::Tun(tunnel) => write!(f, "tun {tunnel}"),
         }
@@ -128,7 +134,9 @@ impl fmt::Display for Tunnel {
 }
 
 /// The checksum of a tunnel's header.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub enum TunnelChecksum {
     /// `ipvsadm --tun-nocsum`
     #[default]

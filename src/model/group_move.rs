@@ -74,7 +74,8 @@ impl GroupMove {
     /// True if both describe one uninterrupted state. Winning the lease after holding in fallback
     /// mode counts as a change, since there is now an epoch. So does detecting a second MASTER.
     pub fn is_same(&self, other: &Self) -> bool {
-        let is_undisturbed = self.state != MoveState::Master || (self.epoch, self.rivals) == (other.epoch, other.rivals);
+        let is_undisturbed = self.state != MoveState::Master
+            || (self.epoch, self.rivals) == (other.epoch, other.rivals);
         (self.state, self.since_unix_ms) == (other.state, other.since_unix_ms) && is_undisturbed
     }
 
@@ -82,7 +83,8 @@ impl GroupMove {
     /// a separate script in keepalived, is reported as `MASTER` again.
     pub fn args(&self) -> [String; 4] {
         let (kind, name) = self.subject.keyword_and_name();
-        let state = if self.state == MoveState::MasterRxLowerPri { MoveState::Master } else { self.state };
+        let state =
+            if self.state == MoveState::MasterRxLowerPri { MoveState::Master } else { self.state };
         [kind.to_owned(), name.to_owned(), state.to_string(), self.priority.to_string()]
     }
 }

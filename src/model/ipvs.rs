@@ -62,7 +62,10 @@ impl fmt::Display for ConnectionSync {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { interface, id, group, port, ttl, max_bytes } = self;
         let interface = interface.as_deref().unwrap_or("the agent's interface");
-        write!(f, "id {id} on {interface}, group {group} port {port}, ttl {ttl}, maxlen {max_bytes}")
+        write!(
+            f,
+            "id {id} on {interface}, group {group} port {port}, ttl {ttl}, maxlen {max_bytes}"
+        )
     }
 }
 
@@ -80,14 +83,19 @@ mod tests {
 
     #[test]
     fn node_values_override_global_values() {
-        let values = |list: &[(&str, &str)]| list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let values = |list: &[(&str, &str)]| {
+            list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        };
         let d1: NodeName = "d1".parse().unwrap();
         let settings = IpvsSettings {
             all: values(&[("conntrack", "0"), ("sloppy_tcp", "1")]),
             nodes: [(d1.clone(), values(&[("conntrack", "1")]))].into(),
             sync: None,
         };
-        assert_eq!(settings.for_node(Some(&d1)), values(&[("conntrack", "1"), ("sloppy_tcp", "1")]));
+        assert_eq!(
+            settings.for_node(Some(&d1)),
+            values(&[("conntrack", "1"), ("sloppy_tcp", "1")])
+        );
         assert_eq!(settings.for_node(None), settings.all);
     }
 }

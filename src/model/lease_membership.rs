@@ -8,7 +8,9 @@ use std::{
 };
 
 /// Raft log id of a membership entry, in log order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct MembershipId {
     /// Term of the leader that proposed the entry.
     pub term: u64,
@@ -29,8 +31,12 @@ pub struct LeaseMembership {
 impl LeaseMembership {
     /// Every voter of every set, without duplicates.
     pub fn all_voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let is_new = |nth: usize, voter: &NodeId| !self.voters[..nth].iter().any(|set| set.contains(voter));
-        self.voters.iter().enumerate().flat_map(move |(nth, set)| set.iter().copied().filter(move |voter| is_new(nth, voter)))
+        let is_new =
+            |nth: usize, voter: &NodeId| !self.voters[..nth].iter().any(|set| set.contains(voter));
+        self.voters
+            .iter()
+            .enumerate()
+            .flat_map(move |(nth, set)| set.iter().copied().filter(move |voter| is_new(nth, voter)))
     }
 
     pub fn has_voter(&self, node: NodeId) -> bool {

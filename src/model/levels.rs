@@ -18,10 +18,8 @@ mod layout;
 mod read;
 mod write;
 
-
 #[cfg(feature = "testing")]
 pub use layout::{layout_seen, level_of};
-
 
 use crate::{Level, name::WITH_CAPITALS};
 use std::cell::Cell;
@@ -67,7 +65,12 @@ pub struct Addition {
     pub key: &'static str,
 }
 
-const fn added(level: u16, types: &'static [&'static str], name: &'static str, key: &'static str) -> Addition {
+const fn added(
+    level: u16,
+    types: &'static [&'static str],
+    name: &'static str,
+    key: &'static str,
+) -> Addition {
     Addition { level: Level(level), types, name, key }
 }
 
@@ -102,7 +105,12 @@ pub(super) struct Schema {
 
 impl Schema {
     pub(super) fn at(level: Level) -> Self {
-        Self { level, additions: ADDITIONS, allows_capitals: level >= CAPITALS.level, refused: Cell::new(None) }
+        Self {
+            level,
+            additions: ADDITIONS,
+            allows_capitals: level >= CAPITALS.level,
+            refused: Cell::new(None),
+        }
     }
 
     /// The schema for messages, which use the layout of level 1. Capitals are allowed because names
@@ -118,7 +126,12 @@ impl Schema {
     }
 
     fn find(&self, container: Container, name: &str) -> Option<Addition> {
-        self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.matches(text))).copied()
+        self.additions
+            .iter()
+            .find(|added| {
+                added.name == name && added.types.iter().any(|text| container.matches(text))
+            })
+            .copied()
     }
 
     /// Checks that a field or variant may be used at this level. Returns true if it is an addition.
@@ -131,7 +144,11 @@ impl Schema {
 
     /// Checks that a newtype struct with this serde name may be written.
     fn allow_newtype(&self, name: &str) -> Result<(), String> {
-        if self.allows_capitals || name != CAPITALS.name { Ok(()) } else { Err(self.refuse(CAPITALS)) }
+        if self.allows_capitals || name != CAPITALS.name {
+            Ok(())
+        } else {
+            Err(self.refuse(CAPITALS))
+        }
     }
 
     fn refuse(&self, added: Addition) -> String {

@@ -1,18 +1,11 @@
 //! Shared domain types: names, nodes, services, health checks and VIP groups. Values are validated
 //! once, when they are parsed.
 
-pub mod shared;
-pub mod codec;
-pub mod config;
-mod lease_membership;
-pub mod levels;
-pub mod packed;
-pub mod state;
-pub mod verdict;
-pub mod vrrp_router;
 pub mod address_set;
 pub mod check;
+pub mod codec;
 mod condition;
+pub mod config;
 mod duration;
 mod event;
 mod fitness;
@@ -20,7 +13,9 @@ mod forward;
 mod group_move;
 pub mod ipvs;
 mod key;
+mod lease_membership;
 mod level;
+pub mod levels;
 mod listener;
 mod mac;
 mod maintenance;
@@ -29,25 +24,30 @@ mod neighbours;
 mod network;
 mod node;
 mod notify;
+pub mod packed;
 mod pool;
 mod preference;
 mod prefix;
 mod scheduler;
 mod server;
 mod service;
+pub mod shared;
+pub mod state;
 pub mod tables;
 mod track;
+pub mod verdict;
 mod vip;
 mod vip_probe;
 mod vip_routing;
 mod vrrp;
 mod vrrp_hmac;
+pub mod vrrp_router;
 
 pub use check::{Check, CheckKind, ProbeAddress, ProbeSource, http::StatusRange};
 pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};
-pub use fitness::{Fitness, Degraded, DegradedGroups};
+pub use fitness::{Degraded, DegradedGroups, Fitness};
 pub use forward::{ForwardMethod, Tunnel, TunnelChecksum};
 pub use group_move::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget};
 pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues};
@@ -57,11 +57,17 @@ pub use level::{Level, is_default};
 pub use listener::{Listener, PortRange, Ports, Protocol};
 pub use mac::Mac;
 pub use maintenance::{Halt, Maintenance, MaintenanceChange, ServerSelector, Since};
-pub use name::{BadName, IdentityName, NodeName, ScriptName, ServerName, ServiceName, SyncName, TrackName, VipName, ZoneName};
+pub use name::{
+    BadName, IdentityName, NodeName, ScriptName, ServerName, ServiceName, SyncName, TrackName,
+    VipName, ZoneName,
+};
 pub use neighbours::{Lan, NeighbourReport};
-pub use network::{NodeNetwork, MODULE_PACKAGES};
+pub use network::{MODULE_PACKAGES, NodeNetwork};
 pub use node::{NodeId, NodeRecord, Role, Roles, guard_addr};
-pub use notify::{EventReceiver, NotifyTarget, AlertFormat, Email, EventFormat, SmtpTls, Webhook, WebhookFormat, WebhookUrl, public_key, short_digest};
+pub use notify::{
+    AlertFormat, Email, EventFormat, EventReceiver, NotifyTarget, SmtpTls, Webhook, WebhookFormat,
+    WebhookUrl, public_key, short_digest,
+};
 pub use pool::{Floor, PathFaults, PoolQuorum, WhenDown};
 pub use preference::{Preference, Rebalance};
 pub use prefix::{IpPrefix, host_prefix, is_same_network};
@@ -69,8 +75,13 @@ pub use scheduler::{Persistence, PersistenceEngine, Scheduler, SchedulerFlags};
 pub use server::{RealServer, Thresholds, Weight};
 pub use service::Service;
 pub use track::{FileExpectation, Track, TrackKind};
-pub use vip::{Holding, HoldBlockers, OnQuorumLoss, Ownership, TimingProfile, VipGroup, describe_address};
-pub use vip_probe::{VipProbeReport, Caveat, Clients, GroupProbes, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Suspicion, Symptom, WorkingShare};
+pub use vip::{
+    HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup, describe_address,
+};
+pub use vip_probe::{
+    Caveat, Clients, GroupProbes, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Suspicion,
+    Symptom, VipProbeReport, WorkingShare,
+};
 pub use vip_routing::{VipRoute, VipRouting, VipRule};
 pub use vrrp::{VrrpChecksum, VrrpInstance, VrrpPriority, VrrpProtocol};
 pub use vrrp_hmac::{VrrpHmac, VrrpHmacMode, VrrpKey};

@@ -59,7 +59,11 @@ impl PortRange {
 
 impl fmt::Display for PortRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.first == self.last { write!(f, "{}", self.first) } else { write!(f, "{}-{}", self.first, self.last) }
+        if self.first == self.last {
+            write!(f, "{}", self.first)
+        } else {
+            write!(f, "{}-{}", self.first, self.last)
+        }
     }
 }
 
@@ -83,7 +87,9 @@ impl Ports {
         let mut joined: Vec<PortRange> = Vec::with_capacity(ranges.len());
         for range in ranges {
             match joined.last_mut() {
-                Some(before) if u32::from(range.first) <= u32::from(before.last) + 1 => before.last = before.last.max(range.last),
+                Some(before) if u32::from(range.first) <= u32::from(before.last) + 1 => {
+                    before.last = before.last.max(range.last)
+                }
                 _ => joined.push(range),
             }
         }
@@ -151,7 +157,9 @@ impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Listener::Ports(protocol, ports) if ports.is_all() => write!(f, "{protocol} all ports"),
-            Listener::Ports(protocol, ports) if ports.count() == 1 => write!(f, "{protocol} port {ports}"),
+            Listener::Ports(protocol, ports) if ports.count() == 1 => {
+                write!(f, "{protocol} port {ports}")
+            }
             Listener::Ports(protocol, ports) => write!(f, "{protocol} ports {ports}"),
             Listener::Mark(mark) => write!(f, "mark {mark}"),
         }
@@ -165,9 +173,18 @@ mod tests {
     #[test]
     fn ports_are_normalised() {
         let range = |first, last| PortRange { first, last };
-        let ports = Ports::new(vec![range(443, 443), range(80, 80), range(8001, 8010), range(8000, 8000), range(8005, 8006)]);
+        let ports = Ports::new(vec![
+            range(443, 443),
+            range(80, 80),
+            range(8001, 8010),
+            range(8000, 8000),
+            range(8005, 8006),
+        ]);
         assert_eq!(ports.ranges(), [range(80, 80), range(443, 443), range(8000, 8010)]);
-        assert_eq!((ports.to_string().as_str(), ports.count(), ports.iter().count()), ("80,443,8000-8010", 13, 13));
+        assert_eq!(
+            (ports.to_string().as_str(), ports.count(), ports.iter().count()),
+            ("80,443,8000-8010", 13, 13)
+        );
         assert_eq!(Ports::new(vec![range(1, u16::MAX), range(u16::MAX, u16::MAX)]).count(), 65535);
         assert_eq!(Ports::new(vec![range(7, 7)]), Ports::one(7));
     }

@@ -39,8 +39,18 @@ mod tests {
     #[test]
     fn mac_round_trips() {
         let mac = Mac([2, 0, 10, 0, 0, 171]);
-        assert_eq!((mac.to_string().as_str(), "02:00:0a:00:00:ab".parse()), ("02:00:0a:00:00:ab", Ok(mac)));
-        for bad in ["", "02:00:0a:00:00", "02:00:0a:00:00:ab:01", "2:0:a:0:0:ab", "02:00:0a:00:00:+b", "02-00-0a-00-00-ab"] {
+        assert_eq!(
+            (mac.to_string().as_str(), "02:00:0a:00:00:ab".parse()),
+            ("02:00:0a:00:00:ab", Ok(mac))
+        );
+        for bad in [
+            "",
+            "02:00:0a:00:00",
+            "02:00:0a:00:00:ab:01",
+            "2:0:a:0:0:ab",
+            "02:00:0a:00:00:+b",
+            "02-00-0a-00-00-ab",
+        ] {
             assert_eq!(bad.parse::<Mac>(), Err(BadMac), "{bad}");
         }
     }

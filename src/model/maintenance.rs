@@ -107,16 +107,17 @@ impl ServerSelector {
     /// The selector already names a different service.
     pub fn in_service(self, service: ServiceName) -> Result<Self, String> {
         match &self.service {
-            Some(named) if !named.matches(&service) => {
-                Err(format!("{self} names service {named}, but --service is {service}: give only one of them"))
-            }
+            Some(named) if !named.matches(&service) => Err(format!(
+                "{self} names service {named}, but --service is {service}: give only one of them"
+            )),
             _ => Ok(Self { service: Some(service), ..self }),
         }
     }
 
     pub fn matches(&self, service: &ServiceName, name: &ServerName, address: IpAddr) -> bool {
         self.service.as_ref().is_none_or(|selected| selected.matches(service))
-            && (self.server.name.as_ref().is_some_and(|selected| selected.matches(name)) || self.server.address == Some(address))
+            && (self.server.name.as_ref().is_some_and(|selected| selected.matches(name))
+                || self.server.address == Some(address))
     }
 }
 
@@ -124,14 +125,19 @@ impl FromStr for ServerSelector {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let (service, server) = match text.split_once('/') {
-            Some((service, server)) => (Some(service.parse().map_err(|why: BadName| why.to_string())?), server),
+            Some((service, server)) => {
+                (Some(service.parse().map_err(|why: BadName| why.to_string())?), server)
+            }
             None => (None, text),
         };
         let (name, address) = (server.parse::<ServerName>(), server.parse().ok());
         if let (Err(why), None) = (&name, address) {
             return Err(format!("{why}, or give the server's address"));
         }
-        Ok(Self { service, server: ServerIdentity { text: server.to_owned(), name: name.ok(), address } })
+        Ok(Self {
+            service,
+            server: ServerIdentity { text: server.to_owned(), name: name.ok(), address },
+        })
     }
 }
 
@@ -144,8 +150,15 @@ impl TryFrom<String> for ServerSelector {
 
 impl Serialize for ServerSelector {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let names = [self.service.as_ref().map(ServiceName::as_str), self.server.name.as_ref().map(ServerName::as_str)];
-        name::serialize(&self.to_string(), names.into_iter().flatten().any(name::has_capitals), serializer)
+        let names = [
+            self.service.as_ref().map(ServiceName::as_str),
+            self.server.name.as_ref().map(ServerName::as_str),
+        ];
+        name::serialize(
+            &self.to_string(),
+            names.into_iter().flatten().any(name::has_capitals),
+            serializer,
+        )
     }
 }
 
@@ -172,7 +185,10 @@ mod tests {
         current.change(MaintenanceChange::Disable, 4);
         assert_eq!(current.halt, Some(Since { value: Halt::Disabled, unix_s: 4 }));
         current.change(MaintenanceChange::Enable, 5);
-        assert_eq!(current, Maintenance { halt: None, weight: Some(Since { value: Weight(5), unix_s: 3 }) });
+        assert_eq!(
+            current,
+            Maintenance { halt: None, weight: Some(Since { value: Weight(5), unix_s: 3 }) }
+        );
         current.change(MaintenanceChange::ResetWeight, 6);
         assert!(current.is_empty());
     }
@@ -191,7 +207,10 @@ mod tests {
             [selected("r1"), selected("10.0.0.21"), selected("http/r1"), selected("r2")],
             [[true; 2], [true; 2], [true, false], [false; 2]]
         );
-        assert!("http/".parse::<ServerSelector>().is_err() && "fd00::21".parse::<ServerSelector>().is_ok());
+        assert!(
+            "http/".parse::<ServerSelector>().is_err()
+                && "fd00::21".parse::<ServerSelector>().is_ok()
+        );
         let of_http: ServerSelector = "http/r1".parse().unwrap();
         assert!(of_http.clone().in_service(mail).unwrap_err().contains("give only one of them"));
         assert_eq!(of_http.clone().in_service(http), Ok(of_http));

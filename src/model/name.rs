@@ -11,7 +11,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, marker::PhantomData, str::FromStr};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or digit")]
+#[error(
+    "`{0}` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or digit"
+)]
 pub struct BadName(pub String);
 
 impl BadName {
@@ -25,8 +27,16 @@ impl BadName {
 pub const WITH_CAPITALS: &str = "NameWithCapitals";
 
 /// Serialises a string that contains names.
-pub(super) fn serialize<S: Serializer>(text: &str, has_capitals: bool, serializer: S) -> Result<S::Ok, S::Error> {
-    if has_capitals { serializer.serialize_newtype_struct(WITH_CAPITALS, text) } else { serializer.serialize_str(text) }
+pub(super) fn serialize<S: Serializer>(
+    text: &str,
+    has_capitals: bool,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    if has_capitals {
+        serializer.serialize_newtype_struct(WITH_CAPITALS, text)
+    } else {
+        serializer.serialize_str(text)
+    }
 }
 
 pub(super) fn has_capitals(text: &str) -> bool {
@@ -41,8 +51,14 @@ enum Case {
 
 fn check(text: &str, case: Case) -> Result<(), BadName> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.len() <= 63 && text.bytes().all(legal);
-    if is_name && (case == Case::Any || !has_capitals(text)) { Ok(()) } else { Err(BadName::new(text)) }
+    let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.len() <= 63
+        && text.bytes().all(legal);
+    if is_name && (case == Case::Any || !has_capitals(text)) {
+        Ok(())
+    } else {
+        Err(BadName::new(text))
+    }
 }
 
 /// Parses a name without an intermediate `String`, since every lease message names its groups.
@@ -187,7 +203,8 @@ mod tests {
     fn group_name_keeps_its_case() {
         let name: VipName = "VI_1".parse().unwrap();
         assert!(name.matches(&"vi_1".parse().unwrap()) && name.as_str() == "VI_1");
-        let json = serde_json::to_string(&std::collections::BTreeMap::from([(&name, &name)])).unwrap();
+        let json =
+            serde_json::to_string(&std::collections::BTreeMap::from([(&name, &name)])).unwrap();
         assert_eq!(json, r#"{"VI_1":"VI_1"}"#);
     }
 }

@@ -39,8 +39,12 @@ impl NeighbourReport {
     /// Truncates the report to the gossip limits.
     pub fn for_gossip(&self) -> Self {
         let truncate = |networks: &BTreeSet<IpPrefix>| -> BTreeSet<IpPrefix> {
-            let of =
-                |is_ipv4: bool| networks.iter().filter(move |network| network.address.is_ipv4() == is_ipv4).take(MAX_NETWORKS);
+            let of = |is_ipv4: bool| {
+                networks
+                    .iter()
+                    .filter(move |network| network.address.is_ipv4() == is_ipv4)
+                    .take(MAX_NETWORKS)
+            };
             of(true).chain(of(false)).copied().collect()
         };
         let lan = |lan: &Lan| Lan { mac: lan.mac, networks: truncate(&lan.networks) };
@@ -48,8 +52,15 @@ impl NeighbourReport {
         let answers = self.answers.iter().take(MAX_VIPS);
         Self {
             lans: lans.map(|(name, of)| (name.clone(), lan(of))).collect(),
-            answers: answers.map(|(vip, macs)| (*vip, macs.iter().take(MAX_ANSWERS).copied().collect())).collect(),
-            stale: self.stale.iter().take(MAX_VIPS).map(|(vip, gateway)| (*vip, *gateway)).collect(),
+            answers: answers
+                .map(|(vip, macs)| (*vip, macs.iter().take(MAX_ANSWERS).copied().collect()))
+                .collect(),
+            stale: self
+                .stale
+                .iter()
+                .take(MAX_VIPS)
+                .map(|(vip, gateway)| (*vip, *gateway))
+                .collect(),
         }
     }
 }
@@ -62,18 +73,31 @@ mod tests {
     fn gossiped_report_is_bounded() {
         let number = |n: u8| IpAddr::from([10, 0, 0, n]);
         let macs: BTreeSet<Mac> = (0..100).map(|n| Mac([2, 0, 0, 0, 0, n])).collect();
-        let networks =
-            |n: u8| [format!("10.0.{n}.0/24"), format!("2001:db8:{n:x}::/48")].map(|text| text.parse::<IpPrefix>().unwrap());
+        let networks = |n: u8| {
+            [format!("10.0.{n}.0/24"), format!("2001:db8:{n:x}::/48")]
+                .map(|text| text.parse::<IpPrefix>().unwrap())
+        };
         let networks: BTreeSet<IpPrefix> = (0..100).flat_map(networks).collect();
-        let lan = |n: u8| (format!("eth{n}"), Lan { mac: Mac([2, 0, 0, 0, 0, n]), networks: networks.clone() });
+        let lan = |n: u8| {
+            (format!("eth{n}"), Lan { mac: Mac([2, 0, 0, 0, 0, n]), networks: networks.clone() })
+        };
         let all = NeighbourReport {
             lans: (0..100).map(lan).chain([("eth\n".to_owned(), lan(1).1)]).collect(),
             answers: (0..100).map(|n| (number(n), macs.clone())).collect(),
             stale: (0..100).map(|n| (number(n), number(254))).collect(),
         };
         let told = all.for_gossip();
-        assert_eq!((told.lans.len(), told.answers.len(), told.stale.len()), (MAX_LANS, MAX_VIPS, MAX_VIPS));
-        assert!(!told.lans.contains_key("eth\n") && told.lans.values().all(|lan| lan.networks.len() == 2 * MAX_NETWORKS));
-        assert!(told.answers.values().all(|macs| macs.len() == MAX_ANSWERS) && told.for_gossip() == told);
+        assert_eq!(
+            (told.lans.len(), told.answers.len(), told.stale.len()),
+            (MAX_LANS, MAX_VIPS, MAX_VIPS)
+        );
+        assert!(
+            !told.lans.contains_key("eth\n")
+                && told.lans.values().all(|lan| lan.networks.len() == 2 * MAX_NETWORKS)
+        );
+        assert!(
+            told.answers.values().all(|macs| macs.len() == MAX_ANSWERS)
+                && told.for_gossip() == told
+        );
     }
 }

@@ -22,8 +22,7 @@ const MAX_MODULES: usize = 24;
 const MAX_NAME_BYTES: usize = 15;
 
 /// The package that provides kernel modules, by distribution.
-pub const MODULE_PACKAGES: &str =
-    "Debian: linux-image-$(uname -r), Ubuntu: linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
+pub const MODULE_PACKAGES: &str = "Debian: linux-image-$(uname -r), Ubuntu: linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
 
 /// The network interfaces and addresses of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -82,18 +81,37 @@ impl NodeNetwork {
 
     /// Truncates the data to the gossip limits.
     pub fn for_gossip(&self) -> Self {
-        let known: BTreeSet<String> = self.interfaces.iter().filter(|name| is_interface_name(name)).take(MAX_INTERFACES).cloned().collect();
+        let known: BTreeSet<String> = self
+            .interfaces
+            .iter()
+            .filter(|name| is_interface_name(name))
+            .take(MAX_INTERFACES)
+            .cloned()
+            .collect();
         Self {
             // An omitted interface may be the one that the configuration refers to.
-            more: self.more || known.len() < self.interfaces.len() || self.called.len() > MAX_INTERFACE_ALIASES,
+            more: self.more
+                || known.len() < self.interfaces.len()
+                || self.called.len() > MAX_INTERFACE_ALIASES,
             in_vrf: self.in_vrf.intersection(&known).take(MAX_IN_VRF).cloned().collect(),
             interfaces: known,
             addresses: self.addresses.iter().take(MAX_ADDRESSES).copied().collect(),
             more_addresses: self.more_addresses || self.addresses.len() > MAX_ADDRESSES,
             vips_on: self.vips_on.clone(),
             mtu: self.mtu,
-            called: self.called.iter().take(MAX_INTERFACE_ALIASES).map(|(name, here)| (name.clone(), here.clone())).collect(),
-            missing_modules: self.missing_modules.iter().filter(|name| is_interface_name(name)).take(MAX_MODULES).cloned().collect(),
+            called: self
+                .called
+                .iter()
+                .take(MAX_INTERFACE_ALIASES)
+                .map(|(name, here)| (name.clone(), here.clone()))
+                .collect(),
+            missing_modules: self
+                .missing_modules
+                .iter()
+                .filter(|name| is_interface_name(name))
+                .take(MAX_MODULES)
+                .cloned()
+                .collect(),
             ipvs_sysctls: self.ipvs_sysctls.clone(),
             off_network: self.off_network,
         }
@@ -101,13 +119,19 @@ impl NodeNetwork {
 
     /// Validates received gossip: it must be within the limits and contain only printable names.
     pub fn is_valid_gossip(&self) -> bool {
-        let configured = self.called.iter().flat_map(|(name, here)| [name, here]).chain(&self.vips_on);
+        let configured =
+            self.called.iter().flat_map(|(name, here)| [name, here]).chain(&self.vips_on);
         self.interfaces.len() <= MAX_INTERFACES
             && self.addresses.len() <= MAX_ADDRESSES
             && self.called.len() <= MAX_INTERFACE_ALIASES
             && self.in_vrf.is_subset(&self.interfaces)
             && self.missing_modules.len() <= MAX_MODULES
-            && self.interfaces.iter().chain(configured).chain(&self.missing_modules).all(|name| is_interface_name(name))
+            && self
+                .interfaces
+                .iter()
+                .chain(configured)
+                .chain(&self.missing_modules)
+                .all(|name| is_interface_name(name))
     }
 }
 
@@ -123,7 +147,10 @@ mod tests {
     use super::*;
 
     fn with_interfaces(interfaces: &[&str]) -> NodeNetwork {
-        NodeNetwork { interfaces: interfaces.iter().map(|name| (*name).to_owned()).collect(), ..NodeNetwork::default() }
+        NodeNetwork {
+            interfaces: interfaces.iter().map(|name| (*name).to_owned()).collect(),
+            ..NodeNetwork::default()
+        }
     }
 
     #[test]
@@ -137,9 +164,15 @@ mod tests {
     fn agent_config_overrides_cluster_interface() {
         assert_eq!(with_interfaces(&[]).local_interface("eth0", true), "eth0");
         let mut network = NodeNetwork { vips_on: Some("ens3".to_owned()), ..with_interfaces(&[]) };
-        assert_eq!((network.local_interface("eth0", true), network.local_interface("eth0", false)), ("ens3", "eth0"));
+        assert_eq!(
+            (network.local_interface("eth0", true), network.local_interface("eth0", false)),
+            ("ens3", "eth0")
+        );
         network.called = [("eth0".to_owned(), "ens4".to_owned())].into();
-        assert_eq!((network.local_interface("eth0", true), network.local_interface("eth1", true)), ("ens4", "ens3"));
+        assert_eq!(
+            (network.local_interface("eth0", true), network.local_interface("eth1", true)),
+            ("ens4", "ens3")
+        );
     }
 
     #[test]
@@ -148,12 +181,17 @@ mod tests {
         assert_eq!(few.for_gossip(), few);
         let many: Vec<String> = (0..100).map(|n| format!("\"\"\"\"\"\"\"\"\"\"\"{n:04}")).collect();
         let mut many = with_interfaces(&many.iter().map(String::as_str).collect::<Vec<_>>());
-        many.addresses =
-            (0..100).map(|n| IpAddr::from([0x2001, 0xdb8, 0xffff, 0xffff, 0xffff, 0xffff, 0xffff, 0x8000 + n])).collect();
+        many.addresses = (0..100)
+            .map(|n| {
+                IpAddr::from([0x2001, 0xdb8, 0xffff, 0xffff, 0xffff, 0xffff, 0xffff, 0x8000 + n])
+            })
+            .collect();
         many.called = many.interfaces.iter().map(|name| (name.clone(), name.clone())).collect();
         many.vips_on = many.interfaces.first().cloned();
         let told = many.for_gossip();
-        assert!(told.more && told.more_addresses && told.is_valid_gossip() && !many.is_valid_gossip());
+        assert!(
+            told.more && told.more_addresses && told.is_valid_gossip() && !many.is_valid_gossip()
+        );
         assert!(serde_json::to_string(&told).unwrap().len() < 2048);
     }
 
@@ -162,7 +200,10 @@ mod tests {
         for odd in ["eth\u{1b}[2J", "a b", "", "a-name-that-is-an-alternative-one"] {
             let network = with_interfaces(&["eth0", odd]);
             assert!(!network.is_valid_gossip());
-            assert_eq!((network.for_gossip().interfaces, network.for_gossip().more), (with_interfaces(&["eth0"]).interfaces, true));
+            assert_eq!(
+                (network.for_gossip().interfaces, network.for_gossip().more),
+                (with_interfaces(&["eth0"]).interfaces, true)
+            );
         }
     }
 }

@@ -135,7 +135,12 @@ mod tests {
 
     #[test]
     fn empty_role_set_is_rejected() {
-        assert!(serde_json::from_str::<Roles>("[]").unwrap_err().to_string().contains("at least one role"));
+        assert!(
+            serde_json::from_str::<Roles>("[]")
+                .unwrap_err()
+                .to_string()
+                .contains("at least one role")
+        );
         let roles = Roles::new([Role::Director, Role::Witness]).unwrap();
         assert_eq!(serde_json::to_string(&roles).unwrap(), r#"["director","witness"]"#);
         assert_eq!(serde_json::from_str::<Roles>(r#"["witness","director"]"#).unwrap(), roles);

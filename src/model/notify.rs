@@ -62,13 +62,23 @@ impl EventReceiver {
     pub fn identity(&self) -> String {
         match self {
             Self::Script(script) => format!("script {script}"),
-            Self::Webhook(Webhook { url: WebhookUrl { is_tls, host, port, path }, headers_file, secret_file, .. }) => {
+            Self::Webhook(Webhook {
+                url: WebhookUrl { is_tls, host, port, path },
+                headers_file,
+                secret_file,
+                ..
+            }) => {
                 // One URL serves many accounts where a header or a routing key selects the account.
-                let files: String = [headers_file, secret_file].into_iter().flatten().map(|file| format!(" {file}")).collect();
+                let files: String = [headers_file, secret_file]
+                    .into_iter()
+                    .flatten()
+                    .map(|file| format!(" {file}"))
+                    .collect();
                 format!("url {is_tls} {host} {port} {path}{files}")
             }
             Self::Email(Email { host, port, to, .. }) => {
-                let mut to: Vec<String> = to.iter().map(|mailbox| mailbox.email.to_string()).collect();
+                let mut to: Vec<String> =
+                    to.iter().map(|mailbox| mailbox.email.to_string()).collect();
                 to.sort();
                 format!("smtp {}", short_digest(&format!("{host} {port} {}", to.join(" "))))
             }
@@ -81,7 +91,11 @@ impl fmt::Display for EventReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Script(script) => write!(f, "script {script}"),
-            Self::Webhook(Webhook { url, format: WebhookFormat::Events(EventFormat::Json), .. }) => write!(f, "{url}"),
+            Self::Webhook(Webhook {
+                url,
+                format: WebhookFormat::Events(EventFormat::Json),
+                ..
+            }) => write!(f, "{url}"),
             Self::Webhook(Webhook { url, format, .. }) => write!(f, "{format} {url}"),
             Self::Email(Email { host, port, .. }) => write!(f, "smtp {}:{port}", bracketed(host)),
         }
@@ -123,7 +137,12 @@ impl WebhookUrl {
 
     /// The scheme, the host and the port.
     pub fn origin(&self) -> String {
-        format!("{}://{}:{}", if self.is_tls { "https" } else { "http" }, bracketed(&self.host), self.port)
+        format!(
+            "{}://{}:{}",
+            if self.is_tls { "https" } else { "http" },
+            bracketed(&self.host),
+            self.port
+        )
     }
 }
 
@@ -131,23 +150,29 @@ impl WebhookUrl {
 impl FromStr for WebhookUrl {
     type Err = &'static str;
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "invalid URL: expected https://HOST/PATH or http://HOST:PORT/PATH, without spaces";
+        const WRONG: &str =
+            "invalid URL: expected https://HOST/PATH or http://HOST:PORT/PATH, without spaces";
         let url: Uri = text.trim().parse().map_err(|_| WRONG)?;
         let is_tls = match url.scheme_str() {
             Some("https") => true,
             Some("http") => false,
             Some(_) | None => return Err(WRONG),
         };
-        let authority = url.authority().filter(|authority| !authority.host().is_empty()).ok_or(WRONG)?;
+        let authority =
+            url.authority().filter(|authority| !authority.host().is_empty()).ok_or(WRONG)?;
         if authority.as_str().contains('@') {
-            return Err("a URL with a user is not supported: put an Authorization header into `headers_file`");
+            return Err(
+                "a URL with a user is not supported: put an Authorization header into `headers_file`",
+            );
         }
         let port = match authority.as_str()[authority.host().len()..].trim_start_matches(':') {
             "" => default_port(is_tls),
             digits => digits.parse().map_err(|_| "the port must be a number up to 65535")?,
         };
         let host = authority.host().trim_matches(['[', ']']).to_owned();
-        let path = url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
+        let path = url
+            .query()
+            .map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
         Ok(Self { is_tls, host, port, path })
     }
 }
@@ -221,13 +246,17 @@ impl FromStr for WebhookFormat {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
-        found.map(|(_, format)| *format).ok_or_else(|| format!("use one of {}", Self::NAMES.map(|(name, _)| name).join(", ")))
+        found
+            .map(|(_, format)| *format)
+            .ok_or_else(|| format!("use one of {}", Self::NAMES.map(|(name, _)| name).join(", ")))
     }
 }
 
 impl fmt::Display for WebhookFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::NAMES.iter().find(|(_, format)| format == self).map_or("", |(name, _)| name))
+        f.write_str(
+            Self::NAMES.iter().find(|(_, format)| format == self).map_or("", |(name, _)| name),
+        )
     }
 }
 

@@ -80,8 +80,12 @@ pub fn unpack<T: DeserializeOwned>(packed: &[u8], limit: usize) -> Result<T, Cod
 /// Decompresses, allocating only as output appears and never beyond the limit.
 fn inflate(frame: &[u8]) -> Result<Vec<u8>, CodecError> {
     let mut plain = Vec::new();
-    let reader = zstd::stream::read::Decoder::with_buffer(frame).map_err(CodecError::Compression)?;
-    reader.take(MAX_PLAIN_BYTES as u64 + 1).read_to_end(&mut plain).map_err(CodecError::Compression)?;
+    let reader =
+        zstd::stream::read::Decoder::with_buffer(frame).map_err(CodecError::Compression)?;
+    reader
+        .take(MAX_PLAIN_BYTES as u64 + 1)
+        .read_to_end(&mut plain)
+        .map_err(CodecError::Compression)?;
     Ok(plain)
 }
 
@@ -104,7 +108,10 @@ mod tests {
     #[test]
     fn packed_bytes_name_their_level() {
         let packed = pack_at(&"text", Level::MAX, 100).unwrap();
-        assert_eq!((level_of(&packed), unpack::<String>(&packed, 100).unwrap()), (Level::MAX, "text".to_owned()));
+        assert_eq!(
+            (level_of(&packed), unpack::<String>(&packed, 100).unwrap()),
+            (Level::MAX, "text".to_owned())
+        );
         assert_eq!(level_of(&pack(&"text", 100).unwrap()), Level::FIRST);
         let newer = pack_at(&"text", Level(Level::MAX.0 + 1), 100).unwrap();
         assert!(matches!(unpack::<String>(&newer, 100), Err(CodecError::UnsupportedLevel(_))));
@@ -114,8 +121,13 @@ mod tests {
     fn limit_applies_to_compressed_size() {
         let long = "x".repeat(1 << 20);
         let packed = pack(&long, 1 << 10).unwrap();
-        assert!(matches!(unpack::<String>(&packed, packed.len() - 1), Err(CodecError::TooLong { .. })));
-        assert!(matches!(pack(&long, packed.len() - 1), Err(CodecError::TooLong { bytes, .. }) if bytes == packed.len()));
+        assert!(matches!(
+            unpack::<String>(&packed, packed.len() - 1),
+            Err(CodecError::TooLong { .. })
+        ));
+        assert!(
+            matches!(pack(&long, packed.len() - 1), Err(CodecError::TooLong { bytes, .. }) if bytes == packed.len())
+        );
     }
 
     #[test]

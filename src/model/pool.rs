@@ -49,7 +49,9 @@ impl PathFaults {
     /// True if a director that cannot reach `missing` of `servers` is itself at fault. A single
     /// server out of several never counts, regardless of `share`.
     pub fn is_director_fault(self, missing: usize, servers: usize) -> bool {
-        missing > 0 && (missing == servers || missing > 1 && missing * 100 >= servers * usize::from(self.share))
+        missing > 0
+            && (missing == servers
+                || missing > 1 && missing * 100 >= servers * usize::from(self.share))
     }
 }
 
@@ -57,7 +59,11 @@ impl PathFaults {
 impl fmt::Display for PathFaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { grace, share } = self;
-        let when = if grace.is_zero() { "immediately".to_owned() } else { format!("after {}", DurationText(*grace)) };
+        let when = if grace.is_zero() {
+            "immediately".to_owned()
+        } else {
+            format!("after {}", DurationText(*grace))
+        };
         write!(f, "unreachable servers ejected {when}, below {share}%")
     }
 }
@@ -76,7 +82,11 @@ impl PoolQuorum {
     /// quorum, provided that its total weight reaches it.
     pub fn is_lost(self, was_lost: bool, active_weight: u64, total_weight: u64) -> bool {
         let (quorum, hysteresis) = (u64::from(self.weight), u64::from(self.hysteresis));
-        if was_lost { active_weight < (quorum + hysteresis).min(total_weight.max(quorum)) } else { active_weight + hysteresis < quorum }
+        if was_lost {
+            active_weight < (quorum + hysteresis).min(total_weight.max(quorum))
+        } else {
+            active_weight + hysteresis < quorum
+        }
     }
 }
 
@@ -130,18 +140,32 @@ mod tests {
     #[test]
     fn floor_defaults_to_one_server() {
         let floor = |floor| WhenDown { floor, ..WhenDown::default() }.min_active(10);
-        assert_eq!([None, Some(Floor::Servers(3)), Some(Floor::Servers(30)), Some(Floor::Percent(25))].map(floor), [1, 3, 10, 3]);
+        assert_eq!(
+            [None, Some(Floor::Servers(3)), Some(Floor::Servers(30)), Some(Floor::Percent(25))]
+                .map(floor),
+            [1, 3, 10, 3]
+        );
         assert_eq!(WhenDown::default().min_active(0), 0);
     }
 
     #[test]
     fn director_is_at_fault_above_the_share() {
         let is_director_fault = |share| {
-            [(0, 0), (0, 4), (1, 1), (1, 2), (2, 5), (2, 4), (3, 5), (4, 5), (5, 5)]
-                .map(|(missing, servers)| PathFaults { share, ..PathFaults::default() }.is_director_fault(missing, servers))
+            [(0, 0), (0, 4), (1, 1), (1, 2), (2, 5), (2, 4), (3, 5), (4, 5), (5, 5)].map(
+                |(missing, servers)| {
+                    PathFaults { share, ..PathFaults::default() }
+                        .is_director_fault(missing, servers)
+                },
+            )
         };
-        assert_eq!(is_director_fault(50), [false, false, true, false, false, true, true, true, true]);
+        assert_eq!(
+            is_director_fault(50),
+            [false, false, true, false, false, true, true, true, true]
+        );
         assert_eq!(is_director_fault(1), [false, false, true, false, true, true, true, true, true]);
-        assert_eq!(is_director_fault(100), [false, false, true, false, false, false, false, false, true]);
+        assert_eq!(
+            is_director_fault(100),
+            [false, false, true, false, false, false, false, false, true]
+        );
     }
 }

@@ -34,7 +34,9 @@ impl fmt::Display for Preference {
         if !prefer.is_empty() {
             write!(f, ", prefer {}", join_names(prefer.iter()))?;
         }
-        preempt_after.iter().try_for_each(|delay| write!(f, ", preempt after {}", DurationText(*delay)))?;
+        preempt_after
+            .iter()
+            .try_for_each(|delay| write!(f, ", preempt after {}", DurationText(*delay)))?;
         if !only.is_empty() {
             write!(f, ", only on {}", join_names(only.iter()))?;
         }

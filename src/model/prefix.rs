@@ -15,8 +15,12 @@ pub const fn host_prefix(address: &IpAddr) -> u8 {
 /// True if two addresses share their first `prefix` bits.
 pub fn is_same_network(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
     match (one, other) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix),
-        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix),
+        (IpAddr::V4(one), IpAddr::V4(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix)
+        }
+        (IpAddr::V6(one), IpAddr::V6(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix)
+        }
         _ => false,
     }
 }
@@ -31,7 +35,8 @@ pub struct IpPrefix {
 impl IpPrefix {
     /// The network of `address`; `None` if `length` is too long for its family.
     pub fn new(address: IpAddr, length: u8) -> Option<Self> {
-        (length <= host_prefix(&address)).then(|| Self { address: network_address(address, length), length })
+        (length <= host_prefix(&address))
+            .then(|| Self { address: network_address(address, length), length })
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
@@ -52,10 +57,13 @@ impl FromStr for IpPrefix {
         let text = if text == "default" { "0.0.0.0/0" } else { text };
         let wrong = || {
             let shown: String = text.chars().take(80).collect();
-            format!("`{shown}` is not a network: expected something like 10.2.0.0/16 or 2001:db8::/32, or `default`")
+            format!(
+                "`{shown}` is not a network: expected something like 10.2.0.0/16 or 2001:db8::/32, or `default`"
+            )
         };
         let (address, length) = text.split_once('/').ok_or_else(wrong)?;
-        let (address, length): (IpAddr, u8) = (address.parse().map_err(|_| wrong())?, length.parse().map_err(|_| wrong())?);
+        let (address, length): (IpAddr, u8) =
+            (address.parse().map_err(|_| wrong())?, length.parse().map_err(|_| wrong())?);
         if length > host_prefix(&address) {
             return Err(wrong());
         }
@@ -70,12 +78,14 @@ impl FromStr for IpPrefix {
 fn network_address(address: IpAddr, length: u8) -> IpAddr {
     let length = u32::from(length);
     match address {
-        IpAddr::V4(address) => {
-            Ipv4Addr::from_bits(address.to_bits() & u32::MAX.checked_shl(32 - length).unwrap_or_default()).into()
-        }
-        IpAddr::V6(address) => {
-            Ipv6Addr::from_bits(address.to_bits() & u128::MAX.checked_shl(128 - length).unwrap_or_default()).into()
-        }
+        IpAddr::V4(address) => Ipv4Addr::from_bits(
+            address.to_bits() & u32::MAX.checked_shl(32 - length).unwrap_or_default(),
+        )
+        .into(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(
+            address.to_bits() & u128::MAX.checked_shl(128 - length).unwrap_or_default(),
+        )
+        .into(),
     }
 }
 
@@ -86,12 +96,19 @@ mod tests {
     #[test]
     fn prefix_contains_its_addresses() {
         let network = |address: &str, length| IpPrefix::new(address.parse().unwrap(), length);
-        let has = |network: Option<IpPrefix>, address: &str| network.unwrap().contains(address.parse().unwrap());
+        let has = |network: Option<IpPrefix>, address: &str| {
+            network.unwrap().contains(address.parse().unwrap())
+        };
         assert_eq!(network("10.0.1.7", 23).unwrap().to_string(), "10.0.0.0/23");
         assert_eq!(network("2001:db8::7", 64).unwrap().to_string(), "2001:db8::/64");
         assert_eq!((network("10.0.0.0", 33), network("::", 129)), (None, None));
-        assert!(has(network("10.0.1.7", 23), "10.0.1.255") && !has(network("10.0.1.7", 23), "10.0.2.0"));
-        assert!(has(network("2001:db8::7", 64), "2001:db8::100") && !has(network("2001:db8::7", 64), "2001:db8:0:1::7"));
+        assert!(
+            has(network("10.0.1.7", 23), "10.0.1.255") && !has(network("10.0.1.7", 23), "10.0.2.0")
+        );
+        assert!(
+            has(network("2001:db8::7", 64), "2001:db8::100")
+                && !has(network("2001:db8::7", 64), "2001:db8:0:1::7")
+        );
         assert!(has(network("10.0.0.1", 0), "192.0.2.1") && !has(network("::", 0), "192.0.2.1"));
         assert!(!has(network("10.0.0.1", 32), "10.0.0.2"));
     }

@@ -76,8 +76,15 @@ impl Scheduler {
     /// clients when it changes, and the rest ignore it.
     pub const fn spreads_by_weight(&self) -> bool {
         match self {
-            Scheduler::Wrr | Scheduler::Wlc | Scheduler::Sed | Scheduler::Nq | Scheduler::Twos => true,
-            Scheduler::Rr | Scheduler::Lc | Scheduler::Lblc | Scheduler::Lblcr | Scheduler::Dh | Scheduler::Sh => false,
+            Scheduler::Wrr | Scheduler::Wlc | Scheduler::Sed | Scheduler::Nq | Scheduler::Twos => {
+                true
+            }
+            Scheduler::Rr
+            | Scheduler::Lc
+            | Scheduler::Lblc
+            | Scheduler::Lblcr
+            | Scheduler::Dh
+            | Scheduler::Sh => false,
             Scheduler::Mh | Scheduler::Fo | Scheduler::Ovf | Scheduler::Other(_) => false,
         }
     }
@@ -91,8 +98,18 @@ impl Scheduler {
         match self {
             Scheduler::Sh | Scheduler::Mh => flags.bits() & FALLBACK == 0,
             Scheduler::Dh => true,
-            Scheduler::Rr | Scheduler::Wrr | Scheduler::Lc | Scheduler::Wlc | Scheduler::Lblc | Scheduler::Lblcr => false,
-            Scheduler::Sed | Scheduler::Nq | Scheduler::Fo | Scheduler::Ovf | Scheduler::Twos | Scheduler::Other(_) => false,
+            Scheduler::Rr
+            | Scheduler::Wrr
+            | Scheduler::Lc
+            | Scheduler::Wlc
+            | Scheduler::Lblc
+            | Scheduler::Lblcr => false,
+            Scheduler::Sed
+            | Scheduler::Nq
+            | Scheduler::Fo
+            | Scheduler::Ovf
+            | Scheduler::Twos
+            | Scheduler::Other(_) => false,
         }
     }
 
@@ -179,9 +196,15 @@ impl SchedulerFlags {
             Some(bit) => Ok(Self(1 << bit)),
             None => {
                 let names = Self::names(scheduler);
-                let known = if names.is_empty() { String::new() } else { format!("{}, or by number ", names.join(", ")) };
+                let known = if names.is_empty() {
+                    String::new()
+                } else {
+                    format!("{}, or by number ", names.join(", "))
+                };
                 let text: String = text.chars().take(80).collect();
-                Err(format!("`{text}` is not a flag of scheduler {scheduler}: use {known}flag-1, flag-2, flag-3"))
+                Err(format!(
+                    "`{text}` is not a flag of scheduler {scheduler}: use {known}flag-1, flag-2, flag-3"
+                ))
             }
         }
     }
@@ -189,13 +212,16 @@ impl SchedulerFlags {
     /// The flag names that ipvsadm prints for this scheduler.
     pub fn to_names(self, scheduler: &Scheduler) -> Vec<String> {
         let names = Self::names(scheduler);
-        let text = |bit: usize| names.get(bit).cloned().unwrap_or_else(|| format!("flag-{}", bit + 1));
+        let text =
+            |bit: usize| names.get(bit).cloned().unwrap_or_else(|| format!("flag-{}", bit + 1));
         (0..3).filter(|bit| self.0 & (1 << bit) != 0).map(text).collect()
     }
 
     fn names(scheduler: &Scheduler) -> Vec<String> {
         match scheduler {
-            Scheduler::Sh | Scheduler::Mh => HASH_FLAG_NAMES.iter().map(|name| format!("{scheduler}-{name}")).collect(),
+            Scheduler::Sh | Scheduler::Mh => {
+                HASH_FLAG_NAMES.iter().map(|name| format!("{scheduler}-{name}")).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -303,18 +329,31 @@ mod tests {
         for bad in ["wlcc", "ip_vs_", "ip_vs_a-name-of-17-byt", "ip_vs_RR", ""] {
             assert!(bad.parse::<Scheduler>().is_err(), "{bad}");
         }
-        assert_eq!("ip_vs_wlc".parse(), Ok(Scheduler::Wlc), "a module name maps to the known scheduler");
+        assert_eq!(
+            "ip_vs_wlc".parse(),
+            Ok(Scheduler::Wlc),
+            "a module name maps to the known scheduler"
+        );
     }
 
     #[test]
     fn flag_names_match_ipvsadm() {
         let flag = |text| SchedulerFlags::parse_flag(text, &Scheduler::Sh);
         let both = flag("sh-fallback").unwrap() | flag("flag-3").unwrap();
-        assert_eq!((both.bits(), both.to_names(&Scheduler::Sh)), (5, vec!["sh-fallback".to_owned(), "flag-3".to_owned()]));
+        assert_eq!(
+            (both.bits(), both.to_names(&Scheduler::Sh)),
+            (5, vec!["sh-fallback".to_owned(), "flag-3".to_owned()])
+        );
         assert_eq!(both.to_names(&Scheduler::Mh), ["mh-fallback", "flag-3"]);
         assert_eq!(both.to_names(&Scheduler::Rr), ["flag-1", "flag-3"]);
-        assert!(flag("mh-port").unwrap_err().contains("use sh-fallback, sh-port, or by number flag-1"));
-        assert!(SchedulerFlags::parse_flag("sh-port", &Scheduler::Wlc).unwrap_err().ends_with("use flag-1, flag-2, flag-3"));
+        assert!(
+            flag("mh-port").unwrap_err().contains("use sh-fallback, sh-port, or by number flag-1")
+        );
+        assert!(
+            SchedulerFlags::parse_flag("sh-port", &Scheduler::Wlc)
+                .unwrap_err()
+                .ends_with("use flag-1, flag-2, flag-3")
+        );
     }
 
     #[test]

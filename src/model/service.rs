@@ -43,9 +43,14 @@ pub struct Service {
 }
 
 /// Makes each server's name share its allocation with the map key.
-fn read_servers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<ServerName, RealServer>, D::Error> {
+fn read_servers<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<ServerName, RealServer>, D::Error> {
     let mut servers: BTreeMap<ServerName, RealServer> = read_full(deserializer)?;
-    servers.iter_mut().filter(|(name, server)| **name == server.name).for_each(|(name, server)| server.name = name.clone());
+    servers
+        .iter_mut()
+        .filter(|(name, server)| **name == server.name)
+        .for_each(|(name, server)| server.name = name.clone());
     Ok(servers)
 }
 

@@ -55,9 +55,15 @@ mod tests {
         let text = serde_json::to_string(&table).unwrap();
         let before = table.clone();
         fill(&mut table);
-        assert_eq!((&table, serde_json::from_str::<Read>(&text).unwrap().0), (&before, before.clone()));
+        assert_eq!(
+            (&table, serde_json::from_str::<Read>(&text).unwrap().0),
+            (&before, before.clone())
+        );
         // The last duplicate wins.
-        assert_eq!(serde_json::from_str::<Read>(r#"{"a": 1, "a": 2}"#).unwrap().0, BTreeMap::from([("a".to_owned(), 2)]));
+        assert_eq!(
+            serde_json::from_str::<Read>(r#"{"a": 1, "a": 2}"#).unwrap().0,
+            BTreeMap::from([("a".to_owned(), 2)])
+        );
         assert!(serde_json::from_str::<Read>("[1]").is_err());
     }
 }

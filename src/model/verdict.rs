@@ -1,36 +1,45 @@
 //! Counts the votes of a real server's observers and decides the cluster's verdict on it.
 
-mod compact;
 mod changes;
+mod compact;
 mod damping;
 mod fingerprint;
-mod up_bitmap;
 mod leaderless;
 mod lost_observers;
-mod target_indexes;
 mod observers;
 mod reason;
 mod summary;
+mod target_indexes;
 mod target_observers;
+mod up_bitmap;
 mod weights;
 
-pub use changes::{LocalVerdicts, ballots, with_start_times, local_verdicts, drop_stale_changes, verdict_changes};
-pub use damping::Damping;
-pub use fingerprint::{server_fingerprint, single_check_fingerprint, fingerprint_or_zero, check_address, check_fingerprint, stable_hash};
-pub use up_bitmap::{BLOCK_BITS, UpBitmap, TargetIndex};
+pub use changes::{
+    LocalVerdicts, ballots, drop_stale_changes, local_verdicts, verdict_changes, with_start_times,
+};
 pub use compact::compact;
+pub use damping::Damping;
+pub use fingerprint::{
+    check_address, check_fingerprint, fingerprint_or_zero, server_fingerprint,
+    single_check_fingerprint, stable_hash,
+};
 pub use leaderless::Leaderless;
 pub use lost_observers::LostObservers;
-pub use target_indexes::TargetIndexes;
 pub use observers::{ObserverCriteria, observers, others_suffice};
 pub use reason::{Cause, CertificateExpiry, Notes, Reason};
 pub use summary::{current_down_reason, summary};
+pub use target_indexes::TargetIndexes;
 pub use target_observers::{
-    ChosenObservers, ObserverCache, TargetObservers, ObserverPool, max_observers, observers_of_targets, replaced_observers, is_replaced,
+    ChosenObservers, ObserverCache, ObserverPool, TargetObservers, is_replaced, max_observers,
+    observers_of_targets, replaced_observers,
 };
+pub use up_bitmap::{BLOCK_BITS, TargetIndex, UpBitmap};
 pub use weights::{DynamicWeight, DynamicWeights, dynamic_weights};
 
-use crate::{NodeName, Weight, state::{Target, Verdict}};
+use crate::{
+    NodeName, Weight,
+    state::{Target, Verdict},
+};
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -91,13 +100,21 @@ impl<'a> ObserverReport<'a> {
             return (observed.fingerprint == fingerprint).then_some(Cow::Borrowed(observed));
         }
         let (index, found_up) = self.up_bitmap?;
-        let up = || Observation { state: HealthState::Up, reason: PASSED.into(), weight: None, since_unix_ms: 0, fingerprint };
+        let up = || Observation {
+            state: HealthState::Up,
+            reason: PASSED.into(),
+            weight: None,
+            since_unix_ms: 0,
+            fingerprint,
+        };
         found_up.contains(index?, target, fingerprint).then(|| Cow::Owned(up()))
     }
 
     /// Whether the node is reachable and has finished a probe of any server.
     fn has_results(&self) -> bool {
-        self.live && (!self.observations.is_empty() || self.up_bitmap.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
+        self.live
+            && (!self.observations.is_empty()
+                || self.up_bitmap.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
     }
 
     /// False if the node's bitmap uses an unknown index. Only its failures are readable then.
@@ -124,8 +141,14 @@ pub struct Ballot<'a> {
 
 /// Returns true if most of the other reachable, readable observers find the target up. `Suspect`
 /// counts as not up here: the first observer to notice a real failure is not at fault.
-pub fn others_find_up(me: &NodeName, reports: &ObserverReports<'_>, target: &Target, fingerprint: u32) -> bool {
-    let others = reports.iter().filter(|(name, report)| **name != me && report.live && report.is_readable());
+pub fn others_find_up(
+    me: &NodeName,
+    reports: &ObserverReports<'_>,
+    target: &Target,
+    fingerprint: u32,
+) -> bool {
+    let others =
+        reports.iter().filter(|(name, report)| **name != me && report.live && report.is_readable());
     let (mut up, mut not_up) = (0, 0);
     for observation in others.filter_map(|(_, report)| report.observation(target, fingerprint)) {
         match observation.state {
@@ -155,9 +178,13 @@ pub enum VoteOutcome {
 /// check), the server cannot be marked up.
 pub fn decide(ballots: &[Ballot<'_>]) -> VoteOutcome {
     let majority = ballots.iter().filter(|ballot| ballot.counts()).count() / 2 + 1;
-    let votes = |verdict: Verdict| ballots.iter().filter(|ballot| ballot.counts() && ballot.vote() == Some(verdict)).count();
-    let self_reported_down = ballots.iter().any(|ballot| ballot.is_self_report && ballot.vote() == Some(Verdict::Down));
-    let is_confirmed = ballots.iter().all(|ballot| !ballot.is_self_report || ballot.vote() == Some(Verdict::Up));
+    let votes = |verdict: Verdict| {
+        ballots.iter().filter(|ballot| ballot.counts() && ballot.vote() == Some(verdict)).count()
+    };
+    let self_reported_down =
+        ballots.iter().any(|ballot| ballot.is_self_report && ballot.vote() == Some(Verdict::Down));
+    let is_confirmed =
+        ballots.iter().all(|ballot| !ballot.is_self_report || ballot.vote() == Some(Verdict::Up));
     if self_reported_down || votes(Verdict::Down) >= majority {
         VoteOutcome::Decided(Verdict::Down)
     } else if is_confirmed && votes(Verdict::Up) >= majority {
@@ -172,7 +199,11 @@ impl Ballot<'_> {
     /// that cannot run the check do not. An unreachable observer always counts, since its last
     /// report may have been "no route" just before it was cut off.
     pub fn counts(&self) -> bool {
-        let is_unable = self.reachable && self.observation.as_ref().is_some_and(|observed| observed.state == HealthState::Unable);
+        let is_unable = self.reachable
+            && self
+                .observation
+                .as_ref()
+                .is_some_and(|observed| observed.state == HealthState::Unable);
         !self.is_self_report && !is_unable
     }
 

@@ -64,17 +64,29 @@ impl VipGroup {
     pub fn virtual_mac(&self) -> Option<Mac> {
         let instance = self.vrrp.as_ref().filter(|instance| instance.virtual_mac)?;
         let is_elsewhere = |address: &IpAddr| self.elsewhere.contains_key(address);
-        let advertised = self.addresses.iter().find(|address| instance.advertises(address, is_elsewhere(address)))?;
-        let uses_virtual_mac = |address: &IpAddr| !is_elsewhere(address) && address.is_ipv4() == advertised.is_ipv4();
+        let advertised = self
+            .addresses
+            .iter()
+            .find(|address| instance.advertises(address, is_elsewhere(address)))?;
+        let uses_virtual_mac =
+            |address: &IpAddr| !is_elsewhere(address) && address.is_ipv4() == advertised.is_ipv4();
         self.addresses.iter().any(uses_virtual_mac).then(|| instance.mac(advertised.is_ipv4()))
     }
 
     /// Returns a copy with interface names mapped by `rename`.
     pub fn with_interfaces(&self, rename: impl Fn(&str) -> String) -> Self {
-        let elsewhere = self.elsewhere.iter().map(|(address, interface)| (*address, rename(interface))).collect();
+        let elsewhere = self
+            .elsewhere
+            .iter()
+            .map(|(address, interface)| (*address, rename(interface)))
+            .collect();
         let mut group = Self { interface: rename(&self.interface), elsewhere, ..self.clone() };
-        let route = |route: VipRoute| VipRoute { interface: route.interface.as_deref().map(&rename), ..route };
-        group.routing.routes = std::mem::take(&mut group.routing.routes).into_iter().map(route).collect();
+        let route = |route: VipRoute| VipRoute {
+            interface: route.interface.as_deref().map(&rename),
+            ..route
+        };
+        group.routing.routes =
+            std::mem::take(&mut group.routing.routes).into_iter().map(route).collect();
         group
     }
 }
@@ -206,7 +218,10 @@ impl Holding {
     pub const fn epoch(&self) -> Option<u64> {
         match self {
             Holding::Held { epoch, .. } => Some(*epoch),
-            Holding::Fallback { .. } | Holding::Master { .. } | Holding::Backup { .. } | Holding::NotHeld => None,
+            Holding::Fallback { .. }
+            | Holding::Master { .. }
+            | Holding::Backup { .. }
+            | Holding::NotHeld => None,
         }
     }
 }

@@ -153,9 +153,13 @@ impl fmt::Display for ProbeObstacle {
         f.write_str(match self {
             Self::HasVip => "has the VIP itself",
             Self::NoRoute => "has no route to the VIP",
-            Self::BesideServers => "shares a network with agentless NAT servers, which would respond to it directly",
+            Self::BesideServers => {
+                "shares a network with agentless NAT servers, which would respond to it directly"
+            }
             Self::UnusedPort => "finds no server listening on the port",
-            Self::NoBypass => "cannot install the nftables rules that take probes past its own IPVS",
+            Self::NoBypass => {
+                "cannot install the nftables rules that take probes past its own IPVS"
+            }
             Self::Local => "cannot open a socket or a file for the probe",
         })
     }

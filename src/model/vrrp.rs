@@ -123,13 +123,18 @@ impl VrrpInstance {
     /// The priority of `me`. `directors` is in default rank order, best first.
     pub fn priority_of(&self, me: &NodeName, directors: &[&NodeName]) -> VrrpPriority {
         let of = |(rank, director): (usize, &&NodeName)| {
-            let by_rank = FIRST_PRIORITY.saturating_sub(PRIORITY_STEP.saturating_mul(u8::try_from(rank).unwrap_or(u8::MAX))).max(PRIORITY_STEP);
+            let by_rank = FIRST_PRIORITY
+                .saturating_sub(PRIORITY_STEP.saturating_mul(u8::try_from(rank).unwrap_or(u8::MAX)))
+                .max(PRIORITY_STEP);
             (*director == me, self.priorities.get(*director).copied().unwrap_or(by_rank))
         };
         let all: Vec<(bool, u8)> = directors.iter().enumerate().map(of).collect();
         let well = all.iter().find(|(is_me, _)| *is_me).map_or(1, |(_, priority)| *priority);
         let lowest = all.iter().map(|(_, priority)| *priority).min().unwrap_or(1);
-        VrrpPriority { well, less_fit: lowest.min(DEGRADED_PRIORITY_LIMIT).saturating_sub(1).max(1) }
+        VrrpPriority {
+            well,
+            less_fit: lowest.min(DEGRADED_PRIORITY_LIMIT).saturating_sub(1).max(1),
+        }
     }
 }
 
@@ -151,7 +156,11 @@ impl VrrpPriority {
     /// Adds the track weights, clamped to 1 to 254.
     pub fn with_tracks(self, added: i64) -> Self {
         let well = i64::from(self.well).saturating_add(added).clamp(1, i64::from(OWNER) - 1);
-        if self.is_owner() { self } else { Self { well: u8::try_from(well).expect("clamped to 1..=254"), ..self } }
+        if self.is_owner() {
+            self
+        } else {
+            Self { well: u8::try_from(well).expect("clamped to 1..=254"), ..self }
+        }
     }
 
     /// The effective priority at a given fitness.
@@ -212,7 +221,9 @@ impl fmt::Display for VrrpProtocol {
         match self {
             VrrpProtocol::V2 { password: None } => f.write_str("version 2"),
             // Not a secret: every advertisement carries it in clear text.
-            VrrpProtocol::V2 { password: Some(password) } => write!(f, "version 2 with password {password:?}"),
+            VrrpProtocol::V2 { password: Some(password) } => {
+                write!(f, "version 2 with password {password:?}")
+            }
             VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => f.write_str("version 3"),
             VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => {
                 f.write_str("version 3 with message-only checksums")
@@ -226,12 +237,14 @@ mod tests {
     use super::*;
 
     fn instance(priorities: &[(&str, u8)]) -> VrrpInstance {
-        let priorities = priorities.iter().map(|(node, priority)| (node.parse().unwrap(), *priority)).collect();
+        let priorities =
+            priorities.iter().map(|(node, priority)| (node.parse().unwrap(), *priority)).collect();
         VrrpInstance { priorities, ..VrrpInstance::new(51) }
     }
 
     fn priority(instance: &VrrpInstance, me: &str) -> VrrpPriority {
-        let directors: Vec<NodeName> = ["d2", "d3", "d1"].map(|name| name.parse().unwrap()).to_vec();
+        let directors: Vec<NodeName> =
+            ["d2", "d3", "d1"].map(|name| name.parse().unwrap()).to_vec();
         instance.priority_of(&me.parse().unwrap(), &directors.iter().collect::<Vec<_>>())
     }
 
@@ -243,7 +256,9 @@ mod tests {
 
     #[test]
     fn default_priorities_follow_rank() {
-        let found = |priorities: &[(&str, u8)]| ["d1", "d2", "d3"].map(|me| priority(&instance(priorities), me).well);
+        let found = |priorities: &[(&str, u8)]| {
+            ["d1", "d2", "d3"].map(|me| priority(&instance(priorities), me).well)
+        };
         assert_eq!(found(&[]), [130, 150, 140]);
         assert_eq!(found(&[("d1", 200), ("d3", 7)]), [200, 150, 7]);
     }
@@ -251,16 +266,29 @@ mod tests {
     #[test]
     fn degraded_priority_is_below_any_healthy_one() {
         let d1 = priority(&instance(&[]), "d1");
-        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))), [130, 48, 24, 1]);
+        assert_eq!(
+            [1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))),
+            [130, 48, 24, 1]
+        );
         let d1 = priority(&instance(&[("d2", 3), ("d1", 254)]), "d1");
-        assert_eq!([1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))), [254, 1, 1, 1]);
+        assert_eq!(
+            [1000, 999, 500, 1].map(|fitness| d1.effective(Fitness(fitness))),
+            [254, 1, 1, 1]
+        );
     }
 
     #[test]
     fn tracks_adjust_priority_except_for_owner() {
         let d2 = priority(&instance(&[]), "d2");
-        assert_eq!([-10, 0, 30, -500, 500, i64::MIN].map(|added| d2.with_tracks(added).well), [140, 150, 180, 1, 254, 1]);
-        assert_eq!(d2.with_tracks(-140).effective(Fitness(999)), 10, "degraded priority must not exceed the healthy one");
+        assert_eq!(
+            [-10, 0, 30, -500, 500, i64::MIN].map(|added| d2.with_tracks(added).well),
+            [140, 150, 180, 1, 254, 1]
+        );
+        assert_eq!(
+            d2.with_tracks(-140).effective(Fitness(999)),
+            10,
+            "degraded priority must not exceed the healthy one"
+        );
         let owner = priority(&instance(&[("d1", 255)]), "d1");
         assert!(owner.is_owner() && !d2.is_owner());
         assert_eq!((owner.with_tracks(-10), owner.effective(Fitness(1))), (owner, 255));
@@ -268,10 +296,12 @@ mod tests {
 
     #[test]
     fn other_interfaces_are_excluded_by_default() {
-        let [one, other]: [IpAddr; 2] = ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap());
+        let [one, other]: [IpAddr; 2] =
+            ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap());
         let advertised = |excluded: Option<BTreeSet<IpAddr>>| {
             let instance = VrrpInstance { excluded, ..VrrpInstance::new(51) };
-            [(one, false), (one, true), (other, false)].map(|(address, is_elsewhere)| instance.advertises(&address, is_elsewhere))
+            [(one, false), (one, true), (other, false)]
+                .map(|(address, is_elsewhere)| instance.advertises(&address, is_elsewhere))
         };
         assert_eq!(advertised(None), [true, false, true]);
         assert_eq!(advertised(Some([].into())), [true; 3]);

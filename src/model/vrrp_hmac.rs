@@ -75,7 +75,11 @@ impl VrrpKey {
 
 impl fmt::Display for VrrpKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        digest(&SHA256, &self.0).as_ref().iter().take(4).try_for_each(|byte| write!(f, "{byte:02x}"))
+        digest(&SHA256, &self.0)
+            .as_ref()
+            .iter()
+            .take(4)
+            .try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
@@ -103,9 +107,15 @@ mod tests {
 
     #[test]
     fn key_length_is_checked_and_key_is_hidden() {
-        assert_eq!([31, 32, 64, 65].map(|length| VrrpKey::new(vec![7; length]).is_some()), [false, true, true, false]);
+        assert_eq!(
+            [31, 32, 64, 65].map(|length| VrrpKey::new(vec![7; length]).is_some()),
+            [false, true, true, false]
+        );
         let key = VrrpKey::new(vec![0; 32]).unwrap();
         // `head -c 32 /dev/zero | sha256sum`
-        assert_eq!((key.to_string(), format!("{key:?}")), ("66687aad".to_owned(), "(secret)".to_owned()));
+        assert_eq!(
+            (key.to_string(), format!("{key:?}")),
+            ("66687aad".to_owned(), "(secret)".to_owned())
+        );
     }
 }

@@ -3,14 +3,19 @@
 mod advertisement;
 mod settings;
 
-pub use advertisement::{Advertisement, Authentication, OWNER, Password, RESIGN_PRIORITY, VrrpVersion};
+pub use advertisement::{
+    Advertisement, Authentication, OWNER, Password, RESIGN_PRIORITY, VrrpVersion,
+};
 pub use settings::{RouterSettings, SettingsError};
 
 use crate::{VipGroup, VrrpInstance, VrrpProtocol};
 use std::net::IpAddr;
 
 /// Router settings for these addresses, with the default priority of 100.
-pub fn router_settings(instance: &VrrpInstance, addresses: Vec<IpAddr>) -> Result<RouterSettings, SettingsError> {
+pub fn router_settings(
+    instance: &VrrpInstance,
+    addresses: Vec<IpAddr>,
+) -> Result<RouterSettings, SettingsError> {
     let VrrpInstance { vrid, protocol, interval, preempt, preempt_delay, .. } = instance;
     RouterSettings::new(version(protocol), *vrid, addresses)?
         .with_interval(*interval)?
@@ -21,7 +26,9 @@ pub fn router_settings(instance: &VrrpInstance, addresses: Vec<IpAddr>) -> Resul
 pub fn version(protocol: &VrrpProtocol) -> VrrpVersion {
     match protocol {
         VrrpProtocol::V2 { password: None } => VrrpVersion::V2(Authentication::None),
-        VrrpProtocol::V2 { password: Some(text) } => VrrpVersion::V2(Authentication::SimpleText(Password::from_text(text))),
+        VrrpProtocol::V2 { password: Some(text) } => {
+            VrrpVersion::V2(Authentication::SimpleText(Password::from_text(text)))
+        }
         VrrpProtocol::V3 { .. } => VrrpVersion::V3,
     }
 }
@@ -31,6 +38,7 @@ pub fn version(protocol: &VrrpProtocol) -> VrrpVersion {
 pub fn advertised(group: &VipGroup) -> Vec<IpAddr> {
     let Some(instance) = &group.vrrp else { return Vec::new() };
     let of_group = group.addresses.iter().copied();
-    let of_group = of_group.filter(|address| instance.advertises(address, group.elsewhere.contains_key(address)));
+    let of_group = of_group
+        .filter(|address| instance.advertises(address, group.elsewhere.contains_key(address)));
     instance.link_local.map(IpAddr::V6).into_iter().chain(of_group).collect()
 }

@@ -13,8 +13,8 @@ use super::{
 };
 use lvs_model::{Access, Fingerprint, IdentityName, NodeId, NodeName, PublicKey, Roles};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SanType, SignatureAlgorithm,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SanType, SignatureAlgorithm,
 };
 use ring::{
     rand::{SecureRandom, SystemRandom},
@@ -23,7 +23,10 @@ use ring::{
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use std::{fmt, time::Duration};
 use time::OffsetDateTime;
-use x509_parser::{certification_request::X509CertificationRequest, oid_registry::OID_SIG_ED25519, prelude::FromDer};
+use x509_parser::{
+    certification_request::X509CertificationRequest, oid_registry::OID_SIG_ED25519,
+    prelude::FromDer,
+};
 use zeroize::Zeroizing;
 
 /// Lifetime of a node certificate. It is renewed after two thirds of this.
@@ -69,11 +72,14 @@ impl Authority {
     pub fn generate(cluster_id: &str, now: Duration) -> Self {
         let key = NodeKey::generate();
         let mut params = params(now, AUTHORITY_LIFETIME);
-        params.distinguished_name.push(DnType::CommonName, format!("lvs-agent CA {}", key.public()));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, format!("lvs-agent CA {}", key.public()));
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&*rcgen_key(&key)).expect("the certificate parameters are valid");
+        let certificate =
+            params.self_signed(&*rcgen_key(&key)).expect("the certificate parameters are valid");
         Self { certificate: certificate.der().to_vec(), key }
     }
 
@@ -89,7 +95,10 @@ impl Authority {
             return Err(unusable(&"not a CA certificate"));
         }
         if certificate::key(&x509) != Some(key.public()) {
-            return Err(unusable(&format_args!("the certificate does not match key {}", key.public())));
+            return Err(unusable(&format_args!(
+                "the certificate does not match key {}",
+                key.public()
+            )));
         }
         Ok(Self { certificate: certificate.to_vec(), key })
     }
@@ -114,15 +123,23 @@ impl Authority {
     ///
     /// # Errors
     /// [`AuthorityError::Request`]: see [`requested_key`].
-    pub fn sign_node(&self, csr: &[u8], subject: &NodeSubject<'_>, now: Duration) -> Result<Certificate, AuthorityError> {
+    pub fn sign_node(
+        &self,
+        csr: &[u8],
+        subject: &NodeSubject<'_>,
+        now: Duration,
+    ) -> Result<Certificate, AuthorityError> {
         let key = requested_key(csr)?;
         let mut params = params(now, NODE_LIFETIME);
         params.distinguished_name.push(DnType::CommonName, subject.name.as_str());
         params.distinguished_name.push(DnType::OrganizationalUnitName, roles_ou(subject.roles));
         params.distinguished_name.push(DnType::OrganizationName, subject.cluster_id);
-        params.distinguished_name.push(DnType::CustomDnType(SERIAL_NUMBER.to_vec()), subject.id.0.to_string());
+        params
+            .distinguished_name
+            .push(DnType::CustomDnType(SERIAL_NUMBER.to_vec()), subject.id.0.to_string());
         params.subject_alt_names = vec![dns(NODE_SAN)];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign_leaf(params, key)
     }
 
@@ -149,15 +166,21 @@ impl Authority {
         Ok((certificate, Zeroizing::new(key.pkcs8().to_vec())))
     }
 
-    fn sign_leaf(&self, mut params: CertificateParams, key: PublicKey) -> Result<Certificate, AuthorityError> {
+    fn sign_leaf(
+        &self,
+        mut params: CertificateParams,
+        key: PublicKey,
+    ) -> Result<Certificate, AuthorityError> {
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let unusable = |error: &dyn fmt::Display| AuthorityError::Unusable(error.to_string());
         let pair = rcgen_key(&self.key);
         let issuer =
-            Issuer::from_ca_cert_der(&CertificateDer::from(self.certificate.as_slice()), &*pair).map_err(|e| unusable(&e))?;
-        let signed = params.signed_by(&SubjectKey(key), &issuer).map_err(|error| unusable(&error))?;
+            Issuer::from_ca_cert_der(&CertificateDer::from(self.certificate.as_slice()), &*pair)
+                .map_err(|e| unusable(&e))?;
+        let signed =
+            params.signed_by(&SubjectKey(key), &issuer).map_err(|error| unusable(&error))?;
         Certificate::parse(signed.der()).map_err(|error| unusable(&error))
     }
 }
@@ -189,7 +212,9 @@ pub fn requested_key(csr: &[u8]) -> Result<PublicKey, AuthorityError> {
         return Err(refused("not PKCS#10"));
     };
     let info = &request.certification_request_info;
-    let is_ed25519 = [&info.subject_pki.algorithm, &request.signature_algorithm].iter().all(|used| used.algorithm == OID_SIG_ED25519);
+    let is_ed25519 = [&info.subject_pki.algorithm, &request.signature_algorithm]
+        .iter()
+        .all(|used| used.algorithm == OID_SIG_ED25519);
     let key: Result<[u8; 32], _> = info.subject_pki.subject_public_key.data.as_ref().try_into();
     let (true, Ok(key)) = (is_ed25519, key) else { return Err(refused("not an Ed25519 key")) };
     // Verify the bytes as received, not a re-encoding.
@@ -215,7 +240,10 @@ impl PublicKeyData for SubjectKey {
 /// Converts the key to rcgen's type, zeroed on drop.
 fn rcgen_key(key: &NodeKey) -> Zeroizing<KeyPair> {
     let der = PrivatePkcs8KeyDer::from(key.pkcs8());
-    Zeroizing::new(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).expect("ring has already parsed this key"))
+    Zeroizing::new(
+        KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)
+            .expect("ring has already parsed this key"),
+    )
 }
 
 fn dns(name: &str) -> SanType {

@@ -25,7 +25,8 @@ use x509_parser::{
     der_parser::Oid,
     extensions::GeneralName,
     oid_registry::{
-        OID_SIG_ED25519, OID_X509_COMMON_NAME, OID_X509_ORGANIZATION_NAME, OID_X509_ORGANIZATIONAL_UNIT, OID_X509_SERIALNUMBER,
+        OID_SIG_ED25519, OID_X509_COMMON_NAME, OID_X509_ORGANIZATION_NAME,
+        OID_X509_ORGANIZATIONAL_UNIT, OID_X509_SERIALNUMBER,
     },
     prelude::FromDer,
 };
@@ -49,10 +50,7 @@ pub enum Subject {
         id: Option<NodeId>,
     },
     /// A remote API user.
-    Identity {
-        name: IdentityName,
-        access: Access,
-    },
+    Identity { name: IdentityName, access: Access },
 }
 
 /// A parsed certificate. Parsing does not establish trust; TLS does.
@@ -91,7 +89,11 @@ impl Certificate {
         Ok(Self {
             fingerprint: fingerprint(der),
             subject: subject(&x509, marks)?,
-            cluster_id: if marks == MarkerSans::default() { None } else { Some(cluster_id(&x509)?) },
+            cluster_id: if marks == MarkerSans::default() {
+                None
+            } else {
+                Some(cluster_id(&x509)?)
+            },
             key: key(&x509),
             not_before_unix_s: u64::try_from(x509.validity().not_before.timestamp()).unwrap_or(0),
             not_after_unix_s: u64::try_from(x509.validity().not_after.timestamp()).unwrap_or(0),
@@ -115,7 +117,10 @@ pub(super) fn access_ou(access: Access) -> String {
 pub(super) fn parse_x509(der: &[u8]) -> Result<X509Certificate<'_>, BadCertificate> {
     let unreadable = |why: &str| BadCertificate::Unreadable(why.to_owned());
     if der.len() > MAX_CERTIFICATE_BYTES {
-        return Err(BadCertificate::Unreadable(format!("{} bytes exceed the limit of {MAX_CERTIFICATE_BYTES}", der.len())));
+        return Err(BadCertificate::Unreadable(format!(
+            "{} bytes exceed the limit of {MAX_CERTIFICATE_BYTES}",
+            der.len()
+        )));
     }
     match X509Certificate::from_der(der) {
         Ok(([], x509)) => Ok(x509),
@@ -133,7 +138,9 @@ pub(super) fn is_authority(x509: &X509Certificate<'_>) -> bool {
 pub(super) fn key(x509: &X509Certificate<'_>) -> Option<PublicKey> {
     let info = x509.public_key();
     let bytes = info.subject_public_key.data.as_ref();
-    (info.algorithm.algorithm == OID_SIG_ED25519).then(|| bytes.try_into().ok().map(PublicKey)).flatten()
+    (info.algorithm.algorithm == OID_SIG_ED25519)
+        .then(|| bytes.try_into().ok().map(PublicKey))
+        .flatten()
 }
 
 /// Marker SANs of the built-in CA that are present in a certificate.
@@ -145,10 +152,14 @@ struct MarkerSans {
 
 impl MarkerSans {
     fn from_certificate(x509: &X509Certificate<'_>) -> Result<Self, BadCertificate> {
+        let names = x509.subject_alternative_name().map_err(|_| {
+            BadCertificate::Unreadable("malformed subject alternative names".to_owned())
+        })?;
         let names =
-            x509.subject_alternative_name().map_err(|_| BadCertificate::Unreadable("malformed subject alternative names".to_owned()))?;
-        let names = names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
-        let has = |wanted: &str| names.iter().any(|name| matches!(name, GeneralName::DNSName(dns) if *dns == wanted));
+            names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
+        let has = |wanted: &str| {
+            names.iter().any(|name| matches!(name, GeneralName::DNSName(dns) if *dns == wanted))
+        };
         Ok(Self { node: has(NODE_SAN), identity: has(IDENTITY_SAN) })
     }
 }
@@ -162,15 +173,25 @@ fn subject(x509: &X509Certificate<'_>, marks: MarkerSans) -> Result<Subject, Bad
         }
         (None, [access]) => Subject::Identity { name: name(x509)?, access: *access },
         (None, []) => {
-            return Err(bad_subject("its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only"));
+            return Err(bad_subject(
+                "its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only",
+            ));
         }
-        _ => return Err(bad_subject("its OU specifies more than one of node, lvs-admin and lvs-read-only")),
+        _ => {
+            return Err(bad_subject(
+                "its OU specifies more than one of node, lvs-admin and lvs-read-only",
+            ));
+        }
     };
     let matches = match subject {
         Subject::Node { .. } => !marks.identity,
         Subject::Identity { .. } => !marks.node,
     };
-    if matches { Ok(subject) } else { Err(bad_subject("its OU and its alternative name contradict each other")) }
+    if matches {
+        Ok(subject)
+    } else {
+        Err(bad_subject("its OU and its alternative name contradict each other"))
+    }
 }
 
 /// Extracts roles and access levels from the subject's OUs.
@@ -180,7 +201,9 @@ fn parse_ous(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>)
         // Ignore OUs that cannot be decoded.
         for word in unit.unwrap_or_default().split_ascii_whitespace() {
             let Some(word) = word.strip_prefix(PREFIX) else { continue };
-            let access = [Access::Admin, Access::ReadOnly].into_iter().find(|access| access.to_string() == word);
+            let access = [Access::Admin, Access::ReadOnly]
+                .into_iter()
+                .find(|access| access.to_string() == word);
             match (word.parse::<Role>(), access) {
                 (Ok(role), _) => _ = roles.insert(role),
                 (Err(_), Some(access)) => _ = accesses.insert(access),
@@ -193,7 +216,10 @@ fn parse_ous(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>)
 
 fn unknown_ou_message(word: &str) -> String {
     let word: String = word.chars().take(40).collect();
-    format!("its OU contains `{PREFIX}{}`, which is neither a role nor an access level", word.escape_default())
+    format!(
+        "its OU contains `{PREFIX}{}`, which is neither a role nor an access level",
+        word.escape_default()
+    )
 }
 
 fn name<T: FromStr>(x509: &X509Certificate<'_>) -> Result<T, BadCertificate>
@@ -221,19 +247,26 @@ fn cluster_id(x509: &X509Certificate<'_>) -> Result<String, BadCertificate> {
 }
 
 /// Returns the value of a subject field that must occur exactly once.
-fn single_field<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>, label: &str) -> Result<&'a str, BadCertificate> {
+fn single_field<'a>(
+    x509: &'a X509Certificate<'_>,
+    field: Oid<'static>,
+    label: &str,
+) -> Result<&'a str, BadCertificate> {
     let mut found = field_values(x509, field);
     match (found.next(), found.next()) {
         (Some(Some(text)), None) => Ok(text),
-        (Some(None), None) => {
-            Err(bad_subject(&format!("its {label} has an unsupported string type: use UTF8String or PrintableString")))
-        }
+        (Some(None), None) => Err(bad_subject(&format!(
+            "its {label} has an unsupported string type: use UTF8String or PrintableString"
+        ))),
         (None, _) => Err(bad_subject(&format!("its subject has no {label}"))),
         (Some(_), Some(_)) => Err(bad_subject(&format!("its subject has more than one {label}"))),
     }
 }
 
-fn field_values<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>) -> impl Iterator<Item = Option<&'a str>> {
+fn field_values<'a>(
+    x509: &'a X509Certificate<'_>,
+    field: Oid<'static>,
+) -> impl Iterator<Item = Option<&'a str>> {
     x509.subject()
         .iter_attributes()
         .filter(move |attribute| *attribute.attr_type() == field)

@@ -32,11 +32,11 @@ pub use rejection::{Rejected, Rejections, SendError};
 pub use size::{ENVELOPE_BYTES, HEADER_BYTES, MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, VERSION};
 
 use super::node_key::{NodeKey, Purpose, SIGNATURE_BYTES, Signature, verify};
-use lvs_base::clock::BootInstant;
-use lvs_model::{KeyId, NodeId, PublicKey, Secret, state::security::KeyRing};
 use cipher::{Cipher, Endpoint};
 use header::{Fields, Form, cluster_tag};
-use peer::{PairCiphers, Peer, CanonicalAddr, Session};
+use lvs_base::clock::BootInstant;
+use lvs_model::{KeyId, NodeId, PublicKey, Secret, state::security::KeyRing};
+use peer::{CanonicalAddr, PairCiphers, Peer, Session};
 use rejection::RejectionLog;
 use session_key::SessionKey;
 use size::{PUBLIC_BYTES, TAG_BYTES};
@@ -87,11 +87,24 @@ struct Inner {
 impl DatagramCipher {
     /// `session` must be higher than at every earlier start of this process (see `next_session`).
     /// That keeps nonces unique and makes peers treat this session as the current one.
-    pub fn new(kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
+    pub fn new(
+        kind: Kind,
+        cluster_id: &str,
+        me: NodeId,
+        session: u64,
+        node_key: Arc<NodeKey>,
+    ) -> Self {
         Self::with_session_key(SessionKey::generate(), kind, cluster_id, me, session, node_key)
     }
 
-    fn with_session_key(session_key: SessionKey, kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
+    fn with_session_key(
+        session_key: SessionKey,
+        kind: Kind,
+        cluster_id: &str,
+        me: NodeId,
+        session: u64,
+        node_key: Arc<NodeKey>,
+    ) -> Self {
         let inner = Inner {
             kind,
             cluster_id: cluster_id.to_owned(),
@@ -134,7 +147,12 @@ impl DatagramCipher {
     ///
     /// # Errors
     /// The reason for dropping it, which is also counted.
-    pub fn open<'a>(&self, from: SocketAddr, bytes: &'a mut [u8], now: BootInstant) -> Result<Opened<'a>, Rejected> {
+    pub fn open<'a>(
+        &self,
+        from: SocketAddr,
+        bytes: &'a mut [u8],
+        now: BootInstant,
+    ) -> Result<Opened<'a>, Rejected> {
         let mut inner = self.inner();
         let decrypt = inner.open(from, bytes, now);
         if let Err(why) = &decrypt {
@@ -172,7 +190,11 @@ impl DatagramCipher {
 impl fmt::Debug for DatagramCipher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inner = self.inner();
-        f.debug_struct("Seal").field("kind", &inner.kind).field("me", &inner.me).field("session", &inner.session).finish()
+        f.debug_struct("Seal")
+            .field("kind", &inner.kind)
+            .field("me", &inner.me)
+            .field("session", &inner.session)
+            .finish()
     }
 }
 
@@ -201,7 +223,8 @@ impl Inner {
         if body.len() > MAX_BODY_BYTES {
             return Err(SendError::TooLong(body.len()));
         }
-        let id = *self.ids_by_address.get(&CanonicalAddr::from(to)).ok_or(SendError::NotAMember(to))?;
+        let id =
+            *self.ids_by_address.get(&CanonicalAddr::from(to)).ok_or(SendError::NotAMember(to))?;
         let peer = self.peers.get_mut(&id).ok_or(SendError::NotAMember(to))?;
         let form = peer.form();
         peer.record_sent(body, form);
@@ -213,32 +236,49 @@ impl Inner {
         let key = self.ring.primary?;
         let secret = self.ring.keys.get(&key)?;
         let peer = self.peers.get_mut(&to)?;
-        let header = Header { sender: self.me, session: self.session, sequence: self.sequence, to_session: peer.session() };
+        let header = Header {
+            sender: self.me,
+            session: self.session,
+            sequence: self.sequence,
+            to_session: peer.session(),
+        };
         self.sequence += 1;
         let length = u16::try_from(body.len()).expect("MAX_BODY_BYTES fits 16 bits");
-        let fields = Fields { kind: self.kind, form, key, cluster_tag: self.cluster_tag, header, length };
+        let fields =
+            Fields { kind: self.kind, form, key, cluster_tag: self.cluster_tag, header, length };
         let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + body.len());
         fields.write(&mut bytes);
         bytes.extend_from_slice(body);
         match form {
             Form::Paired => {
-                let own = Endpoint { node: self.me, session: self.session, public: self.session_key.public() };
+                let own = Endpoint {
+                    node: self.me,
+                    session: self.session,
+                    public: self.session_key.public(),
+                };
                 let session = peer.session.as_mut()?;
-                let pair_ciphers = pair_ciphers(session, (key, secret), (&self.cluster_id, self.kind), (own, to));
+                let pair_ciphers =
+                    pair_ciphers(session, (key, secret), (&self.cluster_id, self.kind), (own, to));
                 pair_ciphers.outbound.seal(to, &header, HEADER_BYTES, &mut bytes);
             }
             Form::Signed | Form::Notice => {
                 bytes.extend_from_slice(&self.session_key.public());
                 let signature = self.node_key.sign(Purpose::Datagram, &signed_bytes(to, &bytes));
                 bytes.extend_from_slice(&signature.0);
-                let cipher = Cipher::for_sender(secret, &self.cluster_id, self.kind, self.me, self.session);
+                let cipher =
+                    Cipher::for_sender(secret, &self.cluster_id, self.kind, self.me, self.session);
                 cipher.seal(to, &header, HEADER_BYTES, &mut bytes);
             }
         }
         Some(bytes)
     }
 
-    fn open<'a>(&mut self, from: SocketAddr, bytes: &'a mut [u8], now: BootInstant) -> Result<Opened<'a>, Rejected> {
+    fn open<'a>(
+        &mut self,
+        from: SocketAddr,
+        bytes: &'a mut [u8],
+        now: BootInstant,
+    ) -> Result<Opened<'a>, Rejected> {
         let fields = Fields::read(self.kind, self.cluster_tag, bytes)?;
         let header = fields.header;
         let sender = header.sender;
@@ -253,7 +293,9 @@ impl Inner {
         let latest = peer.is_latest(&header);
         match fields.form {
             // This session lacks the pair key, so decryption is pointless.
-            Form::Paired if (header.session, header.to_session) != (peer.session(), self.session) => {
+            Form::Paired
+                if (header.session, header.to_session) != (peer.session(), self.session) =>
+            {
                 self.build_notice(sender, latest, now)
             }
             Form::Paired => {
@@ -281,25 +323,49 @@ impl Inner {
     /// Replays trigger a notice only if they are newer than everything received since, and notices
     /// are rate limited. The notice goes to the member's registered address, and names the member's
     /// session only if that is authenticated.
-    fn build_notice(&mut self, member: NodeId, should_notify: bool, now: BootInstant) -> Result<Opened<'static>, Rejected> {
-        let may_notify = should_notify && self.peers.get_mut(&member).is_some_and(|peer| peer.may_notify(now));
+    fn build_notice(
+        &mut self,
+        member: NodeId,
+        should_notify: bool,
+        now: BootInstant,
+    ) -> Result<Opened<'static>, Rejected> {
+        let may_notify =
+            should_notify && self.peers.get_mut(&member).is_some_and(|peer| peer.may_notify(now));
         let notice = may_notify.then(|| self.envelope(Form::Notice, member, &[]));
-        notice.map(|notice| notice.map_or(Opened::Nothing, Opened::Reply)).ok_or(Rejected::WrongSession(member))
+        notice
+            .map(|notice| notice.map_or(Opened::Nothing, Opened::Reply))
+            .ok_or(Rejected::WrongSession(member))
     }
 
     /// Retransmits the message that a member missed, after it has sent a notice.
     fn retransmit(&mut self, member: NodeId) -> Opened<'static> {
-        let missed = self.peers.get_mut(&member).and_then(|peer| peer.take_retransmission()).map(<[u8]>::to_vec);
-        missed.and_then(|missed| self.envelope(Form::Signed, member, &missed)).map_or(Opened::Nothing, Opened::Reply)
+        let missed = self
+            .peers
+            .get_mut(&member)
+            .and_then(|peer| peer.take_retransmission())
+            .map(<[u8]>::to_vec);
+        missed
+            .and_then(|missed| self.envelope(Form::Signed, member, &missed))
+            .map_or(Opened::Nothing, Opened::Reply)
     }
 
     /// Decrypts a paired datagram between the two current sessions.
     fn open_paired(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
         let Header { sender, sequence, .. } = fields.header;
-        let own = Endpoint { node: self.me, session: self.session, public: self.session_key.public() };
-        let session = self.peers.get_mut(&sender).and_then(|peer| peer.session.as_mut()).ok_or(Rejected::Sender(sender))?;
+        let own =
+            Endpoint { node: self.me, session: self.session, public: self.session_key.public() };
+        let session = self
+            .peers
+            .get_mut(&sender)
+            .and_then(|peer| peer.session.as_mut())
+            .ok_or(Rejected::Sender(sender))?;
         let secret = self.ring.keys.get(&fields.key).ok_or(Rejected::Key(fields.key))?;
-        let pair_ciphers = pair_ciphers(session, (fields.key, secret), (&self.cluster_id, self.kind), (own, sender));
+        let pair_ciphers = pair_ciphers(
+            session,
+            (fields.key, secret),
+            (&self.cluster_id, self.kind),
+            (own, sender),
+        );
         decrypt(&pair_ciphers.inbound, self.me, &fields.header, bytes)?;
         session.record_received(sequence, true);
         Ok(())
@@ -312,7 +378,8 @@ impl Inner {
         let secret = self.ring.keys.get(&fields.key).ok_or(Rejected::Key(fields.key))?;
         let cipher = Cipher::for_sender(secret, &self.cluster_id, self.kind, sender, session);
         decrypt(&cipher, self.me, &fields.header, bytes)?;
-        let public = verified_session_key(&peer.key, self.me, bytes, usize::from(fields.length)).ok_or(Rejected::Signature(sender))?;
+        let public = verified_session_key(&peer.key, self.me, bytes, usize::from(fields.length))
+            .ok_or(Rejected::Signature(sender))?;
         if session > peer.session() {
             let shared = self.session_key.agree(public).ok_or(Rejected::SessionKey(sender))?;
             peer.session = Some(Session::new(session, public, shared));
@@ -338,7 +405,10 @@ fn pair_ciphers<'a>(
 }
 
 fn body<'a>(fields: &Fields, bytes: &'a [u8]) -> Opened<'a> {
-    Opened::Body { header: fields.header, body: &bytes[HEADER_BYTES..][..usize::from(fields.length)] }
+    Opened::Body {
+        header: fields.header,
+        body: &bytes[HEADER_BYTES..][..usize::from(fields.length)],
+    }
 }
 
 fn decrypt(cipher: &Cipher, to: NodeId, header: &Header, bytes: &mut [u8]) -> Result<(), Rejected> {
@@ -353,11 +423,18 @@ fn signed_bytes(to: NodeId, content: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the session key of a decrypted datagram if its signature verifies against `key`.
-fn verified_session_key(key: &PublicKey, to: NodeId, bytes: &[u8], length: usize) -> Option<[u8; PUBLIC_BYTES]> {
+fn verified_session_key(
+    key: &PublicKey,
+    to: NodeId,
+    bytes: &[u8],
+    length: usize,
+) -> Option<[u8; PUBLIC_BYTES]> {
     let (content, rest) = bytes.split_at(HEADER_BYTES + length + PUBLIC_BYTES);
     let signature = Signature(rest[..SIGNATURE_BYTES].to_vec());
     debug_assert_eq!(rest.len(), SIGNATURE_BYTES + TAG_BYTES);
-    verify(key, Purpose::Datagram, &signed_bytes(to, content), &signature).then(|| content.last_chunk().copied()).flatten()
+    verify(key, Purpose::Datagram, &signed_bytes(to, content), &signature)
+        .then(|| content.last_chunk().copied())
+        .flatten()
 }
 
 #[cfg(test)]

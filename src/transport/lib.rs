@@ -9,4 +9,8 @@ pub mod node_key;
 pub mod tls;
 pub mod token;
 
-pub use io::{frame, bulk_message, handshake::{self, TlsStream}, udp};
+pub use io::{
+    bulk_message, frame,
+    handshake::{self, TlsStream},
+    udp,
+};

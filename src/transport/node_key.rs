@@ -59,7 +59,8 @@ pub struct BadKey;
 
 impl NodeKey {
     pub fn generate() -> Self {
-        let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("the system RNG works");
+        let document =
+            Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("the system RNG works");
         Self::from_pkcs8(document.as_ref()).expect("a fresh key is valid")
     }
 
@@ -107,7 +108,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ALL: [Purpose; 4] = [Purpose::Datagram, Purpose::NodeState, Purpose::Join, Purpose::Token];
+    const ALL: [Purpose; 4] =
+        [Purpose::Datagram, Purpose::NodeState, Purpose::Join, Purpose::Token];
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
@@ -139,14 +141,23 @@ mod tests {
         let key = NodeKey::generate();
         let again = NodeKey::from_pkcs8(key.pkcs8()).unwrap();
         assert_eq!(again.public(), key.public());
-        assert!(verify(&key.public(), Purpose::Join, b"let me in", &again.sign(Purpose::Join, b"let me in")));
+        assert!(verify(
+            &key.public(),
+            Purpose::Join,
+            b"let me in",
+            &again.sign(Purpose::Join, b"let me in")
+        ));
         assert!(!format!("{key:?}").contains("pkcs8"));
     }
 
     #[test]
     fn purpose_prefixes_are_prefix_free() {
         for (i, one) in ALL.iter().enumerate() {
-            assert!(ALL.iter().enumerate().all(|(j, other)| i == j || !other.prefix().starts_with(one.prefix())));
+            assert!(
+                ALL.iter()
+                    .enumerate()
+                    .all(|(j, other)| i == j || !other.prefix().starts_with(one.prefix()))
+            );
         }
     }
 }

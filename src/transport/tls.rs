@@ -144,7 +144,9 @@ impl fmt::Debug for Credentials {
 impl Material {
     fn new(presented: Option<TlsIdentity>, trust: Trust) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let identity = FixedCertificate(presented.map(|own| certified_key(&own.chain, &own.key)).transpose()?.map(Arc::new));
+        let identity = FixedCertificate(
+            presented.map(|own| certified_key(&own.chain, &own.key)).transpose()?.map(Arc::new),
+        );
         let anchors = match trust {
             Trust::Authorities(authorities) => Anchors::roots(roots(&authorities)?, &provider)?,
             Trust::Pinned(pin) => Anchors::Pinned(pin),
@@ -154,7 +156,11 @@ impl Material {
 
     fn verifier(&self, peer_leaf: &Arc<PeerLeaf>) -> Arc<Verifier> {
         let algorithms = self.provider.signature_verification_algorithms;
-        Arc::new(Verifier { anchors: self.anchors.clone(), algorithms, peer_leaf: peer_leaf.clone() })
+        Arc::new(Verifier {
+            anchors: self.anchors.clone(),
+            algorithms,
+            peer_leaf: peer_leaf.clone(),
+        })
     }
 }
 
@@ -169,7 +175,11 @@ impl ResolvesServerCert for FixedCertificate {
 }
 
 impl ResolvesClientCert for FixedCertificate {
-    fn resolve(&self, _hints: &[&[u8]], _schemes: &[rustls::SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+    fn resolve(
+        &self,
+        _hints: &[&[u8]],
+        _schemes: &[rustls::SignatureScheme],
+    ) -> Option<Arc<CertifiedKey>> {
         self.0.clone()
     }
 
@@ -184,16 +194,16 @@ pub(super) fn certified_key(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKe
     let certificate = Certificate::parse(leaf).map_err(|error| TlsError(error.to_string()))?;
     check_count(chain)?;
     for (at, der) in chain.iter().enumerate() {
-        certificate::parse_x509(der).map_err(|error| TlsError(format!("certificate {} of the chain: {error}", at + 1)))?;
+        certificate::parse_x509(der)
+            .map_err(|error| TlsError(format!("certificate {} of the chain: {error}", at + 1)))?;
     }
     let key = signing_key(key)?;
     let chain = chain.iter().map(|der| CertificateDer::from(der.clone())).collect();
     let certified_key = CertifiedKey::new(chain, key);
     if certified_key.keys_match().is_err() {
-        let public = certified_key
-            .key
-            .public_key()
-            .map_or_else(String::new, |public| format!(" (public key SHA-256: {})", fingerprint(&public)));
+        let public = certified_key.key.public_key().map_or_else(String::new, |public| {
+            format!(" (public key SHA-256: {})", fingerprint(&public))
+        });
         return Err(TlsError(format!(
             "the certificate (fingerprint {}) and the private key{public} do not match",
             certificate.fingerprint
@@ -204,8 +214,10 @@ pub(super) fn certified_key(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKe
 
 /// Parses a private key in any of the three formats, without leaving a copy in memory.
 fn signing_key(der: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, TlsError> {
-    const KINDS: &str = "use an Ed25519, ECDSA P-256 or P-384, or RSA key of 2048 to 4096 bits, not encrypted";
-    let key = PrivateKeyDer::try_from(der).map_err(|_| TlsError(format!("the private key cannot be read: {KINDS}")))?;
+    const KINDS: &str =
+        "use an Ed25519, ECDSA P-256 or P-384, or RSA key of 2048 to 4096 bits, not encrypted";
+    let key = PrivateKeyDer::try_from(der)
+        .map_err(|_| TlsError(format!("the private key cannot be read: {KINDS}")))?;
     rustls::crypto::ring::sign::any_supported_type(&key)
         .map_err(|_| TlsError(format!("the private key has an unsupported type: {KINDS}")))
 }
@@ -220,9 +232,12 @@ pub fn verify(chain: &[Vec<u8>], authorities: &[Vec<u8>], unix_s: u64) -> Result
     let algorithms = provider.signature_verification_algorithms;
     let anchors = Anchors::roots(roots(authorities)?, &provider)?;
     check_count(chain)?;
-    let ders: Vec<CertificateDer<'_>> = chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
-    let (leaf, others) = ders.split_first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
-    Verifier { anchors, algorithms, peer_leaf: Arc::default() }.verify_node_chain(leaf, others, unix_s)
+    let ders: Vec<CertificateDer<'_>> =
+        chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
+    let (leaf, others) =
+        ders.split_first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
+    Verifier { anchors, algorithms, peer_leaf: Arc::default() }
+        .verify_node_chain(leaf, others, unix_s)
 }
 
 /// Builds a root store, checking that each certificate is a CA.
@@ -230,7 +245,9 @@ pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> 
     check_count(authorities)?;
     let mut roots = RootCertStore::empty();
     for der in authorities {
-        let bad = |why: &dyn fmt::Display| TlsError(format!("trusted certificate {} cannot be used: {why}", fingerprint(der)));
+        let bad = |why: &dyn fmt::Display| {
+            TlsError(format!("trusted certificate {} cannot be used: {why}", fingerprint(der)))
+        };
         let x509 = certificate::parse_x509(der).map_err(|error| bad(&error))?;
         if !certificate::is_authority(&x509) {
             return Err(bad(&"not a CA certificate (no basicConstraints CA:TRUE)"));
@@ -243,6 +260,8 @@ pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> 
 fn check_count(certificates: &[Vec<u8>]) -> Result<(), TlsError> {
     match certificates.len() {
         ..=MAX_CERTIFICATES => Ok(()),
-        count => Err(TlsError(format!("{count} certificates exceed the limit of {MAX_CERTIFICATES}"))),
+        count => {
+            Err(TlsError(format!("{count} certificates exceed the limit of {MAX_CERTIFICATES}")))
+        }
     }
 }

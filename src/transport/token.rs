@@ -6,8 +6,8 @@
 //! a captured request is useless to another node.
 
 use super::node_key::{Purpose, Signature, public_of, sign_with};
-use lvs_model::{Fingerprint, PublicKey, TokenId};
 use data_encoding::BASE32_NOPAD;
+use lvs_model::{Fingerprint, PublicKey, TokenId};
 use ring::{
     digest::{SHA256, digest},
     rand::{SecureRandom, SystemRandom},
@@ -38,7 +38,9 @@ pub struct JoinToken {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadToken {
     /// The prefix is missing.
-    #[error("this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token create` on a director")]
+    #[error(
+        "this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token create` on a director"
+    )]
     NotAToken,
     /// The length or checksum is wrong.
     #[error("the join token is damaged: copy the whole token again")]
@@ -97,7 +99,8 @@ impl JoinToken {
         let mut text = Zeroizing::new([0; KEY_DOMAIN.len() + SEED_BYTES]);
         text[..KEY_DOMAIN.len()].copy_from_slice(KEY_DOMAIN);
         text[KEY_DOMAIN.len()..].copy_from_slice(&*self.seed);
-        Ed25519KeyPair::from_seed_unchecked(digest(&SHA256, &*text).as_ref()).expect("an Ed25519 seed is any 32 bytes")
+        Ed25519KeyPair::from_seed_unchecked(digest(&SHA256, &*text).as_ref())
+            .expect("an Ed25519 seed is any 32 bytes")
     }
 }
 
@@ -145,7 +148,8 @@ mod tests {
     #[test]
     fn token_format_is_stable() {
         // Seed 0, 1, …; pin 0xaa. The expected text was computed with `sha256sum` and `base32`.
-        let token = JoinToken { seed: Zeroizing::new(std::array::from_fn(|at| at as u8)), pin: [0xaa; 16] };
+        let token =
+            JoinToken { seed: Zeroizing::new(std::array::from_fn(|at| at as u8)), pin: [0xaa; 16] };
         assert_eq!(*token.text(), FIXED);
         assert_eq!(FIXED.parse::<JoinToken>().unwrap().public(), token.public());
         assert_eq!(format!("{token:?}"), format!("token {}", token.id()));
@@ -161,7 +165,12 @@ mod tests {
         let read: JoinToken = format!(" \n{}\t\n", *token.text()).parse().unwrap();
         assert_eq!((read.id(), read.pin()), (token.id(), [7; 16]));
         assert!(node_key::verify(&token.public(), Purpose::Token, b"me", &read.sign(b"me")));
-        assert!(!node_key::verify(&JoinToken::generate(Fingerprint([7; 32])).public(), Purpose::Token, b"me", &read.sign(b"me")));
+        assert!(!node_key::verify(
+            &JoinToken::generate(Fingerprint([7; 32])).public(),
+            Purpose::Token,
+            b"me",
+            &read.sign(b"me")
+        ));
     }
 
     #[test]

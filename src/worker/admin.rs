@@ -2,25 +2,47 @@
 //! requests go to the worker's main loop.
 
 use super::{
-    vip_conflicts::vip_conflicts,
+    errors::proposal_error,
     maintenance,
     member::{Member, Stage},
     node_maintenance_task,
-    requests::WorkerRequest,
     own_counters_task::ZeroCounters,
     recovery_task,
-    errors::proposal_error,
+    requests::WorkerRequest,
     security, switchover_task, verify_task,
+    vip_conflicts::vip_conflicts,
 };
-use lvs_api::{AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, FinishResponse, CreatedIdentity, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceResponse, NodeMaintenanceRequest, NodeTable, NodeZeroed, RecoverResponse, RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverResponse, SwitchoverRequest, CreatedToken, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification};
-use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}};
-use lvs_model::{shared::Shared, config::AgentConfig, codec, IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning}};
-use lvs_events::EventHistory;
-use lvs_dataplane::kernel::{IpvsState, WantedConnections};
-use lvs_transport::token::JoinToken;
-use lvs_cluster::{members::Backup, raft::{Committed, ProposeError}};
-use crate::{status::{self, conditions::node::LocalProblem, warnings::warnings}, verify::{MachineResponse, MachineQuery}};
+use crate::{
+    status::{self, conditions::node::LocalProblem, warnings::warnings},
+    verify::{MachineQuery, MachineResponse},
+};
 use async_trait::async_trait;
+use lvs_api::{
+    AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, CreatedIdentity, CreatedToken,
+    FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
+    LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList, MaintenanceRequest,
+    MaintenanceResponse, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceRequest,
+    NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RulesAdmin, SecurityAdmin,
+    ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus,
+    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
+};
+use lvs_base::{
+    build_info,
+    clock::{BootClock, Clock, unix_ms},
+};
+use lvs_cluster::{
+    members::Backup,
+    raft::{Committed, ProposeError},
+};
+use lvs_dataplane::kernel::{IpvsState, WantedConnections};
+use lvs_events::EventHistory;
+use lvs_model::{
+    IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, codec,
+    config::AgentConfig,
+    shared::Shared,
+    state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning},
+};
+use lvs_transport::token::JoinToken;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -55,7 +77,11 @@ pub struct WorkerState {
 
 impl Agent {
     /// `orders` leads to the worker's main loop.
-    pub fn new(config: Arc<AgentConfig>, seen: WorkerState, orders: mpsc::Sender<WorkerRequest>) -> Self {
+    pub fn new(
+        config: Arc<AgentConfig>,
+        seen: WorkerState,
+        orders: mpsc::Sender<WorkerRequest>,
+    ) -> Self {
         Self { config, worker: seen, requests: orders, first_seen: Mutex::default() }
     }
 
@@ -70,7 +96,10 @@ impl Agent {
         Ok(member)
     }
 
-    async fn send_request<T>(&self, make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> WorkerRequest) -> Result<T, AdminError> {
+    async fn send_request<T>(
+        &self,
+        make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> WorkerRequest,
+    ) -> Result<T, AdminError> {
         let (reply, answer) = oneshot::channel();
         let gone = || AdminError::Internal("the agent is stopping".to_owned());
         self.requests.send(make(reply)).await.map_err(|_| gone())?;
@@ -89,15 +118,25 @@ impl RulesAdmin for Agent {
             // With 250,000 servers this takes long enough to stall other tasks.
             Ok(member) => match spawn_blocking(move || member.status(service.as_ref())).await {
                 Ok(status) => status,
-                Err(panicked) => Status::without_member(self.config.node.clone(), &AdminError::Internal(panicked.to_string())),
+                Err(panicked) => Status::without_member(
+                    self.config.node.clone(),
+                    &AdminError::Internal(panicked.to_string()),
+                ),
             },
             Err(why) => Status::without_member(self.config.node.clone(), &why),
         };
-        let (guard, program) = (self.worker.guard_version.clone(), build_info::version().to_owned());
+        let (guard, program) =
+            (self.worker.guard_version.clone(), build_info::version().to_owned());
         let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
-        for problem in old_guard.into_iter().chain(self.worker.withdrawn.borrow().then_some(LocalProblem::Withdrawn)) {
+        for problem in old_guard
+            .into_iter()
+            .chain(self.worker.withdrawn.borrow().then_some(LocalProblem::Withdrawn))
+        {
             let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
-            status.add(&problem, *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())));
+            status.add(
+                &problem,
+                *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())),
+            );
         }
         status.guard_version = Some(self.worker.guard_version.clone());
         status.no_fence.clone_from(&self.worker.no_fence.borrow());
@@ -114,12 +153,16 @@ impl RulesAdmin for Agent {
     }
 
     async fn overrides(&self) -> Vec<String> {
-        self.member().map_or_else(|_| Vec::new(), |member| status::maintenance::overrides(&member.state()))
+        self.member()
+            .map_or_else(|_| Vec::new(), |member| status::maintenance::overrides(&member.state()))
     }
 
     async fn override_notes(&self, rules: &RuleSet) -> Vec<String> {
         let unix_s = BootClock.unix_now().as_secs();
-        self.member().map_or_else(|_| Vec::new(), |member| status::maintenance::override_notes(&member.state(), rules, unix_s))
+        self.member().map_or_else(
+            |_| Vec::new(),
+            |member| status::maintenance::override_notes(&member.state(), rules, unix_s),
+        )
     }
 
     async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
@@ -127,7 +170,8 @@ impl RulesAdmin for Agent {
         let (state, view) = (member.state(), member.view());
         if state.level < Level::MAX {
             // Makes `plan` reject whatever `apply` would reject.
-            codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| proposal_error(error.into()))?;
+            codec::write_at(rules, state.level, &mut std::io::sink())
+                .map_err(|error| proposal_error(error.into()))?;
         }
         let mut found = warnings(rules, &state, &view);
         let answering = vip_conflicts(&self.config.node, rules, &state, &view, &found).await;
@@ -148,13 +192,19 @@ impl RulesAdmin for Agent {
                 committed => return committed.map(apply_outcome).map_err(proposal_error),
             }
         }
-        member.change(Command::Apply { base_revision: base, rules: rules.into() }).await.map(apply_outcome)
+        member
+            .change(Command::Apply { base_revision: base, rules: rules.into() })
+            .await
+            .map(apply_outcome)
     }
 }
 
 #[async_trait]
 impl ServersAdmin for Agent {
-    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError> {
+    async fn maintain(
+        &self,
+        request: MaintenanceRequest,
+    ) -> Result<MaintenanceResponse, AdminError> {
         maintenance::change(&*self.director()?, request).await
     }
 
@@ -165,12 +215,18 @@ impl ServersAdmin for Agent {
 
 #[async_trait]
 impl VipsAdmin for Agent {
-    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverResponse, AdminError> {
+    async fn switch_over(
+        &self,
+        request: SwitchoverRequest,
+    ) -> Result<SwitchoverResponse, AdminError> {
         switchover_task::switch_over(&*self.director()?, request).await
     }
 
     /// As with `leave`, any member may request this for itself.
-    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceResponse, AdminError> {
+    async fn maintain_node(
+        &self,
+        request: NodeMaintenanceRequest,
+    ) -> Result<NodeMaintenanceResponse, AdminError> {
         let me = &self.config.node;
         let is_own = request.node.as_ref().is_none_or(|node| node == me);
         let member = if is_own { self.member()? } else { self.director()? };
@@ -188,7 +244,11 @@ impl MembersAdmin for Agent {
         self.send_request(|reply| WorkerRequest::Init(level, reply)).await
     }
 
-    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinClusterResponse, AdminError> {
+    async fn join(
+        &self,
+        seeds: Vec<SocketAddr>,
+        token: Option<Zeroizing<String>>,
+    ) -> Result<JoinClusterResponse, AdminError> {
         let token = token.map(|text| text.parse::<JoinToken>()).transpose();
         let token = token.map_err(|error| AdminError::Invalid(error.to_string()))?;
         self.send_request(|reply| WorkerRequest::Join { seeds, token, reply }).await
@@ -239,7 +299,10 @@ impl LifecycleAdmin for Agent {
         let (level, changed) = (status.max_level, status.level < status.max_level);
         let blockers: Vec<&str> = status.blockers().collect();
         if !blockers.is_empty() {
-            return Err(AdminError::Refused(format!("cannot finish the upgrade yet: {}", blockers.join("; "))));
+            return Err(AdminError::Refused(format!(
+                "cannot finish the upgrade yet: {}",
+                blockers.join("; ")
+            )));
         }
         if changed {
             member.change(Command::RaiseLevel(level)).await?;
@@ -251,7 +314,9 @@ impl LifecycleAdmin for Agent {
     async fn backup(&self) -> Result<BackupResponse, AdminError> {
         let member = self.member()?;
         if !member.state().is_director(&self.config.node) {
-            return Err(AdminError::Refused("only directors have the cluster's keys: run this on a director".to_owned()));
+            return Err(AdminError::Refused(
+                "only directors have the cluster's keys: run this on a director".to_owned(),
+            ));
         }
         recovery_task::backup(member.raft(), &self.config).await
     }
@@ -269,18 +334,26 @@ impl MachinesAdmin for Agent {
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
         let answers = self.member()?.query_machines(node, MachineQuery::Ipvs).await?;
-        let tables = answers.into_iter().map(|(node, answer)| match answer.and_then(MachineResponse::ipvs) {
-            Ok(table) => NodeTable { node, table, error: None },
-            Err(error) => NodeTable { node, table: None, error: Some(error) },
+        let tables = answers.into_iter().map(|(node, answer)| {
+            match answer.and_then(MachineResponse::ipvs) {
+                Ok(table) => NodeTable { node, table, error: None },
+                Err(error) => NodeTable { node, table: None, error: Some(error) },
+            }
         });
         Ok(tables.collect())
     }
 
-    async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError> {
+    async fn ipvs_state(
+        &self,
+        node: Option<NodeName>,
+        wanted: WantedConnections,
+    ) -> Result<Vec<NodeIpvs>, AdminError> {
         let answers = self.member()?.query_machines(node, MachineQuery::IpvsState(wanted)).await?;
-        let states = answers.into_iter().map(|(node, answer)| match answer.and_then(MachineResponse::ipvs_state) {
-            Ok(state) => NodeIpvs { node, state, error: None },
-            Err(error) => NodeIpvs { node, state: IpvsState::default(), error: Some(error) },
+        let states = answers.into_iter().map(|(node, answer)| {
+            match answer.and_then(MachineResponse::ipvs_state) {
+                Ok(state) => NodeIpvs { node, state, error: None },
+                Err(error) => NodeIpvs { node, state: IpvsState::default(), error: Some(error) },
+            }
         });
         Ok(states.collect())
     }
@@ -320,7 +393,10 @@ impl SecurityAdmin for Agent {
         security::rotate_authority(&*self.director()?, &self.config).await
     }
 
-    async fn create_identity(&self, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
+    async fn create_identity(
+        &self,
+        request: IdentityRequest,
+    ) -> Result<CreatedIdentity, AdminError> {
         security::make_identity(&*self.director()?, &self.config, request).await
     }
 

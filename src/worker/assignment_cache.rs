@@ -2,7 +2,11 @@
 //! changes.
 
 use lvs_health::Assignments;
-use lvs_model::{NodeName, state::ClusterState, verdict::{self, TargetObservers, ObserverPool}};
+use lvs_model::{
+    NodeName,
+    state::ClusterState,
+    verdict::{self, ObserverPool, TargetObservers},
+};
 use std::sync::Arc;
 
 /// The current assignments and the observer sets they were derived from.
@@ -29,9 +33,17 @@ impl AssignmentCache {
         if !Arc::ptr_eq(&self.from, observers) {
             self.max_observers = verdict::max_observers(observers);
             let mut with_retries = observers.clone();
-            for target in witnesses.unable.iter().filter(|(_, unable)| unable.contains(me)).map(|(target, _)| target) {
-                let keeps_trying = verdict::is_replaced(state, witnesses, &with_retries, target, me);
-                if keeps_trying && let Some(chosen) = Arc::make_mut(&mut with_retries).get_mut(target) {
+            for target in witnesses
+                .unable
+                .iter()
+                .filter(|(_, unable)| unable.contains(me))
+                .map(|(target, _)| target)
+            {
+                let keeps_trying =
+                    verdict::is_replaced(state, witnesses, &with_retries, target, me);
+                if keeps_trying
+                    && let Some(chosen) = Arc::make_mut(&mut with_retries).get_mut(target)
+                {
                     chosen.names.insert(me.clone());
                 }
             }
@@ -58,7 +70,14 @@ impl AssignmentCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Role, Roles, Weight, state::{Command, fixture::{cluster, joined, name, server_of, target}}, verdict::{ObserverCache, observers_of_targets}};
+    use lvs_model::{
+        Role, Roles, Weight,
+        state::{
+            Command,
+            fixture::{cluster, joined, name, server_of, target},
+        },
+        verdict::{ObserverCache, observers_of_targets},
+    };
 
     /// Combines the cache with the observer cache, as the node's tasks do.
     #[derive(Default)]
@@ -68,9 +87,16 @@ mod tests {
     }
 
     impl Caches {
-        fn update(&mut self, me: &str, state: &ClusterState, witnesses: &ObserverPool) -> Arc<Assignments> {
+        fn update(
+            &mut self,
+            me: &str,
+            state: &ClusterState,
+            witnesses: &ObserverPool,
+        ) -> Arc<Assignments> {
             let known = self.known.get(state, witnesses);
-            let observers = known.unwrap_or_else(|| self.known.put(state, witnesses, observers_of_targets(state, witnesses)));
+            let observers = known.unwrap_or_else(|| {
+                self.known.put(state, witnesses, observers_of_targets(state, witnesses))
+            });
             self.assigned.update(&name(me), state, witnesses, &observers).clone()
         }
     }
@@ -88,15 +114,31 @@ mod tests {
         let mut heavier = former.clone();
         heavier.revision -= 1;
         server_of(&mut heavier.rules, "r2").weight = Weight(7);
-        let (all, some) = (all_reachable(&now), ObserverPool { live: ["d1", "r2"].map(name).into(), ..ObserverPool::default() });
+        let (all, some) = (
+            all_reachable(&now),
+            ObserverPool { live: ["d1", "r2"].map(name).into(), ..ObserverPool::default() },
+        );
         let mut caches = Caches::default();
-        for (state, live) in [(&former, &all), (&former, &all), (&now, &all), (&now, &some), (&former, &some), (&now, &all)] {
+        for (state, live) in [
+            (&former, &all),
+            (&former, &all),
+            (&now, &all),
+            (&now, &some),
+            (&former, &some),
+            (&now, &all),
+        ] {
             let assigned = caches.update("d1", state, live);
-            assert_eq!(*assigned, lvs_health::assignments(&name("d1"), state, &observers_of_targets(state, live)));
+            assert_eq!(
+                *assigned,
+                lvs_health::assignments(&name("d1"), state, &observers_of_targets(state, live))
+            );
             assert_eq!(assigned.len(), 2, "d1 checks both servers");
         }
         let first = caches.update("d1", &former, &all);
-        assert!(Arc::ptr_eq(&first, &caches.update("d1", &heavier, &all)), "a weight change does not affect checks");
+        assert!(
+            Arc::ptr_eq(&first, &caches.update("d1", &heavier, &all)),
+            "a weight change does not affect checks"
+        );
         assert!(!Arc::ptr_eq(&first, &caches.update("d1", &now, &all)));
     }
 
@@ -111,14 +153,23 @@ mod tests {
             Command::NodeLeft(name("r1")),
         ] {
             state.apply(&change).unwrap();
-            let (all, now) = (all_reachable(&state), caches.update("r2", &state, &all_reachable(&state)));
-            assert_eq!(*now, lvs_health::assignments(&name("r2"), &state, &observers_of_targets(&state, &all)), "{change}");
+            let (all, now) =
+                (all_reachable(&state), caches.update("r2", &state, &all_reachable(&state)));
+            assert_eq!(
+                *now,
+                lvs_health::assignments(&name("r2"), &state, &observers_of_targets(&state, &all)),
+                "{change}"
+            );
             assert_ne!(now, former, "{change}");
             former = now;
         }
         // The configuration never changes without a new revision. Here it does, to prove that it is
         // not read.
-        let judged = ClusterState { verdicts: Default::default(), rules: Default::default(), ..state.clone() };
+        let judged = ClusterState {
+            verdicts: Default::default(),
+            rules: Default::default(),
+            ..state.clone()
+        };
         assert!(Arc::ptr_eq(&former, &caches.update("r2", &judged, &all_reachable(&state))));
     }
 
@@ -135,8 +186,12 @@ mod tests {
         let mut witnesses = all_reachable(&state);
         witnesses.unable.insert(target.clone(), ["d1"].map(name).into());
         assert_eq!(observers(&state, &witnesses), ["d2", "r2", "r3"]);
-        let is_assigned = |node, witnesses: &ObserverPool| Caches::default().update(node, &state, witnesses).contains_key(&target);
-        for (node, expected) in [("d1", true), ("d2", true), ("r1", false), ("r2", true), ("r3", true)] {
+        let is_assigned = |node, witnesses: &ObserverPool| {
+            Caches::default().update(node, &state, witnesses).contains_key(&target)
+        };
+        for (node, expected) in
+            [("d1", true), ("d2", true), ("r1", false), ("r2", true), ("r3", true)]
+        {
             assert_eq!(is_assigned(node, &witnesses), expected, "{node}");
         }
         witnesses.unable.insert(target.clone(), ["d1", "r3"].map(name).into());

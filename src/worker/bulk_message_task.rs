@@ -3,9 +3,9 @@
 //! One message per member is in flight, to a limited number of members. Messages that do not fit or
 //! fail are dropped silently: the next gossip round repeats them.
 
-use lvs_transport::bulk_message::BulkMessage;
+use lvs_cluster::{raft::RaftNode, rpc::send_bulk_message};
 use lvs_model::NodeId;
-use lvs_cluster::{rpc::send_bulk_message, raft::RaftNode};
+use lvs_transport::bulk_message::BulkMessage;
 use std::collections::BTreeSet;
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +14,11 @@ use tokio_util::sync::CancellationToken;
 const MAX_IN_FLIGHT: usize = 16;
 
 /// Runs until `shutdown`.
-pub async fn run(raft: RaftNode, mut messages: mpsc::Receiver<BulkMessage>, shutdown: CancellationToken) {
+pub async fn run(
+    raft: RaftNode,
+    mut messages: mpsc::Receiver<BulkMessage>,
+    shutdown: CancellationToken,
+) {
     let mut in_flight = JoinSet::new();
     let mut members: BTreeSet<NodeId> = BTreeSet::new();
     loop {

@@ -1,15 +1,24 @@
 //! The channels between a member's tasks, with their initial values.
 
 use super::{
-    handover::Handovers, sync_restarts::SyncRestarts, machine_task::Machine, own_vips_task::OwnVips, projections, replica_task::Replica,
+    handover::Handovers, machine_task::Machine, own_vips_task::OwnVips, projections,
+    replica_task::Replica, sync_restarts::SyncRestarts,
 };
-use lvs_model::{config::AgentConfig, Condition, HoldBlockers, Ownership, VipProbeReport, state::{Target, security::PeerKeys}, verdict::{TargetIndexes, Observation}, LeaseMembership};
-use lvs_events::{EventLog, ProgressByReceiver, NotifyErrors};
-use lvs_cluster::{gossip::{ClusterView, NodeInfo, KeyInventory, NodeState}, raft::{MembershipObserver, MembershipObserverError, RaftNode}};
-use lvs_vip::guard::{GuardChannel, GuardHandle, protocol::AddressDrift};
-use lvs_health::{HealthInputs, SelfReports, TrackStates};
-use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
 use crate::{condition_board::ConditionBoard, vip_probe::VipProber};
+use lvs_cluster::{
+    gossip::{ClusterView, KeyInventory, NodeInfo, NodeState},
+    raft::{MembershipObserver, MembershipObserverError, RaftNode},
+};
+use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
+use lvs_events::{EventLog, NotifyErrors, ProgressByReceiver};
+use lvs_health::{HealthInputs, SelfReports, TrackStates};
+use lvs_model::{
+    Condition, HoldBlockers, LeaseMembership, Ownership, VipProbeReport,
+    config::AgentConfig,
+    state::{Target, security::PeerKeys},
+    verdict::{Observation, TargetIndexes},
+};
+use lvs_vip::guard::{GuardChannel, GuardHandle, protocol::AddressDrift};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -105,9 +114,15 @@ impl Channels {
             virtual_mac_parents: BTreeSet::new(),
             directors: BTreeMap::new(),
         };
-        let (view, report) = (watch::channel(Arc::default()), watch::channel(ReconcileReport::default()));
+        let (view, report) =
+            (watch::channel(Arc::default()), watch::channel(ReconcileReport::default()));
         Self {
-            handovers: Handovers::new(config.node.clone(), raft.clone(), view.1.clone(), report.1.clone()),
+            handovers: Handovers::new(
+                config.node.clone(),
+                raft.clone(),
+                view.1.clone(),
+                report.1.clone(),
+            ),
             about_to_stop: guard.about_to_stop.clone(),
             view,
             observations: watch::channel(Arc::default()),
@@ -150,7 +165,8 @@ impl Channels {
     pub fn machine(&self, config: &AgentConfig, raft: &RaftNode) -> Machine {
         let (view, report) = (self.view.1.clone(), self.report.1.clone());
         let (me, state, withdrawn) = (config.node.clone(), raft.state(), self.withdrawn.clone());
-        let (events, handed_over, vips) = (self.events.clone(), self.handed_over.1.clone(), self.vips.clone());
+        let (events, handed_over, vips) =
+            (self.events.clone(), self.handed_over.1.clone(), self.vips.clone());
         Machine {
             me,
             state,
@@ -173,6 +189,9 @@ pub struct GuardMembership(pub GuardHandle);
 #[async_trait::async_trait]
 impl MembershipObserver for GuardMembership {
     async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError> {
-        self.0.membership_known(membership).await.map_err(|gone| MembershipObserverError(gone.to_string()))
+        self.0
+            .membership_known(membership)
+            .await
+            .map_err(|gone| MembershipObserverError(gone.to_string()))
     }
 }

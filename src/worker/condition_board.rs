@@ -25,13 +25,17 @@ impl ConditionBoard {
     /// Every changed message is gossiped, so round any figures that change constantly.
     pub fn set<P: Problem>(&self, source: &'static str, problems: impl IntoIterator<Item = P>) {
         let now = unix_ms(BootClock.unix_now());
-        let mut conditions: Vec<Condition> =
-            problems.into_iter().map(|problem| Condition::local(&problem, &self.node, now)).collect();
+        let mut conditions: Vec<Condition> = problems
+            .into_iter()
+            .map(|problem| Condition::local(&problem, &self.node, now))
+            .collect();
         self.posted.send_if_modified(|posted| {
             let previous = posted.entry(source).or_default();
-            let starts: BTreeMap<ConditionKey, u64> = previous.iter().map(|old| (old.key(), old.since_unix_ms)).collect();
+            let starts: BTreeMap<ConditionKey, u64> =
+                previous.iter().map(|old| (old.key(), old.since_unix_ms)).collect();
             for condition in &mut conditions {
-                condition.since_unix_ms = starts.get(&condition.key()).copied().unwrap_or(condition.since_unix_ms);
+                condition.since_unix_ms =
+                    starts.get(&condition.key()).copied().unwrap_or(condition.since_unix_ms);
             }
             std::mem::replace(previous, conditions) != *previous
         });
@@ -77,10 +81,14 @@ mod tests {
     #[test]
     fn lasting_problem_keeps_its_start_time() {
         let board = ConditionBoard::new("d1".parse().unwrap());
-        let start = || board.all().iter().map(|condition| condition.since_unix_ms).collect::<Vec<_>>();
+        let start =
+            || board.all().iter().map(|condition| condition.since_unix_ms).collect::<Vec<_>>();
         board.set("table", [Full(90, 1)]);
         board.set("table", [Full(95, 2)]);
-        assert_eq!((start(), board.all()[0].to_string()), (vec![1], "the table is 95% full: empty it".to_owned()));
+        assert_eq!(
+            (start(), board.all()[0].to_string()),
+            (vec![1], "the table is 95% full: empty it".to_owned())
+        );
         board.set("table", None::<Full>);
         board.set("table", [Full(90, 3)]);
         assert_eq!(start(), [3]);
@@ -94,6 +102,9 @@ mod tests {
         board.set("table", [Full(90, 2)]);
         board.set("other", None::<Full>);
         assert!(!follower.has_changed().unwrap());
-        assert_eq!((board.all()[0].subject.as_str(), &board.all()[0].node), ("d1", &Some("d1".parse().unwrap())));
+        assert_eq!(
+            (board.all()[0].subject.as_str(), &board.all()[0].node),
+            ("d1", &Some("d1".parse().unwrap()))
+        );
     }
 }

@@ -1,13 +1,22 @@
 //! Copies other directors' connections when IPVS sync starts or resumes after a gap. The kernel
 //! itself syncs only connections that carry packets.
 
-use super::{sync_restarts::SyncRestarts, machine_task::Machine};
-use lvs_base::{errors::with_sources, tasks::{blocking, send_if_changed}};
-use lvs_dataplane::{kernel::{ImportMode, io::{ImportResult, Ipvs}}, reconcile::{Decision, OutReason, Presence, ReconcileReport}};
-use lvs_model::{NodeId, NodeName};
-use lvs_cluster::raft::RaftNode;
-use crate::verify::{MachineResponse, MachineQuery};
+use super::{machine_task::Machine, sync_restarts::SyncRestarts};
+use crate::verify::{MachineQuery, MachineResponse};
 use futures_util::future::join_all;
+use lvs_base::{
+    errors::with_sources,
+    tasks::{blocking, send_if_changed},
+};
+use lvs_cluster::raft::RaftNode;
+use lvs_dataplane::{
+    kernel::{
+        ImportMode,
+        io::{ImportResult, Ipvs},
+    },
+    reconcile::{Decision, OutReason, Presence, ReconcileReport},
+};
+use lvs_model::{NodeId, NodeName};
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 use tokio::{
     sync::{Mutex, watch},
@@ -74,12 +83,15 @@ impl ConnectionResync {
 
     /// The other directors whose sync has restarted since the last resync.
     fn directors_to_resync(&self, restarts: &SyncRestarts) -> BTreeMap<NodeName, NodeId> {
-        let (state, known, me) = (self.machine.state.borrow(), self.resynced.borrow(), &self.machine.me);
-        let (others, own): (Vec<_>, Vec<_>) = state.directors().partition(|record| record.name != *me);
+        let (state, known, me) =
+            (self.machine.state.borrow(), self.resynced.borrow(), &self.machine.me);
+        let (others, own): (Vec<_>, Vec<_>) =
+            state.directors().partition(|record| record.name != *me);
         if own.is_empty() || state.rules.ipvs.sync.is_none() || *self.machine.withdrawn.borrow() {
             return BTreeMap::new();
         }
-        let unknown = others.into_iter().filter(|record| restarts.has_restarted_since(&known, &record.name));
+        let unknown =
+            others.into_iter().filter(|record| restarts.has_restarted_since(&known, &record.name));
         unknown.map(|record| (record.name.clone(), record.id)).collect()
     }
 
@@ -87,7 +99,8 @@ impl ConnectionResync {
         let started = Instant::now();
         // One import at a time: more would overrun the sync daemon's socket.
         let ipvs = Mutex::new(Ipvs::default());
-        let from_each = directors.into_iter().map(|director| self.resync_from(director, &ipvs, started));
+        let from_each =
+            directors.into_iter().map(|director| self.resync_from(director, &ipvs, started));
         let (mut known, mut missing) = (0, 0);
         for filled in join_all(from_each).await {
             (known, missing) = (known + filled.known, missing + filled.missing);
@@ -97,10 +110,18 @@ impl ConnectionResync {
     }
 
     /// Queries one director until all its connections are imported, or progress stops.
-    async fn resync_from(&self, director: (NodeName, NodeId), ipvs: &Mutex<Ipvs>, started: Instant) -> ImportResult {
+    async fn resync_from(
+        &self,
+        director: (NodeName, NodeId),
+        ipvs: &Mutex<Ipvs>,
+        started: Instant,
+    ) -> ImportResult {
         let mut progress = Progress::default();
         loop {
-            let mut responses = self.machine.query(&self.raft, [director.clone()].into(), MachineQuery::Connections).await;
+            let mut responses = self
+                .machine
+                .query(&self.raft, [director.clone()].into(), MachineQuery::Connections)
+                .await;
             let (node, answer) = responses.pop().expect("every queried node has a result");
             let imported = self.import(answer, ipvs).await;
             if progress.should_retry(imported.as_ref().ok(), started.elapsed()) {
@@ -109,21 +130,38 @@ impl ConnectionResync {
             }
             match imported {
                 Ok(ImportResult { missing: 0, .. }) => {}
-                Ok(ImportResult { missing, .. }) => tracing::warn!(%node, missing, "some connections of this director could not be resynced"),
-                Err(error) => tracing::warn!(%node, error, "cannot resync connections from this director"),
+                Ok(ImportResult { missing, .. }) => {
+                    tracing::warn!(%node, missing, "some connections of this director could not be resynced")
+                }
+                Err(error) => {
+                    tracing::warn!(%node, error, "cannot resync connections from this director")
+                }
             }
             return progress.filled;
         }
     }
 
-    async fn import(&self, answer: Result<MachineResponse, String>, ipvs: &Mutex<Ipvs>) -> Result<ImportResult, String> {
+    async fn import(
+        &self,
+        answer: Result<MachineResponse, String>,
+        ipvs: &Mutex<Ipvs>,
+    ) -> Result<ImportResult, String> {
         let packed = answer.and_then(MachineResponse::connections)?;
-        let connections = blocking(move || packed.unpack()).await.map_err(|error| with_sources(&error))?;
+        let connections =
+            blocking(move || packed.unpack()).await.map_err(|error| with_sources(&error))?;
         // After a start, services are empty until health results arrive, and IPVS ignores
         // connections to servers that it lacks.
         let mut report = self.report.clone();
-        let _ = timeout(SERVERS_TIMEOUT, report.wait_for(|report| !report.decisions.iter().any(is_awaited))).await;
-        ipvs.lock().await.import_connections(connections, ImportMode::Resync).await.map_err(|error| with_sources(&error))
+        let _ = timeout(
+            SERVERS_TIMEOUT,
+            report.wait_for(|report| !report.decisions.iter().any(is_awaited)),
+        )
+        .await;
+        ipvs.lock()
+            .await
+            .import_connections(connections, ImportMode::Resync)
+            .await
+            .map_err(|error| with_sources(&error))
     }
 }
 

@@ -53,12 +53,17 @@ impl DivergenceTracker {
         let awaited = self.awaited.filter(|(index, _)| applied < *index);
         self.awaited = (applied < furthest).then(|| awaited.unwrap_or((furthest, now)));
         let disagrees = |leader: ReplicaInfo| match (hash, leader.hash) {
-            (Some(ours), Some(theirs)) => leader.applied < applied || (leader.applied == applied && ours != theirs),
+            (Some(ours), Some(theirs)) => {
+                leader.applied < applied || (leader.applied == applied && ours != theirs)
+            }
             (None, _) | (_, None) => false,
         };
         let differing = self.differing.filter(|(index, _)| *index == applied);
-        self.differing = (conflict || leader.is_some_and(disagrees)).then(|| differing.unwrap_or((applied, now)));
-        let lasts = |since: Option<(u64, BootInstant)>, time| since.is_some_and(|(_, since)| now.saturating_since(since) >= time);
+        self.differing = (conflict || leader.is_some_and(disagrees))
+            .then(|| differing.unwrap_or((applied, now)));
+        let lasts = |since: Option<(u64, BootInstant)>, time| {
+            since.is_some_and(|(_, since)| now.saturating_since(since) >= time)
+        };
         Judgement {
             behind: lasts(self.awaited, LAG_AFTER),
             differs: lasts(self.differing, DIFFERS_AFTER),
@@ -74,7 +79,10 @@ mod tests {
     /// The judgement after one comparison per second.
     fn after(seconds: u64, seen: impl Fn(u64) -> Comparison) -> Judgement {
         let mut tracker = DivergenceTracker::default();
-        (0..=seconds).map(|s| tracker.step(&seen(s), BootInstant::from_boot(Duration::from_secs(s)))).last().unwrap()
+        (0..=seconds)
+            .map(|s| tracker.step(&seen(s), BootInstant::from_boot(Duration::from_secs(s))))
+            .last()
+            .unwrap()
     }
 
     fn leader(applied: u64, hash: u64) -> Option<ReplicaInfo> {
@@ -85,7 +93,8 @@ mod tests {
     fn stuck_replica_lags_but_busy_one_does_not() {
         let stuck = |_| Comparison { applied: 5, furthest: 9, ..Comparison::default() };
         assert_eq!((after(1, stuck).behind, after(2, stuck).behind), (false, true));
-        let busy = |s| Comparison { applied: 10 * s, furthest: 10 * s + 3, ..Comparison::default() };
+        let busy =
+            |s| Comparison { applied: 10 * s, furthest: 10 * s + 3, ..Comparison::default() };
         assert_eq!(after(60, busy), Judgement::default());
     }
 
@@ -106,7 +115,12 @@ mod tests {
 
     #[test]
     fn late_leader_report_is_not_divergence() {
-        let seen = |s| Comparison { applied: 10 + s / 2, hash: Some(s), leader: leader(9 + s / 2, 0), ..Comparison::default() };
+        let seen = |s| Comparison {
+            applied: 10 + s / 2,
+            hash: Some(s),
+            leader: leader(9 + s / 2, 0),
+            ..Comparison::default()
+        };
         assert_eq!(after(60, seen), Judgement::default());
     }
 }

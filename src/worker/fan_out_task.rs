@@ -16,18 +16,30 @@ mod word;
 pub use interfaces::interface_problems;
 pub use sources::Sources;
 
-use interfaces::{virtual_mac_parents, interfaces};
+use interfaces::{interfaces, virtual_mac_parents};
 
 use super::{
-    assignment_cache::AssignmentCache, fitness::FitnessTracker, sync_restarts::FirstSyncRound, observers_task::SharedObservers, path_grace::PathGrace,
-    projections,
+    assignment_cache::AssignmentCache, fitness::FitnessTracker, observers_task::SharedObservers,
+    path_grace::PathGrace, projections, sync_restarts::FirstSyncRound,
 };
-use lvs_base::{debounce::debounce_interval, clock::{BootClock, BothClocks, Clock}, tasks::{send_if_changed, sleep_until_some}};
-use lvs_model::{config::AgentConfig, DegradedGroups, NodeName, Ownership, state::security::PeerKeys, verdict::{LocalVerdicts, Leaderless, TargetIndexes, DynamicWeights, ObserverPool}};
-use lvs_cluster::{gossip::{NodeInfo, NodeState}, members::gossip_seeds};
-use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
-use lvs_health::{HealthInputs, abstention::Abstention, TrackStates};
+use lvs_base::{
+    clock::{BootClock, BothClocks, Clock},
+    debounce::debounce_interval,
+    tasks::{send_if_changed, sleep_until_some},
+};
+use lvs_cluster::{
+    gossip::{NodeInfo, NodeState},
+    members::gossip_seeds,
+};
 use lvs_dataplane::reconcile::{ReconcileInputs, VipsReady};
+use lvs_health::{HealthInputs, TrackStates, abstention::Abstention};
+use lvs_model::{
+    DegradedGroups, NodeName, Ownership,
+    config::AgentConfig,
+    state::security::PeerKeys,
+    verdict::{DynamicWeights, Leaderless, LocalVerdicts, ObserverPool, TargetIndexes},
+};
+use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
@@ -130,11 +142,23 @@ impl FanOut {
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.propagate().await?;
-            self.debounce_until = Instant::now() + debounce_interval(self.sources.observations.borrow().len());
-            let (config, seen, debounce_until) = (&self.config, &self.sent.absent, &self.debounce_until);
-            let timeout_at = self.uninformed_since.map(|since| since + FIRST_RESULTS_TIMEOUT).filter(|end| *end > Instant::now());
-            let deadlines = [self.fitness.deadline(), self.path_grace.deadline(), self.abstention.deadline(), self.leaderless.deadline()];
-            let deadlines = deadlines.into_iter().chain([self.target_indexes.deadline(), self.first_sync_round.deadline()]);
+            self.debounce_until =
+                Instant::now() + debounce_interval(self.sources.observations.borrow().len());
+            let (config, seen, debounce_until) =
+                (&self.config, &self.sent.absent, &self.debounce_until);
+            let timeout_at = self
+                .uninformed_since
+                .map(|since| since + FIRST_RESULTS_TIMEOUT)
+                .filter(|end| *end > Instant::now());
+            let deadlines = [
+                self.fitness.deadline(),
+                self.path_grace.deadline(),
+                self.abstention.deadline(),
+                self.leaderless.deadline(),
+            ];
+            let deadlines = deadlines
+                .into_iter()
+                .chain([self.target_indexes.deadline(), self.first_sync_round.deadline()]);
             let deadlines = deadlines.flatten().map(|at| Instant::now() + (at - BootClock.now()));
             let due = timeout_at.into_iter().chain(deadlines).min();
             let Sources {
@@ -222,7 +246,8 @@ impl FanOut {
         let me = &self.config.node.clone();
         let changed = self.sources.changes(self.cache.is_none());
         let state = self.sources.state.borrow_and_update().clone();
-        let loaded = self.sources.raft.borrow_and_update().loaded && self.sources.replica.borrow().checked;
+        let loaded =
+            self.sources.raft.borrow_and_update().loaded && self.sources.replica.borrow().checked;
         let view = self.sources.view.borrow_and_update().clone();
         let own = self.sources.observations.borrow_and_update().clone();
         let ownership = self.sources.ownership.borrow_and_update().clone();
@@ -230,13 +255,29 @@ impl FanOut {
         let reports = view.observer_reports();
         let previous = self.cache.take();
         let (in_place, weights) = match &previous {
-            Some(kept) if !changed.state && !changed.view => (kept.in_place.clone(), kept.weights.clone()),
-            _ => (Arc::new(projections::in_place(&view)), self.observers.weights(&state, &reports).await),
+            Some(kept) if !changed.state && !changed.view => {
+                (kept.in_place.clone(), kept.weights.clone())
+            }
+            _ => (
+                Arc::new(projections::in_place(&view)),
+                self.observers.weights(&state, &reports).await,
+            ),
         };
-        let known = previous.as_ref().filter(|_| !changed.state && !changed.view).and_then(|kept| kept.local_verdicts.as_ref());
+        let known = previous
+            .as_ref()
+            .filter(|_| !changed.state && !changed.view)
+            .and_then(|kept| kept.local_verdicts.as_ref());
         let local_verdicts = self.local_verdicts(&state, &reports, known, BootClock.now()).await;
-        let (degraded, kept_whole) = self.update_fitness((&state, &view, &own, &in_place), &reports, &report, BootClock.now());
-        let roles = state.nodes.get(me).map_or_else(|| self.config.roles.clone(), |node| node.roles.clone());
+        let (degraded, kept_whole) = self.update_fitness(
+            (&state, &view, &own, &in_place),
+            &reports,
+            &report,
+            BootClock.now(),
+        );
+        let roles = state
+            .nodes
+            .get(me)
+            .map_or_else(|| self.config.roles.clone(), |node| node.roles.clone());
         let inputs = ReconcileInputs {
             loaded,
             roles: roles.clone(),
@@ -276,7 +317,13 @@ impl FanOut {
             let assignments = self.assignments.update(me, &state, &witnesses, &observers).clone();
             let peer_alarms = lvs_health::peer_alarms(me, &reports, &assignments);
             let (silent, held) = (view.unreachable(), projections::held(&view));
-            let inputs = HealthInputs { assignments, peer_alarms, unreachable: silent, vips_ready: in_place.clone(), held };
+            let inputs = HealthInputs {
+                assignments,
+                peer_alarms,
+                unreachable: silent,
+                vips_ready: in_place.clone(),
+                held,
+            };
             send_if_changed(&self.sinks.health, inputs);
             send_if_changed(&self.sinks.live, witnesses.live);
         }
@@ -287,15 +334,26 @@ impl FanOut {
             || is_renumbered
             || changed.state
             || changed.node_state
-            || previous.as_ref().is_none_or(|kept| kept.is_stale || kept.ready != ready || kept.degraded != degraded);
+            || previous.as_ref().is_none_or(|kept| {
+                kept.is_stale || kept.ready != ready || kept.degraded != degraded
+            });
         if node_state_changed {
-            let word = self.node_state(&roles, &groups, (ready, &degraded), (&own, &ownership, &report));
+            let word =
+                self.node_state(&roles, &groups, (ready, &degraded), (&own, &ownership, &report));
             send_if_changed(&self.sinks.node_state, Arc::new(word));
         }
         if loaded {
             self.sent.send_fitness_and_readiness(&self.sinks.guard, ready, degraded.as_ref())?;
         }
-        self.cache = Some(Cache { groups, in_place, weights, local_verdicts, ready, degraded, is_stale: false });
+        self.cache = Some(Cache {
+            groups,
+            in_place,
+            weights,
+            local_verdicts,
+            ready,
+            degraded,
+            is_stale: false,
+        });
         Ok(())
     }
 }

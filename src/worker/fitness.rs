@@ -1,9 +1,11 @@
 //! Tracks this director's fitness for each VIP group. Fitness falls once a fault is confirmed, and
 //! rises after the fault has been absent for a while.
 
-use lvs_base::{debounce::debounce_interval, clock::BootInstant};
-use lvs_model::{Fitness, Degraded, DegradedGroups, ServiceName, TimingProfile, VipName, state::ClusterState};
+use lvs_base::{clock::BootInstant, debounce::debounce_interval};
 use lvs_dataplane::reconcile::UnreachablePool;
+use lvs_model::{
+    Degraded, DegradedGroups, Fitness, ServiceName, TimingProfile, VipName, state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -110,7 +112,9 @@ impl FitnessTracker {
 
     /// The groups for which this director is degraded; `None` until that is known.
     pub fn degraded(&self) -> Option<DegradedGroups> {
-        self.is_known.then(|| self.groups.iter().map(|(vip, group)| (vip.clone(), group.reported.clone())).collect())
+        self.is_known.then(|| {
+            self.groups.iter().map(|(vip, group)| (vip.clone(), group.reported.clone())).collect()
+        })
     }
 
     /// The pools that are mostly unreachable from this director only, or recently were.
@@ -125,7 +129,10 @@ impl FitnessTracker {
             None if loss.is_settled => None,
             None => Some(loss.since + self.settle + self.debounce + loss.recovery_delay),
         });
-        let groups = self.groups.values().filter_map(|group| Some(group.rising.as_ref()?.since + RISE_DELAY));
+        let groups = self
+            .groups
+            .values()
+            .filter_map(|group| Some(group.rising.as_ref()?.since + RISE_DELAY));
         let start = (!self.is_known).then(|| self.started + RISE_DELAY);
         pools.chain(groups).chain(start).min()
     }
@@ -137,14 +144,33 @@ impl FitnessTracker {
             self.down_since.entry(service.clone()).or_insert(now);
         }
         for (service, pool) in evidence.lost {
-            let was_alone = |since: BootInstant| self.has_peers_since.is_some_and(|heard| since < heard);
-            let was_down = self.down_since.get(service).is_some_and(|since| *since + self.settle < now || was_alone(*since));
-            let interval =
-                || evidence.state.rules.services.get(service)?.all_checks().map(|check| check.interval.max(check.timeout)).max();
+            let was_alone =
+                |since: BootInstant| self.has_peers_since.is_some_and(|heard| since < heard);
+            let was_down = self
+                .down_since
+                .get(service)
+                .is_some_and(|since| *since + self.settle < now || was_alone(*since));
+            let interval = || {
+                evidence
+                    .state
+                    .rules
+                    .services
+                    .get(service)?
+                    .all_checks()
+                    .map(|check| check.interval.max(check.timeout))
+                    .max()
+            };
             let recovery_delay = was_down.then(interval).flatten().unwrap_or_default();
-            let fresh = PoolLoss { pool: *pool, since: now, recovery_delay, is_settled: false, ended: None };
+            let fresh = PoolLoss {
+                pool: *pool,
+                since: now,
+                recovery_delay,
+                is_settled: false,
+                ended: None,
+            };
             let loss = self.pools.entry(service.clone()).or_insert(fresh);
-            loss.is_settled |= now >= loss.since + self.settle + self.debounce + loss.recovery_delay;
+            loss.is_settled |=
+                now >= loss.since + self.settle + self.debounce + loss.recovery_delay;
             (loss.pool, loss.ended) = (*pool, None);
         }
         for (service, loss) in &mut self.pools {
@@ -152,24 +178,39 @@ impl FitnessTracker {
                 loss.ended.get_or_insert(now);
             }
         }
-        self.pools.retain(|_, loss| loss.ended.is_none_or(|ended| loss.is_settled && now < ended + RISE_DELAY));
+        self.pools.retain(|_, loss| {
+            loss.ended.is_none_or(|ended| loss.is_settled && now < ended + RISE_DELAY)
+        });
     }
 
     /// The current penalties per group. The worst sets the fitness; all reasons are listed, worst
     /// first.
     fn current(&self, evidence: &Evidence<'_>) -> DegradedGroups {
-        let settled = evidence.lost.iter().filter(|(service, _)| self.pools.get(service).is_some_and(|loss| loss.is_settled));
+        let settled = evidence
+            .lost
+            .iter()
+            .filter(|(service, _)| self.pools.get(service).is_some_and(|loss| loss.is_settled));
         let of_pools = settled.filter_map(|(name, UnreachablePool { reached, servers })| {
             let vip = &evidence.state.rules.services.get(name)?.vip;
             let noun = if *servers == 1 { "server" } else { "servers" };
-            Some((vip.clone(), Fitness::share(*reached, *servers), format!("reaches {reached} of {servers} {noun} of {name}")))
+            Some((
+                vip.clone(),
+                Fitness::share(*reached, *servers),
+                format!("reaches {reached} of {servers} {noun} of {name}"),
+            ))
         });
-        let mut all: Vec<(VipName, Fitness, String)> = of_pools.chain(evidence.penalties.iter().cloned()).collect();
-        all.retain(|(vip, fitness, _)| *fitness < Fitness::FULL && evidence.state.rules.vips.contains_key(vip));
+        let mut all: Vec<(VipName, Fitness, String)> =
+            of_pools.chain(evidence.penalties.iter().cloned()).collect();
+        all.retain(|(vip, fitness, _)| {
+            *fitness < Fitness::FULL && evidence.state.rules.vips.contains_key(vip)
+        });
         all.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
         let mut current = DegradedGroups::new();
         for (vip, fitness, why) in all {
-            current.entry(vip).and_modify(|entry| entry.reason += &format!("; {why}")).or_insert(Degraded { fitness, reason: why });
+            current
+                .entry(vip)
+                .and_modify(|entry| entry.reason += &format!("; {why}"))
+                .or_insert(Degraded { fitness, reason: why });
         }
         current
     }
@@ -177,7 +218,9 @@ impl FitnessTracker {
     fn update_group(&mut self, vip: &VipName, current: Option<&Degraded>, now: BootInstant) {
         let fitness = |entry: Option<&Degraded>| entry.map_or(Fitness::FULL, |entry| entry.fitness);
         let Some(group) = self.groups.get_mut(vip) else {
-            self.groups.extend(current.map(|current| (vip.clone(), DegradedGroup { reported: current.clone(), rising: None })));
+            self.groups.extend(current.map(|current| {
+                (vip.clone(), DegradedGroup { reported: current.clone(), rising: None })
+            }));
             return;
         };
         if let Some(current) = current.filter(|current| current.fitness <= group.reported.fitness) {
@@ -194,7 +237,8 @@ impl FitnessTracker {
         match rise.worst.take() {
             Some(worst) => {
                 // A further improvement must last a full period of its own.
-                let rising = (fitness(current) > worst.fitness).then(|| Rise { since: now, worst: current.cloned() });
+                let rising = (fitness(current) > worst.fitness)
+                    .then(|| Rise { since: now, worst: current.cloned() });
                 *group = DegradedGroup { reported: worst, rising };
             }
             None => drop(self.groups.remove(vip)),

@@ -3,80 +3,86 @@
 //! The worker serves the admin API for its whole lifetime. While the node belongs to a cluster, it
 //! also runs one `Member`.
 
-mod condition_board;
-mod event_log;
-mod neighbours;
-mod status;
-pub mod verify;
-mod vip_probe;
 mod admin;
-mod vip_conflicts;
 mod assignment_cache;
 mod authorisation;
+mod bulk_message_task;
+mod channels;
+mod condition_board;
+mod connection_resync_task;
+mod divergence;
+mod errors;
 mod event_history_task;
+mod event_log;
 mod fan_out_task;
 mod fitness;
 mod handover;
-mod sync_restarts;
 mod machine_task;
 mod maintenance;
 mod mark_task;
 mod member;
 mod member_error;
 mod memory_task;
+mod neighbours;
 mod network_task;
 mod node_maintenance_task;
 mod notify_task;
 mod observers_task;
-mod requests;
 mod own_counters_task;
 mod own_vips_task;
-mod bulk_message_task;
 mod path_grace;
 mod projections;
 mod recovery_task;
-mod connection_resync_task;
-mod errors;
 mod relocation_task;
 mod remote_task;
 mod replica_task;
+mod requests;
 mod running;
 mod security;
 mod stall_task;
-mod divergence;
 mod start;
+mod start_retry;
+mod status;
 mod switchover_task;
 mod sync_flow;
 mod sync_flow_task;
+mod sync_restarts;
 mod table_load_task;
 mod verdict_task;
+pub mod verify;
 mod verify_task;
-mod start_retry;
-mod channels;
+mod vip_conflicts;
+mod vip_probe;
 mod withdraw_task;
 
-use lvs_base::{build_info, errors::with_sources, tasks::{TaskFault, Tasks}};
-use lvs_model::{config::AgentConfig, Level};
-use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
-use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
-use lvs_health::{RunnerChannelError, ScriptRunner};
-use lvs_dataplane::kernel::io::address::is_local_address;
 use admin::{Agent, WorkerState};
+use lvs_base::{
+    build_info,
+    errors::with_sources,
+    tasks::{TaskFault, Tasks},
+};
+use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
+use lvs_dataplane::kernel::io::address::is_local_address;
+use lvs_health::{RunnerChannelError, ScriptRunner};
+use lvs_model::{Level, config::AgentConfig};
+use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
 use member::{Member, Stage};
 use member_error::MemberError;
-use requests::{PendingEntry, WorkerRequest};
 use remote_task::RemoteApi;
+use requests::{PendingEntry, WorkerRequest};
 use running::{Ended, Running};
+pub use start_retry::Reread;
 use std::sync::Arc;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
 };
 use tokio_util::sync::CancellationToken;
-pub use start_retry::Reread;
 
 #[cfg(feature = "testing")]
-pub use self::{handover::message::Handover, own_counters_task::ZeroCounters, own_vips_task::MoveVip};
+pub use self::{
+    handover::message::Handover, own_counters_task::ZeroCounters, own_vips_task::MoveVip,
+};
 
 use start_retry::{Next, NotStarted, StartRetry};
 
@@ -131,12 +137,26 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
     let no_fence = guard.no_fence.clone();
     let build = build_info(&guard_version);
-    let seen = WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
+    let seen =
+        WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
     let agent = Arc::new(Agent::new(config.clone(), seen, requests_tx));
-    let serving = tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
-    let remote = RemoteApi { admin: agent, authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)) };
+    let serving =
+        tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
+    let remote = RemoteApi {
+        admin: agent,
+        authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)),
+    };
     tracing::info!(node = %config.node, roles = %config.roles, version = build_info::version(), "worker started");
-    let life = Worker { config, build, guard, scripts, remote, withdrawn, requests: requests_rx, stop: stop.clone() };
+    let life = Worker {
+        config,
+        build,
+        guard,
+        scripts,
+        remote,
+        withdrawn,
+        requests: requests_rx,
+        stop: stop.clone(),
+    };
     let running_worker = life.run_until_stopped(stage, reread);
     tokio::pin!(running_worker);
     // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
@@ -169,7 +189,11 @@ struct Worker {
 impl Worker {
     /// Alternates between being outside a cluster and being a member. If the member cannot start,
     /// retries while the API reports the reason.
-    async fn run_until_stopped(mut self, stage: watch::Sender<Stage>, reread: Reread) -> Result<(), AgentError> {
+    async fn run_until_stopped(
+        mut self,
+        stage: watch::Sender<Stage>,
+        reread: Reread,
+    ) -> Result<(), AgentError> {
         let (config, stop) = (self.config.clone(), self.stop.clone());
         let mut waiting = StartRetry::new(&config, &reread, &stage, &stop);
         loop {
@@ -181,7 +205,10 @@ impl Worker {
                     if let Some(pending_entry) = pending_entry {
                         pending_entry.cannot_start(&with_sources(&why));
                     }
-                    match waiting.wait(why, &self.guard, &mut self.requests, &self.withdrawn).await? {
+                    match waiting
+                        .wait(why, &self.guard, &mut self.requests, &self.withdrawn)
+                        .await?
+                    {
                         Next::Retry => continue,
                         Next::Exit => return Ok(()),
                     }
@@ -232,7 +259,17 @@ impl Worker {
         }
         tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
         let identity_and_build = (identity, self.build.clone());
-        Ok(Some(Member::start(config.clone(), identity_and_build, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
+        Ok(Some(
+            Member::start(
+                config.clone(),
+                identity_and_build,
+                &mut self.guard,
+                &self.scripts,
+                &self.remote,
+                &self.withdrawn,
+            )
+            .await?,
+        ))
     }
 }
 
@@ -259,7 +296,11 @@ fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentEr
 }
 
 /// Handles a SIGHUP sent directly to the worker like one that the guard forwards.
-fn reload_on_signals(tasks: &Tasks, reload: Arc<Notify>, stop: CancellationToken) -> Result<(), AgentError> {
+fn reload_on_signals(
+    tasks: &Tasks,
+    reload: Arc<Notify>,
+    stop: CancellationToken,
+) -> Result<(), AgentError> {
     let mut hang_up = signal(SignalKind::hangup()).map_err(AgentError::Signals)?;
     tasks.spawn("reload signals", &stop.clone(), async move {
         // Cancel-safe: a stopping worker has no use for a pending signal.

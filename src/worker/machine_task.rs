@@ -6,13 +6,32 @@ use super::{
     own_counters_task::{ZeroCounters, zero},
     own_vips_task::{MoveVip, OwnVips, VipMoved},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock, unix_ms}, tasks::blocking};
-use lvs_events::{EventLog, ProgressByReceiver};
-use lvs_cluster::{gossip::ClusterView, rpc::{RpcResponse, Rpc, Method, RequestInbox}, raft::RaftNode};
-use lvs_dataplane::{kernel::io::{Ipvs, connections_to}, reconcile::ReconcileReport};
-use lvs_model::{Event, EventKind, NodeId, NodeName, state::ClusterState};
-use crate::{condition_board::ConditionBoard, verify::{MachineResponse, OpenCount, PackedConnections, MachineQuery, VerifyInput, examine, examine_tables, io::{causes, open_connections}, evaluate_probes}, vip_probe::VipProber};
+use crate::{
+    condition_board::ConditionBoard,
+    verify::{
+        MachineQuery, MachineResponse, OpenCount, PackedConnections, VerifyInput, evaluate_probes,
+        examine, examine_tables,
+        io::{causes, open_connections},
+    },
+    vip_probe::VipProber,
+};
 use futures_util::{StreamExt, stream};
+use lvs_base::{
+    clock::{BootClock, Clock, unix_ms},
+    errors::with_sources,
+    tasks::blocking,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    raft::RaftNode,
+    rpc::{Method, RequestInbox, Rpc, RpcResponse},
+};
+use lvs_dataplane::{
+    kernel::io::{Ipvs, connections_to},
+    reconcile::ReconcileReport,
+};
+use lvs_events::{EventLog, ProgressByReceiver};
+use lvs_model::{Event, EventKind, NodeId, NodeName, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -69,9 +88,16 @@ impl Machine {
             MachineQuery::Verify => {
                 let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
                 let (report, withdrawn) = (self.report.borrow().clone(), *self.withdrawn.borrow());
-                let subject = VerifyInput { me: &self.me, state: &state, view: &view, report: &report, withdrawn };
+                let subject = VerifyInput {
+                    me: &self.me,
+                    state: &state,
+                    view: &view,
+                    report: &report,
+                    withdrawn,
+                };
                 let tables = examine_tables(&self.me, &self.state, &self.report);
-                let (mut examined, tables, probed) = tokio::join!(examine(subject), tables, self.vip_prober.probe_all());
+                let (mut examined, tables, probed) =
+                    tokio::join!(examine(subject), tables, self.vip_prober.probe_all());
                 examined.checks += 1 + probed.len();
                 // The active director's evidence may have arrived during the probes.
                 let view = self.view.borrow().clone();
@@ -80,11 +106,19 @@ impl Machine {
                 Ok(MachineResponse::Examined(examined))
             }
             MachineQuery::Events(query) => {
-                let known = self.events.since(query).into_iter().filter(|event| event.kind.is_in_first_level());
+                let known = self
+                    .events
+                    .since(query)
+                    .into_iter()
+                    .filter(|event| event.kind.is_in_first_level());
                 Ok(MachineResponse::Events(known.collect(), self.handed_over.borrow().clone()))
             }
             MachineQuery::EventsAsJson(query) => {
-                let json = self.events.since(query).into_iter().filter_map(|event| serde_json::to_string(&event).ok());
+                let json = self
+                    .events
+                    .since(query)
+                    .into_iter()
+                    .filter_map(|event| serde_json::to_string(&event).ok());
                 Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
             }
             MachineQuery::Causes => {
@@ -93,17 +127,29 @@ impl Machine {
             }
             MachineQuery::Connections => {
                 // The caller waits no longer than this, and other queries need the slot.
-                let listed = timeout(CONNECTIONS_TIMEOUT, connections_to(self.held_vips(), CONNECTIONS_TIMEOUT)).await;
-                let connections = listed.map_err(|_| "timed out listing the kernel's connections".to_owned())?;
+                let listed = timeout(
+                    CONNECTIONS_TIMEOUT,
+                    connections_to(self.held_vips(), CONNECTIONS_TIMEOUT),
+                )
+                .await;
+                let connections =
+                    listed.map_err(|_| "timed out listing the kernel's connections".to_owned())?;
                 let connections = connections.map_err(|error| with_sources(&error))?;
                 let packed = blocking(move || PackedConnections::pack(&connections)).await;
                 packed.map(MachineResponse::Connections).map_err(|error| with_sources(&error))
             }
             MachineQuery::OpenConnections => {
                 let count = OpenCount::new(&self.state.borrow().rules.vips);
-                open_connections(count).await.map(MachineResponse::OpenConnections).map_err(|error| with_sources(&error))
+                open_connections(count)
+                    .await
+                    .map(MachineResponse::OpenConnections)
+                    .map_err(|error| with_sources(&error))
             }
-            MachineQuery::Ipvs => Ipvs::default().list().await.map(MachineResponse::Ipvs).map_err(|error| error.to_string()),
+            MachineQuery::Ipvs => Ipvs::default()
+                .list()
+                .await
+                .map(MachineResponse::Ipvs)
+                .map_err(|error| error.to_string()),
             MachineQuery::IpvsState(wanted) => {
                 let state = Ipvs::default().runtime_state(wanted).await;
                 state.map(MachineResponse::IpvsState).map_err(|error| with_sources(&error))
@@ -113,7 +159,10 @@ impl Machine {
 
     fn held_vips(&self) -> BTreeSet<IpAddr> {
         let (state, view) = (self.state.borrow(), self.view.borrow());
-        table_addresses(&state, &state.rules.vips.keys().filter(|group| view.holds(&self.me, group)).cloned().collect())
+        table_addresses(
+            &state,
+            &state.rules.vips.keys().filter(|group| view.holds(&self.me, group)).cloned().collect(),
+        )
     }
 
     async fn hand_over_local(&self, order: MoveVip) -> Result<VipMoved, String> {
@@ -123,9 +172,17 @@ impl Machine {
     }
 
     /// Makes a member, or this node, hand over a VIP group.
-    pub async fn hand_over(&self, raft: &RaftNode, (node, id): (&NodeName, NodeId), order: MoveVip) -> Result<VipMoved, String> {
-        let moved =
-            if *node == self.me { self.hand_over_local(order.clone()).await? } else { query(raft, id, &order, MOVE_TIMEOUT).await? };
+    pub async fn hand_over(
+        &self,
+        raft: &RaftNode,
+        (node, id): (&NodeName, NodeId),
+        order: MoveVip,
+    ) -> Result<VipMoved, String> {
+        let moved = if *node == self.me {
+            self.hand_over_local(order.clone()).await?
+        } else {
+            query(raft, id, &order, MOVE_TIMEOUT).await?
+        };
         self.record_move(node, &order);
         Ok(moved)
     }
@@ -134,7 +191,9 @@ impl Machine {
     fn record_move(&self, from: &NodeName, MoveVip { group, to, by_hand }: &MoveVip) {
         let state = self.state.borrow().clone();
         let what = match state.node_by_id(*to) {
-            Some(node) if node.name == *from => format!("released by {from} to the next VRRP router"),
+            Some(node) if node.name == *from => {
+                format!("released by {from} to the next VRRP router")
+            }
             Some(node) => format!("moved from {from} to {}", node.name),
             None => format!("moved from {from} to {to}"),
         };
@@ -145,8 +204,16 @@ impl Machine {
             false => ", its preferred director".to_owned(),
         };
         let unix_ms = unix_ms(BootClock.unix_now());
-        let (id, text) = (format!("vip/{group}/moved/{}/{unix_ms}", self.me), format!("{what}{why}"));
-        self.events.add(Event::new(id, unix_ms, &self.me, EventKind::VipMoved, group.as_str(), &text));
+        let (id, text) =
+            (format!("vip/{group}/moved/{}/{unix_ms}", self.me), format!("{what}{why}"));
+        self.events.add(Event::new(
+            id,
+            unix_ms,
+            &self.me,
+            EventKind::VipMoved,
+            group.as_str(),
+            &text,
+        ));
     }
 
     /// Queries each of these members, which may include this node, about its machine.
@@ -157,13 +224,20 @@ impl Machine {
         question: MachineQuery,
     ) -> Vec<(NodeName, Result<MachineResponse, String>)> {
         let within = match question {
-            MachineQuery::Verify | MachineQuery::Causes | MachineQuery::Ipvs | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
+            MachineQuery::Verify
+            | MachineQuery::Causes
+            | MachineQuery::Ipvs
+            | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
             MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => EVENTS_TIMEOUT,
             MachineQuery::Connections => CONNECTIONS_TIMEOUT,
             MachineQuery::OpenConnections => OPEN_CONNECTIONS_TIMEOUT,
         };
         let asked = nodes.into_iter().map(|(node, id)| async move {
-            let answer = if node == self.me { self.answer(question).await } else { query(raft, id, &question, within).await };
+            let answer = if node == self.me {
+                self.answer(question).await
+            } else {
+                query(raft, id, &question, within).await
+            };
             (node, answer)
         });
         stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
@@ -177,7 +251,11 @@ impl Machine {
         order: &ZeroCounters,
     ) -> Vec<(NodeName, Result<(), String>)> {
         let asked = nodes.into_iter().map(|(node, id)| async move {
-            let done = if node == self.me { zero(order).await } else { query(raft, id, order, RPC_TIMEOUT).await };
+            let done = if node == self.me {
+                zero(order).await
+            } else {
+                query(raft, id, order, RPC_TIMEOUT).await
+            };
             (node, done)
         });
         stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
@@ -211,12 +289,16 @@ pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationTo
         in_flight.spawn(async move {
             let answer = if inbound_request.request.method == Method::SwitchOver {
                 match inbound_request.request.decode::<MoveVip>() {
-                    Ok(order) => RpcResponse::encode::<MoveVip>(&machine.hand_over_local(order).await),
+                    Ok(order) => {
+                        RpcResponse::encode::<MoveVip>(&machine.hand_over_local(order).await)
+                    }
                     Err(reply) => reply,
                 }
             } else if inbound_request.request.method == Method::Handover {
                 match inbound_request.request.decode::<Handover>() {
-                    Ok(request) => RpcResponse::encode::<Handover>(&machine.handovers.answer(request).await),
+                    Ok(request) => {
+                        RpcResponse::encode::<Handover>(&machine.handovers.answer(request).await)
+                    }
                     Err(reply) => reply,
                 }
             } else if inbound_request.request.method == Method::ZeroCounters {
@@ -227,7 +309,9 @@ pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationTo
             } else {
                 let _permit = query_slots.acquire().await.expect("the semaphore is never closed");
                 match inbound_request.request.decode::<MachineQuery>() {
-                    Ok(question) => RpcResponse::encode::<MachineQuery>(&machine.answer(question).await),
+                    Ok(question) => {
+                        RpcResponse::encode::<MachineQuery>(&machine.answer(question).await)
+                    }
                     Err(reply) => reply,
                 }
             };

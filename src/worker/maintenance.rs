@@ -1,24 +1,38 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
 use super::member::Member;
-use lvs_api::{AdminError, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, MaintenanceStatus};
+use crate::{
+    status::maintenance::consequences,
+    verify::{MachineQuery, MachineResponse},
+};
+use lvs_api::{
+    AdminError, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
+    MaintenanceStatus,
+};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::{kernel::Listing, reconcile::connections};
 use lvs_model::state::{Command, Target};
-use crate::{status::maintenance::consequences, verify::{MachineResponse, MachineQuery}};
 
 /// Commits the change, and returns the affected servers and warnings about the impact on clients.
-pub async fn change(member: &Member, request: MaintenanceRequest) -> Result<MaintenanceResponse, AdminError> {
+pub async fn change(
+    member: &Member,
+    request: MaintenanceRequest,
+) -> Result<MaintenanceResponse, AdminError> {
     let MaintenanceRequest { server: of, change } = request;
     let at_unix_s = BootClock.unix_now().as_secs();
-    let committed = member.change(Command::Maintenance { of: of.clone(), change, at_unix_s }).await?;
+    let committed =
+        member.change(Command::Maintenance { of: of.clone(), change, at_unix_s }).await?;
     tracing::info!(real_server = %of, ?change, "administrator changed server maintenance");
     // The change is applied on this node by now.
     let state = member.state();
     let servers: Vec<Target> = state.rules.select(&of).collect();
     let warnings = consequences(&state, &member.report().decisions, &servers);
-    let drained_by_node =
-        servers.iter().filter(|target| state.drained_by_node(target).is_some()).cloned().map(Into::into).collect();
+    let drained_by_node = servers
+        .iter()
+        .filter(|target| state.drained_by_node(target).is_some())
+        .cloned()
+        .map(Into::into)
+        .collect();
     Ok(MaintenanceResponse {
         servers: servers.into_iter().map(Into::into).collect(),
         warnings,

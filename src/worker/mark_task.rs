@@ -4,9 +4,12 @@
 //! that could be probed.
 
 use super::machine_task::Machine;
-use lvs_dataplane::kernel::{ServiceKey, io::{Firewall, Ipvs}};
-use lvs_model::{Listener, Problem, ServiceName, Severity, Subject};
 use lvs_base::tasks::{blocking, cpu_time_of};
+use lvs_dataplane::kernel::{
+    ServiceKey,
+    io::{Firewall, Ipvs},
+};
+use lvs_model::{Listener, Problem, ServiceName, Severity, Subject};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +39,10 @@ impl Problem for MarkRuleMissing {
     }
 
     fn fix(&self) -> String {
-        format!("add a rule with `meta mark set {}` to a prerouting chain on every director", self.mark)
+        format!(
+            "add a rule with `meta mark set {}` to a prerouting chain on every director",
+            self.mark
+        )
     }
 }
 
@@ -48,7 +54,9 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
             let mut pause = PERIOD;
             if !missing.is_empty() {
                 let (firewall, cost) = blocking(|| cpu_time_of(Firewall::read)).await;
-                missing.retain(|service| firewall.as_ref().is_ok_and(|firewall| firewall.cannot_set(service.mark)));
+                missing.retain(|service| {
+                    firewall.as_ref().is_ok_and(|firewall| firewall.cannot_set(service.mark))
+                });
                 pause = pause.max(cost * PAUSE_PER_COST);
             }
             machine.conditions.set("marks", missing);
@@ -72,9 +80,12 @@ async fn never_hit(machine: &Machine) -> Vec<MarkRuleMissing> {
     if !candidates.is_empty() {
         let listed = Ipvs::default().list_services().await.ok().flatten().unwrap_or_default();
         let marks = |is_hit: bool| -> BTreeSet<u32> {
-            let services = listed.iter().filter(|service| (service.counters.in_packets > 0) == is_hit);
+            let services =
+                listed.iter().filter(|service| (service.counters.in_packets > 0) == is_hit);
             services
-                .filter_map(|service| if let ServiceKey::Mark { mark, .. } = service.key { Some(mark) } else { None })
+                .filter_map(|service| {
+                    if let ServiceKey::Mark { mark, .. } = service.key { Some(mark) } else { None }
+                })
                 .collect()
         };
         let (idle, hit) = (marks(false), marks(true));

@@ -4,28 +4,47 @@ mod condition_task;
 mod status;
 
 use super::{
+    channels::{Channels, GuardMembership},
+    errors::proposal_error,
     event_history_task::history,
     handover::Handovers,
     machine_task::Machine,
     member_error::MemberError,
     own_counters_task::ZeroCounters,
     own_vips_task::{MoveVip, VipMoved},
-    errors::proposal_error,
     remote_task::{self, RemoteApi},
     running::Running,
     start::Parts,
-    channels::{GuardMembership, Channels},
+};
+use crate::{
+    status::conditions::StartTimes,
+    verify::{MachineQuery, MachineResponse},
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE};
-use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}, tasks::Tasks};
-use lvs_model::{config::AgentConfig, NodeId, NodeName, Role, state::{ClusterState, Command, Target}, verdict::Observation};
+use lvs_base::{
+    build_info,
+    clock::{BootClock, Clock, unix_ms},
+    tasks::Tasks,
+};
+use lvs_cluster::{
+    gossip::{BuildInfo, ClusterView, KeyInventory, NodeInfo},
+    members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
+    raft::{Committed, RaftNode, RaftView},
+};
+use lvs_dataplane::{
+    kernel::io::{self as kernel, Linux},
+    reconcile::{Owned, ReconcileReport},
+};
 use lvs_events::{EventHistory, NotifyErrors};
-use lvs_cluster::{gossip::{BuildInfo, ClusterView, NodeInfo, KeyInventory}, members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task}, raft::{Committed, RaftNode, RaftView}};
-use lvs_vip::guard::{GuardChannel, GuardProblem};
 use lvs_health::ScriptRunner;
-use lvs_dataplane::{kernel::io::{self as kernel, Linux}, reconcile::{Owned, ReconcileReport}};
+use lvs_model::{
+    NodeId, NodeName, Role,
+    config::AgentConfig,
+    state::{ClusterState, Command, Target},
+    verdict::Observation,
+};
 use lvs_transport::io::files;
-use crate::{status::conditions::StartTimes, verify::{MachineResponse, MachineQuery}};
+use lvs_vip::guard::{GuardChannel, GuardProblem};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
@@ -125,10 +144,16 @@ impl Member {
         Ok(self.machine.zero_counters(self.raft(), nodes, order).await)
     }
 
-    fn node_or_all(&self, node: Option<NodeName>, only_directors: bool) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
+    fn node_or_all(
+        &self,
+        node: Option<NodeName>,
+        only_directors: bool,
+    ) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
         let state = self.state();
         if let Some(unknown) = node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
-            return Err(AdminError::Invalid(format!("no node is named `{unknown}`: see `lvs-agent node list`")));
+            return Err(AdminError::Invalid(format!(
+                "no node is named `{unknown}`: see `lvs-agent node list`"
+            )));
         }
         let nodes = state.nodes.values().filter(|record| match &node {
             Some(node) => *node == record.name,
@@ -138,10 +163,16 @@ impl Member {
     }
 
     /// Queries the reachable directors. Also returns the names of the unreachable ones.
-    pub async fn query_directors(&self, question: MachineQuery) -> (Vec<(NodeName, Result<MachineResponse, String>)>, Vec<NodeName>) {
+    pub async fn query_directors(
+        &self,
+        question: MachineQuery,
+    ) -> (Vec<(NodeName, Result<MachineResponse, String>)>, Vec<NodeName>) {
         let (state, view) = (self.state(), self.view());
-        let is_reachable = |name: &NodeName| *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live);
-        let (reachable, unreachable): (Vec<_>, Vec<_>) = state.directors().partition(|record| is_reachable(&record.name));
+        let is_reachable = |name: &NodeName| {
+            *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live)
+        };
+        let (reachable, unreachable): (Vec<_>, Vec<_>) =
+            state.directors().partition(|record| is_reachable(&record.name));
         let nodes = reachable.into_iter().map(|record| (record.name.clone(), record.id)).collect();
         let unreachable = unreachable.into_iter().map(|record| record.name.clone()).collect();
         (self.machine.query(self.raft(), nodes, question).await, unreachable)
@@ -168,7 +199,12 @@ impl Member {
     }
 
     /// Makes a member, or this node, hand over a VIP group.
-    pub async fn hand_over(&self, node: &NodeName, id: NodeId, order: MoveVip) -> Result<VipMoved, String> {
+    pub async fn hand_over(
+        &self,
+        node: &NodeName,
+        id: NodeId,
+        order: MoveVip,
+    ) -> Result<VipMoved, String> {
         self.machine.hand_over(self.raft(), (node, id), order).await
     }
 
@@ -187,11 +223,19 @@ impl Member {
         withdrawn: &watch::Sender<bool>,
     ) -> Result<(Arc<Self>, Running), MemberError> {
         if config.node != identity.name {
-            return Err(MemberError::Renamed { config: config.node.clone(), identity: identity.name });
+            return Err(MemberError::Renamed {
+                config: config.node.clone(),
+                identity: identity.name,
+            });
         }
         let node_key = files::node_key(&config.data_dir)?;
         let pkcs8 = Zeroizing::new(node_key.pkcs8().to_vec());
-        guard.handle.hello(identity.node_id, identity.cluster_id.clone(), identity.timing, pkcs8)?;
+        guard.handle.hello(
+            identity.node_id,
+            identity.cluster_id.clone(),
+            identity.timing,
+            pkcs8,
+        )?;
         let credentials = renewal_task::load(&config).map_err(MemberError::Credentials)?;
         refuse_clone(&config, &credentials).await?;
         let data_plane = Linux::open(&config.data_dir)?;
@@ -201,7 +245,8 @@ impl Member {
         let listener = remote_task::listen(&config).await?;
         // Test the port here. Gossip binds it in its own task, where a failure would end the
         // worker.
-        UdpSocket::bind(config.address).map_err(|source| MemberError::Gossip { listen: config.address, source })?;
+        UdpSocket::bind(config.address)
+            .map_err(|source| MemberError::Gossip { listen: config.address, source })?;
         let (live_out, live) = watch::channel(BTreeSet::new());
         let shutdown = CancellationToken::new();
         let settings = MemberSettings {
@@ -213,7 +258,9 @@ impl Member {
         // This is the last fallible step, because it would have to be undone. Raft outlives the
         // tasks that use it, so it has its own token.
         let membership_observer = Arc::new(GuardMembership(guard.handle.clone()));
-        let cluster = ClusterMember::start(settings, membership_observer, live, CancellationToken::new()).await?;
+        let cluster =
+            ClusterMember::start(settings, membership_observer, live, CancellationToken::new())
+                .await?;
         let raft = cluster.raft().clone();
         let facts = NodeInfo {
             roles: config.roles.clone(),
@@ -266,7 +313,11 @@ impl Member {
         parts.tasks.spawn(
             "conditions",
             &parts.shutdown,
-            condition_task::run(member.clone(), channels.all_conditions.0.clone(), parts.shutdown.child_token()),
+            condition_task::run(
+                member.clone(),
+                channels.all_conditions.0.clone(),
+                parts.shutdown.child_token(),
+            ),
         );
         Ok((member, parts.start(channels, generation)))
     }

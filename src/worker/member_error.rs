@@ -1,11 +1,14 @@
 //! Errors that prevent a member from starting or continuing.
 
-use lvs_vip::guard::GuardGone;
-use lvs_dataplane::kernel::{DataPlaneError, io::address::AddressError};
-use lvs_transport::io::files;
-use lvs_cluster::{members::{CloneError, MemberStartError}, raft::{RaftFault, StoreError}};
-use lvs_model::NodeName;
 use lvs_base::tasks::TaskFault;
+use lvs_cluster::{
+    members::{CloneError, MemberStartError},
+    raft::{RaftFault, StoreError},
+};
+use lvs_dataplane::kernel::{DataPlaneError, io::address::AddressError};
+use lvs_model::NodeName;
+use lvs_transport::io::files;
+use lvs_vip::guard::GuardGone;
 use std::{io, net::SocketAddr};
 
 /// A failure to start or run the member.
@@ -54,8 +57,5 @@ pub enum MemberError {
     #[error(
         "this node is named {config} in agent.toml, but {identity} in its cluster: set `node = \"{identity}\"`, or move the data directory away and join again"
     )]
-    Renamed {
-        config: NodeName,
-        identity: NodeName,
-    },
+    Renamed { config: NodeName, identity: NodeName },
 }

@@ -1,9 +1,17 @@
 //! Polls this node's interfaces, addresses, kernel modules and IPVS sysctls, for the warnings of
 //! `plan`.
 
-use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles, tasks::{Tasks, send_if_changed}};
-use lvs_model::{config::AgentConfig, NodeNetwork, Role};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, ipvs_sysctls, Modules};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    repeats::LogThrottles,
+    tasks::{Tasks, send_if_changed},
+};
+use lvs_dataplane::kernel::io::{
+    Modules,
+    address::{AddressError, Addresses},
+    ipvs_sysctls,
+};
+use lvs_model::{NodeNetwork, Role, config::AgentConfig};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -12,13 +20,21 @@ use tokio_util::sync::CancellationToken;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls until `shutdown`, and publishes each change.
-pub fn start(tasks: &Tasks, config: Arc<AgentConfig>, shutdown: &CancellationToken) -> watch::Receiver<Option<NodeNetwork>> {
+pub fn start(
+    tasks: &Tasks,
+    config: Arc<AgentConfig>,
+    shutdown: &CancellationToken,
+) -> watch::Receiver<Option<NodeNetwork>> {
     let (out, network) = watch::channel(None);
     tasks.spawn("network", shutdown, run(config, out, shutdown.child_token()));
     network
 }
 
-async fn run(config: Arc<AgentConfig>, out: watch::Sender<Option<NodeNetwork>>, shutdown: CancellationToken) {
+async fn run(
+    config: Arc<AgentConfig>,
+    out: watch::Sender<Option<NodeNetwork>>,
+    shutdown: CancellationToken,
+) {
     // Polling only reads, so it can be cancelled anywhere.
     tokio::select! {
         () = shutdown.cancelled() => {}
@@ -27,7 +43,8 @@ async fn run(config: Arc<AgentConfig>, out: watch::Sender<Option<NodeNetwork>>, 
 }
 
 async fn poll(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
-    let (mut failing, mut addresses, mut modules) = (LogThrottles::default(), None, Modules::default());
+    let (mut failing, mut addresses, mut modules) =
+        (LogThrottles::default(), None, Modules::default());
     loop {
         match read_network(&mut addresses, config.address.ip()).await {
             Ok(mut now) => {
@@ -50,12 +67,19 @@ async fn poll(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
     }
 }
 
-async fn read_network(opened: &mut Option<Addresses>, agent: IpAddr) -> Result<NodeNetwork, AddressError> {
+async fn read_network(
+    opened: &mut Option<Addresses>,
+    agent: IpAddr,
+) -> Result<NodeNetwork, AddressError> {
     let addresses = match opened.take() {
         Some(addresses) => addresses,
         None => Addresses::open()?,
     };
     let addresses = opened.insert(addresses);
     let off_network = !addresses.is_on_network(agent).await?;
-    Ok(NodeNetwork { off_network, mtu: addresses.mtu_at(agent).await?, ..addresses.network().await? })
+    Ok(NodeNetwork {
+        off_network,
+        mtu: addresses.mtu_at(agent).await?,
+        ..addresses.network().await?
+    })
 }

@@ -1,11 +1,14 @@
 //! Puts a node into maintenance, evacuating it first, and takes it out again.
 
 use super::{member::Member, switchover_task::carry_out};
-use lvs_api::{AdminError, MovedGroup, NodeMaintenanceResponse, NodeMaintenanceRequest};
+use crate::status::{maintenance::consequences, switchover::moves_off};
+use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, state::{Command, Target}};
-use crate::status::{maintenance::consequences, switchover::moves_off};
+use lvs_model::{
+    NodeName,
+    state::{Command, Target},
+};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -24,7 +27,9 @@ pub async fn change(
     let node = node.unwrap_or_else(|| me.clone());
     let before = member.state();
     if !before.nodes.contains_key(&node) {
-        return Err(AdminError::Invalid(format!("no node is named {node}: see `lvs-agent node list`")));
+        return Err(AdminError::Invalid(format!(
+            "no node is named {node}: see `lvs-agent node list`"
+        )));
     }
     let moves = if on { evacuate(member, &node, force).await? } else { Vec::new() };
     if on {
@@ -32,16 +37,26 @@ pub async fn change(
         member.handovers().prepare_successors(&node).await;
     }
     let at_unix_s = BootClock.unix_now().as_secs();
-    let committed = member.change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s }).await?;
+    let committed = member
+        .change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s })
+        .await?;
     tracing::info!(%node, on, "administrator changed node maintenance");
     // The change is applied on this node by now.
     let state = member.state();
     let servers: Vec<Target> = if on {
         // Include servers that were already drained: their connections must end too.
-        let is_halted = |target: &Target| state.maintenance.get(target).is_some_and(|entry| entry.halt.is_some());
+        let is_halted = |target: &Target| {
+            state.maintenance.get(target).is_some_and(|entry| entry.halt.is_some())
+        };
         state.servers_of(&node).into_iter().filter(is_halted).collect()
     } else {
-        before.nodes_in_maintenance.get(&node).into_iter().flat_map(|of| &of.drained).cloned().collect()
+        before
+            .nodes_in_maintenance
+            .get(&node)
+            .into_iter()
+            .flat_map(|of| &of.drained)
+            .cloned()
+            .collect()
     };
     let mut warnings = consequences(&state, &member.report().decisions, &servers);
     if on {
@@ -53,16 +68,20 @@ pub async fn change(
 
 /// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node
 /// releases them.
-async fn evacuate(member: &Member, node: &NodeName, force: bool) -> Result<Vec<MovedGroup>, AdminError> {
+async fn evacuate(
+    member: &Member,
+    node: &NodeName,
+    force: bool,
+) -> Result<Vec<MovedGroup>, AdminError> {
     let moved = match member.with_status_input(None, |sources| moves_off(sources, node, force)) {
         Ok(moves) => carry_out(member, moves).await,
         Err(why) => Err(why),
     };
     match moved.and_then(|moved| check_taken(moved, &member.view())) {
         Err(AdminError::Refused(_) | AdminError::NoQuorum(_)) if force => Ok(Vec::new()),
-        Err(AdminError::Refused(why)) => {
-            Err(AdminError::Refused(format!("{why}; {node} was not put into maintenance: use --force to release its VIPs anyway")))
-        }
+        Err(AdminError::Refused(why)) => Err(AdminError::Refused(format!(
+            "{why}; {node} was not put into maintenance: use --force to release its VIPs anyway"
+        ))),
         moved => moved,
     }
 }
@@ -72,10 +91,13 @@ async fn evacuate(member: &Member, node: &NodeName, force: bool) -> Result<Vec<M
 /// not be made to release it, unless a third director has taken it.
 fn check_taken(moved: Vec<MovedGroup>, view: &ClusterView) -> Result<Vec<MovedGroup>, AdminError> {
     let missing = moved.iter().find_map(|MovedGroup { group, from, to, confirmed_by, .. }| {
-        let to = to.as_ref().filter(|to| !confirmed_by.contains(to) && !view.is_held_by_another(from, group))?;
+        let to = to
+            .as_ref()
+            .filter(|to| !confirmed_by.contains(to) && !view.is_held_by_another(from, group))?;
         Some((to, group))
     });
-    let why = missing.map(|(to, group)| format!("{to} has not confirmed that it took over VIP group {group}"));
+    let why = missing
+        .map(|(to, group)| format!("{to} has not confirmed that it took over VIP group {group}"));
     match why {
         Some(why) => Err(AdminError::Refused(why)),
         None => Ok(moved),
@@ -90,9 +112,11 @@ async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
         held.map(|(vip, _)| vip.to_string()).collect()
     };
     let mut view = member.views();
-    let is_empty = timeout(RELEASE_TIMEOUT, view.wait_for(|view| held(view).is_empty())).await.is_ok();
+    let is_empty =
+        timeout(RELEASE_TIMEOUT, view.wait_for(|view| held(view).is_empty())).await.is_ok();
     let names = held(&member.view()).join(", ");
-    (!is_empty && !names.is_empty()).then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
+    (!is_empty && !names.is_empty())
+        .then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
 }
 
 #[cfg(test)]
@@ -115,9 +139,17 @@ mod tests {
         };
         assert!(check_taken(vec![moved(&["d1", "d2"])], &ClusterView::default()).is_ok());
         let refused = check_taken(vec![moved(&["d2"]), moved(&["d1"])], &ClusterView::default());
-        assert!(matches!(&refused, Err(AdminError::Refused(why)) if why.contains("d2")), "{refused:?}");
-        let holding = [("web".parse().unwrap(), Holding::Held { epoch: 2, since_unix_ms: 0 })].into();
+        assert!(
+            matches!(&refused, Err(AdminError::Refused(why)) if why.contains("d2")),
+            "{refused:?}"
+        );
+        let holding =
+            [("web".parse().unwrap(), Holding::Held { epoch: 2, since_unix_ms: 0 })].into();
         let third = NodeView { live: true, holding, ..NodeView::default() };
-        assert!(check_taken(vec![moved(&["d1"])], &ClusterView { nodes: [(name("d3"), third)].into() }).is_ok(), "d3 has it");
+        assert!(
+            check_taken(vec![moved(&["d1"])], &ClusterView { nodes: [(name("d3"), third)].into() })
+                .is_ok(),
+            "d3 has it"
+        );
     }
 }

@@ -1,7 +1,13 @@
 //! Computes the observers of all targets once for all tasks, off the main thread if that is slow.
 
-use lvs_model::{state::ClusterState, verdict::{ObserverCache, ObserverReports, TargetObservers, DynamicWeights, ObserverPool, observers_of_targets, dynamic_weights}};
 use lvs_base::tasks::blocking;
+use lvs_model::{
+    state::ClusterState,
+    verdict::{
+        DynamicWeights, ObserverCache, ObserverPool, ObserverReports, TargetObservers,
+        dynamic_weights, observers_of_targets,
+    },
+};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
@@ -15,12 +21,17 @@ pub struct SharedObservers(Arc<Mutex<ObserverCache>>);
 impl SharedObservers {
     /// Returns the result of [`observers_of_targets`], as the same `Arc` while nothing changes.
     /// Concurrent callers wait for one computation. Cancel-safe: unfinished work is redone.
-    pub async fn get(&self, state: &Arc<ClusterState>, witnesses: &ObserverPool) -> Arc<TargetObservers> {
+    pub async fn get(
+        &self,
+        state: &Arc<ClusterState>,
+        witnesses: &ObserverPool,
+    ) -> Arc<TargetObservers> {
         let mut known = self.0.lock().await;
         if let Some(observers) = known.get(state, witnesses) {
             return observers;
         }
-        let servers: usize = state.rules.services.values().map(|service| service.checked_servers().count()).sum();
+        let servers: usize =
+            state.rules.services.values().map(|service| service.checked_servers().count()).sum();
         let observers = if servers * state.nodes.len() < OFFLOAD_THRESHOLD {
             observers_of_targets(state, witnesses)
         } else {
@@ -32,7 +43,11 @@ impl SharedObservers {
 
     /// Returns the weights that checks report. Observers are computed only if some check reports a
     /// weight, so that other configurations do not wait for them. Cancel-safe.
-    pub async fn weights(&self, state: &Arc<ClusterState>, reports: &ObserverReports<'_>) -> Arc<DynamicWeights> {
+    pub async fn weights(
+        &self,
+        state: &Arc<ClusterState>,
+        reports: &ObserverReports<'_>,
+    ) -> Arc<DynamicWeights> {
         let mut checks = state.rules.services.values().flat_map(|service| service.all_checks());
         let observers = if checks.any(|check| check.kind.reports_weight()) {
             self.get(state, &ObserverPool::from_reports(state, reports)).await
@@ -46,18 +61,25 @@ impl SharedObservers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{RealServer, state::fixture::{cluster, name, server, service}};
+    use lvs_model::{
+        RealServer,
+        state::fixture::{cluster, name, server, service},
+    };
 
     #[tokio::test]
     async fn concurrent_callers_share_one_result() {
         let mut large = cluster();
-        let servers = (0..OFFLOAD_THRESHOLD / large.nodes.len()).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
-        service(&mut large.rules).servers = servers.map(|server| (server.name.clone(), server)).collect();
+        let servers = (0..OFFLOAD_THRESHOLD / large.nodes.len())
+            .map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
+        service(&mut large.rules).servers =
+            servers.map(|server| (server.name.clone(), server)).collect();
         large.revision += 1;
-        let witnesses = ObserverPool { live: large.nodes.keys().cloned().collect(), ..ObserverPool::default() };
+        let witnesses =
+            ObserverPool { live: large.nodes.keys().cloned().collect(), ..ObserverPool::default() };
         let shared = SharedObservers::default();
         for state in [cluster(), large].map(Arc::new) {
-            let (one, other) = tokio::join!(shared.get(&state, &witnesses), shared.get(&state, &witnesses));
+            let (one, other) =
+                tokio::join!(shared.get(&state, &witnesses), shared.get(&state, &witnesses));
             assert!(Arc::ptr_eq(&one, &other));
             assert_eq!(*one, observers_of_targets(&state, &witnesses));
         }

@@ -1,8 +1,8 @@
 //! Resets this machine's IPVS counters at an administrator's request, like `ipvsadm -Z`.
 
 use lvs_base::errors::with_sources;
+use lvs_cluster::rpc::{Method, Rpc};
 use lvs_dataplane::kernel::{ServiceKey, io::Ipvs};
-use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 
 /// RPC to zero the counters of one service and its servers, or of all services.

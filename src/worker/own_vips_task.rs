@@ -1,8 +1,8 @@
 //! Hands over a VIP group that this node holds, at a director's request.
 
-use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};
+use lvs_cluster::rpc::{Method, Rpc};
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
-use lvs_cluster::rpc::{Rpc, Method};
+use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{sync::watch, time::timeout};
@@ -48,11 +48,17 @@ pub struct OwnVips {
 
 impl OwnVips {
     /// Hands over a group that this node holds. `rules` is the group's configuration.
-    pub async fn hand_over(&self, request: MoveVip, timing: TimingProfile, rules: Option<&VipGroup>) -> Result<VipMoved, String> {
+    pub async fn hand_over(
+        &self,
+        request: MoveVip,
+        timing: TimingProfile,
+        rules: Option<&VipGroup>,
+    ) -> Result<VipMoved, String> {
         let MoveVip { group, to, by_hand } = request;
         let (mut ownership, mut seen) = (self.ownership.clone(), self.switched_over.clone());
         seen.mark_unchanged();
-        let holds = |ownership: &Ownership| ownership.get(&group).is_some_and(|holding| holding.is_held());
+        let holds =
+            |ownership: &Ownership| ownership.get(&group).is_some_and(|holding| holding.is_held());
         if !holds(&ownership.borrow()) {
             return Err(format!("it is no longer active for VIP group {group}"));
         }
@@ -116,7 +122,10 @@ mod tests {
         assert_eq!(within(&vip("web", 1)), Some(1));
         assert_eq!(within(&by_vrrp(VrrpInstance::new(51))), Some(2));
         assert_eq!(within(&by_vrrp(VrrpInstance { interval, ..VrrpInstance::new(51) })), Some(10));
-        assert_eq!(within(&by_vrrp(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) })), None);
+        assert_eq!(
+            within(&by_vrrp(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) })),
+            None
+        );
         assert_eq!(within(&VipGroup { addresses: BTreeSet::new(), ..vip("web", 1) }), None);
     }
 }

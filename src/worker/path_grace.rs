@@ -34,7 +34,11 @@ impl PathGrace {
 
     /// The servers that are within their grace period.
     pub fn servers(&self) -> BTreeSet<Target> {
-        self.0.iter().filter(|(_, fault)| fault.until.is_some()).map(|(target, _)| target.clone()).collect()
+        self.0
+            .iter()
+            .filter(|(_, fault)| fault.until.is_some())
+            .map(|(target, _)| target.clone())
+            .collect()
     }
 
     /// The time at which [`PathGrace::step`] must run even if nothing changes.
@@ -56,19 +60,34 @@ mod tests {
     fn grace_ends_on_timeout_or_when_peers_agree() {
         let mut path_grace = PathGrace::default();
         let mut step = |graces: &[(&str, u64)], second| {
-            let graces = graces.iter().map(|(server, grace)| (target("http", server), Duration::from_secs(*grace)));
+            let graces = graces
+                .iter()
+                .map(|(server, grace)| (target("http", server), Duration::from_secs(*grace)));
             path_grace.step(graces.collect(), at(second));
-            let servers: Vec<String> = path_grace.servers().iter().map(|target| target.server.to_string()).collect();
+            let servers: Vec<String> =
+                path_grace.servers().iter().map(|target| target.server.to_string()).collect();
             (servers.join(" "), path_grace.deadline())
         };
         let sent_to = |servers: &str, until: Option<u64>| (servers.to_owned(), until.map(at));
         assert_eq!(step(&[], 0), sent_to("", None));
         assert_eq!(step(&[("r1", 5)], 1), sent_to("r1", Some(6)));
         assert_eq!(step(&[("r1", 5), ("r2", 5)], 3), sent_to("r1 r2", Some(6)));
-        assert_eq!(step(&[("r1", 5), ("r2", 0)], 4), sent_to("r1", Some(6)), "the others no longer find r2 up");
-        assert_eq!(step(&[("r1", 5), ("r2", 5)], 6), sent_to("r2", Some(8)), "they do again, so the rest of its grace applies");
+        assert_eq!(
+            step(&[("r1", 5), ("r2", 0)], 4),
+            sent_to("r1", Some(6)),
+            "the others no longer find r2 up"
+        );
+        assert_eq!(
+            step(&[("r1", 5), ("r2", 5)], 6),
+            sent_to("r2", Some(8)),
+            "they do again, so the rest of its grace applies"
+        );
         assert_eq!(step(&[("r1", 5), ("r2", 5)], 8), sent_to("", None));
         assert_eq!(step(&[("r2", 5)], 9), sent_to("", None), "r1 is reachable again");
-        assert_eq!(step(&[("r1", 5), ("r2", 5)], 10), sent_to("r1", Some(15)), "a new fault gets a new grace period");
+        assert_eq!(
+            step(&[("r1", 5), ("r2", 5)], 10),
+            sent_to("r1", Some(15)),
+            "a new fault gets a new grace period"
+        );
     }
 }

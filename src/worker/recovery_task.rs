@@ -2,9 +2,16 @@
 
 use super::errors::refusal_from;
 use lvs_api::{AdminError, BackupResponse, RecoverResponse};
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    members::{Backup, NodeIdentity, RecoverError, Recovery},
+    raft::RaftNode,
+};
 use lvs_model::config::AgentConfig;
-use lvs_cluster::{gossip::ClusterView, members::{Backup, NodeIdentity, RecoverError, Recovery}, raft::RaftNode};
 use lvs_transport::io::files;
 use tokio::task::spawn_blocking;
 
@@ -18,7 +25,8 @@ pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupRespo
     let state = applied.state.clone();
     let mut authorities = Vec::new();
     for (fingerprint, certificate) in &state.security.authorities.trusted {
-        let authority = files::authority(&config.data_dir, certificate).map_err(|error| internal(&error))?;
+        let authority =
+            files::authority(&config.data_dir, certificate).map_err(|error| internal(&error))?;
         if authority.is_none() && state.security.authorities.issuing == Some(*fingerprint) {
             let why = "this director does not have the CA key yet: try again in a moment, or on another director";
             return Err(AdminError::Refused(why.to_owned()));
@@ -43,8 +51,11 @@ pub async fn prepare_inside(
         return Err(AdminError::Refused(why.to_owned()));
     }
     let applied = raft.applied().borrow().clone();
-    let mut directors = view.others(&config.node).filter(|(name, _)| applied.state.is_director(name));
-    let ahead = directors.find(|(_, node)| node.info.as_ref().is_some_and(|facts| facts.replica.applied > applied.index()));
+    let mut directors =
+        view.others(&config.node).filter(|(name, _)| applied.state.is_director(name));
+    let ahead = directors.find(|(_, node)| {
+        node.info.as_ref().is_some_and(|facts| facts.replica.applied > applied.index())
+    });
     if let Some((name, _)) = ahead {
         return Err(AdminError::Refused(format!(
             "director {name} has a newer state than this node: run `lvs-agent recover` there"
@@ -54,12 +65,18 @@ pub async fn prepare_inside(
 }
 
 /// Recovers on a node without a running member.
-pub async fn recover_outside(config: &AgentConfig, backup: Option<Backup>) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+pub async fn recover_outside(
+    config: &AgentConfig,
+    backup: Option<Backup>,
+) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
     write(&Recovery::prepare(config, None, backup).await.map_err(recover_error)?, config)
 }
 
 /// Writes a checked recovery to disk.
-pub fn write(recovery: &Recovery, config: &AgentConfig) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+pub fn write(
+    recovery: &Recovery,
+    config: &AgentConfig,
+) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
     let identity = recovery.write(config).map_err(recover_error)?;
     let (cluster_id, node) = (identity.cluster_id.clone(), identity.name.clone());
     Ok((identity, RecoverResponse { cluster_id, node, revision: recovery.state().revision }))
@@ -67,9 +84,10 @@ pub fn write(recovery: &Recovery, config: &AgentConfig) -> Result<(NodeIdentity,
 
 fn recover_error(error: RecoverError) -> AdminError {
     match error {
-        RecoverError::Refused(_) | RecoverError::DirectorAlive { .. } | RecoverError::Tls(_) | RecoverError::NoAuthorityKey => {
-            refusal_from(&error)
-        }
+        RecoverError::Refused(_)
+        | RecoverError::DirectorAlive { .. }
+        | RecoverError::Tls(_)
+        | RecoverError::NoAuthorityKey => refusal_from(&error),
         RecoverError::DataDir(_)
         | RecoverError::Files(_)
         | RecoverError::Authority(_)

@@ -9,10 +9,15 @@ use super::{
     machine_task::Machine,
     own_vips_task::{MoveVip, OwnVips},
 };
-use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
-use lvs_model::{Holding, VipName, state::ClusterState};
+use crate::status::relocation::{
+    Move, PendingMoves, degraded_master_moves, placements, remembers_move, wanted_moves,
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    repeats::LogThrottles,
+};
 use lvs_cluster::raft::RaftNode;
-use crate::status::relocation::{PendingMoves, Move, degraded_master_moves, remembers_move, placements, wanted_moves};
+use lvs_model::{Holding, VipName, state::ClusterState};
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -34,7 +39,11 @@ impl Relocation {
             let view = self.machine.view.borrow_and_update().clone();
             self.forget_manual_moves(&state);
             let directs = state.is_director(&self.machine.me);
-            let mut wanted = if directs { wanted_moves(&placements(&state, &view), state.rules.rebalance) } else { Vec::new() };
+            let mut wanted = if directs {
+                wanted_moves(&placements(&state, &view), state.rules.rebalance)
+            } else {
+                Vec::new()
+            };
             wanted.extend(degraded_master_moves(&state, &view));
             wanted.retain(|candidate| candidate.what.to == self.machine.me);
             if let Some(due) = awaited.step(wanted, BootClock.now()) {
@@ -78,8 +87,12 @@ impl Relocation {
     }
 
     async fn take(&self, wanted: &Move, state: &ClusterState) -> Result<(), String> {
-        let from = state.nodes.get(&wanted.from).ok_or("the active director is no longer a member")?;
-        self.machine.handovers.prepare(&from.name, &self.machine.me, [wanted.group.clone()].into()).await;
+        let from =
+            state.nodes.get(&wanted.from).ok_or("the active director is no longer a member")?;
+        self.machine
+            .handovers
+            .prepare(&from.name, &self.machine.me, [wanted.group.clone()].into())
+            .await;
         let request = MoveVip { group: wanted.group.clone(), to: self.raft.id(), by_hand: false };
         self.machine.hand_over(&self.raft, (&from.name, from.id), request).await?;
         Ok(())

@@ -5,10 +5,17 @@
 //! committed entries takes the state of a director that still has them.
 
 use super::divergence::{Comparison, DivergenceTracker};
-use lvs_base::{clock::{BootClock, Clock}, tasks::send_if_changed};
-use lvs_cluster::{gossip::{ClusterView, ReplicaInfo}, rpc::{CallError, HelloRefusal}, raft::{AppliedState, NewerReplica, RaftNode, Replacement}};
-use lvs_model::{NodeId, state::ClusterState};
 use futures_util::future::join_all;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::send_if_changed,
+};
+use lvs_cluster::{
+    gossip::{ClusterView, ReplicaInfo},
+    raft::{AppliedState, NewerReplica, RaftNode, Replacement},
+    rpc::{CallError, HelloRefusal},
+};
+use lvs_model::{NodeId, state::ClusterState};
 use std::{
     future::pending,
     sync::{
@@ -77,15 +84,21 @@ impl ReplicaWatch {
     }
 
     async fn compare(&self) -> Replacement {
-        let (mut tracker, mut last_index, mut busy, mut hashed) = (DivergenceTracker::default(), None, 0_u32, None);
+        let (mut tracker, mut last_index, mut busy, mut hashed) =
+            (DivergenceTracker::default(), None, 0_u32, None);
         loop {
             sleep(TICK).await;
             let applied = self.raft.applied().borrow().clone();
-            let (index, is_stable) = (applied.index(), last_index.replace(applied.index()) == Some(applied.index()));
+            let (index, is_stable) =
+                (applied.index(), last_index.replace(applied.index()) == Some(applied.index()));
             busy = if is_stable { 0 } else { busy.wrapping_add(1) };
             if is_stable && hashed.is_none_or(|(at, _)| at != index) {
                 let state = applied.clone();
-                hashed = spawn_blocking(move || state.hash()).await.ok().flatten().map(|hash| (index, hash));
+                hashed = spawn_blocking(move || state.hash())
+                    .await
+                    .ok()
+                    .flatten()
+                    .map(|hash| (index, hash));
             }
             let hash = hashed.filter(|(at, _)| *at == index).map(|(_, hash)| hash);
             let (seen, source) = self.comparison(&applied, hash);
@@ -96,7 +109,10 @@ impl ReplicaWatch {
                 }
                 (facts.behind, facts.differs) = (judgement.behind, judgement.differs);
                 // Rounded, so that not every commit causes gossip.
-                facts.slow_disk_ms = self.raft.slow_disk().and_then(|took| u64::try_from(took.as_millis() / 100 * 100).ok());
+                facts.slow_disk_ms = self
+                    .raft
+                    .slow_disk()
+                    .and_then(|took| u64::try_from(took.as_millis() / 100 * 100).ok());
                 *removed |= self.raft.peers().removed().borrow().is_some();
             });
             if let Some(source) = source.filter(|_| judgement.resync) {
@@ -113,18 +129,35 @@ impl ReplicaWatch {
     }
 
     /// Also returns the leader whose state this node would take.
-    fn comparison(&self, applied: &AppliedState, hash: Option<u64>) -> (Comparison, Option<NodeId>) {
-        let (me, raft, view) = (self.raft.id(), self.raft.view().borrow().clone(), self.view.borrow().clone());
+    fn comparison(
+        &self,
+        applied: &AppliedState,
+        hash: Option<u64>,
+    ) -> (Comparison, Option<NodeId>) {
+        let (me, raft, view) =
+            (self.raft.id(), self.raft.view().borrow().clone(), self.view.borrow().clone());
         let report = |id: NodeId| {
-            let peer = view.nodes.get(&applied.state.node_by_id(id)?.name).filter(|peer| peer.live && id != me)?;
+            let peer = view
+                .nodes
+                .get(&applied.state.node_by_id(id)?.name)
+                .filter(|peer| peer.live && id != me)?;
             Some(peer.info.as_ref()?.replica).filter(|report| !report.differs)
         };
         let leader = raft.leader.filter(|_| raft.quorum);
         let trusted = applied.state.directors().map(|node| node.id).chain(leader);
         // A leader elected by a majority of several voters has every committed entry.
         let is_authority = leader == Some(me) && raft.voters.len() > 1;
-        let furthest = trusted.filter(|_| !is_authority).filter_map(report).map(|report| report.applied).max().unwrap_or(0);
-        let conflict = self.raft.last_conflict().filter(|(_, at)| BootClock.now().saturating_since(*at) < POLL).map(|(id, _)| id);
+        let furthest = trusted
+            .filter(|_| !is_authority)
+            .filter_map(report)
+            .map(|report| report.applied)
+            .max()
+            .unwrap_or(0);
+        let conflict = self
+            .raft
+            .last_conflict()
+            .filter(|(_, at)| BootClock.now().saturating_since(*at) < POLL)
+            .map(|(id, _)| id);
         let seen = Comparison {
             applied: applied.index(),
             hash,
@@ -140,7 +173,10 @@ impl ReplicaWatch {
         let addr = self.raft.directory().address_of(leader).ok_or("address unknown")?;
         let own = self.raft.applied().borrow().clone();
         let theirs = self.raft.fetch_state(leader, addr).await?;
-        if !conflict && (theirs.index > own.index() || (theirs.index == own.index() && theirs.state == *own.state)) {
+        if !conflict
+            && (theirs.index > own.index()
+                || (theirs.index == own.index() && theirs.state == *own.state))
+        {
             return Ok(None);
         }
         let (own_revision, revision) = (own.state.revision, theirs.state.revision);
@@ -177,7 +213,10 @@ impl ReplicaWatch {
                 let _ = view.wait_for(|view| view.voters.iter().eq([&me])).await;
             }
             let state = self.raft.state().borrow().clone();
-            let newer = self.newest_replica(&state).await.filter(|newer| newer.is_recovered || newer.revision >= state.revision);
+            let newer = self
+                .newest_replica(&state)
+                .await
+                .filter(|newer| newer.is_recovered || newer.revision >= state.revision);
             // Changes made since this start take precedence, even if a lost entry had the same id.
             let is_unchanged = baseline.as_ref().is_none_or(|then| has_same_settings(then, &state));
             if let Some(newer) = newer.filter(|newer| newer.is_recovered || is_unchanged) {
@@ -187,7 +226,9 @@ impl ReplicaWatch {
                         tracing::warn!(director = %newer.id, own_revision, revision, "this voter has lost committed entries: restoring another director's state");
                         return theirs.replacement;
                     }
-                    Err(why) => tracing::warn!(director = %newer.id, why, "cannot fetch a newer state"),
+                    Err(why) => {
+                        tracing::warn!(director = %newer.id, why, "cannot fetch a newer state")
+                    }
                 }
             }
             if view.borrow().quorum {
@@ -204,8 +245,13 @@ impl ReplicaWatch {
         let until = Instant::now() + POLL;
         loop {
             let state = self.raft.state().borrow().clone();
-            let newer = if state.is_director(self.raft.name()) { self.newest_replica(&state).await } else { None };
-            knows_of_recovery.fetch_or(newer.as_ref().is_some_and(|newer| newer.is_recovered), Relaxed);
+            let newer = if state.is_director(self.raft.name()) {
+                self.newest_replica(&state).await
+            } else {
+                None
+            };
+            knows_of_recovery
+                .fetch_or(newer.as_ref().is_some_and(|newer| newer.is_recovered), Relaxed);
             // Without a leader the lag may persist; the periodic comparison then takes over.
             if newer.is_none_or(|newer| !newer.is_recovered && Instant::now() >= until) {
                 return;
@@ -218,20 +264,32 @@ impl ReplicaWatch {
     async fn newest_replica(&self, state: &ClusterState) -> Option<NewerReplica> {
         let (me, directory) = (self.raft.id(), self.raft.directory());
         let known = state.directors().filter(|node| node.id != me);
-        let known = known.map(|node| (Some(node.id), directory.address_of(node.id).unwrap_or(node.addr)));
+        let known =
+            known.map(|node| (Some(node.id), directory.address_of(node.id).unwrap_or(node.addr)));
         // A director that joined after the restored image was taken is known only by its calls.
         let unknown = directory.unknown_callers(me).into_iter().map(|addr| (None, addr));
         let calls = known.chain(unknown).map(|(id, addr)| async move {
             let answer = self.raft.newer_replica_at(id, addr, POLL_DEADLINE).await;
-            if id.is_some() && matches!(answer, Err(CallError::Refused { refusal: HelloRefusal::Removed { .. }, .. })) {
+            if id.is_some()
+                && matches!(
+                    answer,
+                    Err(CallError::Refused { refusal: HelloRefusal::Removed { .. }, .. })
+                )
+            {
                 self.update(|replica| replica.removed = true);
             }
             answer.ok().flatten()
         });
-        join_all(calls).await.into_iter().flatten().max_by_key(|newer| (newer.is_recovered, newer.revision))
+        join_all(calls)
+            .await
+            .into_iter()
+            .flatten()
+            .max_by_key(|newer| (newer.is_recovered, newer.revision))
     }
 }
 
 fn has_same_settings(then: &ClusterState, now: &ClusterState) -> bool {
-    then.revision == now.revision && then.maintenance == now.maintenance && then.nodes_in_maintenance == now.nodes_in_maintenance
+    then.revision == now.revision
+        && then.maintenance == now.maintenance
+        && then.nodes_in_maintenance == now.nodes_in_maintenance
 }

@@ -1,12 +1,20 @@
 //! Requests that only the worker's main loop can serve: init, join, leave, withdraw, recover and
 //! restart.
 
-use super::{recovery_task::recover_outside, errors::refusal_from, withdraw_task};
-use lvs_api::{AdminError, InitResponse, JOIN_DEADLINE, JoinClusterResponse, LeaveRequest, RecoverResponse, CreatedToken, TokenStatus, WithdrawResponse};
+use super::{errors::refusal_from, recovery_task::recover_outside, withdraw_task};
+use lvs_api::{
+    AdminError, CreatedToken, InitResponse, JOIN_DEADLINE, JoinClusterResponse, LeaveRequest,
+    RecoverResponse, TokenStatus, WithdrawResponse,
+};
 use lvs_base::errors::with_sources;
-use lvs_model::{config::AgentConfig, Level, state::security::Token};
+use lvs_cluster::{
+    members::{
+        self, Backup, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings,
+    },
+    raft::RaftNode,
+};
+use lvs_model::{Level, config::AgentConfig, state::security::Token};
 use lvs_transport::token::JoinToken;
-use lvs_cluster::{members::{self, Backup, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings}, raft::RaftNode};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -57,7 +65,9 @@ impl PendingEntry {
     pub fn reply_when_applied(self, raft: RaftNode) {
         tokio::spawn(async move {
             let (mut state, id) = (raft.state(), raft.id());
-            let seen = timeout(STATE_TIMEOUT, state.wait_for(|state| state.node_by_id(id).is_some())).await;
+            let seen =
+                timeout(STATE_TIMEOUT, state.wait_for(|state| state.node_by_id(id).is_some()))
+                    .await;
             self.send_reply(if matches!(seen, Ok(Ok(_))) { Ok(()) } else { Err(state_timeout()) });
         });
     }
@@ -130,7 +140,9 @@ pub async fn serve_outside(
         // The API caller may have timed out; the change stands.
         match request {
             WorkerRequest::Init(level, reply) => match init(config, level).await {
-                Ok((identity, founded)) => return Some((identity, PendingEntry::Created(founded, reply))),
+                Ok((identity, founded)) => {
+                    return Some((identity, PendingEntry::Created(founded, reply)));
+                }
                 Err(error) => drop(reply.send(Err(error))),
             },
             WorkerRequest::Join { seeds, token, reply } => match join(config, seeds, token).await {
@@ -140,14 +152,20 @@ pub async fn serve_outside(
                 }
                 Err(error) => drop(reply.send(Err(error))),
             },
-            WorkerRequest::Recover(backup, reply) => match recover_outside(config, backup.map(|backup| *backup)).await {
-                Ok((identity, answer)) => return Some((identity, PendingEntry::Recovered(answer, reply))),
-                Err(error) => drop(reply.send(Err(error))),
-            },
+            WorkerRequest::Recover(backup, reply) => {
+                match recover_outside(config, backup.map(|backup| *backup)).await {
+                    Ok((identity, answer)) => {
+                        return Some((identity, PendingEntry::Recovered(answer, reply)));
+                    }
+                    Err(error) => drop(reply.send(Err(error))),
+                }
+            }
             WorkerRequest::Leave { reply, .. } => {
                 let _ = reply.send(Err(AdminError::NotInCluster));
             }
-            WorkerRequest::Withdraw { reply } => drop(reply.send(withdraw_task::outside(config).await)),
+            WorkerRequest::Withdraw { reply } => {
+                drop(reply.send(withdraw_task::outside(config).await))
+            }
             WorkerRequest::RestartWorker(reply) => {
                 acknowledge_restart(reply);
                 return None;
@@ -167,7 +185,9 @@ pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> Member
             acknowledge_restart(reply);
             return MemberAction::End;
         }
-        WorkerRequest::Join { seeds, token: Some(token), reply } => return MemberAction::Refresh { seeds, token, reply },
+        WorkerRequest::Join { seeds, token: Some(token), reply } => {
+            return MemberAction::Refresh { seeds, token, reply };
+        }
         WorkerRequest::Init(_, reply) => drop(reply.send(Err(already()))),
         WorkerRequest::Join { token: None, reply, .. } => drop(reply.send(Err(already()))),
     }
@@ -209,7 +229,10 @@ pub fn membership(identity: &NodeIdentity) -> JoinClusterResponse {
     JoinClusterResponse { cluster_id: identity.cluster_id.clone(), node: identity.name.clone() }
 }
 
-async fn init(config: &AgentConfig, level: Level) -> Result<(NodeIdentity, InitResponse), AdminError> {
+async fn init(
+    config: &AgentConfig,
+    level: Level,
+) -> Result<(NodeIdentity, InitResponse), AdminError> {
     members::external_credentials(config).map_err(AdminError::Invalid)?;
     let settings = InitSettings {
         data_dir: config.data_dir.clone(),
@@ -221,9 +244,14 @@ async fn init(config: &AgentConfig, level: Level) -> Result<(NodeIdentity, InitR
         external: config.tls.is_some(),
         level,
     };
-    let created = members::init(settings).await.map_err(|error| AdminError::Refused(with_sources(&error)))?;
-    let token = created.token.map(|(secret, token)| CreatedToken { token: secret.text(), status: token_status(&secret, &token) });
-    let founded = InitResponse { membership: membership(&created.identity), seed: config.address, token };
+    let created =
+        members::init(settings).await.map_err(|error| AdminError::Refused(with_sources(&error)))?;
+    let token = created.token.map(|(secret, token)| CreatedToken {
+        token: secret.text(),
+        status: token_status(&secret, &token),
+    });
+    let founded =
+        InitResponse { membership: membership(&created.identity), seed: config.address, token };
     Ok((created.identity, founded))
 }
 
@@ -232,8 +260,16 @@ fn token_status(secret: &JoinToken, token: &Token) -> TokenStatus {
     TokenStatus { id: secret.id(), roles, uses_left, expires_unix_s, made_by }
 }
 
-async fn join(config: &AgentConfig, seeds: Vec<SocketAddr>, token: Option<JoinToken>) -> Result<NodeIdentity, AdminError> {
-    let seeds = usable_seeds(config, seeds, "; on the first machine of a new cluster run `lvs-agent init` instead")?;
+async fn join(
+    config: &AgentConfig,
+    seeds: Vec<SocketAddr>,
+    token: Option<JoinToken>,
+) -> Result<NodeIdentity, AdminError> {
+    let seeds = usable_seeds(
+        config,
+        seeds,
+        "; on the first machine of a new cluster run `lvs-agent init` instead",
+    )?;
     let settings = join_settings(config, token).map_err(AdminError::Invalid)?;
     match timeout(JOIN_DEADLINE, members::join(&seeds, settings)).await {
         Ok(joined) => joined.map_err(join_error),
@@ -243,10 +279,15 @@ async fn join(config: &AgentConfig, seeds: Vec<SocketAddr>, token: Option<JoinTo
 
 /// Returns the given seeds, or else those of agent.toml, without this node, which cannot admit
 /// itself. `instead` is appended to the error if none remain.
-pub fn usable_seeds(config: &AgentConfig, named: Vec<SocketAddr>, instead: &str) -> Result<Vec<SocketAddr>, AdminError> {
+pub fn usable_seeds(
+    config: &AgentConfig,
+    named: Vec<SocketAddr>,
+    instead: &str,
+) -> Result<Vec<SocketAddr>, AdminError> {
     let are_named = !named.is_empty();
     let seeds = if are_named { named } else { config.seeds.clone() };
-    let (own, others): (Vec<_>, Vec<_>) = seeds.into_iter().partition(|seed| is_own(config.address, *seed));
+    let (own, others): (Vec<_>, Vec<_>) =
+        seeds.into_iter().partition(|seed| is_own(config.address, *seed));
     if !others.is_empty() {
         return Ok(others);
     }
@@ -266,7 +307,8 @@ pub fn usable_seeds(config: &AgentConfig, named: Vec<SocketAddr>, instead: &str)
 
 /// Returns true if `seed` is the node at `address`, directly or through loopback.
 fn is_own(address: SocketAddr, seed: SocketAddr) -> bool {
-    seed == address || (seed.ip().is_loopback() && !address.ip().is_loopback() && seed.port() == address.port())
+    seed == address
+        || (seed.ip().is_loopback() && !address.ip().is_loopback() && seed.port() == address.port())
 }
 
 /// The error for a join that timed out. The seed may still complete it.

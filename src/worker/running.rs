@@ -1,20 +1,24 @@
 //! Supervises a running member until the worker stops, the node leaves, or a task fails.
 
 use super::{
+    errors::{proposal_error, refusal_from},
     handover::{self, Handovers},
     member_error::MemberError,
-    requests::{self, MemberAction, WorkerRequest},
     projections, recovery_task,
-    errors::{proposal_error, refusal_from},
+    requests::{self, MemberAction, WorkerRequest},
     withdraw_task::restore_kernel,
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{errors::with_sources, tasks::Tasks};
-use lvs_model::config::AgentConfig;
-use lvs_cluster::{gossip::ClusterView, members::{ClusterMember, NodeIdentity, RemovalCheck}, raft::Replacement};
-use lvs_vip::guard::GuardHandle;
-use lvs_transport::{io::files, token::JoinToken};
+use lvs_cluster::{
+    gossip::ClusterView,
+    members::{ClusterMember, NodeIdentity, RemovalCheck},
+    raft::Replacement,
+};
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_model::config::AgentConfig;
+use lvs_transport::{io::files, token::JoinToken};
+use lvs_vip::guard::GuardHandle;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, Notify, mpsc, oneshot, watch},
@@ -127,10 +131,20 @@ impl Running {
                 }
                 MemberAction::Recover(backup, reply) => {
                     let (view, backup) = (self.view.borrow().clone(), backup.map(|backup| *backup));
-                    match recovery_task::prepare_inside(&self.config, self.cluster.raft(), &view, backup).await {
+                    match recovery_task::prepare_inside(
+                        &self.config,
+                        self.cluster.raft(),
+                        &view,
+                        backup,
+                    )
+                    .await
+                    {
                         Ok(recovery) => {
                             self.stop_tasks().await;
-                            let _ = reply.send(recovery_task::write(&recovery, &self.config).map(|(_, answer)| answer));
+                            let _ = reply.send(
+                                recovery_task::write(&recovery, &self.config)
+                                    .map(|(_, answer)| answer),
+                            );
                             return Ok(Ended::Stopped);
                         }
                         Err(error) => drop(reply.send(Err(error))),
@@ -172,16 +186,22 @@ impl Running {
     /// are ignored until it has caught up.
     async fn refresh(&self, seeds: Vec<SocketAddr>, token: &JoinToken) -> Result<(), AdminError> {
         if self.config.tls.is_some() {
-            return Err(AdminError::Invalid("with an external CA ([tls] in agent.toml), nodes need no token".to_owned()));
+            return Err(AdminError::Invalid(
+                "with an external CA ([tls] in agent.toml), nodes need no token".to_owned(),
+            ));
         }
         let seeds = requests::usable_seeds(&self.config, seeds, "")?;
-        let rejoined = tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
-        let chain = rejoined.map_err(|_| requests::join_timeout())?.map_err(|error| refusal_from(&error))?;
+        let rejoined =
+            tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
+        let chain = rejoined
+            .map_err(|_| requests::join_timeout())?
+            .map_err(|error| refusal_from(&error))?;
         let dir = &self.config.data_dir;
         let _lock = self.key_files.lock().await;
         // Save the CA first: a certificate from an untrusted CA would be replaced at once.
         let pinned: Vec<Vec<u8>> = chain.iter().skip(1).cloned().collect();
-        let written = files::save_adopted_authorities(dir, &pinned).and_then(|()| files::save_certificate(dir, &chain));
+        let written = files::save_adopted_authorities(dir, &pinned)
+            .and_then(|()| files::save_certificate(dir, &chain));
         written.map_err(|error| AdminError::Internal(with_sources(&error)))?;
         tracing::info!(node = %self.config.node, "adopted the cluster's new CA from a join token");
         self.renew_now.notify_one();
@@ -196,7 +216,9 @@ impl Running {
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
-        let warnings = projections::last_director_warning(&state, &self.view.borrow(), &node).into_iter().collect();
+        let warnings = projections::last_director_warning(&state, &self.view.borrow(), &node)
+            .into_iter()
+            .collect();
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
         self.handovers.linger().await;
         if is_first {
@@ -235,12 +257,15 @@ impl Running {
     }
 
     fn check_may_leave(&self, alone: bool, confirmed: bool) -> Result<(), AdminError> {
-        let (state, view) = (self.cluster.raft().state().borrow().clone(), self.view.borrow().clone());
+        let (state, view) =
+            (self.cluster.raft().state().borrow().clone(), self.view.borrow().clone());
         let voters = self.cluster.raft().view().borrow().voters.clone();
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
         check.check_directors_without(&self.config.node).map_err(AdminError::Refused)?;
         if !alone {
-            check.check_quorum_without(self.cluster.raft().id()).map_err(|why| suggest_force(AdminError::NoQuorum(why)))?;
+            check
+                .check_quorum_without(self.cluster.raft().id())
+                .map_err(|why| suggest_force(AdminError::NoQuorum(why)))?;
         }
         match check.consequences(&self.config.node) {
             Some(lost) if !confirmed => Err(AdminError::Unconfirmed(lost)),
@@ -258,8 +283,10 @@ impl Running {
         // would then keep removing their addresses from this machine. If the guard is gone, the
         // worker exits anyway.
         let _ = self.guard.leave().await;
-        let forgotten = NodeIdentity::remove_all(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
-        let events = lvs_events::delete_event_log(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
+        let forgotten = NodeIdentity::remove_all(&self.config.data_dir)
+            .map_err(|error| AdminError::Internal(with_sources(&error)));
+        let events = lvs_events::delete_event_log(&self.config.data_dir)
+            .map_err(|error| AdminError::Internal(with_sources(&error)));
         let answer = withdrawn.and(forgotten).and(events);
         if let Err(error) = &answer {
             tracing::error!(%error, "left the cluster, but the cleanup is incomplete");

@@ -1,12 +1,25 @@
 //! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
 //! Raft proposal.
 
-use super::{member::Member, errors::refusal_from};
-use lvs_api::{AdminError, CreatedIdentity, IdentityRequest, IdentityStatus, CreatedToken, TokenRequest, TokenStatus};
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}};
-use lvs_model::{config::AgentConfig, Fingerprint, IdentityName, NodeName, Role, Roles, TokenId, state::{ClusterState, Command, SecurityChange, security::{RemoteIdentity, Token}}};
-use lvs_transport::{authority::Authority, io::files, token::JoinToken};
+use super::{errors::refusal_from, member::Member};
+use lvs_api::{
+    AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
+    TokenStatus,
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+};
 use lvs_cluster::members::{RemovalCheck, rotation_task};
+use lvs_model::{
+    Fingerprint, IdentityName, NodeName, Role, Roles, TokenId,
+    config::AgentConfig,
+    state::{
+        ClusterState, Command, SecurityChange,
+        security::{RemoteIdentity, Token},
+    },
+};
+use lvs_transport::{authority::Authority, io::files, token::JoinToken};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Fails, naming the directors, unless this node is one.
@@ -37,7 +50,11 @@ fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
 }
 
 /// Creates a join token. Its secret is returned once and never stored.
-pub async fn create_token(member: &Member, me: &NodeName, request: TokenRequest) -> Result<CreatedToken, AdminError> {
+pub async fn create_token(
+    member: &Member,
+    me: &NodeName,
+    request: TokenRequest,
+) -> Result<CreatedToken, AdminError> {
     let authority = issuing(&member.state())?;
     let secret = JoinToken::generate(authority);
     let now = unix_s();
@@ -74,7 +91,9 @@ pub async fn revoke_token(member: &Member, id: TokenId) -> Result<(), AdminError
 /// Removes another node permanently, unless the cluster would lose its quorum.
 pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Result<(), AdminError> {
     if name == *me {
-        return Err(AdminError::Invalid(format!("{name} is this node: use `lvs-agent leave`, which also cleans up locally")));
+        return Err(AdminError::Invalid(format!(
+            "{name} is this node: use `lvs-agent leave`, which also cleans up locally"
+        )));
     }
     let state = member.state();
     if let Some(node) = state.nodes.get(&name) {
@@ -96,7 +115,9 @@ pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
         check.check_directors_without(&name).map_err(AdminError::Refused)?;
         if !state.directors().any(|node| node.name != name) {
-            return Err(AdminError::Refused(format!("{name} is the only director: add another director first")));
+            return Err(AdminError::Refused(format!(
+                "{name} is the only director: add another director first"
+            )));
         }
     }
     member.change(Command::NodeRoles { name: name.clone(), roles: roles.clone() }).await?;
@@ -106,7 +127,9 @@ pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<
 
 /// Adds a gossip key. The rotation task continues once every member has it.
 pub async fn rotate_keys(member: &Member) -> Result<(), AdminError> {
-    let key = rotation_task::new_key().ok_or_else(|| AdminError::Internal("cannot get random bytes from the system".to_owned()))?;
+    let key = rotation_task::new_key().ok_or_else(|| {
+        AdminError::Internal("cannot get random bytes from the system".to_owned())
+    })?;
     // It is not known here whether a departed node can still receive the key.
     change(member, SecurityChange::KeyAdded { key, departures: None }).await
 }
@@ -118,7 +141,8 @@ pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(
     drop_lost_authority(member, config).await?;
     let state = member.state();
     let authority = Authority::generate(&state.cluster_id, BootClock.unix_now());
-    files::save_authority(&config.data_dir, &authority).map_err(|error| AdminError::Internal(with_sources(&error)))?;
+    files::save_authority(&config.data_dir, &authority)
+        .map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let (fingerprint, der) = (authority.fingerprint(), authority.certificate().to_vec());
     // Hold the lock until this node has applied the change, or the renewal task would delete the
     // key as a leftover.
@@ -131,7 +155,8 @@ pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(
 async fn drop_lost_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
     let (state, view, voters) = (member.state(), member.view(), BTreeSet::new());
     let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-    let has_key = |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
+    let has_key =
+        |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
     let Some(lost) = check.orphaned_upcoming_ca(has_key) else { return Ok(()) };
     change(member, SecurityChange::AuthorityDropped(lost)).await?;
     tracing::warn!(ca = %lost, "no director has the key of the upcoming CA: replacing it");
@@ -139,12 +164,17 @@ async fn drop_lost_authority(member: &Member, config: &AgentConfig) -> Result<()
 }
 
 /// Issues a certificate for the remote API.
-pub async fn make_identity(member: &Member, config: &AgentConfig, request: IdentityRequest) -> Result<CreatedIdentity, AdminError> {
+pub async fn make_identity(
+    member: &Member,
+    config: &AgentConfig,
+    request: IdentityRequest,
+) -> Result<CreatedIdentity, AdminError> {
     let state = member.state();
     let authorities = &state.security.authorities;
-    let certificate = authorities.trusted.get(&issuing(&state)?).expect("the issuing CA is trusted");
-    let authority =
-        files::authority(&config.data_dir, certificate).map_err(|error| AdminError::Internal(with_sources(&error)))?;
+    let certificate =
+        authorities.trusted.get(&issuing(&state)?).expect("the issuing CA is trusted");
+    let authority = files::authority(&config.data_dir, certificate)
+        .map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let authority = authority.ok_or_else(|| {
         AdminError::Refused(
             "this director does not have the CA key yet: try again in a moment, or on another director".to_owned(),
@@ -152,12 +182,18 @@ pub async fn make_identity(member: &Member, config: &AgentConfig, request: Ident
     })?;
     let IdentityRequest { name, access, ttl_s } = request;
     let lifetime = Duration::from_secs(ttl_s);
-    let made = authority.issue_identity(&state.cluster_id, &name, access, lifetime, BootClock.unix_now());
+    let made =
+        authority.issue_identity(&state.cluster_id, &name, access, lifetime, BootClock.unix_now());
     let (leaf, key) = made.map_err(|error| refusal_from(&error))?;
-    let status =
-        IdentityStatus { name: name.clone(), access, certificate: leaf.fingerprint, expires_unix_s: leaf.not_after_unix_s };
+    let status = IdentityStatus {
+        name: name.clone(),
+        access,
+        certificate: leaf.fingerprint,
+        expires_unix_s: leaf.not_after_unix_s,
+    };
     let (certificate, expires_unix_s) = (leaf.fingerprint, leaf.not_after_unix_s);
-    let identity = RemoteIdentity { access, certificate, expires_unix_s, authority: authority.fingerprint() };
+    let identity =
+        RemoteIdentity { access, certificate, expires_unix_s, authority: authority.fingerprint() };
     change(member, SecurityChange::IdentityAdded { name: name.clone(), identity }).await?;
     tracing::info!(%name, %access, "remote identity created");
     let trusted: Vec<Vec<u8>> = authorities.trusted.values().cloned().collect();

@@ -1,10 +1,16 @@
 //! Watches IPVS's counters on the active director for connections that never complete.
 
 use super::machine_task::Machine;
-use lvs_base::{errors::with_sources, tasks::{blocking, cpu_time_of}};
-use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, sample_connections}, Counters};
-use lvs_model::{Protocol, VipName};
 use crate::verify::{Stall, may_stall, stalls};
+use lvs_base::{
+    errors::with_sources,
+    tasks::{blocking, cpu_time_of},
+};
+use lvs_dataplane::kernel::{
+    Counters, DataPlaneError, ServiceKey,
+    io::{Ipvs, sample_connections},
+};
+use lvs_model::{Protocol, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -49,7 +55,8 @@ impl StallWatch {
     /// Updates the stalls, and returns the processor time of the sample if one was read.
     async fn poll(&mut self, machine: &Machine) -> Result<Duration, DataPlaneError> {
         let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
-        let held: BTreeSet<VipName> = state.rules.vips.keys().filter(|vip| view.holds(&machine.me, vip)).cloned().collect();
+        let held: BTreeSet<VipName> =
+            state.rules.vips.keys().filter(|vip| view.holds(&machine.me, vip)).cloned().collect();
         let had_stalls = !std::mem::take(&mut self.stalls).is_empty();
         if held.is_empty() || state.rules.services.is_empty() {
             self.counters.clear();
@@ -58,13 +65,30 @@ impl StallWatch {
         let services = self.ipvs.list_services().await?.into_iter().flatten();
         let tcp =
             services.filter(|service| !matches!(service.key, ServiceKey::Address { protocol, .. } if protocol != Protocol::Tcp));
-        let before = std::mem::replace(&mut self.counters, tcp.map(|service| (service.key, service.counters)).collect());
-        let is_suspicious = self.counters.iter().any(|(key, now)| before.get(key).is_some_and(|before| may_stall(before, now)));
-        if !(std::mem::replace(&mut self.was_suspicious, is_suspicious) || is_suspicious || had_stalls) {
+        let before = std::mem::replace(
+            &mut self.counters,
+            tcp.map(|service| (service.key, service.counters)).collect(),
+        );
+        let is_suspicious = self
+            .counters
+            .iter()
+            .any(|(key, now)| before.get(key).is_some_and(|before| may_stall(before, now)));
+        if !(std::mem::replace(&mut self.was_suspicious, is_suspicious)
+            || is_suspicious
+            || had_stalls)
+        {
             return Ok(Duration::ZERO);
         }
         let Some(timeouts) = self.ipvs.timeouts().await? else { return Ok(Duration::ZERO) };
-        let sample = move || Ok::<_, DataPlaneError>(stalls(&state, &view, &held, timeouts, &sample_connections(SAMPLE)?));
+        let sample = move || {
+            Ok::<_, DataPlaneError>(stalls(
+                &state,
+                &view,
+                &held,
+                timeouts,
+                &sample_connections(SAMPLE)?,
+            ))
+        };
         let (found, cost) = blocking(|| cpu_time_of(sample)).await;
         self.stalls = found?;
         Ok(cost)

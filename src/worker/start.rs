@@ -1,17 +1,60 @@
 //! Starts a member's tasks and connects their channels.
 
-use crate::{event_log::{self, EventSources}, neighbours::{self, NeighbourInputs}, vip_probe::{ProbeInputs, run_holder, run_prober}};
-use super::{fan_out_task::{FanOut, Sinks, Sources, SentToGuard}, fitness::FitnessTracker, handover, machine_task::{self, Machine}, mark_task, network_task, notify_task::Notifications, observers_task::SharedObservers, bulk_message_task, connection_resync_task::ConnectionResync, relocation_task::Relocation, replica_task::ReplicaWatch, running::{ReconcileTask, Running}, stall_task, sync_flow_task, table_load_task, verdict_task, channels::Channels};
-use lvs_base::{clock::{BootClock, Clock}, tasks::{TaskOutput, Tasks}};
-use lvs_model::{config::AgentConfig, NodeName, Role};
-use lvs_events::{MoveSources, MoveNotifier};
-use lvs_cluster::{gossip::{self, NodeInfo, GossipInputs, GossipSettings}, members::{ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal, rotation_task}};
+use super::{
+    bulk_message_task,
+    channels::Channels,
+    connection_resync_task::ConnectionResync,
+    fan_out_task::{FanOut, SentToGuard, Sinks, Sources},
+    fitness::FitnessTracker,
+    handover,
+    machine_task::{self, Machine},
+    mark_task, network_task,
+    notify_task::Notifications,
+    observers_task::SharedObservers,
+    relocation_task::Relocation,
+    replica_task::ReplicaWatch,
+    running::{ReconcileTask, Running},
+    stall_task, sync_flow_task, table_load_task, verdict_task,
+};
+use crate::{
+    event_log::{self, EventSources},
+    neighbours::{self, NeighbourInputs},
+    vip_probe::{ProbeInputs, run_holder, run_prober},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::{TaskOutput, Tasks},
+};
+use lvs_cluster::{
+    gossip::{self, GossipInputs, GossipSettings, NodeInfo},
+    members::{
+        ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal,
+        rotation_task,
+    },
+};
+use lvs_dataplane::{
+    kernel::io::Linux,
+    reconcile::{self, InputSource, Owned},
+};
+use lvs_events::{MoveNotifier, MoveSources};
+use lvs_health::{
+    NetworkProber, ScriptRunner, listener_watch_task,
+    local_overrides_task::{self, LocalNode},
+    path_probe::{self, PathProber},
+    process_watch_task, track_task,
+};
+use lvs_model::{NodeName, Role, config::AgentConfig};
+use lvs_transport::{bulk_message::BulkQueues, node_key::NodeKey, tls::Credentials};
 use lvs_vip::guard::GuardHandle;
-use lvs_health::{NetworkProber, ScriptRunner, local_overrides_task::{self, LocalNode}, process_watch_task, listener_watch_task, track_task, path_probe::{self, PathProber}};
-use lvs_dataplane::{kernel::io::Linux, reconcile::{self, Owned, InputSource}};
-use lvs_transport::{node_key::NodeKey, bulk_message::BulkQueues, tls::Credentials};
-use std::{collections::BTreeSet, path::{Path, PathBuf}, sync::Arc};
-use tokio::{sync::{Mutex, Notify, mpsc, watch}, time::Instant};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+use tokio::{
+    sync::{Mutex, Notify, mpsc, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 /// The resources from which a member's tasks are built.
@@ -46,22 +89,42 @@ impl Parts {
         self.start_vip_probes(&channels);
         self.start_membership(&channels);
         let (raft, view) = (self.cluster.raft(), &channels.view.1);
-        self.run("verdicts", |stop| verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop));
+        self.run("verdicts", |stop| {
+            verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop)
+        });
         // The task sends one log and ends.
         let (replace, replacements) = mpsc::channel(1);
-        let replica = ReplicaWatch { raft: raft.clone(), view: view.clone(), replica: channels.replica.0.clone(), replace };
+        let replica = ReplicaWatch {
+            raft: raft.clone(),
+            view: view.clone(),
+            replica: channels.replica.0.clone(),
+            replace,
+        };
         self.run("replica", |stop| replica.run(stop));
         self.start_fan_out(&channels, observers);
         let Self {
-            config, identity, cluster, key_files, renew_now, data_plane, owned, guard, withdrawn, tasks, shutdown, ..
+            config,
+            identity,
+            cluster,
+            key_files,
+            renew_now,
+            data_plane,
+            owned,
+            guard,
+            withdrawn,
+            tasks,
+            shutdown,
+            ..
         } = self;
         let (stop, report) = (shutdown.child_token(), channels.report.0);
         let news = InputSource::new(channels.reconcile.1, cluster.raft().priority_state())
             .with_transits(channels.handovers.in_transit.subscribe());
-        let reconcile = reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
+        let reconcile =
+            reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
         // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
-        let (view, kernel, ending) = (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
+        let (view, kernel, ending) =
+            (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
         Running {
             config,
             identity,
@@ -114,7 +177,8 @@ impl Parts {
             conditions: channels.all_conditions.1.clone(),
         };
         self.run("notifications", |stop| notifications.run(self.tasks.clone(), stop));
-        let targets = if config.roles.has(Role::Director) { config.moves.clone() } else { Vec::new() };
+        let targets =
+            if config.roles.has(Role::Director) { config.moves.clone() } else { Vec::new() };
         let sources = MoveSources {
             ownership: channels.ownership.clone(),
             obstacles: channels.blockers.clone(),
@@ -122,7 +186,8 @@ impl Parts {
             withdrawn: channels.withdrawn.clone(),
             ending: channels.ending.clone(),
         };
-        let (scripts, directory, troubles) = (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
+        let (scripts, directory, troubles) =
+            (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
         let hooks = MoveNotifier { scripts, directory, errors: troubles };
         self.run("vip hooks", |stop| lvs_events::tell_moves(targets, sources, hooks, stop));
     }
@@ -132,10 +197,24 @@ impl Parts {
         let raft = self.cluster.raft();
         let inbound = self.cluster.request_inbox().clone();
         self.run("machine rpc", |stop| machine_task::run(machine.clone(), inbound, stop));
-        let (handovers, ownership, withdrawn) = (channels.handovers.clone(), channels.ownership.clone(), channels.withdrawn.clone());
-        self.run("handovers", |stop| handover::run(handovers.clone(), ownership, withdrawn, channels.conditions.clone(), stop));
+        let (handovers, ownership, withdrawn) =
+            (channels.handovers.clone(), channels.ownership.clone(), channels.withdrawn.clone());
+        self.run("handovers", |stop| {
+            handover::run(
+                handovers.clone(),
+                ownership,
+                withdrawn,
+                channels.conditions.clone(),
+                stop,
+            )
+        });
         self.run("preparing to stop", |stop| {
-            handover::before_stop(handovers, channels.about_to_stop.clone(), self.guard.clone(), stop)
+            handover::before_stop(
+                handovers,
+                channels.about_to_stop.clone(),
+                self.guard.clone(),
+                stop,
+            )
         });
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
         self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
@@ -179,21 +258,60 @@ impl Parts {
         let (path_prober, path_probes) = PathProber::new();
         self.run("path probes", |stop| path_probe::task::run(path_probes, stop));
         let prober = NetworkProber { scripts: scripts.clone(), path_prober };
-        let (inputs, own, runs_late) = (channels.health.1.clone(), channels.observations.0.clone(), channels.runs_late.0.clone());
-        self.run("health", |stop| lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop));
+        let (inputs, own, runs_late) = (
+            channels.health.1.clone(),
+            channels.observations.0.clone(),
+            channels.runs_late.0.clone(),
+        );
+        self.run("health", |stop| {
+            lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop)
+        });
         let (address, self_reports) = (config.address.ip(), &channels.self_reports.0);
-        self.run("listener watch", |stop| listener_watch_task::run(address, raft.state(), self_reports.clone(), clock.clone(), stop));
-        self.run("process watch", |stop| process_watch_task::run(address, raft.state(), self_reports.clone(), clock.clone(), stop));
-        let machine = LocalNode { node: config.node.clone(), address, directory: runtime_dir(config) };
+        self.run("listener watch", |stop| {
+            listener_watch_task::run(
+                address,
+                raft.state(),
+                self_reports.clone(),
+                clock.clone(),
+                stop,
+            )
+        });
+        self.run("process watch", |stop| {
+            process_watch_task::run(
+                address,
+                raft.state(),
+                self_reports.clone(),
+                clock.clone(),
+                stop,
+            )
+        });
+        let machine =
+            LocalNode { node: config.node.clone(), address, directory: runtime_dir(config) };
         let record = channels.events.clone();
         let record_event = move |event| record.add(event);
-        self.run("local overrides", |stop| local_overrides_task::run(machine, raft.state(), self_reports.clone(), record_event, clock, stop));
+        self.run("local overrides", |stop| {
+            local_overrides_task::run(
+                machine,
+                raft.state(),
+                self_reports.clone(),
+                record_event,
+                clock,
+                stop,
+            )
+        });
     }
 
     fn start_vip_probes(&self, channels: &Channels) {
         let (me, state) = (self.config.node.clone(), self.cluster.raft().state());
-        let inputs = ProbeInputs { me, state, view: channels.view.1.clone(), report: channels.vip_probes.0.clone() };
-        self.run("vip probes", |stop| run_prober(inputs.clone(), channels.vip_prober.clone(), stop));
+        let inputs = ProbeInputs {
+            me,
+            state,
+            view: channels.view.1.clone(),
+            report: channels.vip_probes.0.clone(),
+        };
+        self.run("vip probes", |stop| {
+            run_prober(inputs.clone(), channels.vip_prober.clone(), stop)
+        });
         self.run("vip probe reaction", |stop| run_holder(inputs, channels.report.1.clone(), stop));
     }
 
@@ -203,7 +321,9 @@ impl Parts {
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
         self.run("server expiry", |stop| expiry_task::run(raft.clone(), stop));
         let view = channels.view.1.clone();
-        self.run("rotation", |stop| rotation_task::run(config.node.clone(), raft.clone(), view, stop));
+        self.run("rotation", |stop| {
+            rotation_task::run(config.node.clone(), raft.clone(), view, stop)
+        });
         let renewal = Renewal {
             config: config.clone(),
             member: self.cluster.clone(),

@@ -3,14 +3,14 @@
 use super::{
     member::{Member, Stage},
     member_error::MemberError,
-    requests::{self, WaitingAction, WorkerRequest},
     recovery_task::recover_outside,
+    requests::{self, WaitingAction, WorkerRequest},
     withdraw_task,
 };
 use lvs_base::errors::with_sources;
+use lvs_cluster::members::IdentityError;
 use lvs_model::config::AgentConfig;
 use lvs_vip::guard::{GuardChannel, GuardGone};
-use lvs_cluster::members::IdentityError;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -127,10 +127,13 @@ impl<'a> StartRetry<'a> {
                 WaitingAction::Answered => {}
                 WaitingAction::Withdraw { reply } => {
                     // The caller may have timed out; the change stands.
-                    let _ = reply.send(withdraw_task::not_started(self.config, &guard.handle, withdrawn).await);
+                    let _ = reply.send(
+                        withdraw_task::not_started(self.config, &guard.handle, withdrawn).await,
+                    );
                 }
                 WaitingAction::Recover(backup, reply) => {
-                    let recovered = recover_outside(self.config, backup.map(|backup| *backup)).await;
+                    let recovered =
+                        recover_outside(self.config, backup.map(|backup| *backup)).await;
                     let _ = reply.send(recovered.map(|(_, answer)| answer));
                     break;
                 }

@@ -15,9 +15,13 @@ const MIN_RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// A fault of connection sync on this director.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SyncProblem {
-    #[error("the IPVS sync daemons are not both running, so a failover would reset open connections")]
+    #[error(
+        "the IPVS sync daemons are not both running, so a failover would reset open connections"
+    )]
     DaemonsDown,
-    #[error("no sync messages from {from} arrive on {interface}, so a failover from {from} would reset open connections")]
+    #[error(
+        "no sync messages from {from} arrive on {interface}, so a failover from {from} would reset open connections"
+    )]
     Silent { from: NodeName, interface: String, group: SocketAddr },
 }
 
@@ -75,7 +79,8 @@ impl SyncFlow {
     pub fn watch(&mut self, directors: &[NodeName], now: BootInstant) {
         self.0.retain(|name, _| directors.contains(name));
         for name in directors {
-            let new = Sender { excused_at: now, last_beacon: None, has_missed: false, resynced_at: None };
+            let new =
+                Sender { excused_at: now, last_beacon: None, has_missed: false, resynced_at: None };
             self.0.entry(name.clone()).or_insert(new);
         }
     }
@@ -97,12 +102,16 @@ impl SyncFlow {
     /// Directors with a gap in their beacons, and whether it is long enough to report.
     pub fn overdue(&self, now: BootInstant) -> Vec<(NodeName, bool)> {
         let gaps = self.0.iter().map(|(name, sender)| (name, now - sender.excused_at));
-        gaps.filter(|(_, gap)| *gap >= GAP).map(|(name, gap)| (name.clone(), gap >= SILENT_AFTER)).collect()
+        gaps.filter(|(_, gap)| *gap >= GAP)
+            .map(|(name, gap)| (name.clone(), gap >= SILENT_AFTER))
+            .collect()
     }
 
     /// Returns the next director whose sync messages have resumed after a gap.
     pub fn next_resync(&mut self, now: BootInstant) -> Option<NodeName> {
-        let is_due = |sender: &Sender| sender.has_missed && sender.resynced_at.is_none_or(|at| now - at >= MIN_RESYNC_INTERVAL);
+        let is_due = |sender: &Sender| {
+            sender.has_missed && sender.resynced_at.is_none_or(|at| now - at >= MIN_RESYNC_INTERVAL)
+        };
         let (name, sender) = self.0.iter_mut().find(|(_, sender)| is_due(sender))?;
         (sender.has_missed, sender.resynced_at) = (false, Some(now));
         Some(name.clone())
@@ -128,7 +137,10 @@ mod tests {
     #[test]
     fn ten_lost_beacons_are_reported() {
         let (mut flow, d2) = watching();
-        assert_eq!([4, 10, 11].map(|now| flow.overdue(at(now))), [vec![], vec![(d2.clone(), false)], vec![(d2.clone(), true)]]);
+        assert_eq!(
+            [4, 10, 11].map(|now| flow.overdue(at(now))),
+            [vec![], vec![(d2.clone(), false)], vec![(d2.clone(), true)]]
+        );
         flow.excuse(&d2, at(11));
         assert_eq!(flow.overdue(at(12)), []);
         flow.watch(&[], at(12));

@@ -23,12 +23,16 @@ impl SyncRestarts {
     /// The current counts.
     pub fn current(starts: usize, view: &ClusterView) -> Self {
         let returned = view.nodes.iter().filter(|(_, peer)| peer.returns > 0);
-        Self { starts, reconnections: returned.map(|(node, peer)| (node.clone(), peer.returns)).collect() }
+        Self {
+            starts,
+            reconnections: returned.map(|(node, peer)| (node.clone(), peer.returns)).collect(),
+        }
     }
 
     /// Returns true if sync from `director` has restarted since `earlier`.
     pub fn has_restarted_since(&self, earlier: &SyncRestarts, director: &NodeName) -> bool {
-        let returns = |until: &SyncRestarts| until.reconnections.get(director).copied().unwrap_or_default();
+        let returns =
+            |until: &SyncRestarts| until.reconnections.get(director).copied().unwrap_or_default();
         self.starts > earlier.starts || returns(self) > returns(earlier)
     }
 }
@@ -67,10 +71,14 @@ mod tests {
     fn daemon_start_affects_all_and_reconnect_only_one() {
         let until = |starts, of_d2, of_d3| {
             let peer = |returns| NodeView { live: true, returns, ..NodeView::default() };
-            let view = ClusterView { nodes: [(name("d2"), peer(of_d2)), (name("d3"), peer(of_d3))].into() };
+            let view = ClusterView {
+                nodes: [(name("d2"), peer(of_d2)), (name("d3"), peer(of_d3))].into(),
+            };
             SyncRestarts::current(starts, &view)
         };
-        let restarted = |now: &SyncRestarts, earlier: &SyncRestarts| ["d2", "d3"].map(|node| now.has_restarted_since(earlier, &name(node)));
+        let restarted = |now: &SyncRestarts, earlier: &SyncRestarts| {
+            ["d2", "d3"].map(|node| now.has_restarted_since(earlier, &name(node)))
+        };
         let known = until(1, 0, 2);
         assert_eq!(restarted(&known, &SyncRestarts::default()), [true, true]);
         assert_eq!(restarted(&known, &known), [false, false]);
@@ -90,7 +98,15 @@ mod tests {
         };
         assert_eq!(after(0, 1), None);
         assert_eq!([after(1, 10), after(1, 42), after(1, 43)], [Some(at(43)), Some(at(43)), None]);
-        assert_eq!([after(2, 50), after(2, 60)], [Some(at(83)); 2], "another program stopped the daemon");
-        assert_eq!([after(0, 90), after(1, 100)], [None, Some(at(133))], "the node was withdrawn meanwhile");
+        assert_eq!(
+            [after(2, 50), after(2, 60)],
+            [Some(at(83)); 2],
+            "another program stopped the daemon"
+        );
+        assert_eq!(
+            [after(0, 90), after(1, 100)],
+            [None, Some(at(133))],
+            "the node was withdrawn meanwhile"
+        );
     }
 }

@@ -1,8 +1,11 @@
 //! Probes this director's LAN for newly configured VIPs, which a non-member may already use.
 
 use lvs_cluster::gossip::ClusterView;
+use lvs_model::{
+    NodeName, VipName,
+    state::{ClusterState, RuleSet, Warning},
+};
 use lvs_vip::guard::arp_probe;
-use lvs_model::{NodeName, VipName, state::{ClusterState, RuleSet, Warning}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -25,8 +28,15 @@ pub async fn vip_conflicts(
         let addresses: BTreeSet<IpAddr> = wanted.keys().copied().collect();
         match arp_probe::resolve_owners(&interface, &addresses).await {
             Ok(answers) => warnings.extend(answers.into_iter().filter_map(|(address, macs)| {
-                let (vip, hardware_address, seen_by) = (wanted.get(&address)?.clone(), macs.first()?.to_string(), me.clone());
-                Some(Warning::VipAnswers { vip, address, hardware_address, interface: interface.clone(), seen_by })
+                let (vip, hardware_address, seen_by) =
+                    (wanted.get(&address)?.clone(), macs.first()?.to_string(), me.clone());
+                Some(Warning::VipAnswers {
+                    vip,
+                    address,
+                    hardware_address,
+                    interface: interface.clone(),
+                    seen_by,
+                })
             })),
             // The probe failed, so there is nothing to warn about.
             Err(error) => tracing::debug!(interface, %error, "cannot probe the LAN for new VIPs"),
@@ -44,15 +54,20 @@ fn new_vips(
     found: &[Warning],
 ) -> BTreeMap<String, BTreeMap<IpAddr, VipName>> {
     let mut wanted: BTreeMap<String, BTreeMap<IpAddr, VipName>> = BTreeMap::new();
-    let network = view.nodes.get(me).and_then(|node| node.network.as_ref()).filter(|_| state.is_director(me));
+    let network =
+        view.nodes.get(me).and_then(|node| node.network.as_ref()).filter(|_| state.is_director(me));
     let Some(network) = network else { return wanted };
     let one_interface = rules.is_on_one_interface();
-    let old: BTreeSet<&IpAddr> = state.rules.vips.values().flat_map(|group| &group.addresses).collect();
+    let old: BTreeSet<&IpAddr> =
+        state.rules.vips.values().flat_map(|group| &group.addresses).collect();
     let known = |address: &IpAddr| {
         let of = |warning: &Warning| matches!(warning, Warning::VipIsAHostsAddress { address: host, .. } if host == address);
         old.contains(address) || found.iter().any(of)
     };
-    let vips = rules.vips.values().flat_map(|group| group.addresses.iter().map(move |address| (group, address)));
+    let vips = rules
+        .vips
+        .values()
+        .flat_map(|group| group.addresses.iter().map(move |address| (group, address)));
     for (group, address) in vips.filter(|(_, address)| !known(address)).take(MAX_PROBED) {
         let interface = network.local_interface(group.interface_of(*address), one_interface);
         if !network.lacks(interface) {
@@ -66,22 +81,43 @@ fn new_vips(
 mod tests {
     use super::*;
     use lvs_cluster::gossip::NodeView;
-    use lvs_model::{NodeNetwork, state::fixture::{cluster, host, name, vip, web}};
+    use lvs_model::{
+        NodeNetwork,
+        state::fixture::{cluster, host, name, vip, web},
+    };
 
     #[test]
     fn director_probes_new_vips_on_its_interfaces() {
         let (state, mut rules) = (cluster(), web());
         let v6: IpAddr = "2001:db8::100".parse().unwrap();
-        rules.vips.insert(name("six"), lvs_model::VipGroup { addresses: [v6].into(), ..vip("six", 103) });
-        for (group, number, interface) in [("new", 101, "eth0"), ("odd", 102, "eth9"), ("host", 21, "eth0")] {
-            rules.vips.insert(name(group), lvs_model::VipGroup { interface: interface.to_owned(), ..vip(group, number) });
+        rules
+            .vips
+            .insert(name("six"), lvs_model::VipGroup { addresses: [v6].into(), ..vip("six", 103) });
+        for (group, number, interface) in
+            [("new", 101, "eth0"), ("odd", 102, "eth9"), ("host", 21, "eth0")]
+        {
+            rules.vips.insert(
+                name(group),
+                lvs_model::VipGroup { interface: interface.to_owned(), ..vip(group, number) },
+            );
         }
-        let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
-        let node = |at: &str| (name(at), NodeView { live: true, network: Some(network.clone()), ..NodeView::default() });
+        let network =
+            NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
+        let node = |at: &str| {
+            (
+                name(at),
+                NodeView { live: true, network: Some(network.clone()), ..NodeView::default() },
+            )
+        };
         let view = ClusterView { nodes: [node("d1"), node("r1")].into() };
-        let taken = Warning::VipIsAHostsAddress { vip: name("host"), address: host(21), node: name("r1") };
-        let asked = |me: &str| new_vips(&name(me), &rules, &state, &view, std::slice::from_ref(&taken));
-        assert_eq!(asked("d1"), [("eth0".to_owned(), [(host(101), name("new")), (v6, name("six"))].into())].into());
+        let taken =
+            Warning::VipIsAHostsAddress { vip: name("host"), address: host(21), node: name("r1") };
+        let asked =
+            |me: &str| new_vips(&name(me), &rules, &state, &view, std::slice::from_ref(&taken));
+        assert_eq!(
+            asked("d1"),
+            [("eth0".to_owned(), [(host(101), name("new")), (v6, name("six"))].into())].into()
+        );
         assert_eq!(asked("r1"), BTreeMap::new(), "r1 is not a director");
         assert_eq!(asked("d2"), BTreeMap::new(), "d2 has not listed its interfaces yet");
     }

@@ -2,14 +2,16 @@
 
 use lvs_api::{AdminError, WithdrawResponse};
 use lvs_base::errors::with_sources;
+use lvs_dataplane::reconcile;
 use lvs_model::config::AgentConfig;
 use lvs_vip::guard::GuardHandle;
-use lvs_dataplane::reconcile;
 use tokio::sync::watch;
 
 /// Reverts the agent's remaining changes to the kernel. Returns their number.
 pub async fn restore_kernel(config: &AgentConfig) -> Result<usize, AdminError> {
-    let done = reconcile::restore_kernel(&config.data_dir).await.map_err(|error| AdminError::Internal(with_sources(&error)));
+    let done = reconcile::restore_kernel(&config.data_dir)
+        .await
+        .map_err(|error| AdminError::Internal(with_sources(&error)));
     if let Err(error) = &done {
         tracing::error!(%error, "cannot fully restore the kernel's settings");
     }
@@ -19,7 +21,12 @@ pub async fn restore_kernel(config: &AgentConfig) -> Result<usize, AdminError> {
 /// Outside a cluster there is nothing to withdraw from, so this only restores the kernel.
 pub async fn outside(config: &AgentConfig) -> Result<WithdrawResponse, AdminError> {
     let changes = restore_kernel(config).await?;
-    Ok(WithdrawResponse { node: config.node.clone(), withdrawn: false, changes, warnings: Vec::new() })
+    Ok(WithdrawResponse {
+        node: config.node.clone(),
+        withdrawn: false,
+        changes,
+        warnings: Vec::new(),
+    })
 }
 
 /// Withdraws a node whose member cannot start. It cannot notify the cluster, but stays withdrawn if
@@ -33,5 +40,10 @@ pub async fn not_started(
     tracing::info!(node = %config.node, "withdrawn before the member started");
     guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
     let changes = restore_kernel(config).await?;
-    Ok(WithdrawResponse { node: config.node.clone(), withdrawn: true, changes, warnings: Vec::new() })
+    Ok(WithdrawResponse {
+        node: config.node.clone(),
+        withdrawn: true,
+        changes,
+        warnings: Vec::new(),
+    })
 }

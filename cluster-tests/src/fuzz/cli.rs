@@ -2,10 +2,10 @@
 //! failures.
 
 use super::runner::{Failure, FuzzStats, fuzz, try_one};
+use crate::fuzz_targets::{Target, targets};
 use anyhow::{Context, Result, bail};
 use clap::Parser;
 use lvs_base::clock::{BootClock, Clock};
-use crate::fuzz_targets::{Target, targets};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::{
     cell::RefCell,
@@ -74,10 +74,14 @@ fn print_line(text: &str) {
 /// Returns true if no target failed.
 fn run(args: &Args) -> Result<bool> {
     let mut wanted = targets();
-    if let Some(unknown) = args.targets.iter().find(|name| !wanted.iter().any(|target| target.name == **name)) {
+    if let Some(unknown) =
+        args.targets.iter().find(|name| !wanted.iter().any(|target| target.name == **name))
+    {
         bail!("no target {unknown} (see --list)");
     }
-    wanted.retain(|target| args.targets.is_empty() || args.targets.iter().any(|name| name == target.name));
+    wanted.retain(|target| {
+        args.targets.is_empty() || args.targets.iter().any(|name| name == target.name)
+    });
     match (&args.replay, &wanted[..]) {
         _ if args.list => wanted.iter().for_each(|target| print_line(target.name)),
         (Some(file), [target]) => return replay(target, file),
@@ -93,7 +97,10 @@ fn replay(target: &Target, file: &Path) -> Result<bool> {
     let mut stats = FuzzStats::default();
     Ok(match try_one(target, &input, &mut stats) {
         Ok(outcome) => {
-            print_line(&format!("{}: {outcome:?}, {} bytes of memory", target.name, stats.peak_bytes));
+            print_line(&format!(
+                "{}: {outcome:?}, {} bytes of memory",
+                target.name, stats.peak_bytes
+            ));
             true
         }
         Err(failure) => {
@@ -105,7 +112,8 @@ fn replay(target: &Target, file: &Path) -> Result<bool> {
 
 /// Fuzzes one target, and saves a failing input.
 fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
-    let seconds = args.seconds.saturating_mul(if args.trace.is_some() { TRACE_SLOWDOWN } else { 1 });
+    let seconds =
+        args.seconds.saturating_mul(if args.trace.is_some() { TRACE_SLOWDOWN } else { 1 });
     setrlimit(Resource::Cpu, Rlimit { current: Some(seconds + GRACE_S), maximum: None })?;
     setrlimit(Resource::As, Rlimit { current: Some(MEMORY_BYTES), maximum: None })?;
     // Panics are reported together with their input, so silence the default hook.
@@ -128,7 +136,12 @@ fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
     // input.
     let begun = BootClock.now();
     let limit = Duration::from_secs(seconds);
-    match fuzz(target, seed_of(args.seed, target.name), |tried| tried % 64 == 0 && BootClock.now() - begun >= limit, note) {
+    match fuzz(
+        target,
+        seed_of(args.seed, target.name),
+        |tried| tried % 64 == 0 && BootClock.now() - begun >= limit,
+        note,
+    ) {
         Ok(FuzzStats { tried, accepted: taken, outcomes: answers, peak_bytes }) => {
             print_line(&format!(
                 "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct outcomes, peak {peak_bytes} bytes",
@@ -146,7 +159,12 @@ fn seed_of(seed: u64, name: &str) -> u64 {
 }
 
 fn regressions(args: &Args, target: &Target) -> Result<Vec<Vec<u8>>> {
-    let Some(folder) = args.regressions.as_ref().map(|folder| folder.join(target.name)).filter(|folder| folder.is_dir()) else {
+    let Some(folder) = args
+        .regressions
+        .as_ref()
+        .map(|folder| folder.join(target.name))
+        .filter(|folder| folder.is_dir())
+    else {
         return Ok(Vec::new());
     };
     let entries = fs::read_dir(&folder).with_context(|| format!("read {}", folder.display()))?;
@@ -155,9 +173,15 @@ fn regressions(args: &Args, target: &Target) -> Result<Vec<Vec<u8>>> {
 
 fn report_failure(args: &Args, target: &Target, failure: &Failure) -> Result<bool> {
     let file = args.out.join(format!("{}-{}", target.name, seed_of(args.seed, &failure.what)));
-    fs::create_dir_all(&args.out).and_then(|()| fs::write(&file, &failure.input)).context("save the failing input")?;
+    fs::create_dir_all(&args.out)
+        .and_then(|()| fs::write(&file, &failure.input))
+        .context("save the failing input")?;
     print_line(&format!("FIND {}: {}", target.name, failure.what));
-    print_line(&format!("     reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
+    print_line(&format!(
+        "     reproduce: scripts/fuzz {} --replay {}",
+        target.name,
+        file.display()
+    ));
     Ok(false)
 }
 
@@ -165,15 +189,25 @@ fn fuzz_all(args: &Args, wanted: &[Target]) -> Result<bool> {
     let share = args.seconds / wanted.len().max(1) as u64;
     let mut passed = true;
     for target in wanted {
-        let status = child(args, target, share.max(1), None).status().context("start the fuzzer")?;
+        let status =
+            child(args, target, share.max(1), None).status().context("start the fuzzer")?;
         passed &= status.success();
         // The child exits with 0, 1 or 2. Anything else is a crash.
         if !matches!(status.code(), Some(0..=2)) {
             fs::create_dir_all(&args.out)?;
             let file = args.out.join(format!("{}-fatal-{}", target.name, args.seed));
-            print_line(&format!("FIND {}: the process ended with {status}; rerunning with every input traced", target.name));
-            let again = child(args, target, share.max(1), Some(&file)).status().context("start the fuzzer")?;
-            print_line(&format!("     ended with {again}; reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
+            print_line(&format!(
+                "FIND {}: the process ended with {status}; rerunning with every input traced",
+                target.name
+            ));
+            let again = child(args, target, share.max(1), Some(&file))
+                .status()
+                .context("start the fuzzer")?;
+            print_line(&format!(
+                "     ended with {again}; reproduce: scripts/fuzz {} --replay {}",
+                target.name,
+                file.display()
+            ));
         }
     }
     Ok(passed)

@@ -4,6 +4,6 @@
 //! Each target runs in its own process, so that crashes are detected and can be reproduced.
 
 pub mod cli;
-mod runner;
 pub mod meter;
 mod mutate;
+mod runner;

@@ -56,7 +56,9 @@ fn change(bytes: &mut Vec<u8>, other: &[u8], rng: &mut SimRng) {
     match rng.below(11) {
         0 | 1 if at < bytes.len() => bytes[at] ^= 1 << rng.below(8),
         2 if at < bytes.len() => bytes[at] = byte(rng),
-        3 if at < bytes.len() => bytes[at] = bytes[at].wrapping_add(if rng.chance(500) { 1 } else { 255 }),
+        3 if at < bytes.len() => {
+            bytes[at] = bytes[at].wrapping_add(if rng.chance(500) { 1 } else { 255 })
+        }
         4 => bytes.truncate(at),
         5 => {
             let end = at + random_index(bytes.len() - at + 1, rng);

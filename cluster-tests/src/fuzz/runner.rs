@@ -1,9 +1,16 @@
 //! The fuzzing loop for one target.
 
 use super::{meter, mutate::mutate};
-use crate::{sim::rng::SimRng, fuzz_targets::{Outcome, Target}};
+use crate::{
+    fuzz_targets::{Outcome, Target},
+    sim::rng::SimRng,
+};
 use rustix::time::{ClockId, clock_gettime};
-use std::{collections::BTreeSet, panic::{AssertUnwindSafe, catch_unwind}, time::Duration};
+use std::{
+    collections::BTreeSet,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 
 /// The CPU time allowed per input: a constant, plus an amount per KiB.
 const TIME: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(1));
@@ -33,18 +40,25 @@ pub struct Failure {
 pub fn try_one(target: &Target, input: &[u8], stats: &mut FuzzStats) -> Result<Outcome, Failure> {
     let found = |what: String| Failure { what, input: input.to_vec() };
     let begun = processor_time();
-    let (outcome, peak) = meter::peak_of(|| catch_unwind(AssertUnwindSafe(|| (target.parse)(input))));
+    let (outcome, peak) =
+        meter::peak_of(|| catch_unwind(AssertUnwindSafe(|| (target.parse)(input))));
     let took = processor_time().saturating_sub(begun);
     stats.tried += 1;
     stats.peak_bytes = stats.peak_bytes.max(peak);
     let outcome = outcome.map_err(|panic| found(format!("panic: {}", panic_message(&*panic))))?;
     let allowed = target.memory.0 * input.len() + target.memory.1;
     if peak > allowed {
-        return Err(found(format!("{peak} bytes of memory for an input of {}; {allowed} are allowed", input.len())));
+        return Err(found(format!(
+            "{peak} bytes of memory for an input of {}; {allowed} are allowed",
+            input.len()
+        )));
     }
     let time_limit = TIME.0 + TIME.1 * u32::try_from(input.len() >> 10).unwrap_or(u32::MAX);
     if took > time_limit {
-        return Err(found(format!("{took:?} for an input of {} bytes; {time_limit:?} are allowed", input.len())));
+        return Err(found(format!(
+            "{took:?} for an input of {} bytes; {time_limit:?} are allowed",
+            input.len()
+        )));
     }
     stats.accepted += u64::from(outcome == Outcome::Accepted);
     Ok(outcome)
@@ -52,7 +66,12 @@ pub fn try_one(target: &Target, input: &[u8], stats: &mut FuzzStats) -> Result<O
 
 /// Fuzzes until `over` returns true. `before` sees each input first, so that a fatal one can be
 /// recovered.
-pub fn fuzz(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl Fn(&[u8])) -> Result<FuzzStats, Failure> {
+pub fn fuzz(
+    target: &Target,
+    seed: u64,
+    over: impl Fn(u64) -> bool,
+    before: impl Fn(&[u8]),
+) -> Result<FuzzStats, Failure> {
     let (mut rng, mut stats) = (SimRng::new(seed), FuzzStats::default());
     let (mut corpus, mut outcomes) = (target.seeds.clone(), BTreeSet::new());
     for seed in &target.seeds {
@@ -61,7 +80,8 @@ pub fn fuzz(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl
     }
     while !over(stats.tried) {
         // Pick seeds half of the time, since most other corpus entries are rejected early.
-        let among = |rng: &mut SimRng| if rng.chance(500) { target.seeds.len() } else { corpus.len() };
+        let among =
+            |rng: &mut SimRng| if rng.chance(500) { target.seeds.len() } else { corpus.len() };
         let pick = |rng: &mut SimRng| {
             let among = among(rng) as u64;
             rng.below(among) as usize
@@ -70,7 +90,10 @@ pub fn fuzz(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl
         let input = mutate(&corpus[one], &corpus[other], target.max_bytes, &mut rng);
         before(&input);
         let outcome = try_one(target, &input, &mut stats)?;
-        if outcomes.insert(outcome_class(&outcome, input.len())) && corpus.len() < MAX_KEPT && input.len() <= MAX_KEPT_BYTES {
+        if outcomes.insert(outcome_class(&outcome, input.len()))
+            && corpus.len() < MAX_KEPT
+            && input.len() <= MAX_KEPT_BYTES
+        {
             corpus.push(input);
         }
     }
@@ -106,7 +129,13 @@ mod tests {
     use super::*;
 
     fn target(parse: impl Fn(&[u8]) -> Outcome + 'static) -> Target {
-        Target { name: "test", seeds: vec![b"hello".to_vec()], parse: Box::new(parse), max_bytes: 100, memory: (10, 1000) }
+        Target {
+            name: "test",
+            seeds: vec![b"hello".to_vec()],
+            parse: Box::new(parse),
+            max_bytes: 100,
+            memory: (10, 1000),
+        }
     }
 
     #[test]
@@ -118,7 +147,10 @@ mod tests {
             })
         };
         let failure = fuzz(&careless(), 1, |tried| tried > 1_000_000, |_| ()).unwrap_err();
-        assert_eq!((failure.what.as_str(), failure.input.first_chunk()), ("panic: seven", Some(b"he\x07")));
+        assert_eq!(
+            (failure.what.as_str(), failure.input.first_chunk()),
+            ("panic: seven", Some(b"he\x07"))
+        );
         assert_eq!(fuzz(&careless(), 1, |tried| tried > 1_000_000, |_| ()).unwrap_err(), failure);
     }
 
@@ -129,6 +161,8 @@ mod tests {
             while processor_time() - begun < 2 * TIME.0 {}
             Outcome::Accepted
         });
-        assert!(try_one(&slow, b"x", &mut FuzzStats::default()).unwrap_err().what.contains("allowed"));
+        assert!(
+            try_one(&slow, b"x", &mut FuzzStats::default()).unwrap_err().what.contains("allowed")
+        );
     }
 }

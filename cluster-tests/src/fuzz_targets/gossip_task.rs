@@ -4,14 +4,20 @@
 //! peer has that state after a few rounds.
 
 use super::{Outcome, Target, rejected, sample};
-use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::{local_state::LocalState, signature::Origin, validation::{Validator, Sender, clear_node_state}, wire::craft};
-use lvs_transport::node_key::NodeKey;
-use lvs_model::{NodeId, state::security::PeerKeys};
 use chitchat::{
-    ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, FailureDetectorConfig, Serializable, spawn_chitchat,
+    ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, FailureDetectorConfig,
+    Serializable, spawn_chitchat,
     transport::{Socket, Transport},
 };
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::{
+    local_state::LocalState,
+    signature::Origin,
+    validation::{Sender, Validator, clear_node_state},
+    wire::craft,
+};
+use lvs_model::{NodeId, state::security::PeerKeys};
+use lvs_transport::node_key::NodeKey;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -32,7 +38,10 @@ const MAX_MESSAGES: usize = 32;
 const ROUNDS: usize = 4;
 
 pub fn targets() -> Vec<Target> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("the runtime starts");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("the runtime starts");
     let key = NodeKey::generate();
     let apply = move |bytes: &[u8]| runtime.block_on(run_attack(bytes, &key));
     let mut applied = Target::new("gossip-applied", seeds(), 1 << 16, apply);
@@ -86,7 +95,10 @@ async fn run_attack(bytes: &[u8], key: &NodeKey) -> Outcome {
     exchange(&mut me, &mut a).await;
     assert_eq!(me.copy_of(&a).await, a.entries(), "this node's copy of a's state");
     assert_eq!(a.copy_of(&me).await, me.entries(), "a's copy of this node's state");
-    assert!(me.handle.with_chitchat(|chitchat| chitchat.node_states().len()).await < 1000, "too many node generations");
+    assert!(
+        me.handle.with_chitchat(|chitchat| chitchat.node_states().len()).await < 1000,
+        "too many node generations"
+    );
     for node in [me, a] {
         node.handle.shutdown().await.expect("clean shutdown");
     }
@@ -119,15 +131,30 @@ impl Node {
         let (progress, done) = watch::channel(0);
         let outbox = Outbox::default();
         let socket = FakeSocket { incoming: heard, taken: 0, progress, outbox: outbox.clone() };
-        let handle = spawn_chitchat(config(index), Vec::new(), &FakeTransport(Mutex::new(Some(socket)))).await.expect("the fake transport opens");
-        let mut validation = Validator::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
+        let handle =
+            spawn_chitchat(config(index), Vec::new(), &FakeTransport(Mutex::new(Some(socket))))
+                .await
+                .expect("the fake transport opens");
+        let mut validation =
+            Validator::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
         let mut peer_keys = PeerKeys::default();
         for (index, name) in NAMES.iter().enumerate() {
-            peer_keys.members.insert(number(index), (id(index).gossip_advertise_addr, sample::node().key));
+            peer_keys
+                .members
+                .insert(number(index), (id(index).gossip_advertise_addr, sample::node().key));
             peer_keys.names.insert(sample::name(name), number(index));
         }
         validation.update(&peer_keys);
-        Self { index, handle, validation, local_state: LocalState::default(), inbox: ear, delivered: 0, done, outbox }
+        Self {
+            index,
+            handle,
+            validation,
+            local_state: LocalState::default(),
+            inbox: ear,
+            delivered: 0,
+            done,
+            outbox,
+        }
     }
 
     fn entries(&self) -> BTreeMap<String, String> {
@@ -137,7 +164,11 @@ impl Node {
     /// Changes one key and replaces another.
     async fn update(&mut self, revision: &str, key: &NodeKey) {
         let more = format!("obs/http/r{revision}");
-        self.publish([("rev".to_owned(), revision.to_owned()), (more, "up".to_owned())].into(), key).await;
+        self.publish(
+            [("rev".to_owned(), revision.to_owned()), (more, "up".to_owned())].into(),
+            key,
+        )
+        .await;
     }
 
     async fn publish(&mut self, entries: BTreeMap<String, String>, key: &NodeKey) {
@@ -172,7 +203,8 @@ impl Node {
         loop {
             let mut quiet = true;
             for turn in [true, false] {
-                let (from_node, to_node) = if turn { (&mut *self, &mut *other) } else { (&mut *other, &mut *self) };
+                let (from_node, to_node) =
+                    if turn { (&mut *self, &mut *other) } else { (&mut *other, &mut *self) };
                 let said = std::mem::take(&mut *from_node.outbox.lock().expect("not poisoned"));
                 let ear = id(to_node.index).gossip_advertise_addr;
                 for (_, body) in said.into_iter().filter(|(to, _)| *to == ear) {
@@ -195,7 +227,9 @@ impl Node {
         }
         if self.copy_of(other).await != other.entries() {
             self.validation.distrust(&id(other.index));
-            self.handle.with_chitchat(|chitchat| clear_node_state(chitchat, &id(other.index))).await;
+            self.handle
+                .with_chitchat(|chitchat| clear_node_state(chitchat, &id(other.index)))
+                .await;
         }
     }
 
@@ -203,7 +237,10 @@ impl Node {
         let id = id(other.index);
         let read = |chitchat: &mut chitchat::Chitchat| {
             let entries = chitchat.node_state(&id).into_iter().flat_map(|state| state.key_values());
-            entries.filter(|(key, _)| *key != "sig").map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+            entries
+                .filter(|(key, _)| *key != "sig")
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect()
         };
         self.handle.with_chitchat(read).await
     }
@@ -230,7 +267,9 @@ struct FakeTransport(Mutex<Option<FakeSocket>>);
 #[async_trait::async_trait]
 impl Transport for FakeTransport {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        Ok(Box::new(self.0.lock().expect("not poisoned").take().expect("chitchat opens one socket")))
+        Ok(Box::new(
+            self.0.lock().expect("not poisoned").take().expect("chitchat opens one socket"),
+        ))
     }
 }
 
@@ -253,7 +292,8 @@ impl Socket for FakeSocket {
     /// Calling `recv` implies that all earlier messages have been processed.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         self.progress.send_replace(self.taken);
-        let message = self.incoming.recv().await.ok_or_else(|| anyhow::anyhow!("channel closed"))?;
+        let message =
+            self.incoming.recv().await.ok_or_else(|| anyhow::anyhow!("channel closed"))?;
         self.taken += 1;
         Ok(message)
     }
@@ -269,12 +309,27 @@ fn seeds() -> Vec<Vec<u8>> {
     let (me, a, z) = (&id(ME), &id(A), &id(ATTACKER));
     let ask = craft::syn(CLUSTER, &craft::digest(&[]));
     let hello = craft::syn(CLUSTER, &craft::digest(&[(z, 5, 0, 2), (a, 5, 0, 3), (me, 5, 0, 3)]));
-    let (set, deleted, node, highest) = (craft::set, craft::deleted, craft::node, craft::max_version);
+    let (set, deleted, node, highest) =
+        (craft::set, craft::deleted, craft::node, craft::max_version);
     let own = craft::ack(&[node(z, 0, 0), set("rev", "7", 1), set("sig", "1 x", 2)]);
-    let ahead = craft::ack(&[node(a, 0, 0), highest(40), node(me, 0, 0), set("rev", "66", 50), deleted("sig", 51)]);
+    let ahead = craft::ack(&[
+        node(a, 0, 0),
+        highest(40),
+        node(me, 0, 0),
+        set("rev", "66", 50),
+        deleted("sig", 51),
+    ]);
     let reset = craft::ack(&[node(a, 3, 0), set("junk", "1", 1), set("sig", "1 x", 3)]);
-    let mixed = craft::syn_ack(&craft::digest(&[(a, 500, 0, 4)]), &[node(a, 0, 3), set("obs/http/r9", "up", 4)]);
-    [vec![ask.clone()], vec![hello.clone(), own, ask.clone()], vec![hello.clone(), ahead], vec![hello, mixed, reset, ask]]
-        .map(|messages| framed(&messages))
-        .to_vec()
+    let mixed = craft::syn_ack(
+        &craft::digest(&[(a, 500, 0, 4)]),
+        &[node(a, 0, 3), set("obs/http/r9", "up", 4)],
+    );
+    [
+        vec![ask.clone()],
+        vec![hello.clone(), own, ask.clone()],
+        vec![hello.clone(), ahead],
+        vec![hello, mixed, reset, ask],
+    ]
+    .map(|messages| framed(&messages))
+    .to_vec()
 }

@@ -1,11 +1,22 @@
 //! Fuzz targets for lease messages and for the messages between guard, worker and script runner.
 
-use super::{Target, round_trip, encoded, sample};
-use lvs_vip::{guard::{clock_rates::ClockStamp, protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}}, lease::{LeaseMessage, RefusalReason, AdvertState}};
+use super::{Target, encoded, round_trip, sample};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
-use lvs_health::script::{MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject};
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{Fitness, GroupMove, Holding, MoveState, MoveSubject, NodeId, ScriptName, TimingProfile, VipGroup, VrrpPriority};
+use lvs_health::script::{
+    MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+};
+use lvs_model::{
+    Fitness, GroupMove, Holding, MoveState, MoveSubject, NodeId, ScriptName, TimingProfile,
+    VipGroup, VrrpPriority,
+};
+use lvs_vip::{
+    guard::{
+        clock_rates::ClockStamp,
+        protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker},
+    },
+    lease::{AdvertState, LeaseMessage, RefusalReason},
+};
 use std::{sync::Arc, time::Duration};
 
 /// The limit of the guard's socket.
@@ -16,29 +27,63 @@ pub fn targets() -> Vec<Target> {
         Target::new("vip-message", messages(), MAX_MESSAGE_BYTES, |bytes| {
             round_trip::<(ClockStamp, Vec<LeaseMessage>)>(bytes, MAX_MESSAGE_BYTES)
         }),
-        Target::new("guard-to-guard-frame", to_guard(), MAX_FRAME_BYTES, |bytes| round_trip::<ToGuard>(bytes, MAX_FRAME_BYTES)),
-        Target::new("guard-to-worker-frame", to_worker(), MAX_FRAME_BYTES, |bytes| round_trip::<ToWorker>(bytes, MAX_FRAME_BYTES)),
-        Target::new("health-script-order", script_requests(), MAX_RUN_BYTES, |bytes| round_trip::<ScriptRequest>(bytes, MAX_RUN_BYTES)),
-        Target::new("health-script-report", reports(), MAX_REPORT_BYTES, |bytes| round_trip::<ScriptReport>(bytes, MAX_REPORT_BYTES)),
+        Target::new("guard-to-guard-frame", to_guard(), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<ToGuard>(bytes, MAX_FRAME_BYTES)
+        }),
+        Target::new("guard-to-worker-frame", to_worker(), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<ToWorker>(bytes, MAX_FRAME_BYTES)
+        }),
+        Target::new("health-script-order", script_requests(), MAX_RUN_BYTES, |bytes| {
+            round_trip::<ScriptRequest>(bytes, MAX_RUN_BYTES)
+        }),
+        Target::new("health-script-report", reports(), MAX_REPORT_BYTES, |bytes| {
+            round_trip::<ScriptReport>(bytes, MAX_REPORT_BYTES)
+        }),
     ]
 }
 
 fn script_requests() -> Vec<Vec<u8>> {
     let address = sample::addr(21);
-    let (timeout, args) = (Duration::from_millis(500), vec!["--user".to_owned(), "monitor".to_owned()]);
+    let (timeout, args) =
+        (Duration::from_millis(500), vec!["--user".to_owned(), "monitor".to_owned()]);
     let id = RunId { life: 1 << 60, number: 7 };
-    let (script, service, server) = (sample::name::<ScriptName>("check-mysql"), sample::name("sql"), sample::name("r1"));
+    let (script, service, server) =
+        (sample::name::<ScriptName>("check-mysql"), sample::name("sql"), sample::name("r1"));
     let subject = MoveSubject::Vip(sample::name("web"));
-    let moved = GroupMove { subject, state: MoveState::Master, priority: 100, epoch: Some(7), since_unix_ms: 1 << 40, rivals: 0 };
+    let moved = GroupMove {
+        subject,
+        state: MoveState::Master,
+        priority: 100,
+        epoch: Some(7),
+        since_unix_ms: 1 << 40,
+        rivals: 0,
+    };
     let subjects = [ScriptSubject::Server { address, service, server }, ScriptSubject::Move(moved)];
-    subjects.map(|subject| encoded(&ScriptRequest { id, script: script.clone(), args: args.clone(), timeout, subject })).to_vec()
+    subjects
+        .map(|subject| {
+            encoded(&ScriptRequest {
+                id,
+                script: script.clone(),
+                args: args.clone(),
+                timeout,
+                subject,
+            })
+        })
+        .to_vec()
 }
 
 fn reports() -> Vec<Vec<u8>> {
     let why = || "why".to_owned();
-    let endings =
-        [ScriptEnd::Exited(2), ScriptEnd::Killed(9), ScriptEnd::TimedOut, ScriptEnd::NotNow(why()), ScriptEnd::Unable(why())];
-    let report = |ended| encoded(&ScriptReport { id: RunId { life: 1 << 60, number: 7 }, ended, line: why() });
+    let endings = [
+        ScriptEnd::Exited(2),
+        ScriptEnd::Killed(9),
+        ScriptEnd::TimedOut,
+        ScriptEnd::NotNow(why()),
+        ScriptEnd::Unable(why()),
+    ];
+    let report = |ended| {
+        encoded(&ScriptReport { id: RunId { life: 1 << 60, number: 7 }, ended, line: why() })
+    };
     endings.map(report).to_vec()
 }
 
@@ -64,8 +109,19 @@ fn messages() -> Vec<Vec<u8>> {
             pre_vote: true,
             epoch: 3,
         },
-        LeaseMessage::Grant { group: group(), round: 7, incarnation: 9, lacking: [[192, 0, 2, 2].into()].into(), epoch: 3 },
-        LeaseMessage::Renew { round: 8, membership: sample::membership().id, ttl: Duration::from_millis(300), batch: 1 << 60 },
+        LeaseMessage::Grant {
+            group: group(),
+            round: 7,
+            incarnation: 9,
+            lacking: [[192, 0, 2, 2].into()].into(),
+            epoch: 3,
+        },
+        LeaseMessage::Renew {
+            round: 8,
+            membership: sample::membership().id,
+            ttl: Duration::from_millis(300),
+            batch: 1 << 60,
+        },
         LeaseMessage::Renewed { round: 8 },
         LeaseMessage::NotRenewed { round: 8 },
         LeaseMessage::Release { group: group(), round: 7, incarnation: 9 },
@@ -74,14 +130,21 @@ fn messages() -> Vec<Vec<u8>> {
         LeaseMessage::Offer { group: group(), fitness: Fitness::FULL },
         LeaseMessage::Advert { group: group(), state: AdvertState::Fallback, fitness: Fitness(1) },
     ];
-    messages.extend(reasons.map(|why| LeaseMessage::Refuse { group: group(), round: 7, incarnation: 9, why, epoch: 3 }));
+    messages.extend(reasons.map(|why| LeaseMessage::Refuse {
+        group: group(),
+        round: 7,
+        incarnation: 9,
+        why,
+        epoch: 3,
+    }));
     let stamp = ClockStamp { read_ns: 1 << 50, heard_ns: 1 << 40, heard_at_ns: 1 << 49 };
     let alone = messages.iter().map(|message| encoded(&(stamp, vec![message])));
     alone.chain([encoded(&(ClockStamp::default(), &messages))]).collect()
 }
 
 fn to_guard() -> Vec<Vec<u8>> {
-    let group: VipGroup = sample::rules().vips.into_values().next().expect("the sample has a group");
+    let group: VipGroup =
+        sample::rules().vips.into_values().next().expect("the sample has a group");
     let node = sample::node();
     let messages = [
         ToGuard::Hello {
@@ -90,7 +153,10 @@ fn to_guard() -> Vec<Vec<u8>> {
             timing: TimingProfile::Lan,
             node_key: Pkcs8(vec![1, 2, 3].into()),
         },
-        ToGuard::PeerKeys { keyring: sample::keyring(), members: [(node.id, (node.guard_addr(), node.key))].into() },
+        ToGuard::PeerKeys {
+            keyring: sample::keyring(),
+            members: [(node.id, (node.guard_addr(), node.key))].into(),
+        },
         ToGuard::Membership(sample::membership()),
         ToGuard::Groups(vec![GroupSpec {
             group,
@@ -118,7 +184,10 @@ fn to_worker() -> Vec<Vec<u8>> {
             [(sample::name("db"), "no such device".to_owned())].into(),
             Some("no nftables".to_owned()),
         ),
-        ToWorker::Drift(AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() }),
+        ToWorker::Drift(AddressDrift {
+            step: "put 10.0.0.100 on eth0".to_owned(),
+            found: "nothing".to_owned(),
+        }),
         ToWorker::SwitchedOver { group: sample::name("web"), gap: Duration::from_millis(3) },
         ToWorker::Released,
         ToWorker::Stop,

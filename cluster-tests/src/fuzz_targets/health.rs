@@ -1,11 +1,18 @@
 //! Fuzz targets for the probe responses that the agent parses itself.
 
 use super::{Outcome, Target, rejected};
-use lvs_health::{io::{dns, http::head::HeadParser, ping}, protocols::{self, ProbeParams, conversation::Action}};
-use lvs_model::check::{dns::DnsCheck, protocol::{AppProtocol, ProtocolCheck}, steps::Transport};
 use domain::{
     base::{Message, MessageBuilder, ToName, iana::Rcode},
     rdata::A,
+};
+use lvs_health::{
+    io::{dns, http::head::HeadParser, ping},
+    protocols::{self, ProbeParams, conversation::Action},
+};
+use lvs_model::check::{
+    dns::DnsCheck,
+    protocol::{AppProtocol, ProtocolCheck},
+    steps::Transport,
 };
 use md5::{Digest, Md5};
 
@@ -26,31 +33,52 @@ pub fn targets() -> Vec<Target> {
     let mut reply = [&[0x45][..], &[0; 19], &request].concat();
     reply[20] = 0;
     vec![
-        Target::new("health-dns", vec![answer], 1 << 16, move |bytes| match dns::evaluate(&query, bytes, &check) {
-            Some(Ok(_)) => Outcome::Accepted,
-            Some(Err(why)) => rejected(&why),
-            None => rejected("not a response to this query"),
+        Target::new("health-dns", vec![answer], 1 << 16, move |bytes| {
+            match dns::evaluate(&query, bytes, &check) {
+                Some(Ok(_)) => Outcome::Accepted,
+                Some(Err(why)) => rejected(&why),
+                None => rejected("not a response to this query"),
+            }
         }),
-        Target::new("health-ping", vec![reply], 128, move |bytes| match ping::is_reply(gateway, bytes, &request) {
-            true => Outcome::Accepted,
-            false => rejected("not a reply to this request"),
+        Target::new("health-ping", vec![reply], 128, move |bytes| {
+            match ping::is_reply(gateway, bytes, &request) {
+                true => Outcome::Accepted,
+                false => rejected("not a reply to this request"),
+            }
         }),
-        Target::new("health-radius", vec![accepted()], 4096, |bytes| run_dialogue(AppProtocol::Radius, bytes)),
-        Target::new("health-mysql", vec![mysql()], 1 << 14, |bytes| run_dialogue(AppProtocol::Mysql, bytes)),
-        Target::new("health-postgresql", vec![postgresql()], 1 << 14, |bytes| run_dialogue(AppProtocol::Postgresql, bytes)),
+        Target::new("health-radius", vec![accepted()], 4096, |bytes| {
+            run_dialogue(AppProtocol::Radius, bytes)
+        }),
+        Target::new("health-mysql", vec![mysql()], 1 << 14, |bytes| {
+            run_dialogue(AppProtocol::Mysql, bytes)
+        }),
+        Target::new("health-postgresql", vec![postgresql()], 1 << 14, |bytes| {
+            run_dialogue(AppProtocol::Postgresql, bytes)
+        }),
         dialogue("health-smtp", AppProtocol::Smtp, b"220-a\r\n220 b\r\n250 c\r\n221\r\n"),
         dialogue("health-ftp", AppProtocol::Ftp, b"220-a\r\n220 b\r\n331 c\r\n230 d\r\n221\r\n"),
         dialogue("health-imap", AppProtocol::Imap, b"* OK\r\na2 OK\r\n* BYE\r\na3 OK\r\n"),
-        dialogue("health-ldap", AppProtocol::Ldap, b"\x30\x81\x0c\x02\x01\x01\x61\x07\x0a\x01\0\x04\0\x04\0"),
+        dialogue(
+            "health-ldap",
+            AppProtocol::Ldap,
+            b"\x30\x81\x0c\x02\x01\x01\x61\x07\x0a\x01\0\x04\0\x04\0",
+        ),
         Target::new("health-http", vec![CHUNKED.to_vec()], 1 << 14, http),
     ]
 }
 
-const CHUNKED: &[u8] = b"HTTP/1.1 302 Found\r\nLocation: /\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n";
+const CHUNKED: &[u8] =
+    b"HTTP/1.1 302 Found\r\nLocation: /\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n";
 
 fn http(bytes: &[u8]) -> Outcome {
-    let Ok(Some((mut head, body))) = HeadParser::default().feed(bytes) else { return rejected("no head") };
-    if head.framing.feed(&body, |_| {}).is_ok() && head.framing.may_end() { Outcome::Accepted } else { rejected("incomplete body") }
+    let Ok(Some((mut head, body))) = HeadParser::default().feed(bytes) else {
+        return rejected("no head");
+    };
+    if head.framing.feed(&body, |_| {}).is_ok() && head.framing.may_end() {
+        Outcome::Accepted
+    } else {
+        rejected("incomplete body")
+    }
 }
 
 fn dialogue(name: &'static str, protocol: AppProtocol, sample: &[u8]) -> Target {
@@ -60,10 +88,18 @@ fn dialogue(name: &'static str, protocol: AppProtocol, sample: &[u8]) -> Target 
 /// Feeds `bytes`, message by message, to a probe that logs in and runs a query where supported.
 fn run_dialogue(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
     let query = protocol.has_queries().then(|| "select 1".to_owned());
-    let check = ProtocolCheck { user: protocol.login().0.then(|| "probe".to_owned()), query, ..ProtocolCheck::new(protocol) };
+    let check = ProtocolCheck {
+        user: protocol.login().0.then(|| "probe".to_owned()),
+        query,
+        ..ProtocolCheck::new(protocol)
+    };
     let server = "10.0.0.1:1812".parse().expect("valid address");
-    let occasion =
-        ProbeParams { password: Some(b"secret"), secret: Some(b"secret"), random: NONCE, ..ProbeParams::plain(server, server) };
+    let occasion = ProbeParams {
+        password: Some(b"secret"),
+        secret: Some(b"secret"),
+        random: NONCE,
+        ..ProbeParams::plain(server, server)
+    };
     let mut conversation = protocols::conversation(&check, &occasion).expect("supported protocol");
     let (mut reaction, mut rest) = (conversation.begin(), bytes);
     loop {
@@ -72,9 +108,13 @@ fn run_dialogue(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
             Action::Pass(_) => return Outcome::Accepted,
             Action::Refused(_) => return rejected("the server refused"),
             Action::Failed(why) | Action::Unable(why) => return rejected(why),
-            Action::StartTls(_) | Action::RetryWithoutTls => return rejected("TLS was not requested"),
+            Action::StartTls(_) | Action::RetryWithoutTls => {
+                return rejected("TLS was not requested");
+            }
         }
-        let Some(length) = conversation.message_length(rest) else { return rejected("incomplete message") };
+        let Some(length) = conversation.message_length(rest) else {
+            return rejected("incomplete message");
+        };
         let (message, further) = rest.split_at(length);
         (reaction, rest) = (conversation.on_message(message), further);
     }
@@ -84,8 +124,19 @@ fn run_dialogue(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
 fn mysql() -> Vec<u8> {
     let greeting = [&b"\x0a8.0\0"[..], &[1; 44], b"caching_sha2_password\0"].concat();
     let switch = [&b"\xfemysql_native_password\0"[..], &[1; 20], b"\0"].concat();
-    let packets = [&greeting[..], &switch[..], &[0, 0, 0, 2, 0, 0, 0], &[1], b"\x03def", &[0xfe, 0, 0, 2, 0], b"\x011"];
-    packets.into_iter().flat_map(|packet| [&[packet.len() as u8, 0, 0, 0][..], packet].concat()).collect()
+    let packets = [
+        &greeting[..],
+        &switch[..],
+        &[0, 0, 0, 2, 0, 0, 0],
+        &[1],
+        b"\x03def",
+        &[0xfe, 0, 0, 2, 0],
+        b"\x011",
+    ];
+    packets
+        .into_iter()
+        .flat_map(|packet| [&[packet.len() as u8, 0, 0, 0][..], packet].concat())
+        .collect()
 }
 
 /// A successful SCRAM login and one row.
@@ -99,7 +150,10 @@ fn postgresql() -> Vec<u8> {
         (b'Z', b"I"),
         (b'D', b"\0\0"),
     ];
-    messages.into_iter().flat_map(|(kind, body)| [&[kind, 0, 0, 0, body.len() as u8 + 4][..], body].concat()).collect()
+    messages
+        .into_iter()
+        .flat_map(|(kind, body)| [&[kind, 0, 0, 0, body.len() as u8 + 4][..], body].concat())
+        .collect()
 }
 
 /// Access-Accept.
@@ -111,7 +165,8 @@ fn accepted() -> Vec<u8> {
 
 fn answer(query: &Message<Vec<u8>>) -> Vec<u8> {
     let name = query.first_question().expect("the query has a question").qname().to_vec();
-    let mut answer = MessageBuilder::new_vec().start_answer(query, Rcode::NOERROR).expect("a Vec grows");
+    let mut answer =
+        MessageBuilder::new_vec().start_answer(query, Rcode::NOERROR).expect("a Vec grows");
     answer.push((name, 3600, A::from_octets(192, 0, 2, 1))).expect("a Vec grows");
     answer.into_message().into_octets()
 }

@@ -1,7 +1,13 @@
 //! Fuzz targets for IPVS netlink responses.
 
 use super::{Outcome, Target, rejected};
-use lvs_dataplane::kernel::{Dest, DestKey, IpvsStep, ServiceKey, ServiceOptions, io::ipvs::{frame::{Attributes, frames}, wire}};
+use lvs_dataplane::kernel::{
+    Dest, DestKey, IpvsStep, ServiceKey, ServiceOptions,
+    io::ipvs::{
+        frame::{Attributes, frames},
+        wire,
+    },
+};
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Weight};
 use std::net::IpAddr;
 
@@ -11,9 +17,15 @@ const MAX_BYTES: usize = 64 << 10;
 pub fn targets() -> Vec<Target> {
     vec![
         Target::new("kernel-frames", frame_seeds(), MAX_BYTES, every_frame),
-        Target::new("kernel-service", payloads(&added_services()), MAX_BYTES, |bytes| wire::read_service(bytes).into()),
-        Target::new("kernel-destination", payloads(&added_dests()), MAX_BYTES, |bytes| wire::read_dest(bytes, &key(4)).into()),
-        Target::new("kernel-family", vec![family()], MAX_BYTES, |bytes| wire::read_family(bytes).into()),
+        Target::new("kernel-service", payloads(&added_services()), MAX_BYTES, |bytes| {
+            wire::read_service(bytes).into()
+        }),
+        Target::new("kernel-destination", payloads(&added_dests()), MAX_BYTES, |bytes| {
+            wire::read_dest(bytes, &key(4)).into()
+        }),
+        Target::new("kernel-family", vec![family()], MAX_BYTES, |bytes| {
+            wire::read_family(bytes).into()
+        }),
         Target::new("kernel-info", vec![info()], MAX_BYTES, |bytes| wire::read_info(bytes).into()),
     ]
 }
@@ -30,7 +42,11 @@ fn every_frame(bytes: &[u8]) -> Outcome {
 }
 
 fn key(version: u8) -> ServiceKey {
-    let address: IpAddr = if version == 4 { [10, 0, 0, 100].into() } else { [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into() };
+    let address: IpAddr = if version == 4 {
+        [10, 0, 0, 100].into()
+    } else {
+        [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()
+    };
     ServiceKey::Address { protocol: Protocol::Tcp, address, port: 80 }
 }
 
@@ -47,7 +63,10 @@ fn added_dests() -> Vec<Vec<u8>> {
 }
 
 fn bytes(step: &IpvsStep) -> Vec<u8> {
-    wire::change(30, step).into_iter().flat_map(|request| request.with_sequence(1).collect::<Vec<u8>>()).collect()
+    wire::change(30, step)
+        .into_iter()
+        .flat_map(|request| request.with_sequence(1).collect::<Vec<u8>>())
+        .collect()
 }
 
 fn payloads(datagrams: &[Vec<u8>]) -> Vec<Vec<u8>> {
@@ -89,7 +108,8 @@ fn frame_seeds() -> Vec<Vec<u8>> {
 /// `NLMSGERR_ATTR_MSG`.
 fn text_attribute(text: &str) -> Vec<u8> {
     let length = u16::try_from(4 + text.len() + 1).expect("a short text");
-    let mut bytes = [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), text.as_bytes(), &[0]].concat();
+    let mut bytes =
+        [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), text.as_bytes(), &[0]].concat();
     bytes.resize(bytes.len().next_multiple_of(4), 0);
     bytes
 }

@@ -1,11 +1,19 @@
 //! Fuzz targets for datagram envelopes and the chitchat messages inside them.
 
 use super::{Outcome, Target, sample};
-use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::{parts::{self, Reassembler, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS}, validation::Sender, wire::Message};
-use lvs_transport::{datagram::{Kind, MAX_DATAGRAM_BYTES, Opened, DatagramCipher}, node_key::NodeKey, bulk_message::MAX_BULK_MESSAGE_BYTES};
-use lvs_model::NodeId;
 use chitchat::{ChitchatId, Serializable};
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::{
+    parts::{self, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS, Reassembler},
+    validation::Sender,
+    wire::Message,
+};
+use lvs_model::NodeId;
+use lvs_transport::{
+    bulk_message::MAX_BULK_MESSAGE_BYTES,
+    datagram::{DatagramCipher, Kind, MAX_DATAGRAM_BYTES, Opened},
+    node_key::NodeKey,
+};
 use std::{sync::Arc, time::Duration};
 
 const NOW: BootInstant = BootInstant::from_boot(Duration::ZERO);
@@ -16,7 +24,8 @@ pub fn targets() -> Vec<Target> {
     let mut messages = Target::new("gossip-message", messages(), MAX_BULK_MESSAGE_BYTES, message);
     // Deltas are compressed, so the decompression limit bounds the memory.
     messages.memory = (200, 16 << 20);
-    let parcels = Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, reassemble);
+    let parcels =
+        Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, reassemble);
     vec![Target::new("link-datagram", datagrams, MAX_DATAGRAM_BYTES, open), messages, parcels]
 }
 
@@ -30,12 +39,20 @@ fn reassemble(bytes: &[u8]) -> Outcome {
         let (body, more) = more.split_at(length);
         rest = more;
         at += Duration::from_millis(10);
-        let by = Sender { node: NodeId(u64::from(member % 3)), session: 1, now: BootInstant::from_boot(at) };
+        let by = Sender {
+            node: NodeId(u64::from(member % 3)),
+            session: 1,
+            now: BootInstant::from_boot(at),
+        };
         match assembly.add(by, body) {
             Ok(whole) => assert!(whole.is_none_or(|whole| whole.len() <= MAX_PARTED_BYTES)),
             Err(why) => outcome = Outcome::Rejected(why.to_string()),
         }
-        assert!(assembly.bytes() <= 3 * 3 * MAX_PARTED_BYTES, "{} bytes are buffered", assembly.bytes());
+        assert!(
+            assembly.bytes() <= 3 * 3 * MAX_PARTED_BYTES,
+            "{} bytes are buffered",
+            assembly.bytes()
+        );
     }
     outcome
 }
@@ -54,7 +71,9 @@ fn parts_of(count: usize) -> Vec<u8> {
 /// A notice, signed datagrams and paired datagrams, with their receiver.
 fn datagrams() -> (Vec<Vec<u8>>, DatagramCipher) {
     let [sender, receiver] = seals();
-    let from = |seal: &DatagramCipher, to: u8, body: &[u8]| seal.seal(sample::addr(to), body).expect("a short body for a member");
+    let from = |seal: &DatagramCipher, to: u8, body: &[u8]| {
+        seal.seal(sample::addr(to), body).expect("a short body for a member")
+    };
     let mut early = from(&receiver, 1, b"hello");
     let Ok(Opened::Reply(notice)) = sender.open(sample::addr(2), &mut early, NOW) else {
         panic!("expected a notice for the unknown session")
@@ -74,7 +93,10 @@ fn datagrams() -> (Vec<Vec<u8>>, DatagramCipher) {
 /// Nodes 1 and 2, which know each other's keys.
 fn seals() -> [DatagramCipher; 2] {
     let keys = [1_u8, 2].map(|last| (last, Arc::new(NodeKey::generate())));
-    let members = keys.iter().map(|(last, key)| (NodeId((*last).into()), (sample::addr(*last), key.public()))).collect();
+    let members = keys
+        .iter()
+        .map(|(last, key)| (NodeId((*last).into()), (sample::addr(*last), key.public())))
+        .collect();
     keys.map(|(last, key)| {
         let seal = DatagramCipher::new(Kind::Gossip, "blue", NodeId(last.into()), 42, key);
         seal.update(&sample::keyring(), &members);
@@ -96,9 +118,14 @@ fn messages() -> Vec<Vec<u8>> {
     let mut name = Vec::new();
     "blue".to_owned().serialize(&mut name);
     let delta = delta();
-    [[&[0][..], &digest, &name].concat(), [&[1][..], &digest, &delta].concat(), [&[2][..], &delta].concat(), vec![3]]
-        .map(|body| [&[0x53, 0xb0, 0], &body[..]].concat())
-        .to_vec()
+    [
+        [&[0][..], &digest, &name].concat(),
+        [&[1][..], &digest, &delta].concat(),
+        [&[2][..], &delta].concat(),
+        vec![3],
+    ]
+    .map(|body| [&[0x53, 0xb0, 0], &body[..]].concat())
+    .to_vec()
 }
 
 fn id() -> ChitchatId {
@@ -110,7 +137,9 @@ fn delta() -> Vec<u8> {
     let mut items = vec![0];
     id().serialize(&mut items);
     items.extend([0_u64, 0].into_iter().flat_map(u64::to_le_bytes));
-    for (version, key, value) in [(1_u64, "rev", "7"), (2, "obs/http/r1", "up 00000001 1800000000000 200 OK")] {
+    for (version, key, value) in
+        [(1_u64, "rev", "7"), (2, "obs/http/r1", "up 00000001 1800000000000 200 OK")]
+    {
         items.push(1);
         key.to_owned().serialize(&mut items);
         value.to_owned().serialize(&mut items);

@@ -1,9 +1,32 @@
 //! Fuzz targets for RPCs and for Raft's on-disk records.
 
-use super::{Outcome, Target, round_trip, encoded, sample};
+use super::{Outcome, Target, encoded, round_trip, sample};
+use lvs_cluster::{
+    members::{
+        CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest, NodeIdentity,
+        SignedJoin, request::MAX_JOIN_REQUEST_BYTES,
+    },
+    raft::{
+        AppliedEntry, Proposed, RaftMember, Wire, Wired,
+        io::state_machine,
+        message::{
+            GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, RaftRequest, RaftResponse,
+            Voters,
+        },
+        packed_command::PackedCommand,
+        record,
+        types::{Entry, TypeConfig, Vote},
+    },
+    rpc::{
+        BootstrapPeer, BulkRequest, HelloRefusal, MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse,
+        hello::{Accepted, Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION},
+    },
+};
+use lvs_model::{
+    Fingerprint, NodeId, TimingProfile, TokenId, packed,
+    state::{ClusterState, Command, CommandRefusal, Joining},
+};
 use lvs_transport::node_key::Signature;
-use lvs_model::{packed, Fingerprint, NodeId, TimingProfile, TokenId, state::{ClusterState, Command, CommandRefusal, Joining}};
-use lvs_cluster::{members::{FetchAuthorityKey, CertifyRequest, NodeIdentity, JoinAccepted, JoinRefusal, JoinRequest, request::MAX_JOIN_REQUEST_BYTES, SignedJoin}, rpc::{RpcResponse, Rpc, BootstrapPeer, HelloRefusal, BulkRequest, RpcRequest, hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, MAX_FRAME_BYTES}, raft::{io::state_machine, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, RaftResponse, RaftRequest, Voters, GetVoters}, Proposed, packed_command::PackedCommand, record, AppliedEntry, types::{Entry, TypeConfig, Vote}, RaftMember, Wire, Wired}};
 use openraft::{
     EntryPayload, Membership,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
@@ -18,42 +41,73 @@ pub fn targets() -> Vec<Target> {
     let entries = entries();
     let records = entries
         .iter()
-        .map(|entry| record::seal(PLACE, &entry.to_wire(), MAX_ENTRY_BYTES).expect("the sample is short"))
+        .map(|entry| {
+            record::seal(PLACE, &entry.to_wire(), MAX_ENTRY_BYTES).expect("the sample is short")
+        })
         .collect();
     vec![
-        Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| round_trip::<Hello>(bytes, MAX_HELLO_BYTES)),
-        Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| round_trip::<Accepted>(bytes, MAX_HELLO_BYTES)),
+        Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| {
+            round_trip::<Hello>(bytes, MAX_HELLO_BYTES)
+        }),
+        Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| {
+            round_trip::<Accepted>(bytes, MAX_HELLO_BYTES)
+        }),
         Target::new("peer-question", request_frames(&entries), MAX_FRAME_BYTES, |bytes| {
             round_trip::<RpcRequest>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("peer-reply", replies(), MAX_FRAME_BYTES, |bytes| round_trip::<RpcResponse>(bytes, MAX_FRAME_BYTES)),
-        Target::new("raft-request", raft_requests(&entries).iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            round_trip::<RaftRequest>(bytes, MAX_FRAME_BYTES)
+        Target::new("peer-reply", replies(), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<RpcResponse>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-propose", proposals().iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            round_trip::<Propose>(bytes, MAX_FRAME_BYTES)
+        Target::new(
+            "raft-request",
+            raft_requests(&entries).iter().map(encoded).collect(),
+            MAX_FRAME_BYTES,
+            |bytes| round_trip::<RaftRequest>(bytes, MAX_FRAME_BYTES),
+        ),
+        Target::new(
+            "raft-propose",
+            proposals().iter().map(encoded).collect(),
+            MAX_FRAME_BYTES,
+            |bytes| round_trip::<Propose>(bytes, MAX_FRAME_BYTES),
+        ),
+        Target::new(
+            "raft-command",
+            sample::changes().iter().map(encoded).collect(),
+            MAX_FRAME_BYTES,
+            |bytes| round_trip::<Command>(bytes, MAX_FRAME_BYTES),
+        ),
+        Target::new("member-join", vec![encoded(&join())], MAX_FRAME_BYTES, |bytes| {
+            round_trip::<SignedJoin>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-command", sample::changes().iter().map(encoded).collect(), MAX_FRAME_BYTES, |bytes| {
-            round_trip::<Command>(bytes, MAX_FRAME_BYTES)
-        }),
-        Target::new("member-join", vec![encoded(&join())], MAX_FRAME_BYTES, |bytes| round_trip::<SignedJoin>(bytes, MAX_FRAME_BYTES)),
         Target::new("member-joined", joined(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<<SignedJoin as Rpc>::Response>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-answer", raft_answers(), MAX_FRAME_BYTES, |bytes| round_trip::<RaftResponse>(bytes, MAX_FRAME_BYTES)),
-        Target::new("raft-proposed", proposed(), MAX_FRAME_BYTES, |bytes| round_trip::<Proposed>(bytes, MAX_FRAME_BYTES)),
-        Target::new("member-join-request", vec![encoded(&join_request())], MAX_JOIN_REQUEST_BYTES, |bytes| {
-            round_trip::<JoinRequest>(bytes, MAX_JOIN_REQUEST_BYTES)
+        Target::new("raft-answer", raft_answers(), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<RaftResponse>(bytes, MAX_FRAME_BYTES)
         }),
+        Target::new("raft-proposed", proposed(), MAX_FRAME_BYTES, |bytes| {
+            round_trip::<Proposed>(bytes, MAX_FRAME_BYTES)
+        }),
+        Target::new(
+            "member-join-request",
+            vec![encoded(&join_request())],
+            MAX_JOIN_REQUEST_BYTES,
+            |bytes| round_trip::<JoinRequest>(bytes, MAX_JOIN_REQUEST_BYTES),
+        ),
         Target::new("raft-record", records, MAX_ENTRY_BYTES, |bytes| {
             record::open::<Wired<Entry>>(PLACE, bytes, MAX_ENTRY_BYTES).into()
         }),
-        Target::new("raft-entry", entries.iter().map(|entry| encoded(&entry.to_wire())).collect(), MAX_ENTRY_BYTES, |bytes| {
-            round_trip::<Wired<Entry>>(bytes, MAX_ENTRY_BYTES)
-        }),
-        Target::new("raft-snapshot", vec![snapshot()], MAX_SNAPSHOT_BYTES, |bytes| match state_machine::is_readable(bytes) {
-            true => Outcome::Accepted,
-            false => super::rejected("no snapshot"),
+        Target::new(
+            "raft-entry",
+            entries.iter().map(|entry| encoded(&entry.to_wire())).collect(),
+            MAX_ENTRY_BYTES,
+            |bytes| round_trip::<Wired<Entry>>(bytes, MAX_ENTRY_BYTES),
+        ),
+        Target::new("raft-snapshot", vec![snapshot()], MAX_SNAPSHOT_BYTES, |bytes| {
+            match state_machine::is_readable(bytes) {
+                true => Outcome::Accepted,
+                false => super::rejected("no snapshot"),
+            }
         }),
         Target::new("raft-state", vec![encoded(&sample::state())], MAX_SNAPSHOT_BYTES, |bytes| {
             round_trip::<ClusterState>(bytes, MAX_SNAPSHOT_BYTES)
@@ -65,7 +119,8 @@ pub fn targets() -> Vec<Target> {
 }
 
 fn snapshot() -> Vec<u8> {
-    packed::pack(&(state_machine::VERSION, sample::state()), MAX_SNAPSHOT_BYTES).expect("the sample is short")
+    packed::pack(&(state_machine::VERSION, sample::state()), MAX_SNAPSHOT_BYTES)
+        .expect("the sample is short")
 }
 
 fn hellos() -> Vec<Vec<u8>> {
@@ -85,18 +140,30 @@ fn welcomes() -> Vec<Vec<u8>> {
         HelloRefusal::WrongCluster { theirs: "blue".to_owned() },
         HelloRefusal::WrongNode { theirs: NodeId(9) },
     ];
-    refusals.map(Accepted::Refused).into_iter().chain([Accepted::Accepted]).map(|welcome| encoded(&welcome)).collect()
+    refusals
+        .map(Accepted::Refused)
+        .into_iter()
+        .chain([Accepted::Accepted])
+        .map(|welcome| encoded(&welcome))
+        .collect()
 }
 
 fn entries() -> Vec<Entry> {
     let entry = |index, payload| Entry { payload, ..blank_ent::<TypeConfig>(2, 1, index) };
-    let nodes: BTreeMap<u64, RaftMember> =
-        (1..4).map(|n| (n, RaftMember { name: sample::name(&format!("d{n}")), addr: sample::addr(n as u8) })).collect();
+    let nodes: BTreeMap<u64, RaftMember> = (1..4)
+        .map(|n| {
+            (n, RaftMember { name: sample::name(&format!("d{n}")), addr: sample::addr(n as u8) })
+        })
+        .collect();
     let voters = vec![[1, 2, 3].into(), [1, 2].into()];
     let membership = Membership::new(voters, nodes).expect("every voter is a node");
-    let mut entries = vec![blank_ent::<TypeConfig>(2, 1, 6), entry(7, EntryPayload::Membership(membership))];
+    let mut entries =
+        vec![blank_ent::<TypeConfig>(2, 1, 6), entry(7, EntryPayload::Membership(membership))];
     entries.extend(
-        sample::changes().into_iter().zip(8..).map(|(change, index)| entry(index, EntryPayload::Normal(packed(&change)))),
+        sample::changes()
+            .into_iter()
+            .zip(8..)
+            .map(|(change, index)| entry(index, EntryPayload::Normal(packed(&change)))),
     );
     entries
 }
@@ -130,7 +197,8 @@ fn request_frame(request: &impl Rpc) -> Vec<u8> {
 }
 
 fn request_frames(entries: &[Entry]) -> Vec<Vec<u8>> {
-    let mut request_frames: Vec<Vec<u8>> = raft_requests(entries).iter().map(request_frame).collect();
+    let mut request_frames: Vec<Vec<u8>> =
+        raft_requests(entries).iter().map(request_frame).collect();
     request_frames.extend(proposals().iter().map(request_frame));
     request_frames.push(request_frame(&join()));
     request_frames.push(request_frame(&CertifyRequest { csr: vec![0x30, 3, 2, 1, 0] }));
@@ -199,7 +267,10 @@ fn joined() -> Vec<Vec<u8>> {
 }
 
 fn replies() -> Vec<Vec<u8>> {
-    let voters = Voters { voters: [NodeId(1), NodeId(2)].into(), directors: [(NodeId(1), sample::addr(11))].into() };
+    let voters = Voters {
+        voters: [NodeId(1), NodeId(2)].into(),
+        directors: [(NodeId(1), sample::addr(11))].into(),
+    };
     let replies = [
         RpcResponse::encode::<GetVoters>(&voters),
         RpcResponse::encode::<BulkRequest>(&()),
@@ -215,7 +286,11 @@ fn identity_file() -> Vec<u8> {
         node_id: NodeId(3),
         name: sample::name("d1"),
         timing: TimingProfile::Lan,
-        bootstrap_peers: vec![BootstrapPeer { id: NodeId(1), name: sample::name("d1"), addr: sample::addr(11) }],
+        bootstrap_peers: vec![BootstrapPeer {
+            id: NodeId(1),
+            name: sample::name("d1"),
+            addr: sample::addr(11),
+        }],
     };
     serde_json::to_vec_pretty(&identity).expect("an identity is plain data")
 }

@@ -1,6 +1,15 @@
 //! Sample values with every field populated, used as fuzzing seeds.
 
-use lvs_model::{config::cluster, Access, Fingerprint, IdentityName, KeyId, MaintenanceChange, NodeId, NodeRecord, PublicKey, Role, Roles, Secret, ServerSelector, TimingProfile, TokenId, Weight, state::{ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange, security::{Founding, KeyRing, RemoteIdentity, Token, TokenUse}}, LeaseMembership, MembershipId};
+use lvs_model::{
+    Access, Fingerprint, IdentityName, KeyId, LeaseMembership, MaintenanceChange, MembershipId,
+    NodeId, NodeRecord, PublicKey, Role, Roles, Secret, ServerSelector, TimingProfile, TokenId,
+    Weight,
+    config::cluster,
+    state::{
+        ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange,
+        security::{Founding, KeyRing, RemoteIdentity, Token, TokenUse},
+    },
+};
 use std::{collections::BTreeMap, net::SocketAddr};
 
 pub const AGENT_FILE: &str = r#"
@@ -131,7 +140,10 @@ fn selector(text: &str) -> ServerSelector {
 
 /// One of each kind of log entry.
 pub fn changes() -> Vec<Command> {
-    let founding = Founding { authority: Some((Fingerprint([1; 32]), vec![48, 3, 1, 1, 255])), key: Secret::new([2; 32]) };
+    let founding = Founding {
+        authority: Some((Fingerprint([1; 32]), vec![48, 3, 1, 1, 255])),
+        key: Secret::new([2; 32]),
+    };
     let identity = RemoteIdentity {
         access: Access::ReadOnly,
         certificate: Fingerprint([9; 32]),
@@ -146,17 +158,35 @@ pub fn changes() -> Vec<Command> {
         SecurityChange::IdentityAdded { name: name::<IdentityName>("alice"), identity },
         SecurityChange::NodeAllowed(name("d3")),
     ];
-    let change = VerdictChange { target: target(), to: Verdict::Up, why: "3 of 3".to_owned().into() };
+    let change =
+        VerdictChange { target: target(), to: Verdict::Up, why: "3 of 3".to_owned().into() };
     let mut changes = vec![
-        Command::Init { cluster_id: "0123456789abcdef".to_owned(), timing: TimingProfile::Lan, founding },
+        Command::Init {
+            cluster_id: "0123456789abcdef".to_owned(),
+            timing: TimingProfile::Lan,
+            founding,
+        },
         Command::Apply { base_revision: Some(0), rules: rules().into() },
         Command::Verdicts(vec![change]),
         Command::NodeJoined(Joining { name: name("d1"), addr: addr(11), token: None, ..joining() }),
         Command::NodeRoles { name: name("d1"), roles: roles() },
         Command::NodeRemoved(name("d3")),
-        Command::NodeMaintenance { name: name("d1"), on: true, force: true, at_unix_s: 1_700_000_000 },
-        Command::Maintenance { of: selector("10.0.0.21"), change: MaintenanceChange::Drain, at_unix_s: 1_700_000_000 },
-        Command::Maintenance { of: selector("http/r1"), change: MaintenanceChange::Weight(Weight(5)), at_unix_s: 1_700_000_000 },
+        Command::NodeMaintenance {
+            name: name("d1"),
+            on: true,
+            force: true,
+            at_unix_s: 1_700_000_000,
+        },
+        Command::Maintenance {
+            of: selector("10.0.0.21"),
+            change: MaintenanceChange::Drain,
+            at_unix_s: 1_700_000_000,
+        },
+        Command::Maintenance {
+            of: selector("http/r1"),
+            change: MaintenanceChange::Weight(Weight(5)),
+            at_unix_s: 1_700_000_000,
+        },
     ];
     changes.extend(security.into_iter().map(Command::Security));
     changes

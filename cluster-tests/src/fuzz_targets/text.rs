@@ -1,36 +1,60 @@
 //! Fuzz targets for text: configuration files, API bodies, gossip entries, tokens, names and keys.
 
 use super::{Outcome, Target, rejected, sample};
-use lvs_api::{MAX_RESPONSE_BYTES, MAX_REQUEST_BYTES, Status};
-use lvs_model::{config::{AgentConfig, Problems, cluster::{self, MAX_FILE_BYTES}}, Access, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, Degraded, Mac, NeighbourReport, NodeId, NodeName, NodeNetwork, PublicKey, verdict::{BLOCK_BITS, HealthState, UpBitmap, Observation}};
-use lvs_cluster::gossip::{NodeInfo, KeyInventory, NodeState, NodeView, keys::{self, MAX_VALUE_BYTES}, signature::{self, Origin}};
+use lvs_api::{MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, Status};
+use lvs_cluster::gossip::{
+    KeyInventory, NodeInfo, NodeState, NodeView,
+    keys::{self, MAX_VALUE_BYTES},
+    signature::{self, Origin},
+};
+use lvs_model::{
+    Access, Degraded, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, Mac, NeighbourReport,
+    NodeId, NodeName, NodeNetwork, PublicKey,
+    config::{
+        AgentConfig, Problems,
+        cluster::{self, MAX_FILE_BYTES},
+    },
+    verdict::{BLOCK_BITS, HealthState, Observation, UpBitmap},
+};
 use lvs_transport::{node_key::NodeKey, token::JoinToken};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 
 pub fn targets() -> Vec<Target> {
     let mut targets = bodies();
-    let mut cluster_file = Target::new("config-cluster-file", vec![sample::CLUSTER_FILE.into()], MAX_FILE_BYTES, cluster_file);
+    let mut cluster_file = Target::new(
+        "config-cluster-file",
+        vec![sample::CLUSTER_FILE.into()],
+        MAX_FILE_BYTES,
+        cluster_file,
+    );
     // Every problem is reported with its source line.
     cluster_file.memory = (2000, 4 << 20);
-    let mut agent_file = Target::new("config-agent-file", vec![sample::AGENT_FILE.into()], 1 << 20, |bytes| {
-        text(bytes, |text| problems(AgentConfig::parse("agent.toml", text, "d1").map(drop)))
-    });
+    let mut agent_file =
+        Target::new("config-agent-file", vec![sample::AGENT_FILE.into()], 1 << 20, |bytes| {
+            text(bytes, |text| problems(AgentConfig::parse("agent.toml", text, "d1").map(drop)))
+        });
     agent_file.memory = (2000, 4 << 20);
     targets.extend([
         cluster_file,
         agent_file,
         Target::new("gossip-word", vec![node_state_entries()], 1 << 20, read_node_state),
         signature(),
-        Target::new("link-token", vec![JoinToken::generate(Fingerprint([9; 32])).text().as_bytes().to_vec()], 1 << 10, |bytes| {
-            text(bytes, |text| parsed(text, |token: &JoinToken| token.text().to_string()))
-        }),
+        Target::new(
+            "link-token",
+            vec![JoinToken::generate(Fingerprint([9; 32])).text().as_bytes().to_vec()],
+            1 << 10,
+            |bytes| text(bytes, |text| parsed(text, |token: &JoinToken| token.text().to_string())),
+        ),
         Target::new("model-name", vec![b"edge-1".to_vec()], 1 << 10, |bytes| {
             text(bytes, |text| parsed(text, NodeName::to_string))
         }),
-        Target::new("model-key", vec!["0123456789abcdef".repeat(4).into_bytes()], 1 << 10, |bytes| {
-            text(bytes, |text| parsed(text, |key: &PublicKey| String::from(*key)))
-        }),
+        Target::new(
+            "model-key",
+            vec!["0123456789abcdef".repeat(4).into_bytes()],
+            1 << 10,
+            |bytes| text(bytes, |text| parsed(text, |key: &PublicKey| String::from(*key))),
+        ),
     ]);
     targets
 }
@@ -43,13 +67,20 @@ fn text(bytes: &[u8], parse: impl FnOnce(&str) -> Outcome) -> Outcome {
 }
 
 /// Checks that a parsed value round-trips.
-fn parsed<T: std::str::FromStr<Err: std::error::Error + 'static>>(text: &str, write: impl Fn(&T) -> String) -> Outcome {
+fn parsed<T: std::str::FromStr<Err: std::error::Error + 'static>>(
+    text: &str,
+    write: impl Fn(&T) -> String,
+) -> Outcome {
     match text.parse::<T>() {
         Err(error) => Err::<(), _>(error).into(),
         Ok(value) => {
             let written = write(&value);
             let again = written.parse::<T>();
-            assert_eq!(again.ok().map(|value| write(&value)), Some(written), "the round trip changed the value");
+            assert_eq!(
+                again.ok().map(|value| write(&value)),
+                Some(written),
+                "the round trip changed the value"
+            );
             Outcome::Accepted
         }
     }
@@ -82,22 +113,41 @@ fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Outcome {
     };
     let written = serde_json::to_vec(&value).expect("a decoded value can be encoded");
     let again: T = serde_json::from_slice(&written).expect("an encoded value can be decoded");
-    assert_eq!(serde_json::to_vec(&again).expect("it was encoded before"), written, "the round trip changed the value");
+    assert_eq!(
+        serde_json::to_vec(&again).expect("it was encoded before"),
+        written,
+        "the round trip changed the value"
+    );
     Outcome::Accepted
 }
 
 fn body<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
-    let seeds = seeds.iter().map(|seed| serde_json::to_vec(seed).expect("bodies are plain data")).collect();
+    let seeds =
+        seeds.iter().map(|seed| serde_json::to_vec(seed).expect("bodies are plain data")).collect();
     Target::new(name, seeds, MAX_REQUEST_BYTES, json::<T>)
 }
 
 fn bodies() -> Vec<Target> {
     let (file_name, text) = ("cluster.toml".to_owned(), sample::CLUSTER_FILE.to_owned());
-    let plan = lvs_api::PlanRequest { file_name: file_name.clone(), text: text.clone(), prune: false };
-    let apply = lvs_api::ApplyRequest { file_name, text, base_revision: Some(7), prune: true, strict: true };
-    let join = lvs_api::JoinClusterRequest { seeds: vec![sample::addr(11)], token: Some("lvs1_ABC".to_owned().into()) };
+    let plan =
+        lvs_api::PlanRequest { file_name: file_name.clone(), text: text.clone(), prune: false };
+    let apply = lvs_api::ApplyRequest {
+        file_name,
+        text,
+        base_revision: Some(7),
+        prune: true,
+        strict: true,
+    };
+    let join = lvs_api::JoinClusterRequest {
+        seeds: vec![sample::addr(11)],
+        token: Some("lvs1_ABC".to_owned().into()),
+    };
     let token = lvs_api::TokenRequest { ttl_s: 3600, uses: 1, roles: sample::roles() };
-    let identity = lvs_api::IdentityRequest { name: sample::name("alice"), access: Access::ReadOnly, ttl_s: 86_400 };
+    let identity = lvs_api::IdentityRequest {
+        name: sample::name("alice"),
+        access: Access::ReadOnly,
+        ttl_s: 86_400,
+    };
     let status = Status::not_in_cluster(sample::name("d1"));
     let mut targets = vec![
         body("api-plan", &[plan]),
@@ -108,10 +158,14 @@ fn bodies() -> Vec<Target> {
         body("api-roles", &[lvs_api::RolesRequest { roles: sample::roles() }]),
         body("api-identity", &[identity]),
         body("api-status", &[status]),
-        body("api-error", &[lvs_api::ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] }]),
+        body(
+            "api-error",
+            &[lvs_api::ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] }],
+        ),
     ];
     for target in &mut targets {
-        target.max_bytes = if target.name == "api-status" { MAX_RESPONSE_BYTES } else { MAX_REQUEST_BYTES };
+        target.max_bytes =
+            if target.name == "api-status" { MAX_RESPONSE_BYTES } else { MAX_REQUEST_BYTES };
     }
     targets
 }
@@ -121,11 +175,21 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
     let received = keys::read(text.lines().filter_map(|line| line.split_once('=')));
     assert!(
-        received.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
+        received.view.observations.values().all(|seen| !seen
+            .reason
+            .to_string()
+            .chars()
+            .any(char::is_control)),
         "contains control characters"
     );
-    assert!(received.view.hold_blockers.values().all(|why| !why.chars().any(char::is_control)), "contains control characters");
-    assert!(received.view.degraded.values().all(|less| !less.reason.chars().any(char::is_control)), "contains control characters");
+    assert!(
+        received.view.hold_blockers.values().all(|why| !why.chars().any(char::is_control)),
+        "contains control characters"
+    );
+    assert!(
+        received.view.degraded.values().all(|less| !less.reason.chars().any(char::is_control)),
+        "contains control characters"
+    );
     let NodeView {
         live: _,
         returns: _,
@@ -169,8 +233,9 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
     let again = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     assert!(again.junk.is_none(), "{:?}", again.junk);
     let again = again.view;
-    let is_same =
-        again.observations == node_state_entries.observations && again.up_bitmap == node_state_entries.up_bitmap && again.neighbours == node_state_entries.neighbours;
+    let is_same = again.observations == node_state_entries.observations
+        && again.up_bitmap == node_state_entries.up_bitmap
+        && again.neighbours == node_state_entries.neighbours;
     assert!(!too_long.is_empty() || is_same, "the round trip changed the node state");
     match received.junk {
         None => Outcome::Accepted,
@@ -181,15 +246,27 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
 /// The signature entry of a node state.
 fn signature() -> Target {
     const ENTRY: (&str, &str) = ("rev", "7");
-    let (key, origin) = (NodeKey::generate(), Origin { cluster_id: "blue", node: NodeId(3), generation: 1 });
+    let (key, origin) =
+        (NodeKey::generate(), Origin { cluster_id: "blue", node: NodeId(3), generation: 1 });
     let signed = signature::sign(&key, origin, 9, [ENTRY].into_iter());
-    Target::new("gossip-signature", vec![signed.clone().into_bytes()], MAX_VALUE_BYTES, move |bytes| {
-        text(bytes, |text| match signature::verify_state(&key.public(), origin, [ENTRY, (keys::SIGNATURE, text)].into_iter()) {
-            None => rejected("not signed"),
-            Some(9) => Outcome::Accepted,
-            Some(counter) => panic!("{counter} was never signed"),
-        })
-    })
+    Target::new(
+        "gossip-signature",
+        vec![signed.clone().into_bytes()],
+        MAX_VALUE_BYTES,
+        move |bytes| {
+            text(bytes, |text| {
+                match signature::verify_state(
+                    &key.public(),
+                    origin,
+                    [ENTRY, (keys::SIGNATURE, text)].into_iter(),
+                ) {
+                    None => rejected("not signed"),
+                    Some(9) => Outcome::Accepted,
+                    Some(counter) => panic!("{counter} was never signed"),
+                }
+            })
+        },
+    )
 }
 
 fn node_state_entries() -> Vec<u8> {
@@ -210,12 +287,21 @@ fn node_state_entries() -> Vec<u8> {
             signs: [Fingerprint([1; 32])].into(),
         },
     };
-    let seen = Observation { state: HealthState::Up, reason: "200 OK".into(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
+    let seen = Observation {
+        state: HealthState::Up,
+        reason: "200 OK".into(),
+        weight: None,
+        since_unix_ms: 1 << 40,
+        fingerprint: 7,
+    };
     let node_state_entries = NodeState {
         info: facts,
         observations: BTreeMap::from([(sample::target(), seen)]),
         up_bitmap: UpBitmap { index_id: 7, blocks: BTreeMap::from([(0, vec![9; BLOCK_BITS / 8])]) },
-        in_place: BTreeMap::from([(sample::name("web"), Ok(())), (sample::name("db"), Err("no lo".to_owned()))]),
+        in_place: BTreeMap::from([
+            (sample::name("web"), Ok(())),
+            (sample::name("db"), Err("no lo".to_owned())),
+        ]),
         holding: BTreeMap::from([
             (sample::name("web"), Holding::Held { epoch: 3, since_unix_ms: 1 << 40 }),
             (sample::name("db"), Holding::NotHeld),
@@ -235,7 +321,10 @@ fn node_state_entries() -> Vec<u8> {
         neighbours: NeighbourReport {
             lans: BTreeMap::from([(
                 "eth0".to_owned(),
-                Lan { mac: Mac([2; 6]), networks: IpPrefix::new(sample::addr(11).ip(), 24).into_iter().collect() },
+                Lan {
+                    mac: Mac([2; 6]),
+                    networks: IpPrefix::new(sample::addr(11).ip(), 24).into_iter().collect(),
+                },
             )]),
             answers: BTreeMap::from([(sample::addr(100).ip(), [Mac([2; 6]), Mac([4; 6])].into())]),
             stale: BTreeMap::from([(sample::addr(101).ip(), sample::addr(1).ip())]),

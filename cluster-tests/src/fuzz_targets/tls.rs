@@ -1,8 +1,13 @@
 //! Fuzz targets for certificates, signing requests, PEM keys and signatures.
 
 use super::{Outcome, Target, rejected, sample};
-use lvs_transport::{authority::{self, Authority, NodeSubject}, certificate::{Certificate, MAX_CERTIFICATE_BYTES}, io::files::pem, node_key::{NodeKey, Purpose, Signature, verify}};
 use lvs_model::NodeId;
+use lvs_transport::{
+    authority::{self, Authority, NodeSubject},
+    certificate::{Certificate, MAX_CERTIFICATE_BYTES},
+    io::files::pem,
+    node_key::{NodeKey, Purpose, Signature, verify},
+};
 use std::time::Duration;
 
 /// The size limit for key and certificate files.
@@ -23,21 +28,40 @@ pub fn targets() -> Vec<Target> {
     let authority_parts = (ca.certificate().to_vec(), ca.pkcs8());
     let signature = key.sign(Purpose::NodeState, b"word").0;
     vec![
-        Target::new("link-certificate", vec![der], MAX_CERTIFICATE_BYTES, |bytes| Certificate::parse(bytes).into()),
-        Target::new("link-ca-certificate", vec![authority_parts.0], MAX_CERTIFICATE_BYTES, move |bytes| {
-            Authority::from_parts(bytes, &authority_parts.1).into()
+        Target::new("link-certificate", vec![der], MAX_CERTIFICATE_BYTES, |bytes| {
+            Certificate::parse(bytes).into()
         }),
-        Target::new("link-certificate-request", vec![request], authority::MAX_REQUEST_BYTES, |bytes| {
-            authority::requested_key(bytes).into()
+        Target::new(
+            "link-ca-certificate",
+            vec![authority_parts.0],
+            MAX_CERTIFICATE_BYTES,
+            move |bytes| Authority::from_parts(bytes, &authority_parts.1).into(),
+        ),
+        Target::new(
+            "link-certificate-request",
+            vec![request],
+            authority::MAX_REQUEST_BYTES,
+            |bytes| authority::requested_key(bytes).into(),
+        ),
+        Target::new("link-private-key", vec![key.pkcs8().to_vec()], MAX_FILE_BYTES, |bytes| {
+            NodeKey::from_pkcs8(bytes).into()
         }),
-        Target::new("link-private-key", vec![key.pkcs8().to_vec()], MAX_FILE_BYTES, |bytes| NodeKey::from_pkcs8(bytes).into()),
-        Target::new("link-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| accepted_if(pem::certificates(bytes).is_some())),
-        Target::new("link-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| accepted_if(pem::decode_secret(bytes).is_some())),
+        Target::new("link-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| {
+            accepted_if(pem::certificates(bytes).is_some())
+        }),
+        Target::new("link-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| {
+            accepted_if(pem::decode_secret(bytes).is_some())
+        }),
         Target::new("link-external-key-file", vec![key_file], MAX_FILE_BYTES, |bytes| {
             accepted_if(matches!(pem::private_key(bytes), pem::ParsedKey::Key(_)))
         }),
         Target::new("link-signature", vec![signature], 1 << 10, move |bytes| {
-            accepted_if(verify(&key.public(), Purpose::NodeState, b"word", &Signature(bytes.to_vec())))
+            accepted_if(verify(
+                &key.public(),
+                Purpose::NodeState,
+                b"word",
+                &Signature(bytes.to_vec()),
+            ))
         }),
     ]
 }

@@ -1,13 +1,34 @@
 //! Command-line definitions of the lab's commands.
-#![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
+#![expect(
+    missing_docs,
+    reason = "doc comments here are the help that users read; a name that says it all has none"
+)]
 
-use super::{attack::args::Attack, hosts::{Host, REAL_SERVERS_DEFAULT, REAL_SERVERS_MAX, VIP}, paths, probe::{self, target::{HttpTarget, TcpTarget}}, stall::Lock};
+use super::{
+    attack::args::Attack,
+    hosts::{Host, REAL_SERVERS_DEFAULT, REAL_SERVERS_MAX, VIP},
+    paths,
+    probe::{
+        self,
+        target::{HttpTarget, TcpTarget},
+    },
+    stall::Lock,
+};
 use clap::{Parser, Subcommand};
 use rustix::process::Signal;
-use std::{ffi::OsString, net::{IpAddr, Ipv4Addr}, path::PathBuf, time::Duration};
+use std::{
+    ffi::OsString,
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+    time::Duration,
+};
 
 #[derive(Parser)]
-#[command(name = "lvs-lab", about = "Commands for use inside the lab; scripts/lab starts one", version)]
+#[command(
+    name = "lvs-lab",
+    about = "Commands for use inside the lab; scripts/lab starts one",
+    version
+)]
 pub struct Cli {
     #[command(subcommand)]
     pub verb: LabCommand,
@@ -45,7 +66,10 @@ fn at_least_zero(text: &str) -> Result<f64, String> {
 }
 
 fn percent(text: &str) -> Result<f64, String> {
-    at_least_zero(text).ok().filter(|&number| number <= 100.0).ok_or_else(|| format!("{text:?} is not a percentage (0 to 100)"))
+    at_least_zero(text)
+        .ok()
+        .filter(|&number| number <= 100.0)
+        .ok_or_else(|| format!("{text:?} is not a percentage (0 to 100)"))
 }
 
 fn signal(text: &str) -> Result<Signal, String> {
@@ -175,7 +199,9 @@ pub enum LabCommand {
     ///
     /// holders_max is the most hosts that had the address in one sample. arp_macs_max is the most
     /// MACs that answered one ARP request. arp_twice counts requests with two or more answers.
-    #[command(after_help = "Example:\n  watch-holders --every 5 --for 20 &\n  cut d1; sleep 10; heal; wait")]
+    #[command(
+        after_help = "Example:\n  watch-holders --every 5 --for 20 &\n  cut d1; sleep 10; heal; wait"
+    )]
     WatchHolders {
         #[arg(default_value_t = VIP)]
         address: Ipv4Addr,

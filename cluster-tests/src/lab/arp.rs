@@ -1,8 +1,15 @@
 //! Sends ARP requests from the client's interface and counts the replies.
 
-use super::{hosts::{Host, mac_text}, namespaces};
+use super::{
+    hosts::{Host, mac_text},
+    namespaces,
+};
 use anyhow::{Context, Result};
-use std::{collections::{BTreeMap, BTreeSet}, net::Ipv4Addr, os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
+};
 
 const ETH_P_ARP: u16 = 0x0806;
 const REPLY: [u8; 2] = [0, 2];
@@ -25,16 +32,28 @@ pub struct ArpProber {
 impl ArpProber {
     /// Opens a packet socket on the client.
     pub fn new(target: Ipv4Addr) -> Result<Self> {
-        let socket = namespaces::within_net(Host::client(), packet_socket).context("listen for ARP on the client")?;
-        Ok(Self { socket, target, round: BTreeSet::new(), max_macs: 0, duplicate_rounds: 0, replies: BTreeMap::new() })
+        let socket = namespaces::within_net(Host::client(), packet_socket)
+            .context("listen for ARP on the client")?;
+        Ok(Self {
+            socket,
+            target,
+            round: BTreeSet::new(),
+            max_macs: 0,
+            duplicate_rounds: 0,
+            replies: BTreeMap::new(),
+        })
     }
 
     /// Ends the current round and broadcasts a new request.
     pub fn send_request(&mut self) -> Result<()> {
         self.receive_replies();
         self.round.clear();
-        rustix::net::send(&self.socket, &request_frame(self.target), rustix::net::SendFlags::empty())
-            .context("send an ARP request")?;
+        rustix::net::send(
+            &self.socket,
+            &request_frame(self.target),
+            rustix::net::SendFlags::empty(),
+        )
+        .context("send an ARP request")?;
         Ok(())
     }
 
@@ -57,7 +76,11 @@ impl ArpProber {
             .replies
             .iter()
             .map(|(&mac, count)| {
-                format!("{}:{count}", Host::by_mac(mac).map_or_else(|| mac_text(mac).replace(':', "-"), |host| host.to_string()))
+                format!(
+                    "{}:{count}",
+                    Host::by_mac(mac)
+                        .map_or_else(|| mac_text(mac).replace(':', "-"), |host| host.to_string())
+                )
             })
             .collect();
         if counts.is_empty() { "-".to_owned() } else { counts.join(",") }
@@ -85,7 +108,11 @@ fn packet_socket() -> Result<OwnedFd> {
         address.sll_family = libc::AF_PACKET as u16;
         address.sll_protocol = ETH_P_ARP.to_be();
         address.sll_ifindex = i32::try_from(libc::if_nametoindex(c"eth0".as_ptr())).unwrap_or(0);
-        libc::bind(socket.as_raw_fd(), (&raw const address).cast(), size_of::<libc::sockaddr_ll>() as u32)
+        libc::bind(
+            socket.as_raw_fd(),
+            (&raw const address).cast(),
+            size_of::<libc::sockaddr_ll>() as u32,
+        )
     };
     if bound != 0 {
         return Err(std::io::Error::last_os_error()).context("bind a packet socket to eth0");
@@ -114,7 +141,10 @@ fn request_frame(target: Ipv4Addr) -> Vec<u8> {
 fn reply_mac(frame: &[u8], target: Ipv4Addr) -> Option<[u8; 6]> {
     let arp = frame.get(14..42)?;
     let is_to_client = arp[24..28] == Host::client().address().octets();
-    (frame[12..14] == ETH_P_ARP.to_be_bytes() && arp[6..8] == REPLY && arp[14..18] == target.octets() && is_to_client)
+    (frame[12..14] == ETH_P_ARP.to_be_bytes()
+        && arp[6..8] == REPLY
+        && arp[14..18] == target.octets()
+        && is_to_client)
         .then(|| arp[8..14].try_into().ok())?
 }
 

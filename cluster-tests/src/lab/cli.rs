@@ -1,14 +1,34 @@
 //! Dispatches the lab's commands, invoked by their own names inside the lab or as `lvs-lab`
 //! subcommands.
 
-use super::{args::{Multicall, Cli, HostRun, ProbeKind, LabCommand}, daemons::{self, AgentPids}, hosts::{Host, Role}, job::Job, namespaces::{self, HostNamespaces}, attack, cluster, faults, holders, init, paths, pool, power, probe, report, skew, stall, pauses, supervise, wall_clock, watch, web};
+use super::{
+    args::{Cli, HostRun, LabCommand, Multicall, ProbeKind},
+    attack, cluster,
+    daemons::{self, AgentPids},
+    faults, holders,
+    hosts::{Host, Role},
+    init,
+    job::Job,
+    namespaces::{self, HostNamespaces},
+    paths, pauses, pool, power, probe, report, skew, stall, supervise, wall_clock, watch, web,
+};
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser};
-use std::{ffi::OsString, os::unix::process::CommandExt, path::{Path, PathBuf}, process::ExitCode, time::Duration};
+use std::{
+    ffi::OsString,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 /// Names under which the binary is installed in the lab.
 pub fn command_names() -> Vec<String> {
-    Cli::command().get_subcommands().filter(|verb| !verb.is_hide_set()).map(|verb| verb.get_name().to_owned()).collect()
+    Cli::command()
+        .get_subcommands()
+        .filter(|verb| !verb.is_hide_set())
+        .map(|verb| verb.get_name().to_owned())
+        .collect()
 }
 
 /// Parses and runs one command.
@@ -19,14 +39,19 @@ pub fn main() -> ExitCode {
         init::guest(Path::new(&folder));
     }
     let called = std::env::args_os().next().unwrap_or_default();
-    let name = Path::new(&called).file_name().and_then(|name| name.to_str()).unwrap_or("lvs-lab").to_owned();
+    let name = Path::new(&called)
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or("lvs-lab")
+        .to_owned();
     if name == "cut"
         && let Some(error) = coreutils_cut()
     {
         report::note(format!("cut: {error}"));
         return ExitCode::FAILURE;
     }
-    let verb = if command_names().contains(&name) { Multicall::parse().verb } else { Cli::parse().verb };
+    let verb =
+        if command_names().contains(&name) { Multicall::parse().verb } else { Cli::parse().verb };
     match dispatch(verb) {
         Ok(status) => ExitCode::from(u8::try_from(status).unwrap_or(1)),
         Err(error) => {
@@ -48,17 +73,24 @@ fn coreutils_cut() -> Option<std::io::Error> {
 fn dispatch(verb: LabCommand) -> Result<i32> {
     match verb {
         LabCommand::Web { name, ports } => web::serve(&name, &ports)?,
-        LabCommand::Probe(ProbeKind::Http { url, plan }) => report::line(probe::http::run(&url, &plan.into())?),
+        LabCommand::Probe(ProbeKind::Http { url, plan }) => {
+            report::line(probe::http::run(&url, &plan.into())?)
+        }
         LabCommand::Probe(ProbeKind::Tcp { target, plan, connections: None, from: _ }) => {
             report::line(probe::tcp::run(target, &plan.into())?)
         }
-        LabCommand::Probe(ProbeKind::Tcp { target, plan, connections: Some(connections), from }) => {
-            report::line(probe::tcp_many::run(target, connections, &from, &plan.into())?)
-        }
+        LabCommand::Probe(ProbeKind::Tcp {
+            target,
+            plan,
+            connections: Some(connections),
+            from,
+        }) => report::line(probe::tcp_many::run(target, connections, &from, &plan.into())?),
         LabCommand::Probe(ProbeKind::Flows { targets, flows, rounds, batches }) => {
             report::line(probe::flows::run(&targets, flows, rounds, batches)?)
         }
-        LabCommand::Probe(ProbeKind::Generation) => report::line(probe::generation::run()?.to_string()),
+        LabCommand::Probe(ProbeKind::Generation) => {
+            report::line(probe::generation::run()?.to_string())
+        }
         LabCommand::Attack(attack) => attack::args::run(attack)?,
         LabCommand::HostRun(args) => return host_run(args),
         LabCommand::Keeper { folder, kernel, memory_mb } => {
@@ -76,7 +108,8 @@ fn dispatch(verb: LabCommand) -> Result<i32> {
 /// Enters the lab's root namespaces, keeping the working directory.
 pub fn enter_lab() -> Result<()> {
     let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    namespaces::enter_root().context("this command works only inside the lab (scripts/lab run SCRIPT)")?;
+    namespaces::enter_root()
+        .context("this command works only inside the lab (scripts/lab run SCRIPT)")?;
     if !Path::new(paths::ROOT).join("bin/lvs-lab").exists() {
         bail!("this command works only inside the lab (scripts/lab run SCRIPT)");
     }
@@ -90,7 +123,11 @@ fn on(host: Host, command: &[OsString]) -> Result<i32> {
     HostNamespaces::open(host)?.enter().with_context(|| format!("enter {host}"))?;
     let _ = std::env::set_current_dir(cwd);
     let [program, args @ ..] = command else { bail!("no command") };
-    let error = std::process::Command::new(program).args(args).env("HOST", host.name()).env("HOSTNAME", host.name()).exec();
+    let error = std::process::Command::new(program)
+        .args(args)
+        .env("HOST", host.name())
+        .env("HOSTNAME", host.name())
+        .exec();
     report::note(format!("on: {host}: {}: {error}", program.display()));
     Ok(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 })
 }
@@ -105,21 +142,31 @@ fn run_on_switch(verb: LabCommand) -> Result<i32> {
                 return Ok(2);
             }
             let others = Host::all().filter(|&other| other != a && b.is_none_or(|b| b == other));
-            let pairs: Vec<(Host, Host)> =
-                others.flat_map(|other| [Some((a, other)), (!one_way).then_some((other, a))]).flatten().collect();
+            let pairs: Vec<(Host, Host)> = others
+                .flat_map(|other| [Some((a, other)), (!one_way).then_some((other, a))])
+                .flatten()
+                .collect();
             faults::cut(&pairs)?;
         }
         LabCommand::Loss { host, percent } => faults::impair(host, |cable| cable.loss = percent)?,
-        LabCommand::Delay { host, ms, jitter } => faults::impair(host, |cable| (cable.delay_ms, cable.jitter_ms) = (ms, jitter))?,
+        LabCommand::Delay { host, ms, jitter } => {
+            faults::impair(host, |cable| (cable.delay_ms, cable.jitter_ms) = (ms, jitter))?
+        }
         LabCommand::Heal => faults::heal()?,
-        LabCommand::ClockAhead { seconds } => wall_clock::advance(Duration::from_secs(u64::from(seconds)))?,
+        LabCommand::ClockAhead { seconds } => {
+            wall_clock::advance(Duration::from_secs(u64::from(seconds)))?
+        }
         LabCommand::CrashWeb { host } => daemons::crash_web(host)?,
         LabCommand::StartWeb { host } => daemons::start_web(host)?,
         LabCommand::StartAgent { hosts } => hosts.into_iter().try_for_each(daemons::start_agent)?,
         LabCommand::StopAgent { host, signal, wait } => daemons::stop_agent(host, signal, wait)?,
         LabCommand::AgentPids { host } => return agent_pids(host),
-        LabCommand::StallNetlink { host, lock, taken, span } => stall::run(host, lock, taken, span)?,
-        LabCommand::SkewClock { host, permille, span, worker } => skew::run(host, permille, span, worker)?,
+        LabCommand::StallNetlink { host, lock, taken, span } => {
+            stall::run(host, lock, taken, span)?
+        }
+        LabCommand::SkewClock { host, permille, span, worker } => {
+            skew::run(host, permille, span, worker)?
+        }
         LabCommand::Holder { address } => {
             let holders = holders::find(address)?;
             holders.iter().for_each(report::line);
@@ -134,12 +181,19 @@ fn run_on_switch(verb: LabCommand) -> Result<i32> {
             probe::sigterm::install()?;
             report::line(pauses::watch(span, probe::sigterm::received)?);
         }
-        LabCommand::WaitPool { server, directors, out, within } => return pool::wait(server, directors, out, within),
+        LabCommand::WaitPool { server, directors, out, within } => {
+            return pool::wait(server, directors, out, within);
+        }
         LabCommand::FormCluster { file, hosts } => {
             let members = if hosts.is_empty() { Host::nodes().collect() } else { hosts };
             cluster::form(&file, &members, false)?;
         }
-        LabCommand::On { .. } | LabCommand::Probe(_) | LabCommand::Attack(_) | LabCommand::Web { .. } | LabCommand::HostRun(_) | LabCommand::Keeper { .. } => {}
+        LabCommand::On { .. }
+        | LabCommand::Probe(_)
+        | LabCommand::Attack(_)
+        | LabCommand::Web { .. }
+        | LabCommand::HostRun(_)
+        | LabCommand::Keeper { .. } => {}
     }
     Ok(0)
 }
@@ -161,7 +215,11 @@ fn host_run(args: HostRun) -> Result<i32> {
         script: args.script,
         each: args.each,
         cwd: std::env::current_dir().context("find the current directory")?,
-        env: std::env::vars().filter(|(name, _)| !matches!(name.as_str(), "TMPDIR" | "PWD" | "OLDPWD" | "SHLVL" | "_")).collect(),
+        env: std::env::vars()
+            .filter(|(name, _)| {
+                !matches!(name.as_str(), "TMPDIR" | "PWD" | "OLDPWD" | "SHLVL" | "_")
+            })
+            .collect(),
         shared: args.share,
         default_cluster: args.default_cluster,
         keep: args.keep,

@@ -1,9 +1,21 @@
 //! Forms the cluster: starts the agents, runs `init`, `join` and `apply`, and waits for the
 //! kernels.
 
-use super::{daemons, holders, hosts::Host, ipvs::{self, Service}, marks::{self, Mark}, report, ticks};
+use super::{
+    daemons, holders,
+    hosts::Host,
+    ipvs::{self, Service},
+    marks::{self, Mark},
+    report, ticks,
+};
 use anyhow::{Context, Result, bail};
-use std::{fmt::Write, net::{Ipv4Addr, SocketAddrV4}, path::Path, process::Stdio, time::Duration};
+use std::{
+    fmt::Write,
+    net::{Ipv4Addr, SocketAddrV4},
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
 
 /// The demo's cluster file.
 pub const DEFAULT: &str = include_str!("../../cluster.toml");
@@ -30,7 +42,8 @@ impl Expected {
     /// Parses a cluster file leniently, since validation is the agent's job. Ignores everything but
     /// IPv4.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+        let text =
+            std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
         Self::parse(&text).with_context(|| format!("parse {}", path.display()))
     }
 
@@ -40,15 +53,24 @@ impl Expected {
             let list = holder.get(key).and_then(toml::Value::as_array).cloned().unwrap_or_default();
             list.into_iter().filter_map(|value| value.try_into().ok()).collect()
         };
-        let text_of = |table: &toml::Table, key: &str| table.get(key).and_then(toml::Value::as_str).unwrap_or("").to_owned();
-        let port_of =
-            |table: &toml::Table| table.get("port").and_then(toml::Value::as_integer).and_then(|port| u16::try_from(port).ok());
+        let text_of = |table: &toml::Table, key: &str| {
+            table.get(key).and_then(toml::Value::as_str).unwrap_or("").to_owned()
+        };
+        let port_of = |table: &toml::Table| {
+            table
+                .get("port")
+                .and_then(toml::Value::as_integer)
+                .and_then(|port| u16::try_from(port).ok())
+        };
         let mut expected = Self::default();
         let mut groups = Vec::new();
         for vip in tables(&file, "vip") {
-            let addresses = vip.get("addresses").and_then(toml::Value::as_array).cloned().unwrap_or_default();
-            let addresses: Vec<Ipv4Addr> =
-                addresses.iter().filter_map(|address| address.as_str()?.split('/').next()?.parse().ok()).collect();
+            let addresses =
+                vip.get("addresses").and_then(toml::Value::as_array).cloned().unwrap_or_default();
+            let addresses: Vec<Ipv4Addr> = addresses
+                .iter()
+                .filter_map(|address| address.as_str()?.split('/').next()?.parse().ok())
+                .collect();
             expected.vips.extend(&addresses);
             groups.push((text_of(&vip, "name"), addresses));
         }
@@ -58,20 +80,34 @@ impl Expected {
             let servers: Vec<(SocketAddrV4, u32)> = tables(&service, "server")
                 .iter()
                 .filter_map(|server| {
-                    let weight = server.get("weight").and_then(toml::Value::as_integer).unwrap_or(1);
+                    let weight =
+                        server.get("weight").and_then(toml::Value::as_integer).unwrap_or(1);
                     let ip = text_of(server, "address").parse().ok()?;
-                    Some((SocketAddrV4::new(ip, port_of(server).unwrap_or(port)), u32::try_from(weight).ok()?))
+                    Some((
+                        SocketAddrV4::new(ip, port_of(server).unwrap_or(port)),
+                        u32::try_from(weight).ok()?,
+                    ))
                 })
                 .collect();
             let named = service.get("addresses").and_then(toml::Value::as_array);
-            let is_on =
-                |vip: &&Ipv4Addr| named.is_none_or(|named| named.iter().any(|name| name.as_str() == Some(&vip.to_string())));
-            let addresses = groups.iter().filter(|(name, _)| *name == group).flat_map(|(_, addresses)| addresses).filter(is_on);
-            expected.services.extend(addresses.map(|&vip| Service {
-                protocol:
-                    Some(text_of(&service, "protocol")).filter(|named| !named.is_empty()).unwrap_or_else(|| "tcp".to_owned()),
-                address: SocketAddrV4::new(vip, port),
-                servers: servers.clone(),
+            let is_on = |vip: &&Ipv4Addr| {
+                named.is_none_or(|named| {
+                    named.iter().any(|name| name.as_str() == Some(&vip.to_string()))
+                })
+            };
+            let addresses = groups
+                .iter()
+                .filter(|(name, _)| *name == group)
+                .flat_map(|(_, addresses)| addresses)
+                .filter(is_on);
+            expected.services.extend(addresses.map(|&vip| {
+                Service {
+                    protocol: Some(text_of(&service, "protocol"))
+                        .filter(|named| !named.is_empty())
+                        .unwrap_or_else(|| "tcp".to_owned()),
+                    address: SocketAddrV4::new(vip, port),
+                    servers: servers.clone(),
+                }
             }));
         }
         Ok(expected)
@@ -90,15 +126,23 @@ impl Expected {
         for director in Host::directors().filter(|director| members.contains(director)) {
             let table = ipvs::table(director)?;
             for service in &self.services {
-                let Some(seen) = table.iter().find(|seen| seen.address == service.address && seen.protocol == service.protocol)
-                else {
+                let Some(seen) = table.iter().find(|seen| {
+                    seen.address == service.address && seen.protocol == service.protocol
+                }) else {
                     writeln!(hard, "  {director} has no IPVS service {}", service.address)?;
                     continue;
                 };
                 for (server, weight) in &service.servers {
-                    let in_rotation = seen.servers.iter().any(|(address, weight)| address == server && *weight > 0);
+                    let in_rotation = seen
+                        .servers
+                        .iter()
+                        .any(|(address, weight)| address == server && *weight > 0);
                     if *weight > 0 && !in_rotation {
-                        writeln!(soft, "  {director} does not have {server} in rotation for {}", service.address)?;
+                        writeln!(
+                            soft,
+                            "  {director} does not have {server} in rotation for {}",
+                            service.address
+                        )?;
                     }
                 }
             }
@@ -126,10 +170,15 @@ impl Expected {
         }
         let (hard, soft) = last;
         if !hard.is_empty() || (strict && !soft.is_empty()) {
-            bail!("the kernels do not match the cluster file after {CONFIG_TIMEOUT:?}:\n{hard}{soft}");
+            bail!(
+                "the kernels do not match the cluster file after {CONFIG_TIMEOUT:?}:\n{hard}{soft}"
+            );
         }
         if !soft.is_empty() {
-            report::note(format!("lab: servers out of rotation (possibly intended):\n{}", soft.trim_end()));
+            report::note(format!(
+                "lab: servers out of rotation (possibly intended):\n{}",
+                soft.trim_end()
+            ));
         }
         Ok(())
     }
@@ -148,7 +197,11 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
                 true
             }
             Ok(output) => {
-                message = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+                message = format!(
+                    "{}: {}",
+                    output.status,
+                    String::from_utf8_lossy(&output.stderr).trim()
+                );
                 false
             }
             Err(error) => {
@@ -159,15 +212,20 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
     });
     if !done {
         // Redact the token, which would otherwise appear in the log of every failed run.
-        let shown: Vec<&str> = args.iter().map(|&arg| if arg.starts_with("lvs1_") { "TOKEN" } else { arg }).collect();
-        bail!("on {host}: lvs-agent {} still fails after {AGENT_TIMEOUT:?}; last error: {message}", shown.join(" "));
+        let shown: Vec<&str> =
+            args.iter().map(|&arg| if arg.starts_with("lvs1_") { "TOKEN" } else { arg }).collect();
+        bail!(
+            "on {host}: lvs-agent {} still fails after {AGENT_TIMEOUT:?}; last error: {message}",
+            shown.join(" ")
+        );
     }
     Ok(printed)
 }
 
 /// Extracts the token from the output of `init --json` or `token create --json`.
 fn token(printed: &[u8]) -> Result<String> {
-    let message: serde_json::Value = serde_json::from_slice(printed).context("the agent's output is not JSON")?;
+    let message: serde_json::Value =
+        serde_json::from_slice(printed).context("the agent's output is not JSON")?;
     let token = message["token"]["token"].as_str().or_else(|| message["token"].as_str());
     token.map(str::to_owned).context("the agent printed no token")
 }
@@ -182,11 +240,15 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     let mut token = token(&agent(*founder, &["init", "--json"])?)?;
     if others.len() > INIT_TOKEN_USES {
         let uses = others.len().to_string();
-        token =
-            self::token(&agent(*founder, &["token", "create", "--json", "--uses", &uses, "--roles", "director,real-server"])?)?;
+        token = self::token(&agent(
+            *founder,
+            &["token", "create", "--json", "--uses", &uses, "--roles", "director,real-server"],
+        )?)?;
     }
     let seed = founder.address().to_string();
-    others.iter().try_for_each(|&host| agent(host, &["join", &seed, "--token", &token]).map(drop))?;
+    others
+        .iter()
+        .try_for_each(|&host| agent(host, &["join", &seed, "--token", &token]).map(drop))?;
     agent(*founder, &["apply", &file.display().to_string()])?;
     wait_ready(&expected, members, strict)?;
     marks::set(&Mark::Formed);
@@ -205,7 +267,8 @@ fn wait_for_voters(members: &[Host]) -> Result<()> {
     let (mut voters, mut expected) = (0, 1);
     let done = ticks::poll(VOTERS_TIMEOUT, Duration::from_millis(250), || {
         let core;
-        (voters, core) = members.first().and_then(|&founder| count_voters(founder).ok()).unwrap_or_default();
+        (voters, core) =
+            members.first().and_then(|&founder| count_voters(founder).ok()).unwrap_or_default();
         expected = expected_voters(members.len(), core);
         voters == expected
     });
@@ -222,17 +285,28 @@ fn expected_voters(nodes: usize, core: usize) -> usize {
 /// Returns the number of voters, and of directors and witnesses. The latter is 0 for a version
 /// whose voter selection ignores roles.
 fn count_voters(host: Host) -> Result<(usize, usize)> {
-    let output = daemons::command_on(host, "lvs-agent")?.args(["status", "--json"]).stdin(Stdio::null()).output()?;
+    let output = daemons::command_on(host, "lvs-agent")?
+        .args(["status", "--json"])
+        .stdin(Stdio::null())
+        .output()?;
     let status: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let cluster = &status["cluster"];
     // A restarted agent may list voters from its disk that it has not reached yet.
-    let all_reachable = status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
-    let voters = cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_reachable);
+    let all_reachable = status["nodes"]
+        .as_array()
+        .is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
+    let voters =
+        cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_reachable);
     let is_core = |node: &&serde_json::Value| {
-        let has = |role: &str| node["roles"].as_array().is_some_and(|roles| roles.iter().any(|own| own == role));
+        let has = |role: &str| {
+            node["roles"].as_array().is_some_and(|roles| roles.iter().any(|own| own == role))
+        };
         !cluster["level"].is_null() && (has("director") || has("witness"))
     };
-    Ok((voters.map_or(0, Vec::len), status["nodes"].as_array().into_iter().flatten().filter(is_core).count()))
+    Ok((
+        voters.map_or(0, Vec::len),
+        status["nodes"].as_array().into_iter().flatten().filter(is_core).count(),
+    ))
 }
 
 #[cfg(test)]
@@ -250,26 +324,38 @@ mod tests {
 
     #[test]
     fn voter_count_is_odd_and_at_most_five() {
-        assert_eq!([1, 2, 3, 4, 5, 6, 30].map(|nodes| expected_voters(nodes, 1)), [1, 1, 3, 3, 5, 5, 5]);
+        assert_eq!(
+            [1, 2, 3, 4, 5, 6, 30].map(|nodes| expected_voters(nodes, 1)),
+            [1, 1, 3, 3, 5, 5, 5]
+        );
         assert_eq!([2, 3, 5, 30].map(|nodes| expected_voters(nodes, 2)), [1, 3, 3, 3]);
     }
 
     #[test]
     fn token_is_parsed_from_init_and_token_create() {
-        assert_eq!(token(br#"{"cluster_id":"x","token":{"token":"lvs1_a","id":"00"}}"#).unwrap(), "lvs1_a");
+        assert_eq!(
+            token(br#"{"cluster_id":"x","token":{"token":"lvs1_a","id":"00"}}"#).unwrap(),
+            "lvs1_a"
+        );
         assert_eq!(token(br#"{"token":"lvs1_b","id":"00"}"#).unwrap(), "lvs1_b");
         assert!(token(br#"{"token":null}"#).is_err());
     }
 
     #[test]
     fn omitted_keys_use_the_agents_defaults() {
-        let tcp = Expected::parse("[[vip]]\nname='v'\naddresses=['10.0.0.101']\n[[service]]\nvip='v'\nport=80\n").unwrap();
+        let tcp = Expected::parse(
+            "[[vip]]\nname='v'\naddresses=['10.0.0.101']\n[[service]]\nvip='v'\nport=80\n",
+        )
+        .unwrap();
         assert_eq!(tcp.services[0].protocol, "tcp");
         let expected = Expected::parse(
             "[[vip]]\nname='v'\naddresses=['10.0.0.101/32','fd00::1']\n[[service]]\nname='s'\nvip='v'\nprotocol='udp'\nport=53\n\
              [[service.server]]\naddress='10.0.0.21'\n[[service.server]]\naddress='10.0.0.22'\nport=5353\nweight=0\n",
         )
         .unwrap();
-        assert_eq!(expected.services[0].servers, [("10.0.0.21:53".parse().unwrap(), 1), ("10.0.0.22:5353".parse().unwrap(), 0)]);
+        assert_eq!(
+            expected.services[0].servers,
+            [("10.0.0.21:53".parse().unwrap(), 1), ("10.0.0.22:5353".parse().unwrap(), 0)]
+        );
     }
 }

@@ -1,9 +1,21 @@
 //! Starts, finds and kills a host's daemons: the agent and, on real servers, the web server.
 
-use super::{hosts::{Host, Role}, namespaces::{self, HostNamespaces}, procs::{self, Process}, disk, paths, ticks};
+use super::{
+    disk,
+    hosts::{Host, Role},
+    namespaces::{self, HostNamespaces},
+    paths,
+    procs::{self, Process},
+    ticks,
+};
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
-use std::{fs::OpenOptions, os::unix::process::CommandExt, process::{Child, Command, Stdio}, time::Duration};
+use std::{
+    fs::OpenOptions,
+    os::unix::process::CommandExt,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
 
 /// Ports of the web server: HTTP and echo on 80, echo on 7.
 const WEB_PORTS: [&str; 2] = ["80", "7"];
@@ -37,14 +49,29 @@ fn spawn(host: Host, program: &str, args: &[&str], log: &str) -> Result<Child> {
     let folder = paths::logs();
     std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     let path = folder.join(format!("{host}.{log}.log"));
-    let output = OpenOptions::new().create(true).append(true).open(&path).with_context(|| format!("open {}", path.display()))?;
+    let output = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| format!("open {}", path.display()))?;
     let mut command = command_on(host, program)?;
-    command.args(args).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).process_group(0).current_dir("/");
+    command
+        .args(args)
+        .stdin(Stdio::null())
+        .stdout(output.try_clone()?)
+        .stderr(output)
+        .process_group(0)
+        .current_dir("/");
     command.spawn().with_context(|| format!("start {program} on {host}"))
 }
 
 /// Waits until a daemon is ready. On failure, the error includes the end of its log.
-fn wait_ready(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> bool) -> Result<()> {
+fn wait_ready(
+    host: Host,
+    child: &mut Child,
+    log: &str,
+    mut ready: impl FnMut() -> bool,
+) -> Result<()> {
     let mut ended = None;
     let ok = ticks::poll(START_TIMEOUT, Duration::from_millis(2), || {
         ended = child.try_wait().ok().flatten();
@@ -64,9 +91,17 @@ fn wait_ready(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() 
             .join("\n")
     };
     match ended {
-        Some(status) => bail!("the {log} of {host} exited at once ({status}); end of {}:\n{}", path.display(), log_tail()),
+        Some(status) => bail!(
+            "the {log} of {host} exited at once ({status}); end of {}:\n{}",
+            path.display(),
+            log_tail()
+        ),
         None if !ok => {
-            bail!("the {log} of {host} is not up after {START_TIMEOUT:?}; end of {}:\n{}", path.display(), log_tail())
+            bail!(
+                "the {log} of {host} is not up after {START_TIMEOUT:?}; end of {}:\n{}",
+                path.display(),
+                log_tail()
+            )
         }
         None => Ok(()),
     }
@@ -99,12 +134,14 @@ pub fn start_web(host: Host) -> Result<()> {
 /// True when something on the host listens on this TCP port (dual-stack sockets are in the IPv6 table).
 fn listens(host: Host, port: u16) -> bool {
     let wanted = format!(":{port:04X}");
-    namespaces::within_net(host, || Ok(std::fs::read_to_string("/proc/thread-self/net/tcp6")?)).is_ok_and(|table| {
-        table.lines().any(|line| {
-            let mut fields = line.split_whitespace().skip(1);
-            fields.next().is_some_and(|local| local.ends_with(&wanted)) && fields.nth(1) == Some("0A")
+    namespaces::within_net(host, || Ok(std::fs::read_to_string("/proc/thread-self/net/tcp6")?))
+        .is_ok_and(|table| {
+            table.lines().any(|line| {
+                let mut fields = line.split_whitespace().skip(1);
+                fields.next().is_some_and(|local| local.ends_with(&wanted))
+                    && fields.nth(1) == Some("0A")
+            })
         })
-    })
 }
 
 /// Kills the web server with SIGKILL: its listening sockets are gone, new connections are reset.
@@ -117,7 +154,12 @@ pub fn crash_web(host: Host) -> Result<()> {
     wait_gone(host, "web server", Duration::from_secs(5), web_servers)
 }
 
-fn wait_gone(host: Host, what: &str, limit: Duration, list: impl Fn(Host) -> Result<Vec<Process>>) -> Result<()> {
+fn wait_gone(
+    host: Host,
+    what: &str,
+    limit: Duration,
+    list: impl Fn(Host) -> Result<Vec<Process>>,
+) -> Result<()> {
     let mut left = Vec::new();
     let gone = ticks::poll(limit, Duration::from_millis(1), || {
         left = list(host).unwrap_or_default();
@@ -143,16 +185,19 @@ pub struct AgentPids {
 
 impl AgentPids {
     fn classify(processes: &[Process]) -> Self {
-        let agents: Vec<&Process> = processes.iter().filter(|process| process.name() == "lvs-agent").collect();
+        let agents: Vec<&Process> =
+            processes.iter().filter(|process| process.name() == "lvs-agent").collect();
         let guards: Vec<i32> = agents
             .iter()
             .filter(|process| process.argv.iter().skip(1).any(|word| word == "run"))
             .filter(|process| !agents.iter().any(|other| other.pid == process.parent))
             .map(|process| process.pid)
             .collect();
-        let is_runner = |process: &Process| process.argv.iter().skip(1).any(|word| word == "script-runner");
+        let is_runner =
+            |process: &Process| process.argv.iter().skip(1).any(|word| word == "script-runner");
         let children = processes.iter().filter(|process| guards.contains(&process.parent));
-        let (runners, workers): (Vec<&Process>, Vec<&Process>) = children.partition(|process| is_runner(process));
+        let (runners, workers): (Vec<&Process>, Vec<&Process>) =
+            children.partition(|process| is_runner(process));
         let pids = |of: Vec<&Process>| of.into_iter().map(|process| process.pid).collect();
         Self { guards, workers: pids(workers), runners: pids(runners) }
     }
@@ -214,6 +259,9 @@ mod tests {
             process(14, 10, &["/usr/bin/lvs-agent", "script-runner", "--config", "/a.toml"]),
             process(13, 1, &["web", "r1", "80"]),
         ];
-        assert_eq!(AgentPids::classify(&seen), AgentPids { guards: vec![10], workers: vec![11], runners: vec![14] });
+        assert_eq!(
+            AgentPids::classify(&seen),
+            AgentPids { guards: vec![10], workers: vec![11], runners: vec![14] }
+        );
     }
 }

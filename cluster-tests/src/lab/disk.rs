@@ -1,9 +1,15 @@
 //! A host's disk, which survives power loss, and the agent.toml on it.
 
-use super::{hosts::{Host, Role}, paths};
+use super::{
+    hosts::{Host, Role},
+    paths,
+};
 use anyhow::{Context, Result};
 use rustix::mount::MountFlags;
-use std::{ffi::CString, path::{Path, PathBuf}};
+use std::{
+    ffi::CString,
+    path::{Path, PathBuf},
+};
 
 /// Small on purpose, so that a script can fill it.
 const SIZE_MB: u32 = 64;
@@ -17,7 +23,11 @@ pub const MOUNT_POINTS: [&str; 3] = ["/etc/lvs-agent", "/var/lib/lvs-agent", "/r
 /// A host's bind mounts, as (lab directory, path on the host).
 pub fn bindings(host: Host) -> [(PathBuf, &'static str); 3] {
     let disk = paths::disk(host);
-    [(disk.join("etc"), MOUNT_POINTS[0]), (disk.join("var"), MOUNT_POINTS[1]), (paths::runtime(host), MOUNT_POINTS[2])]
+    [
+        (disk.join("etc"), MOUNT_POINTS[0]),
+        (disk.join("var"), MOUNT_POINTS[1]),
+        (paths::runtime(host), MOUNT_POINTS[2]),
+    ]
 }
 
 /// Builds a host's disk, with the node configuration on it.
@@ -25,8 +35,14 @@ pub fn create(host: Host) -> Result<()> {
     let disk = paths::disk(host);
     std::fs::create_dir_all(&disk)?;
     let options = CString::new(format!("size={SIZE_MB}m,mode=755"))?;
-    rustix::mount::mount(host.name(), &disk, "tmpfs", MountFlags::empty(), Some(options.as_c_str()))
-        .with_context(|| format!("mount the disk of {host}"))?;
+    rustix::mount::mount(
+        host.name(),
+        &disk,
+        "tmpfs",
+        MountFlags::empty(),
+        Some(options.as_c_str()),
+    )
+    .with_context(|| format!("mount the disk of {host}"))?;
     for (folder, _) in bindings(host) {
         std::fs::create_dir_all(&folder)?;
     }
@@ -67,14 +83,17 @@ pub fn node_config(host: Host) -> Option<String> {
 
 /// The host's `zone` line for agent.toml, or an empty string without zones.
 fn zone(host: Host, zones: usize) -> String {
-    host.index().checked_rem(zones).map_or_else(String::new, |zone| format!("zone = \"z{}\"\n", zone + 1))
+    host.index()
+        .checked_rem(zones)
+        .map_or_else(String::new, |zone| format!("zone = \"z{}\"\n", zone + 1))
 }
 
 /// Creates the mount points on the lab's writable root.
 pub fn create_mount_points() -> Result<()> {
     for point in MOUNT_POINTS {
         if !Path::new(point).is_dir() {
-            std::fs::create_dir_all(point).with_context(|| format!("create the mount point {point}"))?;
+            std::fs::create_dir_all(point)
+                .with_context(|| format!("create the mount point {point}"))?;
         }
     }
     Ok(())
@@ -96,8 +115,12 @@ mod tests {
 
     #[test]
     fn zones_are_assigned_round_robin() {
-        let zones: Vec<String> = ["d1", "d2", "r1", "r2"].iter().map(|name| zone(name.parse().unwrap(), 3)).collect();
-        assert_eq!(zones, ["zone = \"z2\"\n", "zone = \"z3\"\n", "zone = \"z1\"\n", "zone = \"z2\"\n"]);
+        let zones: Vec<String> =
+            ["d1", "d2", "r1", "r2"].iter().map(|name| zone(name.parse().unwrap(), 3)).collect();
+        assert_eq!(
+            zones,
+            ["zone = \"z2\"\n", "zone = \"z3\"\n", "zone = \"z1\"\n", "zone = \"z2\"\n"]
+        );
         assert_eq!(zone(Host::founder(), 0), "");
     }
 }

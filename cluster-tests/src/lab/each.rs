@@ -5,9 +5,19 @@
 //! and forming it again, and unlike reusing a running cluster it keeps one script's failure from
 //! affecting the next.
 
-use super::{cluster::{self, Expected}, hosts::Host, job::{self, Job}, marks::{self, Mark}, init, namespaces, paths, power, report, run};
+use super::{
+    cluster::{self, Expected},
+    hosts::Host,
+    init,
+    job::{self, Job},
+    marks::{self, Mark},
+    namespaces, paths, power, report, run,
+};
 use anyhow::{Context, Result, bail};
-use std::{fs::File, path::{Path, PathBuf}};
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 /// Name of a script's output file, in its own directory.
 const OUTPUT: &str = "output";
@@ -25,7 +35,10 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
     };
     let mut worst = 0;
     for (at, script) in job.script.clone().iter().enumerate() {
-        let name = script.file_stem().and_then(|name| name.to_str()).context("the script path has no file name")?;
+        let name = script
+            .file_stem()
+            .and_then(|name| name.to_str())
+            .context("the script path has no file name")?;
         let folder = out.join(name);
         marks::set(&Mark::Begin(name.to_owned()));
         job.env.insert("LVS_LAB_OUT".into(), folder.to_string_lossy().into_owned());
@@ -40,12 +53,17 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
         }
         // Create it only now, because in a guest the setup mounts the caller's directory.
         std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-        let output = File::options().create(true).append(true).open(folder.join(OUTPUT)).context("open the script's output")?;
+        let output = File::options()
+            .create(true)
+            .append(true)
+            .open(folder.join(OUTPUT))
+            .context("open the script's output")?;
         let status = match ready {
             Ok(()) => init::run_script(&job, std::slice::from_ref(script), Some(output))?,
             Err(_) => init::SETUP_FAILED,
         };
-        std::fs::write(folder.join(job::STATUS), status.to_string()).context("write the script's status")?;
+        std::fs::write(folder.join(job::STATUS), status.to_string())
+            .context("write the script's status")?;
         worst = worst.max(status);
         if status == init::SETUP_FAILED {
             // The next script's setup would fail too.
@@ -71,7 +89,9 @@ fn prepare_next(job: &Job, job_folder: &Path) -> Result<()> {
     kill_all()?;
     power_off_all()?;
     match std::fs::remove_file(paths::FAULTS) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error).context("remove the faults file"),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(error).context("remove the faults file");
+        }
         _ => {}
     }
     for host in Host::all() {
@@ -118,7 +138,11 @@ fn empty(folder: &Path) -> Result<()> {
     for entry in std::fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
         let entry = entry?;
         let path = entry.path();
-        let removed = if entry.file_type()?.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };
+        let removed = if entry.file_type()?.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
+        };
         removed.with_context(|| format!("remove {}", path.display()))?;
     }
     Ok(())

@@ -9,7 +9,10 @@ use super::{hosts::Host, namespaces, paths, run};
 use anyhow::{Context, Result};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, fs::File};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+};
 
 /// netem queue length, far more than one second of the fastest probe.
 const NETEM_FRAMES: u32 = 100_000;
@@ -38,7 +41,11 @@ fn host(index: usize) -> Option<Host> {
 }
 
 fn cut_filter(verb: &str, from: Host, to: Host) -> String {
-    let head = format!("filter {verb} dev {} egress protocol all pref {} handle 1 flower", to.port(), from.index() + 1);
+    let head = format!(
+        "filter {verb} dev {} egress protocol all pref {} handle 1 flower",
+        to.port(),
+        from.index() + 1
+    );
     if verb == "del" { head } else { format!("{head} indev {} action drop", from.port()) }
 }
 
@@ -62,11 +69,14 @@ fn change<T>(edit: impl FnOnce(&mut Faults) -> Result<T>) -> Result<T> {
     let lock = File::create(format!("{}.lock", paths::FAULTS)).context("lock the faults")?;
     rustix::fs::flock(&lock, FlockOperation::LockExclusive).context("lock the faults")?;
     let mut faults = match std::fs::read(paths::FAULTS) {
-        Ok(text) => serde_json::from_slice(&text).with_context(|| format!("parse {}", paths::FAULTS))?,
+        Ok(text) => {
+            serde_json::from_slice(&text).with_context(|| format!("parse {}", paths::FAULTS))?
+        }
         Err(_) => Faults::default(),
     };
     let done = edit(&mut faults)?;
-    std::fs::write(paths::FAULTS, serde_json::to_vec(&faults)?).with_context(|| format!("write {}", paths::FAULTS))?;
+    std::fs::write(paths::FAULTS, serde_json::to_vec(&faults)?)
+        .with_context(|| format!("write {}", paths::FAULTS))?;
     Ok(done)
 }
 
@@ -111,7 +121,11 @@ fn remove_netem(host: Host) -> Result<()> {
     }
     // `-force` makes tc continue if there is nothing to delete.
     run::batch("tc", &["-force"], &[format!("qdisc replace dev {} root noqueue", host.port())])?;
-    run::batch("tc", &["-force", "-n", host.name()], &["qdisc replace dev eth0 root noqueue".into()])
+    run::batch(
+        "tc",
+        &["-force", "-n", host.name()],
+        &["qdisc replace dev eth0 root noqueue".into()],
+    )
 }
 
 /// Removes all faults.
@@ -160,12 +174,18 @@ mod tests {
             cut_filter("replace", d1, r1),
             "filter replace dev r1-0 egress protocol all pref 2 handle 1 flower indev d1-0 action drop"
         );
-        assert_eq!(cut_filter("del", d1, r1), "filter del dev r1-0 egress protocol all pref 2 handle 1 flower");
+        assert_eq!(
+            cut_filter("del", d1, r1),
+            "filter del dev r1-0 egress protocol all pref 2 handle 1 flower"
+        );
     }
 
     #[test]
     fn loss_and_delay_share_one_netem() {
         let impairment = Impairment { loss: 2.5, delay_ms: 10.0, jitter_ms: 3.0 };
-        assert_eq!(netem("eth0", impairment), "qdisc replace dev eth0 root netem limit 100000 delay 10ms 3ms loss 2.5%");
+        assert_eq!(
+            netem("eth0", impairment),
+            "qdisc replace dev eth0 root netem limit 100000 delay 10ms 3ms loss 2.5%"
+        );
     }
 }

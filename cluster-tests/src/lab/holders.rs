@@ -3,7 +3,10 @@
 
 use super::{hosts::Host, namespaces};
 use anyhow::{Context, Result, bail};
-use std::{net::Ipv4Addr, os::fd::{AsRawFd, FromRawFd, OwnedFd}};
+use std::{
+    net::Ipv4Addr,
+    os::fd::{AsRawFd, FromRawFd, OwnedFd},
+};
 
 const NLMSG_DONE: u16 = 3;
 const NLMSG_ERROR: u16 = 2;
@@ -37,13 +40,13 @@ impl Watcher {
             return Ok(false);
         };
         if self.socket_in_namespace.as_ref().is_none_or(|(known, _)| *known != inode) {
-            let socket = namespaces::within_net_if_up(host, netlink).with_context(|| format!("open netlink on {host}"))?;
+            let socket = namespaces::within_net_if_up(host, netlink)
+                .with_context(|| format!("open netlink on {host}"))?;
             self.socket_in_namespace = socket.map(|socket| (inode, socket));
         }
         match &self.socket_in_namespace {
-            Some((_, socket)) => {
-                dump_has(socket, &mut self.buffer, address).with_context(|| format!("read the addresses of {host}"))
-            }
+            Some((_, socket)) => dump_has(socket, &mut self.buffer, address)
+                .with_context(|| format!("read the addresses of {host}")),
             None => Ok(false),
         }
     }
@@ -51,7 +54,9 @@ impl Watcher {
 
 fn netlink() -> Result<OwnedFd> {
     // SAFETY: a plain system call that returns a new descriptor.
-    let fd = unsafe { libc::socket(libc::AF_NETLINK, libc::SOCK_RAW | libc::SOCK_CLOEXEC, libc::NETLINK_ROUTE) };
+    let fd = unsafe {
+        libc::socket(libc::AF_NETLINK, libc::SOCK_RAW | libc::SOCK_CLOEXEC, libc::NETLINK_ROUTE)
+    };
     if fd < 0 {
         return Err(std::io::Error::last_os_error()).context("open a netlink socket");
     }
@@ -75,7 +80,8 @@ fn dump_has(socket: &OwnedFd, buffer: &mut [u8], address: Ipv4Addr) -> Result<bo
     let mut found = false;
     loop {
         // SAFETY: the buffer outlives the call and its length is passed.
-        let got = unsafe { libc::recv(socket.as_raw_fd(), buffer.as_mut_ptr().cast(), buffer.len(), 0) };
+        let got =
+            unsafe { libc::recv(socket.as_raw_fd(), buffer.as_mut_ptr().cast(), buffer.len(), 0) };
         let Ok(got) = usize::try_from(got) else {
             return Err(std::io::Error::last_os_error()).context("receive the dump");
         };
@@ -110,7 +116,9 @@ fn scan(mut bytes: &[u8], address: Ipv4Addr) -> Result<Part> {
         }
         match u16::from_ne_bytes(number(bytes, 4)?) {
             NLMSG_DONE => part.done = true,
-            NLMSG_ERROR => bail!("netlink error: errno {}", -i32::from_ne_bytes(number(bytes, 16)?)),
+            NLMSG_ERROR => {
+                bail!("netlink error: errno {}", -i32::from_ne_bytes(number(bytes, 16)?))
+            }
             RTM_NEWADDR => part.found |= has_address(&bytes[16..length], address)?,
             _ => {}
         }
@@ -132,7 +140,8 @@ fn has_address(message: &[u8], address: Ipv4Addr) -> Result<bool> {
         if length < 4 || length > rest.len() {
             bail!("netlink attribute of {length} bytes");
         }
-        if u16::from_ne_bytes(number(rest, 2)?) == IFA_LOCAL && rest[4..length] == address.octets() {
+        if u16::from_ne_bytes(number(rest, 2)?) == IFA_LOCAL && rest[4..length] == address.octets()
+        {
             return Ok(true);
         }
         rest = &rest[length.next_multiple_of(4).min(rest.len())..];
@@ -170,7 +179,10 @@ mod tests {
     #[test]
     fn address_counts_on_eth0_but_not_on_lo() {
         let vip = Ipv4Addr::new(10, 0, 0, 100);
-        assert_eq!(scan(&address_message(2, 0, vip.octets()), vip).unwrap(), Part { found: true, done: false });
+        assert_eq!(
+            scan(&address_message(2, 0, vip.octets()), vip).unwrap(),
+            Part { found: true, done: false }
+        );
         assert_eq!(scan(&address_message(1, 254, vip.octets()), vip).unwrap(), Part::default());
         assert_eq!(scan(&address_message(2, 0, [10, 0, 0, 11]), vip).unwrap(), Part::default());
     }

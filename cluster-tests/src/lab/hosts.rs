@@ -36,8 +36,15 @@ static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
 
 fn table(real_servers: u8) -> Vec<Entry> {
     let entry = |name: &str, octet, role| Entry { name: name.to_owned(), octet, role };
-    let mut table = vec![entry("c", 10, Role::Client), entry("d1", 11, Role::Director), entry("d2", 12, Role::Director)];
-    table.extend((1..=real_servers.min(REAL_SERVERS_MAX)).map(|n| entry(&format!("r{n}"), 20 + n, Role::RealServer)));
+    let mut table = vec![
+        entry("c", 10, Role::Client),
+        entry("d1", 11, Role::Director),
+        entry("d2", 12, Role::Director),
+    ];
+    table.extend(
+        (1..=real_servers.min(REAL_SERVERS_MAX))
+            .map(|n| entry(&format!("r{n}"), 20 + n, Role::RealServer)),
+    );
     table
 }
 

@@ -1,9 +1,30 @@
 //! PID 1 of the lab: sets it up, runs the script, records its exit status and shuts down.
 
-use super::{hosts::{Host, REAL_SERVERS, VIP}, job::{self, Job}, marks::{self, Mark}, cli, cluster, disk, each, lan, mounts, namespaces, paths, power, report, run, wall_clock};
+use super::{
+    cli, cluster, disk, each,
+    hosts::{Host, REAL_SERVERS, VIP},
+    job::{self, Job},
+    lan,
+    marks::{self, Mark},
+    mounts, namespaces, paths, power, report, run, wall_clock,
+};
 use anyhow::{Context, Result};
-use rustix::{process::{Pid, WaitOptions}, system::RebootCommand};
-use std::{fs::{File, OpenOptions}, os::{fd::AsRawFd, unix::{fs::{PermissionsExt, symlink}, process::CommandExt}}, path::{Path, PathBuf}, process::{Command, Stdio}};
+use rustix::{
+    process::{Pid, WaitOptions},
+    system::RebootCommand,
+};
+use std::{
+    fs::{File, OpenOptions},
+    os::{
+        fd::AsRawFd,
+        unix::{
+            fs::{PermissionsExt, symlink},
+            process::CommandExt,
+        },
+    },
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
 
 /// Exit status of a lab that could not be set up.
 pub const SETUP_FAILED: i32 = 98;
@@ -26,7 +47,10 @@ const MODULES: [&str; 12] = [
 
 /// Entry point for PID 1 of a guest kernel.
 pub fn guest(job_folder: &Path) -> ! {
-    let status = match console().and_then(|()| mounts::guest(job_folder)).and_then(|()| run_job(Path::new(paths::JOB))) {
+    let status = match console()
+        .and_then(|()| mounts::guest(job_folder))
+        .and_then(|()| run_job(Path::new(paths::JOB)))
+    {
         Ok(status) => status,
         Err(error) => {
             report::note(format!("lab: {error:#}"));
@@ -59,7 +83,9 @@ fn run_job(job_folder: &Path) -> Result<i32> {
     set_up(&job, job_folder).context("the lab could not be set up")?;
     let status = run_script(&job, &job.script, None)?;
     if job.keep {
-        report::note(format!("lab: the script exited with status {status}; the lab stays up until this shell exits"));
+        report::note(format!(
+            "lab: the script exited with status {status}; the lab stays up until this shell exits"
+        ));
         shell(&job)?;
     }
     Ok(status)
@@ -156,11 +182,14 @@ fn install(job_folder: &Path) -> Result<()> {
 }
 
 fn environment(job: &Job) -> Vec<(String, String)> {
-    let mut environment: Vec<(String, String)> = job.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut environment: Vec<(String, String)> =
+        job.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
     // Read it from the job: this process's own environment comes from the kernel.
-    let out_dir = job.env.iter().find(|(name, _)| *name == "LVS_LAB_OUT").map(|(_, folder)| folder.clone());
+    let out_dir =
+        job.env.iter().find(|(name, _)| *name == "LVS_LAB_OUT").map(|(_, folder)| folder.clone());
     let logs = out_dir.unwrap_or_else(|| paths::logs().to_string_lossy().into_owned());
-    let path = format!("{}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", paths::BIN);
+    let path =
+        format!("{}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", paths::BIN);
     for (name, value) in [
         ("PATH", path),
         ("HOME", "/root".into()),
@@ -191,7 +220,10 @@ fn load_modules() -> Result<()> {
         std::fs::create_dir_all(root.join("lib/modules"))?;
         symlink(&stored, root.join("lib/modules").join(&release))?;
         let wrapper = Path::new(paths::BIN).join("modprobe");
-        std::fs::write(&wrapper, format!("#!/bin/sh\nexec /sbin/modprobe -d {} \"$@\"\n", root.display()))?;
+        std::fs::write(
+            &wrapper,
+            format!("#!/bin/sh\nexec /sbin/modprobe -d {} \"$@\"\n", root.display()),
+        )?;
         std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755))?;
         std::fs::write("/proc/sys/kernel/modprobe", wrapper.as_os_str().as_encoded_bytes())
             .context("set kernel.modprobe")?;
@@ -261,7 +293,9 @@ fn shell(job: &Job) -> Result<()> {
     let mut command = Command::new("/bin/bash");
     command.args(["--norc", "-i"]).env("PS1", "lab:\\w\\$ ").current_dir(&job.cwd);
     if job.guest {
-        let tty = || OpenOptions::new().read(true).write(true).open("/dev/tty1").context("open /dev/tty1");
+        let tty = || {
+            OpenOptions::new().read(true).write(true).open("/dev/tty1").context("open /dev/tty1")
+        };
         command.stdin(tty()?).stdout(tty()?).stderr(tty()?);
         // SAFETY: system calls only; zeroed termios is overwritten by tcgetattr before it is used.
         unsafe {
@@ -272,7 +306,12 @@ fn shell(job: &Job) -> Result<()> {
                 if libc::tcgetattr(0, &raw mut mode) == 0 {
                     mode.c_iflag |= libc::ICRNL;
                     mode.c_oflag |= libc::OPOST | libc::ONLCR;
-                    mode.c_lflag |= libc::ISIG | libc::ICANON | libc::ECHO | libc::ECHOE | libc::ECHOK | libc::IEXTEN;
+                    mode.c_lflag |= libc::ISIG
+                        | libc::ICANON
+                        | libc::ECHO
+                        | libc::ECHOE
+                        | libc::ECHOK
+                        | libc::IEXTEN;
                     libc::tcsetattr(0, libc::TCSANOW, &raw const mode);
                 }
                 Ok(())

@@ -2,7 +2,10 @@
 
 use super::{hosts::Host, namespaces};
 use anyhow::{Context, Result};
-use std::{io::Read, net::{Ipv4Addr, SocketAddrV4}};
+use std::{
+    io::Read,
+    net::{Ipv4Addr, SocketAddrV4},
+};
 
 /// A virtual service in the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +21,8 @@ pub struct Service {
 /// Returns a host's table, which is empty if the host is powered off.
 pub fn table(host: Host) -> Result<Vec<Service>> {
     let text = namespaces::within_net_if_up(host, || {
-        read_whole("/proc/thread-self/net/ip_vs").context("read /proc/net/ip_vs (does this kernel have ip_vs?)")
+        read_whole("/proc/thread-self/net/ip_vs")
+            .context("read /proc/net/ip_vs (does this kernel have ip_vs?)")
     })?;
     Ok(text.map(|text| parse(&text)).unwrap_or_default())
 }
@@ -50,11 +54,17 @@ fn parse(text: &str) -> Vec<Service> {
         match fields.as_slice() {
             [protocol @ ("TCP" | "UDP"), at, ..] => {
                 if let Some(address) = address(at) {
-                    services.push(Service { protocol: protocol.to_lowercase(), address, servers: Vec::new() });
+                    services.push(Service {
+                        protocol: protocol.to_lowercase(),
+                        address,
+                        servers: Vec::new(),
+                    });
                 }
             }
             ["->", at, _forward, weight, ..] => {
-                if let (Some(service), Some(address), Ok(weight)) = (services.last_mut(), address(at), weight.parse()) {
+                if let (Some(service), Some(address), Ok(weight)) =
+                    (services.last_mut(), address(at), weight.parse())
+                {
                     service.servers.push((address, weight));
                 }
             }
@@ -79,6 +89,9 @@ mod tests {
         let services = parse(text);
         assert_eq!(services.len(), 1);
         assert_eq!(services[0].address, "10.0.0.100:80".parse().unwrap());
-        assert_eq!(services[0].servers, [("10.0.0.21:80".parse().unwrap(), 1), ("10.0.0.22:80".parse().unwrap(), 0)]);
+        assert_eq!(
+            services[0].servers,
+            [("10.0.0.21:80".parse().unwrap(), 1), ("10.0.0.22:80".parse().unwrap(), 0)]
+        );
     }
 }

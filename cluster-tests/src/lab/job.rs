@@ -3,7 +3,10 @@
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::{Path, PathBuf}};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 /// Name of the job file inside the job directory.
 pub const JOB_FILE: &str = "job.json";
@@ -52,6 +55,7 @@ impl Job {
 
     pub fn write(&self, folder: &Path) -> Result<()> {
         let path = folder.join(JOB_FILE);
-        std::fs::write(&path, serde_json::to_vec(self)?).with_context(|| format!("write {}", path.display()))
+        std::fs::write(&path, serde_json::to_vec(self)?)
+            .with_context(|| format!("write {}", path.display()))
     }
 }

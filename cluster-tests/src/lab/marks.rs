@@ -4,7 +4,11 @@
 
 use super::{job, paths};
 use anyhow::{Context, Result};
-use std::{fmt, path::Path, time::{Duration, SystemTime}};
+use std::{
+    fmt,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 const FOLDER: &str = "marks";
 /// Upper bound on the marks of one run.
@@ -72,7 +76,9 @@ pub fn read(job_folder: &Path) -> Vec<(Mark, SystemTime)> {
     files.sort_by_key(std::fs::DirEntry::file_name);
     files
         .iter()
-        .filter_map(|file| Some((Mark::parse(file.file_name().to_str()?)?, file.metadata().ok()?.modified().ok()?)))
+        .filter_map(|file| {
+            Some((Mark::parse(file.file_name().to_str()?)?, file.metadata().ok()?.modified().ok()?))
+        })
         .collect()
 }
 
@@ -97,7 +103,13 @@ pub struct Times {
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { total, boot, formation, .. } = self;
-        write!(f, "total_ms={} boot_ms={} formation_ms={}", total.as_millis(), boot.as_millis(), formation.as_millis())
+        write!(
+            f,
+            "total_ms={} boot_ms={} formation_ms={}",
+            total.as_millis(),
+            boot.as_millis(),
+            formation.as_millis()
+        )
     }
 }
 
@@ -118,7 +130,9 @@ pub fn timings(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime)
             }
             Mark::Booted => row.boot = between(begun, *at).saturating_sub(row.formation),
             Mark::Form => forming = Some(*at),
-            Mark::Formed => row.formation += forming.take().map_or(Duration::ZERO, |from| between(from, *at)),
+            Mark::Formed => {
+                row.formation += forming.take().map_or(Duration::ZERO, |from| between(from, *at))
+            }
         }
     }
     if let Some(last) = rows.last_mut() {
@@ -128,10 +142,7 @@ pub fn timings(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime)
 }
 
 /// The host's wall clock, which also dates the marks.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "marks are dated by the host's wall clock"
-)]
+#[expect(clippy::disallowed_methods, reason = "marks are dated by the host's wall clock")]
 pub fn now() -> SystemTime {
     SystemTime::now()
 }
@@ -145,7 +156,8 @@ pub fn report(job_spec: &job::Job, job_folder: &Path, start: SystemTime) -> Resu
     for times in timings(&read(job_folder), start, now()) {
         let path = folder.join(&times.script).join("times");
         if path.parent().is_some_and(Path::is_dir) {
-            std::fs::write(&path, format!("{times}\n")).with_context(|| format!("write {}", path.display()))?;
+            std::fs::write(&path, format!("{times}\n"))
+                .with_context(|| format!("write {}", path.display()))?;
         }
     }
     Ok(())
@@ -174,8 +186,13 @@ mod tests {
 
     #[test]
     fn single_script_run_has_one_unnamed_row() {
-        let marks =
-            [(Mark::Booted, at(4)), (Mark::Form, at(4)), (Mark::Formed, at(9)), (Mark::Form, at(20)), (Mark::Formed, at(21))];
+        let marks = [
+            (Mark::Booted, at(4)),
+            (Mark::Form, at(4)),
+            (Mark::Formed, at(9)),
+            (Mark::Form, at(20)),
+            (Mark::Formed, at(21)),
+        ];
         assert_eq!(timings(&marks, at(0), at(30)), [row("", 30, 4, 6)]);
     }
 

@@ -2,11 +2,15 @@
 
 use super::{disk, job, namespaces, paths};
 use anyhow::{Context, Result};
-use rustix::{mount::{MountFlags, MountPropagationFlags, mount}, thread::UnshareFlags};
+use rustix::{
+    mount::{MountFlags, MountPropagationFlags, mount},
+    thread::UnshareFlags,
+};
 use std::{ffi::CString, os::unix::fs::symlink, path::Path};
 
 fn tmpfs(at: &str) -> Result<()> {
-    mount("lab", at, "tmpfs", MountFlags::empty(), None).with_context(|| format!("mount a tmpfs at {at}"))
+    mount("lab", at, "tmpfs", MountFlags::empty(), None)
+        .with_context(|| format!("mount a tmpfs at {at}"))
 }
 
 /// Mounts a host directory read-write.
@@ -50,7 +54,8 @@ pub fn host(job_folder: &Path) -> Result<()> {
     tmpfs("/run")?;
     std::fs::create_dir_all(paths::JOB)?;
     use std::os::fd::AsRawFd;
-    rustix::mount::mount_bind(format!("/proc/self/fd/{}", held.as_raw_fd()), paths::JOB).context("mount the job directory")?;
+    rustix::mount::mount_bind(format!("/proc/self/fd/{}", held.as_raw_fd()), paths::JOB)
+        .context("mount the job directory")?;
     tmpfs("/var/lib")
 }
 

@@ -1,21 +1,35 @@
 //! A host's namespaces: a named network namespace, which `ip netns` can use, and a mount namespace
 //! for its disk.
 
-use super::{hosts::Host, disk, paths};
+use super::{disk, hosts::Host, paths};
 use anyhow::{Context, Result};
-use rustix::{fs::{Mode, OFlags}, mount::{MountFlags, MountPropagationFlags, UnmountFlags}, thread::{CpuSet, LinkNameSpaceType, UnshareFlags, move_into_link_name_space, sched_getaffinity, sched_setaffinity}};
-use std::{fs::File, os::fd::{AsFd, AsRawFd, OwnedFd}, path::{Path, PathBuf}};
+use rustix::{
+    fs::{Mode, OFlags},
+    mount::{MountFlags, MountPropagationFlags, UnmountFlags},
+    thread::{
+        CpuSet, LinkNameSpaceType, UnshareFlags, move_into_link_name_space, sched_getaffinity,
+        sched_setaffinity,
+    },
+};
+use std::{
+    fs::File,
+    os::fd::{AsFd, AsRawFd, OwnedFd},
+    path::{Path, PathBuf},
+};
 
 fn open(path: &Path) -> Result<OwnedFd> {
-    rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).with_context(|| format!("open {}", path.display()))
+    rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
+        .with_context(|| format!("open {}", path.display()))
 }
 
 /// Enters the namespaces of PID 1. Commands that work on the switch start with this.
 pub fn enter_root() -> Result<()> {
     let net = open(Path::new("/proc/1/ns/net"))?;
     let mnt = open(Path::new("/proc/1/ns/mnt"))?;
-    move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network)).context("enter the switch's network namespace")?;
-    move_into_link_name_space(mnt.as_fd(), Some(LinkNameSpaceType::Mount)).context("enter the lab's mount namespace")?;
+    move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network))
+        .context("enter the switch's network namespace")?;
+    move_into_link_name_space(mnt.as_fd(), Some(LinkNameSpaceType::Mount))
+        .context("enter the lab's mount namespace")?;
     Ok(())
 }
 
@@ -65,9 +79,11 @@ fn net(host: Host) -> Result<Option<(u64, OwnedFd)>> {
 pub fn within_net_if_up<T>(host: Host, action: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
     let Some((_, net)) = net(host)? else { return Ok(None) };
     let home = open(Path::new("/proc/thread-self/ns/net"))?;
-    move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network)).with_context(|| format!("enter {host}"))?;
+    move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network))
+        .with_context(|| format!("enter {host}"))?;
     let result = action();
-    move_into_link_name_space(home.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the original network namespace")?;
+    move_into_link_name_space(home.as_fd(), Some(LinkNameSpaceType::Network))
+        .context("return to the original network namespace")?;
     result.map(Some)
 }
 
@@ -94,8 +110,11 @@ pub fn inode(host: Host) -> Option<u64> {
 pub fn unshare(flags: UnshareFlags) -> std::io::Result<()> {
     // A mount namespace can be pinned in another only if its ID is higher (`mnt_ns_loop` in
     // fs/namespace.c). Linux 6.18 allocates IDs per CPU, so create them all on one CPU.
-    let processors = if flags.contains(UnshareFlags::NEWNS) { Some(sched_getaffinity(None)?) } else { None };
-    if let Some(first) = processors.as_ref().and_then(|all| (0..CpuSet::MAX_CPU).find(|cpu| all.is_set(*cpu))) {
+    let processors =
+        if flags.contains(UnshareFlags::NEWNS) { Some(sched_getaffinity(None)?) } else { None };
+    if let Some(first) =
+        processors.as_ref().and_then(|all| (0..CpuSet::MAX_CPU).find(|cpu| all.is_set(*cpu)))
+    {
         let mut one = CpuSet::new();
         one.set(first);
         sched_setaffinity(None, &one)?;
@@ -111,8 +130,10 @@ pub fn unshare(flags: UnshareFlags) -> std::io::Result<()> {
 /// Makes `/run/netns` a shared mount that propagates to every host, as `ip netns add` does.
 pub fn prepare() -> Result<()> {
     std::fs::create_dir_all(paths::NETNS)?;
-    rustix::mount::mount_bind(paths::NETNS, paths::NETNS).context("mount /run/netns onto itself")?;
-    rustix::mount::mount_change(paths::NETNS, MountPropagationFlags::SHARED).context("share /run/netns")?;
+    rustix::mount::mount_bind(paths::NETNS, paths::NETNS)
+        .context("mount /run/netns onto itself")?;
+    rustix::mount::mount_change(paths::NETNS, MountPropagationFlags::SHARED)
+        .context("share /run/netns")?;
     Ok(())
 }
 
@@ -121,7 +142,8 @@ fn pin(namespace: &Path, at: &Path) -> Result<()> {
         std::fs::create_dir_all(parent)?;
     }
     File::create(at).with_context(|| format!("create {}", at.display()))?;
-    rustix::mount::mount_bind(namespace, at).with_context(|| format!("pin a namespace at {}", at.display()))
+    rustix::mount::mount_bind(namespace, at)
+        .with_context(|| format!("pin a namespace at {}", at.display()))
 }
 
 /// Creates both namespaces of a host whose disk exists. Call from the root namespaces.
@@ -136,8 +158,10 @@ pub fn create(host: Host) -> Result<()> {
     let mounted = mount_host_files(host);
     let mnt = open(Path::new("/proc/thread-self/ns/mnt"))?;
 
-    move_into_link_name_space(home_mnt.as_fd(), Some(LinkNameSpaceType::Mount)).context("return to the lab's mount namespace")?;
-    move_into_link_name_space(home_net.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the switch's network namespace")?;
+    move_into_link_name_space(home_mnt.as_fd(), Some(LinkNameSpaceType::Mount))
+        .context("return to the lab's mount namespace")?;
+    move_into_link_name_space(home_net.as_fd(), Some(LinkNameSpaceType::Network))
+        .context("return to the switch's network namespace")?;
     let _ = std::env::set_current_dir(cwd);
     mounted?;
     let fd = PathBuf::from(format!("/proc/self/fd/{}", mnt.as_raw_fd()));
@@ -147,9 +171,11 @@ pub fn create(host: Host) -> Result<()> {
 /// Mounts the host's /sys and disk inside its new namespaces.
 fn mount_host_files(host: Host) -> Result<()> {
     let _ = rustix::mount::unmount("/sys", UnmountFlags::DETACH);
-    rustix::mount::mount("sysfs", "/sys", "sysfs", MountFlags::empty(), None).context("mount the host's /sys")?;
+    rustix::mount::mount("sysfs", "/sys", "sysfs", MountFlags::empty(), None)
+        .context("mount the host's /sys")?;
     for (from, to) in disk::bindings(host) {
-        rustix::mount::mount_bind(&from, to).with_context(|| format!("mount {} at {to}", from.display()))?;
+        rustix::mount::mount_bind(&from, to)
+            .with_context(|| format!("mount {} at {to}", from.display()))?;
     }
     Ok(())
 }
@@ -157,7 +183,8 @@ fn mount_host_files(host: Host) -> Result<()> {
 /// Unpins both namespaces of a host. They disappear with their last process.
 pub fn destroy(host: Host) -> Result<()> {
     for pinned in [paths::mount_ns(host), paths::netns(host)] {
-        rustix::mount::unmount(&pinned, UnmountFlags::DETACH).with_context(|| format!("unpin {}", pinned.display()))?;
+        rustix::mount::unmount(&pinned, UnmountFlags::DETACH)
+            .with_context(|| format!("unpin {}", pinned.display()))?;
         std::fs::remove_file(&pinned).with_context(|| format!("remove {}", pinned.display()))?;
     }
     Ok(())

@@ -4,7 +4,12 @@
 use super::ticks;
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-use std::{fmt, sync::atomic::{AtomicBool, Ordering}, thread, time::Duration};
+use std::{
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
 
 /// Sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
@@ -28,7 +33,11 @@ impl fmt::Display for Pauses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let real_time = if self.not_real_time == 0 { "yes" } else { "no" };
         let longest = ticks::ms(self.longest);
-        write!(f, "still_ms_max={longest} still_over_25_ms={} samples={} real_time={real_time}", self.gaps, self.samples)
+        write!(
+            f,
+            "still_ms_max={longest} still_over_25_ms={} samples={} real_time={real_time}",
+            self.gaps, self.samples
+        )
     }
 }
 
@@ -56,13 +65,15 @@ impl Pauses {
 /// The CPU affinity cannot be read, or a thread cannot be started.
 pub fn watch(span: Duration, should_stop: impl Fn() -> bool) -> Result<Pauses> {
     let allowed = sched_getaffinity(None).context("get the CPU affinity")?;
-    let processors: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|&processor| allowed.is_set(processor)).collect();
+    let processors: Vec<usize> =
+        (0..CpuSet::MAX_CPU).filter(|&processor| allowed.is_set(processor)).collect();
     let (end, over) = (ticks::now() + span, AtomicBool::new(false));
     thread::scope(|scope| {
         let mut threads = Vec::new();
         for processor in processors {
             let over = &over;
-            let started = thread::Builder::new().spawn_scoped(scope, move || sample_cpu(processor, end, over));
+            let started = thread::Builder::new()
+                .spawn_scoped(scope, move || sample_cpu(processor, end, over));
             threads.push(started.context("start a thread")?);
         }
         while ticks::now() < end && !should_stop() {
@@ -71,7 +82,8 @@ pub fn watch(span: Duration, should_stop: impl Fn() -> bool) -> Result<Pauses> {
         over.store(true, Ordering::Relaxed);
         let mut all = Pauses::default();
         for thread in threads {
-            all = all.merge(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+            all =
+                all.merge(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
         }
         Ok(all)
     })
@@ -108,7 +120,10 @@ mod tests {
         for late in [0, 25, 26, 700, 3] {
             pauses.record(Duration::from_millis(late));
         }
-        assert_eq!(pauses.to_string(), "still_ms_max=700 still_over_25_ms=2 samples=5 real_time=yes");
+        assert_eq!(
+            pauses.to_string(),
+            "still_ms_max=700 still_over_25_ms=2 samples=5 real_time=yes"
+        );
         let both = pauses.merge(Pauses { not_real_time: 1, ..pauses });
         assert_eq!(both.to_string(), "still_ms_max=700 still_over_25_ms=4 samples=10 real_time=no");
     }

@@ -1,6 +1,6 @@
 //! Powers hosts off and on. Only the disk survives.
 
-use super::{hosts::Host, daemons, disk, faults, lan, namespaces, procs};
+use super::{daemons, disk, faults, hosts::Host, lan, namespaces, procs};
 use anyhow::{Result, bail};
 use std::time::Duration;
 

@@ -5,8 +5,14 @@
 //! loses requests and leases.
 
 use anyhow::{Context, Result};
-use rustix::{fs::FlockOperation, thread::{CpuSet, sched_getaffinity, sched_setaffinity}};
-use std::{fs::{File, OpenOptions}, path::{Path, PathBuf}};
+use rustix::{
+    fs::FlockOperation,
+    thread::{CpuSet, sched_getaffinity, sched_setaffinity},
+};
+use std::{
+    fs::{File, OpenOptions},
+    path::{Path, PathBuf},
+};
 
 /// Guests per CPU. Further guests run unpinned.
 const MAX_GUESTS_PER_CPU: usize = 8;
@@ -25,11 +31,13 @@ pub struct Slot {
 /// The affinity cannot be set, or the slots cannot be locked.
 pub fn bind() -> Result<Option<Slot>> {
     let allowed = sched_getaffinity(None).context("get the CPU affinity")?;
-    let processors: Vec<usize> = (0..CpuSet::MAX_CPU).rev().filter(|&processor| allowed.is_set(processor)).collect();
+    let processors: Vec<usize> =
+        (0..CpuSet::MAX_CPU).rev().filter(|&processor| allowed.is_set(processor)).collect();
     let Some(slot) = take(&lock_directory(), &processors)? else { return Ok(None) };
     let mut one = CpuSet::new();
     one.set(slot.processor);
-    sched_setaffinity(None, &one).with_context(|| format!("pin the guest to CPU {}", slot.processor))?;
+    sched_setaffinity(None, &one)
+        .with_context(|| format!("pin the guest to CPU {}", slot.processor))?;
     Ok(Some(slot))
 }
 
@@ -48,7 +56,9 @@ fn take(folder: &Path, processors: &[usize]) -> Result<Option<Slot>> {
             match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(Some(Slot { processor, _lock: lock })),
                 Err(rustix::io::Errno::WOULDBLOCK) => {}
-                Err(error) => return Err(error).with_context(|| format!("lock {}", path.display())),
+                Err(error) => {
+                    return Err(error).with_context(|| format!("lock {}", path.display()));
+                }
             }
         }
     }
@@ -61,7 +71,8 @@ mod tests {
 
     #[test]
     fn guests_are_spread_and_freed_slots_reused() {
-        let folder = std::env::temp_dir().join(format!("lvs-lab-processor-test.{}", std::process::id()));
+        let folder =
+            std::env::temp_dir().join(format!("lvs-lab-processor-test.{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let next = || take(&folder, &[1, 0]).unwrap();
         let mut taken: Vec<Slot> = (0..5).map(|_| next().unwrap()).collect();

@@ -30,7 +30,9 @@ pub fn in_namespace(inode: u64) -> Vec<Process> {
     let mut found: Vec<Process> = entries
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(|pid| std::fs::metadata(format!("/proc/{pid}/ns/net")).is_ok_and(|meta| meta.ino() == inode))
+        .filter(|pid| {
+            std::fs::metadata(format!("/proc/{pid}/ns/net")).is_ok_and(|meta| meta.ino() == inode)
+        })
         .filter_map(read)
         .collect();
     found.sort_by_key(|process| process.pid);
@@ -69,7 +71,8 @@ pub fn signal(pid: i32, signal: Signal) {
 pub fn kill_namespace(inode: u64, limit: Duration) -> Result<()> {
     let own = rustix::process::getpid().as_raw_nonzero().get();
     let emptied = ticks::poll(limit, Duration::from_millis(1), || {
-        let left: Vec<Process> = in_namespace(inode).into_iter().filter(|process| process.pid != own).collect();
+        let left: Vec<Process> =
+            in_namespace(inode).into_iter().filter(|process| process.pid != own).collect();
         left.iter().for_each(|process| signal(process.pid, Signal::KILL));
         left.is_empty()
     });

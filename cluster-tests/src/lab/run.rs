@@ -2,7 +2,10 @@
 //! guest.
 
 use anyhow::{Context, Result, bail};
-use std::{io::Write, process::{Command, Stdio}};
+use std::{
+    io::Write,
+    process::{Command, Stdio},
+};
 
 /// Runs `program args…` with `lines` as its standard input and fails with what it wrote to standard error.
 pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {
@@ -31,9 +34,17 @@ pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {
 
 /// Runs a program and discards its output. On failure, the error contains its stderr.
 pub fn quiet(program: &str, args: &[&str]) -> Result<()> {
-    let done = Command::new(program).args(args).stdin(Stdio::null()).output().with_context(|| format!("start {program}"))?;
+    let done = Command::new(program)
+        .args(args)
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("start {program}"))?;
     if !done.status.success() {
-        bail!("{program} {} failed: {}", args.join(" "), String::from_utf8_lossy(&done.stderr).trim());
+        bail!(
+            "{program} {} failed: {}",
+            args.join(" "),
+            String::from_utf8_lossy(&done.stderr).trim()
+        );
     }
     Ok(())
 }

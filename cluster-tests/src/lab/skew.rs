@@ -25,7 +25,8 @@ struct Skew {
 
 impl Skew {
     fn shown(&self, real_ns: i128) -> i128 {
-        real_ns + (real_ns.clamp(self.begun_ns, self.ended_ns) - self.begun_ns) * self.permille / 1000
+        real_ns
+            + (real_ns.clamp(self.begun_ns, self.ended_ns) - self.begun_ns) * self.permille / 1000
     }
 
     /// The real time at which the clock shows `shown_ns`, rounded up so that no timer fires early.
@@ -60,7 +61,10 @@ pub fn run(host: Host, permille: i32, span: Duration, is_worker: bool) -> Result
     // The guard's threads time leases by the boot-time clock. The worker uses all three clocks, and
     // does its non-blocking work on the main thread.
     let (threads, clocks) = if is_worker {
-        (vec![pid], vec![skewed(ClockId::Boottime), skewed(ClockId::Monotonic), skewed(ClockId::Realtime)])
+        (
+            vec![pid],
+            vec![skewed(ClockId::Boottime), skewed(ClockId::Monotonic), skewed(ClockId::Realtime)],
+        )
     } else {
         (traced::threads_of(pid)?, vec![skewed(ClockId::Boottime)])
     };
@@ -69,10 +73,16 @@ pub fn run(host: Host, permille: i32, span: Duration, is_worker: bool) -> Result
 }
 
 fn on_stop(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
-    let skew_of = |number: u64| clocks.iter().find(|(clock, _)| *clock as u64 == number).map(|(_, skew)| skew);
+    let skew_of = |number: u64| {
+        clocks.iter().find(|(clock, _)| *clock as u64 == number).map(|(_, skew)| skew)
+    };
     match stop {
-        Stop::SyscallExit(registers) if registers.orig_rax.cast_signed() == libc::SYS_clock_gettime && registers.rax == 0 => {
-            skew_of(registers.rdi).map_or(Ok(()), |skew| change(memory, registers.rsi, |real_ns| skew.shown(real_ns)))
+        Stop::SyscallExit(registers)
+            if registers.orig_rax.cast_signed() == libc::SYS_clock_gettime
+                && registers.rax == 0 =>
+        {
+            skew_of(registers.rdi)
+                .map_or(Ok(()), |skew| change(memory, registers.rsi, |real_ns| skew.shown(real_ns)))
         }
         Stop::SyscallEntry(registers)
             if registers.orig_rax.cast_signed() == libc::SYS_timerfd_settime
@@ -81,7 +91,9 @@ fn on_stop(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> 
             // The agent's absolute timers all use the boot-time clock. `it_value` follows
             // `it_interval`.
             let skew = skew_of(ClockId::Boottime as u64);
-            skew.map_or(Ok(()), |skew| change(memory, registers.rdx + 16, |shown_ns| skew.real(shown_ns)))
+            skew.map_or(Ok(()), |skew| {
+                change(memory, registers.rdx + 16, |shown_ns| skew.real(shown_ns))
+            })
         }
         Stop::SyscallEntry(_) | Stop::SyscallExit(_) | Stop::Other => Ok(()),
     }
@@ -97,7 +109,8 @@ fn change(memory: &File, at: u64, to: impl FnOnce(i128) -> i128) -> Result<()> {
     if ns > 0 {
         let to = to(ns);
         let part = |number: i128| i64::try_from(number).context("the time is out of range");
-        let halves = [part(to / 1_000_000_000)?.to_ne_bytes(), part(to % 1_000_000_000)?.to_ne_bytes()];
+        let halves =
+            [part(to / 1_000_000_000)?.to_ne_bytes(), part(to % 1_000_000_000)?.to_ne_bytes()];
         memory.write_all_at(&halves.concat(), at).context("write the agent's memory")?;
     }
     Ok(())
@@ -121,7 +134,10 @@ mod tests {
                 let shown = skew.shown(real_ns);
                 assert!(shown >= last && shown - last <= 1100, "{permille} {real_ns}");
                 let end = skew.real(shown);
-                assert!(skew.shown(end) >= shown && (end - real_ns).abs() <= 3, "{permille} {real_ns}: {end}");
+                assert!(
+                    skew.shown(end) >= shown && (end - real_ns).abs() <= 3,
+                    "{permille} {real_ns}: {end}"
+                );
                 last = shown;
             }
             assert_eq!(skew.shown(20_000_000), 20_000_000 + 8_000 * permille);

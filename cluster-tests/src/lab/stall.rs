@@ -75,15 +75,20 @@ pub fn run(host: Host, lock: Lock, taken: Duration, span: Duration) -> Result<()
 fn protocol(pid: i32, descriptor: u64) -> Result<Option<i32>> {
     let Ok(file) = fs::read_link(format!("/proc/{pid}/fd/{descriptor}")) else { return Ok(None) };
     let file = file.to_string_lossy();
-    let Some(inode) = file.strip_prefix("socket:[").and_then(|rest| rest.strip_suffix(']')) else { return Ok(None) };
-    let sockets = fs::read_to_string(format!("/proc/{pid}/net/netlink")).context("list the guard's netlink sockets")?;
+    let Some(inode) = file.strip_prefix("socket:[").and_then(|rest| rest.strip_suffix(']')) else {
+        return Ok(None);
+    };
+    let sockets = fs::read_to_string(format!("/proc/{pid}/net/netlink"))
+        .context("list the guard's netlink sockets")?;
     Ok(protocol_of(inode, &sockets))
 }
 
 /// `sockets` as in /proc/net/netlink: the protocol is the second column, the inode the last.
 fn protocol_of(inode: &str, sockets: &str) -> Option<i32> {
-    let of =
-        |line: &str| (line.split_whitespace().last() == Some(inode)).then(|| line.split_whitespace().nth(1)?.parse().ok())?;
+    let of = |line: &str| {
+        (line.split_whitespace().last() == Some(inode))
+            .then(|| line.split_whitespace().nth(1)?.parse().ok())?
+    };
     sockets.lines().find_map(of)
 }
 
@@ -93,9 +98,15 @@ mod tests {
 
     #[test]
     fn lock_alternates_between_held_and_free() {
-        let times = Schedule { begun: BootInstant::from_boot(Duration::from_secs(5)), taken: Duration::from_secs(1) };
+        let times = Schedule {
+            begun: BootInstant::from_boot(Duration::from_secs(5)),
+            taken: Duration::from_secs(1),
+        };
         let wait = |ms| times.wait(times.begun + Duration::from_millis(ms)).as_millis();
-        assert_eq!([0, 300, 999, 1000, 1999, 2000, 2300].map(wait), [1000, 700, 1, 0, 0, 1000, 700]);
+        assert_eq!(
+            [0, 300, 999, 1000, 1999, 2000, 2300].map(wait),
+            [1000, 700, 1, 0, 0, 1000, 700]
+        );
     }
 
     #[test]
@@ -103,7 +114,10 @@ mod tests {
         let sockets = "sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode\n\
                        000000001f2c8000 0   812        00000011 0        0        0     2        0        4711\n\
                        000000001f2c9000 12  813        00000000 0        0        0     2        0        4712\n";
-        assert_eq!(["4711", "4712", "471"].map(|inode| protocol_of(inode, sockets)), [Some(0), Some(12), None]);
+        assert_eq!(
+            ["4711", "4712", "471"].map(|inode| protocol_of(inode, sockets)),
+            [Some(0), Some(12), None]
+        );
         assert!(Lock::Rtnl.blocks(0) && !Lock::Rtnl.blocks(12) && Lock::Both.blocks(12));
     }
 }

@@ -4,10 +4,30 @@
 //! supervisor (`PR_SET_PDEATHSIG`). The kernel then kills the rest, so even SIGKILL of the
 //! supervisor leaves nothing running.
 
-use super::{job::{self, Job}, init, marks, processor, report, ticks};
+use super::{
+    init,
+    job::{self, Job},
+    marks, processor, report, ticks,
+};
 use anyhow::{Context, Result, bail};
-use rustix::{fs::FlockOperation, process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, set_parent_process_death_signal}, thread::UnshareFlags};
-use std::{fs::File, io::Write, os::{fd::{AsRawFd, FromRawFd, OwnedFd}, unix::{fs::DirBuilderExt, process::CommandExt}}, path::{Path, PathBuf}, process::{Command, Stdio}, time::Duration};
+use rustix::{
+    fs::FlockOperation,
+    process::{
+        Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, set_parent_process_death_signal,
+    },
+    thread::UnshareFlags,
+};
+use std::{
+    fs::File,
+    io::Write,
+    os::{
+        fd::{AsRawFd, FromRawFd, OwnedFd},
+        unix::{fs::DirBuilderExt, process::CommandExt},
+    },
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 /// Exit status of a run that took too long.
 pub const TIMED_OUT: i32 = 124;
@@ -60,11 +80,14 @@ impl JobFolder {
             match std::fs::DirBuilder::new().mode(0o700).create(&path) {
                 Ok(()) => {
                     let lock = File::create(path.join("lock"))?;
-                    rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).context("lock the job directory")?;
+                    rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive)
+                        .context("lock the job directory")?;
                     return Ok(Self { path, _lock: lock });
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-                Err(error) => return Err(error).with_context(|| format!("create {}", path.display())),
+                Err(error) => {
+                    return Err(error).with_context(|| format!("create {}", path.display()));
+                }
             }
         }
         bail!("no free name for a job directory in {}", parent.display())
@@ -105,7 +128,8 @@ pub fn run(plan: &Plan) -> Result<i32> {
     if let Some(agent) = &plan.agent {
         // Copy it, because the guest sees only some host files and a build may replace the
         // original.
-        std::fs::copy(agent, folder.path.join(job::AGENT)).with_context(|| format!("read the agent {}", agent.display()))?;
+        std::fs::copy(agent, folder.path.join(job::AGENT))
+            .with_context(|| format!("read the agent {}", agent.display()))?;
     }
     if let Some(cluster) = &plan.cluster {
         std::fs::copy(cluster, folder.path.join(job::CLUSTER))
@@ -115,7 +139,8 @@ pub fn run(plan: &Plan) -> Result<i32> {
     super::namespaces::unshare(UnshareFlags::NEWPID).context("create a PID namespace")?;
     let mut keeper = keeper(plan, &folder.path)?;
     let child = keeper.spawn().context("start the lab")?;
-    let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid child PID")?;
+    let pid =
+        i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid child PID")?;
     let pidfd = pidfd_open(pid, PidfdFlags::empty()).context("watch the lab")?;
     let ended = wait(&pidfd, &signals, &folder.path, plan.timeout)?;
     if !matches!(ended, Ended::Exited) {
@@ -137,12 +162,16 @@ fn status(plan: &Plan, folder: &Path, keeper_status: i32) -> Result<i32> {
     if plan.kernel.is_none() {
         return Ok(keeper_status);
     }
-    if let Some(status) = std::fs::read_to_string(folder.join(job::STATUS)).ok().and_then(|text| text.trim().parse().ok()) {
+    if let Some(status) = std::fs::read_to_string(folder.join(job::STATUS))
+        .ok()
+        .and_then(|text| text.trim().parse().ok())
+    {
         return Ok(status);
     }
     let log = std::fs::read_to_string(folder.join(KERNEL_LOG)).unwrap_or_default();
     // Omit the raw addresses of stack traces.
-    let lines: Vec<&str> = log.lines().filter(|line| !line.trim_start().starts_with("[<")).collect();
+    let lines: Vec<&str> =
+        log.lines().filter(|line| !line.trim_start().starts_with("[<")).collect();
     let tail = lines[lines.len().saturating_sub(15)..].join("\n");
     report::note(format!(
         "lab: the guest died (status {keeper_status}) before the script ended; end of its kernel log:\n{tail}"
@@ -199,7 +228,10 @@ fn wait(lab: &OwnedFd, signals: &OwnedFd, job_folder: &Path, timeout: Duration) 
             return Ok(Ended::TimedOut);
         }
         let left = left.min(POLL_INTERVAL);
-        let left = Timespec { tv_sec: i64::try_from(left.as_secs())?, tv_nsec: i64::from(left.subsec_nanos()) };
+        let left = Timespec {
+            tv_sec: i64::try_from(left.as_secs())?,
+            tv_nsec: i64::from(left.subsec_nanos()),
+        };
         let mut fds = [PollFd::new(lab, PollFlags::IN), PollFd::new(signals, PollFlags::IN)];
         match poll(&mut fds, Some(&left)) {
             Ok(0) => {}
@@ -237,7 +269,8 @@ fn keeper(plan: &Plan, folder: &Path) -> Result<Command> {
 /// Returns true if the guest kernel (Linux 6.16 or later) can intercept system calls with seccomp,
 /// which is twice as fast as ptrace. `auto` falls back to ptrace if the host forbids it.
 fn supports_seccomp(kernel: &Path) -> Result<bool> {
-    let program = std::fs::read(kernel).with_context(|| format!("read the guest kernel {}", kernel.display()))?;
+    let program = std::fs::read(kernel)
+        .with_context(|| format!("read the guest kernel {}", kernel.display()))?;
     let help = b"seccomp=<on/auto/off>";
     Ok(program.windows(help.len()).any(|words| words == help))
 }
@@ -251,7 +284,9 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     let job_spec = Job::read(folder)?;
     // Held until the guest exits. Failing to pin only makes the lab slower.
     let _place = processor::bind().unwrap_or_else(|error| {
-        report::note(format!("lab: cannot pin the guest to a CPU, so it will be slower: {error:#}"));
+        report::note(format!(
+            "lab: cannot pin the guest to a CPU, so it will be slower: {error:#}"
+        ));
         None
     });
     if job_spec.time == "real" {
@@ -260,13 +295,25 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     }
     let mut command = Command::new(kernel);
     command
-        .args(["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "loglevel=3", "panic=-1"])
+        .args([
+            "root=/dev/root",
+            "rootfstype=hostfs",
+            "rootflags=/",
+            "ro",
+            "quiet",
+            "loglevel=3",
+            "panic=-1",
+        ])
         .args(["con=null", "con0=null,fd:1", "console=tty0"])
         .args(&job_spec.kernel_args)
         .arg(format!("mem={memory_mb}M"))
         .arg(format!("uml_dir={}", folder.display()))
         .arg(format!("con2=null,fd:{STDERR_FD}"))
-        .arg(if job_spec.keep { format!("con1=fd:{STDIN_FD},fd:{STDOUT_FD}") } else { format!("con1=null,fd:{STDOUT_FD}") })
+        .arg(if job_spec.keep {
+            format!("con1=fd:{STDIN_FD},fd:{STDOUT_FD}")
+        } else {
+            format!("con1=null,fd:{STDOUT_FD}")
+        })
         .arg(format!("init={}", std::env::current_exe()?.display()))
         .arg(format!("LVS_LAB_JOB={}", folder.display()));
     if job_spec.time == "virtual" {
@@ -279,7 +326,11 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     writeln!(&log, "{command:?}")?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     // The guest's memory is a file in TMPDIR, which must be a tmpfs to avoid disk writes.
-    command.env_clear().env("TMPDIR", memory_folder()).env("HOME", folder).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+    command
+        .env_clear()
+        .env("TMPDIR", memory_folder())
+        .env("HOME", folder)
+        .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     let outer = [(0, STDIN_FD), (1, STDOUT_FD), (2, STDERR_FD)].map(|(from, to)| {
         // SAFETY: duplicates a standard stream of this process to a high number.
         let copy = unsafe { libc::fcntl(from, libc::F_DUPFD_CLOEXEC, 100) };
@@ -296,7 +347,8 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
             Ok(())
         });
     }
-    let guest = command.spawn().with_context(|| format!("start the guest kernel {}", kernel.display()))?;
+    let guest =
+        command.spawn().with_context(|| format!("start the guest kernel {}", kernel.display()))?;
     for (copy, _) in outer {
         // SAFETY: the descriptor was created above, and the guest has its own copy.
         drop(unsafe { OwnedFd::from_raw_fd(copy.as_raw_fd()) });

@@ -13,7 +13,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// # Errors
 /// The process does not exist.
 pub fn threads_of(process: i32) -> Result<Vec<i32>> {
-    let listed = fs::read_dir(format!("/proc/{process}/task")).context("list the agent's threads")?;
+    let listed =
+        fs::read_dir(format!("/proc/{process}/task")).context("list the agent's threads")?;
     let number = |entry: io::Result<fs::DirEntry>| -> Result<i32> {
         let name = entry.context("list the agent's threads")?.file_name();
         name.to_string_lossy().parse().context("parse a thread ID")
@@ -85,7 +86,8 @@ pub enum Stop {
 impl Traced {
     /// Attaches to the thread and interrupts it.
     fn attach(thread: i32) -> Result<Self> {
-        trace(libc::PTRACE_SEIZE, thread, libc::PTRACE_O_TRACESYSGOOD as usize).context("trace the agent")?;
+        trace(libc::PTRACE_SEIZE, thread, libc::PTRACE_O_TRACESYSGOOD as usize)
+            .context("trace the agent")?;
         trace(libc::PTRACE_INTERRUPT, thread, 0).context("stop the agent")?;
         Ok(Self { thread, signal: 0 })
     }
@@ -122,7 +124,8 @@ impl Traced {
     fn at_system_call(&self) -> Result<Stop> {
         // SAFETY: plain data for which zeroes are valid.
         let mut registers: libc::user_regs_struct = unsafe { std::mem::zeroed() };
-        trace(libc::PTRACE_GETREGS, self.thread, (&raw mut registers).addr()).context("read the agent's registers")?;
+        trace(libc::PTRACE_GETREGS, self.thread, (&raw mut registers).addr())
+            .context("read the agent's registers")?;
         // The kernel sets rax to -ENOSYS on system call entry. None of the calls of interest
         // returns that.
         let begins = registers.rax.cast_signed() == -i64::from(libc::ENOSYS);

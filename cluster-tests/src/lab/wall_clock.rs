@@ -1,7 +1,10 @@
 //! Sets a guest's wall clock, and protects the host's clock from everything that runs in a lab.
 
 use anyhow::{Context, Result, bail};
-use rustix::{thread::{CapabilitySet, remove_capability_from_bounding_set}, time::{ClockId, Timespec, clock_gettime, clock_settime}};
+use rustix::{
+    thread::{CapabilitySet, remove_capability_from_bounding_set},
+    time::{ClockId, Timespec, clock_gettime, clock_settime},
+};
 use std::time::Duration;
 
 /// Only a guest kernel has this on its command line.
@@ -11,7 +14,8 @@ const GUEST_MARK: &str = "LVS_LAB_JOB=";
 /// confines.
 pub fn protect_host() -> Result<()> {
     for capability in [CapabilitySet::SYS_TIME, CapabilitySet::SYS_BOOT] {
-        remove_capability_from_bounding_set(capability).with_context(|| format!("drop {capability:?}"))?;
+        remove_capability_from_bounding_set(capability)
+            .with_context(|| format!("drop {capability:?}"))?;
     }
     Ok(())
 }

@@ -1,9 +1,21 @@
 //! `watch-holders`: samples the hosts' addresses and the ARP replies for a VIP, without forking.
 
-use super::{arp::ArpProber, holders::Watcher, hosts::Host, probe::{sigterm, poller::Poller}, ticks};
+use super::{
+    arp::ArpProber,
+    holders::Watcher,
+    hosts::Host,
+    probe::{poller::Poller, sigterm},
+    ticks,
+};
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
-use std::{fmt, io::{BufWriter, Write}, net::Ipv4Addr, path::PathBuf, time::Duration};
+use std::{
+    fmt,
+    io::{BufWriter, Write},
+    net::Ipv4Addr,
+    path::PathBuf,
+    time::Duration,
+};
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -31,7 +43,9 @@ pub struct Stats {
 
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (max_macs, twice, summary) = self.arp.as_ref().map_or((0, 0, "-".to_owned()), |arp| (arp.max_macs, arp.duplicate_rounds, arp.summary()));
+        let (max_macs, twice, summary) = self.arp.as_ref().map_or((0, 0, "-".to_owned()), |arp| {
+            (arp.max_macs, arp.duplicate_rounds, arp.summary())
+        });
         write!(
             f,
             "holders_max={} arp_macs_max={max_macs} arp_twice={twice} samples={} changes={} unheld_ms={} last={} arp={summary}",
@@ -53,8 +67,15 @@ fn names(hosts: &[Host]) -> String {
 
 /// Samples until the time is up or SIGTERM arrives.
 pub fn run(plan: &Plan) -> Result<Stats> {
-    let mut watchers: Vec<(Host, Watcher)> = plan.hosts.iter().map(|host| (*host, Watcher::new(*host))).collect();
-    let mut log = plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?.map(BufWriter::new);
+    let mut watchers: Vec<(Host, Watcher)> =
+        plan.hosts.iter().map(|host| (*host, Watcher::new(*host))).collect();
+    let mut log = plan
+        .log
+        .as_ref()
+        .map(std::fs::File::create)
+        .transpose()
+        .context("open the log")?
+        .map(BufWriter::new);
     let mut arp = if plan.arp_every.is_zero() { None } else { Some(ArpProber::new(plan.address)?) };
     let mut waker = Poller::new()?;
     if let Some(arp) = &arp {
@@ -63,7 +84,14 @@ pub fn run(plan: &Plan) -> Result<Stats> {
     let start = ticks::now();
     let end = start + plan.span;
     let (mut last_sample, mut next_sample, mut next_arp) = (start, start, start);
-    let mut stats = Stats { holders_max: 0, samples: 0, changes: 0, unheld: Duration::ZERO, last: Vec::new(), arp: None };
+    let mut stats = Stats {
+        holders_max: 0,
+        samples: 0,
+        changes: 0,
+        unheld: Duration::ZERO,
+        last: Vec::new(),
+        arp: None,
+    };
     sigterm::install()?;
     while ticks::now() < end && !sigterm::received() {
         let now = ticks::now();

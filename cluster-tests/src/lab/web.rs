@@ -7,7 +7,12 @@
 use super::open_files;
 use anyhow::{Context, Result};
 use rustix::event::epoll;
-use std::{collections::HashMap, io::{ErrorKind, Read, Write}, net::{Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream}, os::fd::{AsFd, OwnedFd}};
+use std::{
+    collections::HashMap,
+    io::{ErrorKind, Read, Write},
+    net::{Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    os::fd::{AsFd, OwnedFd},
+};
 
 /// Maximum number of concurrent clients.
 const CLIENTS: u64 = 200_000;
@@ -46,7 +51,8 @@ pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     let mut listeners = Vec::new();
     for &port in ports {
         let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-        let listener = TcpListener::bind(address).with_context(|| format!("listen on port {port}"))?;
+        let listener =
+            TcpListener::bind(address).with_context(|| format!("listen on port {port}"))?;
         // std listens with a backlog of 128, which a probe's burst would overflow.
         rustix::net::listen(&listener, 4096).context("enlarge the backlog")?;
         listener.set_nonblocking(true)?;
@@ -78,7 +84,12 @@ pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     }
 }
 
-fn accept_all(listener: &TcpListener, poll: &OwnedFd, clients: &mut HashMap<u64, Client>, next_key: &mut u64) {
+fn accept_all(
+    listener: &TcpListener,
+    poll: &OwnedFd,
+    clients: &mut HashMap<u64, Client>,
+    next_key: &mut u64,
+) {
     while let Ok((stream, _)) = listener.accept() {
         let ready = stream.set_nonblocking(true).is_ok() && stream.set_nodelay(true).is_ok();
         let data = epoll::EventData::new_u64(*next_key);
@@ -95,7 +106,9 @@ impl Client {
         let received = match self.stream.read(&mut buffer) {
             Ok(0) => return Next::Close,
             Ok(count) => &buffer[..count],
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
                 return Next::Keep;
             }
             Err(_) => return Next::Close,
@@ -113,7 +126,11 @@ impl Client {
                 if so_far.windows(4).any(|end| end == b"\r\n\r\n") {
                     self.state = State::Answered;
                     let next = self.send(response);
-                    return if self.stream.shutdown(Shutdown::Write).is_ok() { next } else { Next::Close };
+                    return if self.stream.shutdown(Shutdown::Write).is_ok() {
+                        next
+                    } else {
+                        Next::Close
+                    };
                 }
                 if so_far.len() > REQUEST_MAX { Next::Close } else { Next::Keep }
             }

@@ -1,6 +1,10 @@
 //! Generates the section 8 pages from the command line's definition and help texts.
 
-use super::{help::{Help, Part}, page::{Page, Stamp, fit_lines, prose, reference}, references, visible};
+use super::{
+    help::{Help, Part},
+    page::{Page, Stamp, fit_lines, prose, reference},
+    references, visible,
+};
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
@@ -12,7 +16,8 @@ pub fn pages(root: &Command, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     let mut pages = vec![("lvs-agent.8".to_owned(), overview(root, stamp)?)];
     for command in visible(root) {
         let name = format!("lvs-agent-{}", command.get_name());
-        let page = command_page(command, &name, stamp, &names).with_context(|| format!("page {name}(8)"))?;
+        let page = command_page(command, &name, stamp, &names)
+            .with_context(|| format!("page {name}(8)"))?;
         pages.push((format!("{name}.8"), page));
     }
     Ok(pages)
@@ -35,11 +40,22 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
             roman("...]"),
         ],
         vec![bold("lvs-agent"), roman(" "), bold("--help"), roman(" | "), bold("--version")],
-        vec![bold("lvs-agent"), roman(" "), bold("help"), roman(" ["), italic("COMMAND"), roman("...]")],
+        vec![
+            bold("lvs-agent"),
+            roman(" "),
+            bold("help"),
+            roman(" ["),
+            italic("COMMAND"),
+            roman("...]"),
+        ],
     ];
     page.section("SYNOPSIS").lines(lines);
     page.section("DESCRIPTION");
-    let about = root.get_long_about().or(root.get_about()).context("the root command has no description")?.to_string();
+    let about = root
+        .get_long_about()
+        .or(root.get_about())
+        .context("the root command has no description")?
+        .to_string();
     for paragraph in about.split("\n\n") {
         page.paragraph(prose(&paragraph.replace('\n', " ")));
     }
@@ -59,8 +75,13 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
     columns(&mut page, "FILES", &help.files, italic);
     columns(&mut page, "EXIT STATUS", &help.exit_codes, bold);
     examples(&mut page, &help)?;
-    let mut others: Vec<(u8, String)> = visible(root).map(|command| (8, format!("lvs-agent-{}", command.get_name()))).collect();
-    others.extend([(5, "agent.toml".to_owned()), (5, "cluster.toml".to_owned()), (8, "ipvsadm".to_owned())]);
+    let mut others: Vec<(u8, String)> =
+        visible(root).map(|command| (8, format!("lvs-agent-{}", command.get_name()))).collect();
+    others.extend([
+        (5, "agent.toml".to_owned()),
+        (5, "cluster.toml".to_owned()),
+        (8, "ipvsadm".to_owned()),
+    ]);
     page.see_also(others);
     page.paragraph(vec![
         roman("Operations, security and troubleshooting: the documents in "),
@@ -75,19 +96,27 @@ fn command_page(command: &Command, title: &str, stamp: &Stamp, names: &[String])
     let help = help_of(command)?;
     let mut page = Page::new(title, 8, stamp);
     name(&mut page, command)?;
-    let forms = if command.has_subcommands() { visible(command).map(synopsis).collect() } else { vec![synopsis(command)] };
+    let forms = if command.has_subcommands() {
+        visible(command).map(synopsis).collect()
+    } else {
+        vec![synopsis(command)]
+    };
     page.section("SYNOPSIS").lines(forms);
     page.section("DESCRIPTION");
     describe(&mut page, &help)?;
     if help.description.is_empty() {
-        page.paragraph(prose(&format!("{}.", command.get_about().map(ToString::to_string).unwrap_or_default())));
+        page.paragraph(prose(&format!(
+            "{}.",
+            command.get_about().map(ToString::to_string).unwrap_or_default()
+        )));
     }
     let mut texts = vec![text_of(command)];
     if command.has_subcommands() {
         page.section("COMMANDS");
         for member in visible(command) {
             texts.push(text_of(member));
-            part(&mut page, member).with_context(|| format!("its command {}", member.get_name()))?;
+            part(&mut page, member)
+                .with_context(|| format!("its command {}", member.get_name()))?;
         }
     }
     page.add(&options(command, |_| false)?);
@@ -95,7 +124,11 @@ fn command_page(command: &Command, title: &str, stamp: &Stamp, names: &[String])
     for (code, what) in &help.exit_codes {
         page.tagged(vec![bold(code)], vec![prose(what)]);
     }
-    let before = if help.exit_codes.is_empty() { "The exit status is one of those in " } else { "All exit statuses: " };
+    let before = if help.exit_codes.is_empty() {
+        "The exit status is one of those in "
+    } else {
+        "All exit statuses: "
+    };
     page.paragraph([vec![roman(before)], reference("lvs-agent", 8), vec![roman(".")]].concat());
     examples(&mut page, &help)?;
     let mut others = references(&texts.join(" "), names);
@@ -127,9 +160,11 @@ fn part(page: &mut Page, command: &Command) -> Result<()> {
 }
 
 fn name(page: &mut Page, command: &Command) -> Result<()> {
-    let about = command.get_about().map(ToString::to_string).context("a command has no description")?;
+    let about =
+        command.get_about().map(ToString::to_string).context("a command has no description")?;
     let mut letters = about.chars();
-    let lower: String = letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect();
+    let lower: String =
+        letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect();
     let mut roff = Vec::new();
     Man::new(command.clone().about(lower)).render_name_section(&mut roff)?;
     page.add(&String::from_utf8(roff)?);
@@ -153,14 +188,17 @@ fn is_automatic(argument: &Arg) -> bool {
 /// Renders a command's synopsis, with its own options.
 fn synopsis(command: &Command) -> Vec<Inline> {
     let mut line = vec![bold(command.get_bin_name().unwrap_or(command.get_name()))];
-    let own = |argument: &&Arg| !argument.is_hide_set() && !argument.is_global_set() && !is_automatic(argument);
+    let own = |argument: &&Arg| {
+        !argument.is_hide_set() && !argument.is_global_set() && !is_automatic(argument)
+    };
     let (positionals, options): (Vec<&Arg>, Vec<&Arg>) =
         command.get_arguments().filter(own).partition(|argument| argument.is_positional());
     for argument in options.into_iter().chain(positionals) {
         let (open, close) = if argument.is_required_set() { ("", "") } else { ("[", "]") };
         line.push(roman(format!(" {open}")));
         let values = argument.get_num_args().filter(|range| range.takes_values());
-        let several = argument.is_positional() && values.is_some_and(|range| range.max_values() > 1);
+        let several =
+            argument.is_positional() && values.is_some_and(|range| range.max_values() > 1);
         if let Some(long) = argument.get_long() {
             line.push(bold(format!("--{long}")));
         }
@@ -170,7 +208,13 @@ fn synopsis(command: &Command) -> Vec<Inline> {
             let before = if argument.is_positional() { "" } else { "\u{a0}" };
             line.push(roman(format!("{before}{}", if optional { "[" } else { "" })));
             line.push(italic(
-                argument.get_value_names().unwrap_or_default().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+                argument
+                    .get_value_names()
+                    .unwrap_or_default()
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(" "),
             ));
             line.push(roman(if optional { "]" } else { "" }));
         }
@@ -184,7 +228,9 @@ fn describe(page: &mut Page, help: &Help) -> Result<()> {
         match part {
             Part::Paragraph(text) => page.paragraph(prose(text)),
             Part::Code(lines) => page.example(&fit_lines(lines)?),
-            Part::Titled(title, lines) => page.paragraph(prose(&format!("{title}:"))).example(&fit_lines(lines)?),
+            Part::Titled(title, lines) => {
+                page.paragraph(prose(&format!("{title}:"))).example(&fit_lines(lines)?)
+            }
         };
     }
     Ok(())
@@ -211,7 +257,9 @@ fn columns(page: &mut Page, title: &str, rows: &[(String, String)], tag: fn(Stri
 fn environment(page: &mut Page, root: &Command) {
     let mut seen: Vec<String> = Vec::new();
     let mut add_variable = |page: &mut Page, argument: &Arg, page_name: Option<&str>| {
-        let (Some(variable), Some(long)) = (argument.get_env(), argument.get_long()) else { return };
+        let (Some(variable), Some(long)) = (argument.get_env(), argument.get_long()) else {
+            return;
+        };
         let variable = variable.to_string_lossy().into_owned();
         if argument.is_hide_set() || argument.is_hide_env_set() || seen.contains(&variable) {
             return;
@@ -245,5 +293,7 @@ fn text_of(command: &Command) -> String {
 }
 
 fn help_of(command: &Command) -> Result<Help> {
-    Help::read(&text_of(command)).with_context(|| format!("help of `{}`", command.get_bin_name().unwrap_or(command.get_name())))
+    Help::read(&text_of(command)).with_context(|| {
+        format!("help of `{}`", command.get_bin_name().unwrap_or(command.get_name()))
+    })
 }

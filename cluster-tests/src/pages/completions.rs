@@ -6,7 +6,8 @@ use clap::Command;
 use clap_complete::{Generator, Shell, generate};
 
 /// Each shell, with the file name that it looks for.
-const SHELLS: [(Shell, &str); 3] = [(Shell::Bash, "lvs-agent.bash"), (Shell::Zsh, "_lvs-agent"), (Shell::Fish, "lvs-agent.fish")];
+const SHELLS: [(Shell, &str); 3] =
+    [(Shell::Bash, "lvs-agent.bash"), (Shell::Zsh, "_lvs-agent"), (Shell::Fish, "lvs-agent.fish")];
 
 /// Returns all completions with their file names. `root` must not be built yet.
 pub fn files(root: &Command) -> Result<Vec<(String, String)>> {
@@ -28,6 +29,9 @@ pub fn files(root: &Command) -> Result<Vec<(String, String)>> {
 fn shown(root: &Command) -> Command {
     let about = root.get_about().map(ToString::to_string).unwrap_or_default();
     // Setting a version adds --version. All workspace packages share one.
-    let shown = Command::new("lvs-agent").version(env!("CARGO_PKG_VERSION")).about(about).subcommand_required(true);
+    let shown = Command::new("lvs-agent")
+        .version(env!("CARGO_PKG_VERSION"))
+        .about(about)
+        .subcommand_required(true);
     shown.args(root.get_arguments().cloned()).subcommands(visible(root).cloned())
 }

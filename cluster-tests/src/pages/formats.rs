@@ -1,7 +1,11 @@
 //! Generates the section 5 pages from the reference documents. Each table of keys becomes a tagged
 //! list.
 
-use super::{markdown::{self, Block, Kind, Located, Span}, page::{Page, Stamp, fit_lines}, references};
+use super::{
+    markdown::{self, Block, Kind, Located, Span},
+    page::{Page, Stamp, fit_lines},
+    references,
+};
 use anyhow::{Context, Result, bail, ensure};
 use roff::{Inline, bold, italic, roman};
 use std::path::Path;
@@ -54,12 +58,28 @@ fn read(tree: &Path, path: &str) -> Result<String> {
     std::fs::read_to_string(tree.join(path)).with_context(|| format!("cannot read {path}"))
 }
 
-fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[String]) -> Result<String> {
+fn page(
+    tree: &Path,
+    text: &str,
+    format: &Format,
+    stamp: &Stamp,
+    commands: &[String],
+) -> Result<String> {
     let blocks = markdown::read(format.source, text)?;
     let mut page = Page::new(format.name, 5, stamp);
-    page.section("NAME").paragraph(vec![roman(format!("{} - {}", format.name, format.about))]).section("DESCRIPTION");
-    let mut writer = Writer { source: format.source, tree, page: &mut page, part: Part::Description, table_due: None, tables: 0 };
-    let introduction = blocks.iter().skip(1).take_while(|block| !matches!(block.value, Block::Heading(..)));
+    page.section("NAME")
+        .paragraph(vec![roman(format!("{} - {}", format.name, format.about))])
+        .section("DESCRIPTION");
+    let mut writer = Writer {
+        source: format.source,
+        tree,
+        page: &mut page,
+        part: Part::Description,
+        table_due: None,
+        tables: 0,
+    };
+    let introduction =
+        blocks.iter().skip(1).take_while(|block| !matches!(block.value, Block::Heading(..)));
     let section = section(format.source, &blocks, format.heading)?;
     for block in introduction.chain(section) {
         writer.block(block)?;
@@ -67,7 +87,8 @@ fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[Str
     writer.finish(format.heading)?;
     if let Some(path) = format.example {
         let lines: Vec<String> = read(tree, path)?.lines().map(str::to_owned).collect();
-        page.section("EXAMPLE").example(&fit_lines(&lines).with_context(|| format!("{path} does not fit a page"))?);
+        page.section("EXAMPLE")
+            .example(&fit_lines(&lines).with_context(|| format!("{path} does not fit a page"))?);
     }
     if let Some(file) = format.file {
         page.section("FILES").paragraph(vec![italic(file)]);
@@ -91,8 +112,12 @@ fn section<'a>(
     blocks: &'a [Located<Block>],
     heading: &str,
 ) -> Result<impl Iterator<Item = &'a Located<Block>> + use<'a>> {
-    let is_start = |block: &Located<Block>| matches!(&block.value, Block::Heading(2, text) if text == heading);
-    let at = blocks.iter().position(is_start).with_context(|| format!("{source} has no section `## {heading}`"))?;
+    let is_start =
+        |block: &Located<Block>| matches!(&block.value, Block::Heading(2, text) if text == heading);
+    let at = blocks
+        .iter()
+        .position(is_start)
+        .with_context(|| format!("{source} has no section `## {heading}`"))?;
     Ok(blocks[at + 1..].iter().take_while(|block| !matches!(block.value, Block::Heading(1 | 2, _))))
 }
 
@@ -120,7 +145,9 @@ impl Writer<'_> {
     fn block(&mut self, block: &Located<Block>) -> Result<()> {
         let source = self.source;
         let line = block.line;
-        if let (Some(due), false) = (self.table_due, matches!(block.value, Block::Table(..) | Block::Paragraph(_))) {
+        if let (Some(due), false) =
+            (self.table_due, matches!(block.value, Block::Table(..) | Block::Paragraph(_)))
+        {
             bail!("{source}:{due}: no table of keys follows");
         }
         match &block.value {
@@ -136,10 +163,17 @@ impl Writer<'_> {
             }
             Block::Code(lines) => {
                 self.enter(Part::Example, "EXAMPLE");
-                self.page.example(&fit_lines(lines).with_context(|| format!("{source}:{line}: this does not fit a page"))?);
+                self.page.example(
+                    &fit_lines(lines)
+                        .with_context(|| format!("{source}:{line}: this does not fit a page"))?,
+                );
             }
             Block::Table(head, rows) => {
-                ensure!(head == &COLUMNS, "{source}:{line}: the columns are not {}", COLUMNS.join(", "));
+                ensure!(
+                    head == &COLUMNS,
+                    "{source}:{line}: the columns are not {}",
+                    COLUMNS.join(", ")
+                );
                 self.enter(Part::Keys, "KEYS");
                 (self.table_due, self.tables) = (None, self.tables + 1);
                 for row in rows {
@@ -203,8 +237,14 @@ impl Writer<'_> {
         let [key, default, what] = row.value.as_slice() else {
             bail!("{source}:{line}: a row has {} cells", row.value.len());
         };
-        ensure!(key.iter().any(|span| span.kind == Kind::Code), "{source}:{line}: a row without a key");
-        ensure!(!default.is_empty() && !what.is_empty(), "{source}:{line}: a row with an empty cell");
+        ensure!(
+            key.iter().any(|span| span.kind == Kind::Code),
+            "{source}:{line}: a row without a key"
+        );
+        ensure!(
+            !default.is_empty() && !what.is_empty(),
+            "{source}:{line}: a row with an empty cell"
+        );
         let tag = self.inlines(key, line)?;
         let what = self.inlines(&sentence(what), line)?;
         let default = self.inlines(&sentence(&default_of(key, default)), line)?;
@@ -221,7 +261,9 @@ impl Writer<'_> {
                 Kind::Plain => inlines.push(roman(text)),
                 Kind::Code | Kind::Strong | Kind::StrongCode => inlines.push(bold(text)),
                 Kind::Emphasis => inlines.push(italic(text)),
-                Kind::Link(to) => inlines.extend(self.link(text, to).with_context(|| format!("{source}:{line}"))?),
+                Kind::Link(to) => {
+                    inlines.extend(self.link(text, to).with_context(|| format!("{source}:{line}"))?)
+                }
             }
         }
         Ok(inlines)
@@ -240,7 +282,9 @@ impl Writer<'_> {
         // README.md is named by its directory.
         let (path, packaged) = match file.strip_prefix("../") {
             Some(outside) => {
-                let packaged = outside.strip_suffix("/README.md").map_or(outside.to_owned(), |folder| format!("{folder}/"));
+                let packaged = outside
+                    .strip_suffix("/README.md")
+                    .map_or(outside.to_owned(), |folder| format!("{folder}/"));
                 (outside.to_owned(), format!("{DOCUMENTS}/{packaged}"))
             }
             None => (format!("docs/{file}"), format!("{DOCUMENTS}/{file}")),
@@ -255,7 +299,8 @@ impl Writer<'_> {
         if !fragment.is_empty() {
             let headings = markdown::headings(&document);
             let heading = headings.iter().find(|heading| markdown::anchor(heading) == fragment);
-            let heading = heading.with_context(|| format!("{path} has no heading for #{fragment}"))?;
+            let heading =
+                heading.with_context(|| format!("{path} has no heading for #{fragment}"))?;
             inlines.push(roman(format!(", \"{heading}\"")));
         }
         if !named {
@@ -268,7 +313,8 @@ impl Writer<'_> {
 /// Renders the default as a sentence, per key if the cell lists one for each.
 fn default_of(key: &[Span], default: &[Span]) -> Vec<Span> {
     let plain = |text: &str| Span { text: text.to_owned(), kind: Kind::Plain };
-    let required = |spans: &[Span]| matches!(spans.first(), Some(span) if span.text.starts_with("required"));
+    let required =
+        |spans: &[Span]| matches!(spans.first(), Some(span) if span.text.starts_with("required"));
     let (keys, defaults) = (listed(key), listed(default));
     if keys.len() < 2 || keys.len() != defaults.len() {
         let word = if required(default) { vec![] } else { vec![plain("Default: ")] };
@@ -300,7 +346,10 @@ fn listed(cell: &[Span]) -> Vec<Vec<Span>> {
                 items.push(Vec::new());
             }
             if !piece.is_empty() {
-                items.last_mut().expect("starts with one item").push(Span { text: piece.to_owned(), kind: Kind::Plain });
+                items
+                    .last_mut()
+                    .expect("starts with one item")
+                    .push(Span { text: piece.to_owned(), kind: Kind::Plain });
             }
         }
     }
@@ -310,11 +359,18 @@ fn listed(cell: &[Span]) -> Vec<Vec<Span>> {
 /// Capitalises the spans and ends them with a full stop.
 fn sentence(spans: &[Span]) -> Vec<Span> {
     let mut spans = spans.to_vec();
-    if let Some(first) = spans.first_mut().filter(|first| matches!(first.kind, Kind::Plain | Kind::Strong)) {
+    if let Some(first) =
+        spans.first_mut().filter(|first| matches!(first.kind, Kind::Plain | Kind::Strong))
+    {
         let mut letters = first.text.chars();
-        first.text = letters.next().map_or(String::new(), |letter| letter.to_uppercase().chain(letters).collect());
+        first.text = letters
+            .next()
+            .map_or(String::new(), |letter| letter.to_uppercase().chain(letters).collect());
     }
-    if spans.last().is_some_and(|last| last.kind != Kind::Plain || !last.text.ends_with(['.', '!', '?'])) {
+    if spans
+        .last()
+        .is_some_and(|last| last.kind != Kind::Plain || !last.text.ends_with(['.', '!', '?']))
+    {
         spans.push(Span { text: ".".to_owned(), kind: Kind::Plain });
     }
     spans

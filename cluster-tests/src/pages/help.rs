@@ -71,7 +71,9 @@ fn parts(text: &str) -> Result<Vec<Part>> {
 /// Splits lines into two columns at the first double space.
 fn columns(lines: &[String]) -> Result<Vec<(String, String)>> {
     let split = |line: &String| {
-        let (left, right) = line.split_once("  ").with_context(|| format!("no two columns in the help text's line `{line}`"))?;
+        let (left, right) = line
+            .split_once("  ")
+            .with_context(|| format!("no two columns in the help text's line `{line}`"))?;
         Ok((left.trim().to_owned(), right.trim().to_owned()))
     };
     lines.iter().map(split).collect()
@@ -84,7 +86,9 @@ fn inline_exit_codes(text: &str) -> Result<Vec<(String, String)>> {
         match piece.split_once(' ').filter(|(code, _)| code.parse::<u8>().is_ok()) {
             Some((code, what)) => codes.push((code.to_owned(), what.to_owned())),
             None => {
-                let (_, what) = codes.last_mut().with_context(|| format!("`{piece}` does not start with an exit code"))?;
+                let (_, what) = codes
+                    .last_mut()
+                    .with_context(|| format!("`{piece}` does not start with an exit code"))?;
                 what.push_str("; ");
                 what.push_str(piece);
             }
@@ -121,14 +125,23 @@ mod tests {
 
     #[test]
     fn exit_codes_may_be_one_sentence() {
-        let help = Help::read("Exit codes: 0 left; 1 not left: ask; or see; 5 refused, nothing\nwas changed.").unwrap();
-        let expected = pairs(&[("0", "left"), ("1", "not left: ask; or see"), ("5", "refused, nothing was changed")]);
+        let help = Help::read(
+            "Exit codes: 0 left; 1 not left: ask; or see; 5 refused, nothing\nwas changed.",
+        )
+        .unwrap();
+        let expected = pairs(&[
+            ("0", "left"),
+            ("1", "not left: ask; or see"),
+            ("5", "refused, nothing was changed"),
+        ]);
         assert_eq!(help, Help { exit_codes: expected, ..Help::default() });
     }
 
     #[test]
     fn unknown_block_shape_is_an_error() {
         assert!(Help::read("one\n  two").unwrap_err().to_string().contains("neither a paragraph"));
-        assert!(Help::read("Files:\n  /a this").unwrap_err().to_string().contains("no two columns"));
+        assert!(
+            Help::read("Files:\n  /a this").unwrap_err().to_string().contains("no two columns")
+        );
     }
 }

@@ -72,7 +72,9 @@ pub fn headings(text: &str) -> Vec<String> {
                 found.push(String::new());
             }
             Event::End(TagEnd::Heading(_)) => inside = false,
-            Event::Text(text) | Event::Code(text) if inside => found.last_mut().expect("a heading was just pushed").push_str(&text),
+            Event::Text(text) | Event::Code(text) if inside => {
+                found.last_mut().expect("a heading was just pushed").push_str(&text)
+            }
             _ => {}
         }
     }
@@ -102,19 +104,26 @@ impl<'a> Reader<'a> {
 
     /// The next event and its line.
     fn next(&mut self) -> Result<(Event<'a>, usize)> {
-        let (event, range) = self.events.next().with_context(|| format!("{}: ends within an element", self.name))?;
+        let (event, range) =
+            self.events.next().with_context(|| format!("{}: ends within an element", self.name))?;
         Ok((event, self.line(&range)))
     }
 
     fn unknown<T>(&self, event: &Event<'_>, line: usize) -> Result<T> {
-        bail!("{}:{line}: the generator of man pages does not know this Markdown: {event:?}", self.name)
+        bail!(
+            "{}:{line}: the generator of man pages does not know this Markdown: {event:?}",
+            self.name
+        )
     }
 
     fn block(&mut self, event: Event<'a>, line: usize) -> Result<Block> {
         match event {
             Event::Start(Tag::Heading { level, .. }) => {
                 let spans = self.spans(TagEnd::Heading(level))?;
-                Ok(Block::Heading(level as usize, spans.into_iter().map(|span| span.text).collect()))
+                Ok(Block::Heading(
+                    level as usize,
+                    spans.into_iter().map(|span| span.text).collect(),
+                ))
             }
             Event::Start(Tag::Paragraph) => Ok(Block::Paragraph(self.spans(TagEnd::Paragraph)?)),
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(_))) => self.code(),
@@ -156,7 +165,9 @@ impl<'a> Reader<'a> {
                         head.push(cell.into_iter().map(|span| span.text).collect());
                     }
                 }
-                (Event::Start(Tag::TableRow), line) => rows.push(Located { line, value: self.cells(TagEnd::TableRow)? }),
+                (Event::Start(Tag::TableRow), line) => {
+                    rows.push(Located { line, value: self.cells(TagEnd::TableRow)? })
+                }
                 (Event::End(TagEnd::Table), _) => return Ok(Block::Table(head, rows)),
                 (event, line) => return self.unknown(&event, line),
             }
@@ -185,11 +196,18 @@ impl<'a> Reader<'a> {
                 (Event::Text(text), _) if strong => (text.into_string(), Kind::Strong),
                 (Event::Text(text), _) if emphasis => (text.into_string(), Kind::Emphasis),
                 (Event::Text(text), _) => (text.into_string(), Kind::Plain),
-                (Event::Code(text), _) => (text.into_string(), if strong { Kind::StrongCode } else { Kind::Code }),
-                (Event::SoftBreak, _) => (" ".to_owned(), if strong { Kind::Strong } else { Kind::Plain }),
+                (Event::Code(text), _) => {
+                    (text.into_string(), if strong { Kind::StrongCode } else { Kind::Code })
+                }
+                (Event::SoftBreak, _) => {
+                    (" ".to_owned(), if strong { Kind::Strong } else { Kind::Plain })
+                }
                 (Event::Start(Tag::Link { dest_url, .. }), _) => {
                     let inner = self.spans(TagEnd::Link)?;
-                    (inner.into_iter().map(|span| span.text).collect(), Kind::Link(dest_url.into_string()))
+                    (
+                        inner.into_iter().map(|span| span.text).collect(),
+                        Kind::Link(dest_url.into_string()),
+                    )
                 }
                 (event @ (Event::Start(Tag::Strong) | Event::End(TagEnd::Strong)), _) => {
                     strong = matches!(event, Event::Start(_));
@@ -208,7 +226,10 @@ impl<'a> Reader<'a> {
                 (event, line) => return self.unknown(&event, line),
             };
             match spans.last_mut() {
-                Some(last) if last.kind == kind && matches!(kind, Kind::Plain | Kind::Strong | Kind::Emphasis) => {
+                Some(last)
+                    if last.kind == kind
+                        && matches!(kind, Kind::Plain | Kind::Strong | Kind::Emphasis) =>
+                {
                     last.text += &text
                 }
                 _ => spans.push(Span { text, kind }),
@@ -244,7 +265,10 @@ mod tests {
                 vec!["key".to_owned(), "what".to_owned()],
                 vec![Located {
                     line: 7,
-                    value: vec![vec![span("a", Kind::Code)], vec![span("b", Kind::Emphasis), span(" [c]", Kind::Plain)]],
+                    value: vec![
+                        vec![span("a", Kind::Code)],
+                        vec![span("b", Kind::Emphasis), span(" [c]", Kind::Plain)],
+                    ],
                 }],
             ),
             Block::Code(vec!["x".to_owned(), String::new(), "y".to_owned()]),

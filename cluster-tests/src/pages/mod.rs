@@ -47,8 +47,10 @@ pub fn main() -> ExitCode {
 fn run(out: &Path) -> Result<()> {
     let workspace_root = workspace_root();
     let epoch = std::env::var("SOURCE_DATE_EPOCH").ok();
-    let changelog = fs::read_to_string(workspace_root.join("CHANGELOG.md")).context("cannot read CHANGELOG.md")?;
-    let version = lvs_cli::Args::command().get_version().context("lvs-agent has no version")?.to_owned();
+    let changelog = fs::read_to_string(workspace_root.join("CHANGELOG.md"))
+        .context("cannot read CHANGELOG.md")?;
+    let version =
+        lvs_cli::Args::command().get_version().context("lvs-agent has no version")?.to_owned();
     let stamp = Stamp { date: date(epoch.as_deref(), &changelog, &version)?, version };
     write(&out.join("man"), &manual(&workspace_root, &stamp)?)?;
     write(&out.join("completions"), &completions::files(&lvs_cli::Args::command())?)
@@ -56,7 +58,10 @@ fn run(out: &Path) -> Result<()> {
 
 /// Returns the workspace root.
 fn workspace_root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate is inside the workspace")
+        .to_owned()
 }
 
 /// Returns all pages with their file names.
@@ -71,18 +76,25 @@ fn manual(workspace_root: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>>
 
 /// Returns the visible subcommands, without clap's `help`.
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
+    command
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
 }
 
 /// Returns the pages that `text` mentions.
 fn references(text: &str, commands: &[String]) -> Vec<(u8, String)> {
     let is_mentioned = |name: &&String| {
         let words = format!("lvs-agent {name}");
-        text.match_indices(&words)
-            .any(|(at, _)| !text[at + words.len()..].starts_with(|next: char| next.is_alphanumeric() || next == '-'))
+        text.match_indices(&words).any(|(at, _)| {
+            !text[at + words.len()..]
+                .starts_with(|next: char| next.is_alphanumeric() || next == '-')
+        })
     };
-    let mut pages: Vec<(u8, String)> = commands.iter().filter(is_mentioned).map(|name| (8, format!("lvs-agent-{name}"))).collect();
-    for (page, words) in [("agent.toml", &["agent.toml"][..]), ("cluster.toml", &["cluster.toml", "cluster file"])] {
+    let mut pages: Vec<(u8, String)> =
+        commands.iter().filter(is_mentioned).map(|name| (8, format!("lvs-agent-{name}"))).collect();
+    for (page, words) in
+        [("agent.toml", &["agent.toml"][..]), ("cluster.toml", &["cluster.toml", "cluster file"])]
+    {
         if words.iter().any(|word| text.contains(word)) {
             pages.push((5, page.to_owned()));
         }
@@ -93,8 +105,13 @@ fn references(text: &str, commands: &[String]) -> Vec<(u8, String)> {
 /// Returns the pages' date. Never today's, so that builds are reproducible.
 fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
     if let Some(epoch) = epoch {
-        let seconds = epoch.parse().ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
-        let day = seconds.with_context(|| format!("SOURCE_DATE_EPOCH is not a Unix time: `{epoch}`"))?.date();
+        let seconds = epoch
+            .parse()
+            .ok()
+            .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
+        let day = seconds
+            .with_context(|| format!("SOURCE_DATE_EPOCH is not a Unix time: `{epoch}`"))?
+            .date();
         return Ok(day.format(format_description!("[year]-[month]-[day]"))?);
     }
     let heading = |line: &str| {
@@ -107,11 +124,17 @@ fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
 /// Writes the files. Fails if the directory has others, since leftovers would end up in the
 /// package.
 fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
-    fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
-    for entry in fs::read_dir(dir).with_context(|| format!("cannot read the directory {}", dir.display()))? {
+    fs::create_dir_all(dir)
+        .with_context(|| format!("cannot create the directory {}", dir.display()))?;
+    for entry in
+        fs::read_dir(dir).with_context(|| format!("cannot read the directory {}", dir.display()))?
+    {
         let name = entry?.file_name();
         if !files.iter().any(|(file, _)| name == file.as_str()) {
-            bail!("unexpected file {}: remove it, or use another directory", dir.join(name).display());
+            bail!(
+                "unexpected file {}: remove it, or use another directory",
+                dir.join(name).display()
+            );
         }
     }
     for (file, text) in files {

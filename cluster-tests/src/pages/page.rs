@@ -28,11 +28,15 @@ impl Page {
     pub fn new(name: &str, section: u8, stamp: &Stamp) -> Self {
         let manual = if section == 5 { "File Formats" } else { "System Administration" };
         let quoted = |text: &str| format!("\"{text}\"");
-        let (date, version) = (quoted(&stamp.date), quoted(&format!("lvs\\-agent {}", stamp.version)));
+        let (date, version) =
+            (quoted(&stamp.date), quoted(&format!("lvs\\-agent {}", stamp.version)));
         let title = name.to_uppercase().replace('-', "\\-");
         // Quote these arguments ourselves, since roff drops empty ones. Disable justification and
         // hyphenation, including HY, from which macros would re-enable it.
-        let source = format!(".TH {title} {section} {date} {version} {}\n.ad l\n.nh\n.nr HY 0\n", quoted(manual));
+        let source = format!(
+            ".TH {title} {section} {date} {version} {}\n.ad l\n.nh\n.nr HY 0\n",
+            quoted(manual)
+        );
         Self { source }
     }
 
@@ -170,7 +174,8 @@ pub fn fit_lines(lines: &[String]) -> Result<Vec<String>> {
             fitted.extend(break_line(&format!("{indent}{comment}"), &format!("{indent}# "), "")?);
         }
         let is_comment = code.trim_start().starts_with('#');
-        let (next, end) = if is_comment { (format!("{indent}# "), "") } else { (format!("{indent}    "), " \\") };
+        let (next, end) =
+            if is_comment { (format!("{indent}# "), "") } else { (format!("{indent}    "), " \\") };
         fitted.extend(break_line(code, &next, end)?);
     }
     Ok(fitted)
@@ -187,11 +192,17 @@ fn break_line(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
     while !fits(&rest) {
         let start = rest.len() - rest.trim_start_matches([' ', '#']).len();
         let room = EXAMPLE_COLUMNS - end.len();
-        let spaces = || breakable(&rest).into_iter().filter(|at| *at > start && rest[..*at].chars().count() <= room);
-        let operator = |at: &usize| [" |", " &&", " ||"].iter().any(|word| rest[..*at].ends_with(word));
+        let spaces = || {
+            breakable(&rest)
+                .into_iter()
+                .filter(|at| *at > start && rest[..*at].chars().count() <= room)
+        };
+        let operator =
+            |at: &usize| [" |", " &&", " ||"].iter().any(|word| rest[..*at].ends_with(word));
         let after_operator = if end.is_empty() { None } else { spaces().rfind(operator) };
-        let at =
-            after_operator.or_else(|| spaces().next_back()).with_context(|| format!("no place to break the line `{rest}`"))?;
+        let at = after_operator
+            .or_else(|| spaces().next_back())
+            .with_context(|| format!("no place to break the line `{rest}`"))?;
         lines.push(rest[..at].to_owned() + if after_operator.is_some() { "" } else { end });
         rest = next.to_owned() + rest[at..].trim_start();
     }
@@ -254,7 +265,9 @@ mod tests {
 
     #[test]
     fn empty_date_keeps_the_version_in_place() {
-        let page = Page::new("lvs-agent", 8, &Stamp { date: String::new(), version: "1.2.3".to_owned() }).finish();
+        let page =
+            Page::new("lvs-agent", 8, &Stamp { date: String::new(), version: "1.2.3".to_owned() })
+                .finish();
         let expected = ".TH LVS\\-AGENT 8 \"\" \"lvs\\-agent 1.2.3\" \"System Administration\"\n";
         assert!(page.starts_with(expected), "{page}");
     }

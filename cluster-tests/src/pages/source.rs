@@ -93,7 +93,8 @@ fn named_letters(line: &str) -> String {
             '~' => named += "\\(ti",
             '\u{a0}' => named += "\\ ",
             letter if letter.is_ascii() => named.push(letter),
-            letter => write!(named, "\\[u{:04X}]", u32::from(letter)).expect("writing to a string cannot fail"),
+            letter => write!(named, "\\[u{:04X}]", u32::from(letter))
+                .expect("writing to a string cannot fail"),
         }
     }
     named
@@ -108,7 +109,9 @@ fn wrapped(line: &str) -> Vec<String> {
         let ended = ends_sentence(current);
         if at == 0 {
             *current = (*word).to_owned();
-        } else if ended && !word.starts_with(char::is_lowercase) || current.len() + 1 + word.len() > LINE_BYTES {
+        } else if ended && !word.starts_with(char::is_lowercase)
+            || current.len() + 1 + word.len() > LINE_BYTES
+        {
             if ended && word.starts_with(char::is_lowercase) {
                 *current += "\\&";
             }
@@ -154,12 +157,18 @@ mod tests {
     #[test]
     fn wrapped_word_is_not_taken_for_a_request() {
         let text = format!("{} .toml files, etc. and so on", "word ".repeat(15).trim_end());
-        assert_eq!(clean(&text), format!("{}\n\\&.toml files, etc. and so on\n", "word ".repeat(15).trim_end()));
+        assert_eq!(
+            clean(&text),
+            format!("{}\n\\&.toml files, etc. and so on\n", "word ".repeat(15).trim_end())
+        );
     }
 
     #[test]
     fn special_characters_are_escaped() {
-        assert_eq!(clean("a `b` and ` \\\\ \\*(Aq ~^ –\n"), "a \\fBb\\fR and \\(ga \\e \\(aq \\(ti\\(ha \\[u2013]\n");
+        assert_eq!(
+            clean("a `b` and ` \\\\ \\*(Aq ~^ –\n"),
+            "a \\fBb\\fR and \\(ga \\e \\(aq \\(ti\\(ha \\[u2013]\n"
+        );
         assert_eq!(clean("\\\\\\-x\n"), "\\e\\-x\n");
         assert_eq!(clean("[\\-\\-token\u{a0}TOKEN]\n"), "[\\-\\-token\\ TOKEN]\n");
     }
@@ -168,7 +177,10 @@ mod tests {
     fn examples_and_tags_keep_their_lines() {
         let long = "x ".repeat(60);
         let source = format!(".EX\nA. B `c`\n\n.EE\n.TP\n{long}\ntext \n");
-        assert_eq!(clean(&source), format!(".EX\nA. B \\(gac\\(ga\n\n.EE\n.TP\n{}\ntext\n", long.trim()));
+        assert_eq!(
+            clean(&source),
+            format!(".EX\nA. B \\(gac\\(ga\n\n.EE\n.TP\n{}\ntext\n", long.trim())
+        );
     }
 
     #[test]

@@ -17,14 +17,26 @@ fn page(name: &str) -> String {
 
 /// Strips font changes and escapes from a page.
 fn plain(page: &str) -> String {
-    page.replace("\\fB", "").replace("\\fI", "").replace("\\fR", "").replace("\\-", "-").replace("\\[u2026]", "…")
+    page.replace("\\fB", "")
+        .replace("\\fI", "")
+        .replace("\\fR", "")
+        .replace("\\-", "-")
+        .replace("\\[u2026]", "…")
 }
 
 /// Parses the command names out of `lvs-agent --help`.
 fn listed(help: &str) -> Vec<String> {
-    let commands = help.split("Commands:\n").nth(1).expect("there are commands").split("\n\n").next().expect("split has one");
+    let commands = help
+        .split("Commands:\n")
+        .nth(1)
+        .expect("there are commands")
+        .split("\n\n")
+        .next()
+        .expect("split has one");
     let name = |line: &str| {
-        line.strip_prefix("  ").filter(|rest| !rest.starts_with(' ')).and_then(|rest| rest.split(' ').next().map(str::to_owned))
+        line.strip_prefix("  ")
+            .filter(|rest| !rest.starts_with(' '))
+            .and_then(|rest| rest.split(' ').next().map(str::to_owned))
     };
     commands.lines().filter_map(name).filter(|name| name != "help").collect()
 }
@@ -34,7 +46,8 @@ fn visible_commands_have_pages_and_completions() {
     let help = lvs_cli::Args::command().render_help().to_string();
     let commands = listed(&help);
     assert!(commands.contains(&"ca".to_owned()) && commands.len() > 10, "{commands:?}");
-    let mut expected: Vec<String> = commands.iter().map(|name| format!("lvs-agent-{name}.8")).collect();
+    let mut expected: Vec<String> =
+        commands.iter().map(|name| format!("lvs-agent-{name}.8")).collect();
     expected.extend(["lvs-agent.8", "agent.toml.5", "cluster.toml.5"].map(str::to_owned));
     let mut found: Vec<String> = pages().into_iter().map(|(file, _)| file).collect();
     expected.sort();
@@ -59,7 +72,10 @@ fn visible_commands_have_pages_and_completions() {
         }
     }
     for (file, text) in pages().into_iter().chain(completions) {
-        assert!(!text.contains("script-runner") && !text.contains("script\\-runner"), "{file} shows a hidden command");
+        assert!(
+            !text.contains("script-runner") && !text.contains("script\\-runner"),
+            "{file} shows a hidden command"
+        );
     }
 }
 
@@ -67,8 +83,13 @@ fn visible_commands_have_pages_and_completions() {
 fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
     let script = "source \"$1\"; shift; COMP_WORDS=(\"$@\"); COMP_CWORD=$(($# - 1)); \
                   function=$(complete -p lvs-agent); function=${function##*-F }; function=${function%% *}; \"$function\" lvs-agent \"${@: -1}\" \"${@: -2:1}\"; echo \"${COMPREPLY[@]}\"";
-    let output = Program::new("bash").args(["-c", script, "bash"]).arg(file).args(words).output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output =
+        Program::new("bash").args(["-c", script, "bash"]).arg(file).args(words).output().unwrap();
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap().split_whitespace().map(str::to_owned).collect()
 }
 
@@ -102,17 +123,21 @@ fn bash_completes_commands_and_options() {
 fn subcommands_appear_in_their_parents_page() {
     let mut root = lvs_cli::Args::command();
     root.build();
-    let groups: Vec<&Command> = visible(&root).filter(|command| command.has_subcommands()).collect();
+    let groups: Vec<&Command> =
+        visible(&root).filter(|command| command.has_subcommands()).collect();
     assert!(groups.len() >= 5);
     for group in groups {
         let text = plain(&page(&format!("lvs-agent-{}.8", group.get_name())));
         for command in visible(group) {
             let heading = format!(".SS \"{}\"\n", command.get_bin_name().unwrap());
-            let part = text.split(&heading).nth(1).unwrap_or_else(|| panic!("no {heading} in\n{text}"));
+            let part =
+                text.split(&heading).nth(1).unwrap_or_else(|| panic!("no {heading} in\n{text}"));
             let part = part.split("\n.S").next().unwrap();
             assert!(part.contains("For example:") && part.contains(".EX"), "{heading}{part}");
             let own = command.get_arguments().filter(|argument| !argument.is_global_set());
-            for long in own.filter_map(|argument| argument.get_long()).filter(|long| *long != "help") {
+            for long in
+                own.filter_map(|argument| argument.get_long()).filter(|long| *long != "help")
+            {
                 assert!(part.contains(&format!("--{long}")), "{heading} lacks --{long}:\n{part}");
             }
         }
@@ -136,7 +161,8 @@ fn overview_has_files_exit_codes_and_environment() {
 }
 
 fn documents() -> [String; 2] {
-    ["docs/configuration.md", "docs/cluster-file.md"].map(|path| fs::read_to_string(workspace_root().join(path)).unwrap())
+    ["docs/configuration.md", "docs/cluster-file.md"]
+        .map(|path| fs::read_to_string(workspace_root().join(path)).unwrap())
 }
 
 #[test]
@@ -144,13 +170,15 @@ fn every_documented_key_is_a_tag() {
     let [agent, cluster] = documents();
     for (part, name, least) in [(agent, "agent.toml.5", 15), (cluster, "cluster.toml.5", 20)] {
         let text = page(name);
-        let tags: Vec<&str> = text.split(".TP\n").skip(1).filter_map(|rest| rest.lines().next()).collect();
+        let tags: Vec<&str> =
+            text.split(".TP\n").skip(1).filter_map(|rest| rest.lines().next()).collect();
         let mut keys = 0;
         for row in part.lines().filter(|line| line.starts_with("| `")) {
             let cell = row.split('|').nth(1).expect("a row has cells");
             let names: Vec<&str> = cell.split('`').skip(1).step_by(2).collect();
             keys += names.len();
-            let whole = |tag: &&&str| names.iter().all(|name| tag.contains(&format!("\\fB{name}\\fR")));
+            let whole =
+                |tag: &&&str| names.iter().all(|name| tag.contains(&format!("\\fB{name}\\fR")));
             assert!(tags.iter().any(|tag| whole(&tag)), "{name} has no tag for {cell}");
         }
         assert!(keys >= least, "found {keys} keys for {name}");
@@ -165,16 +193,23 @@ fn every_documented_sentence_is_in_its_page() {
     };
     let [agent, cluster] = documents();
     for (part, name) in [(agent, "agent.toml.5"), (cluster, "cluster.toml.5")] {
-        let lines: Vec<String> =
-            page(name).replace("\\(aq", "'").lines().filter(|line| !line.starts_with('.')).map(plain).collect();
+        let lines: Vec<String> = page(name)
+            .replace("\\(aq", "'")
+            .lines()
+            .filter(|line| !line.starts_with('.'))
+            .map(plain)
+            .collect();
         let text = words(&lines.join(" "));
         for row in part.lines().filter(|line| line.starts_with("| `") && !line.contains("](")) {
-            let what = row.trim_end_matches([' ', '|']).rsplit(" | ").next().expect("split has one");
+            let what =
+                row.trim_end_matches([' ', '|']).rsplit(" | ").next().expect("split has one");
             assert!(text.contains(&words(what)), "{name} lacks: {what}");
         }
-        let prose = part.lines().filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`']));
+        let prose =
+            part.lines().filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`']));
         // A TOML table's description follows its name on the same line.
-        let prose = prose.map(|line| line.split_once("`**: ").map_or(line, |(_, description)| description));
+        let prose =
+            prose.map(|line| line.split_once("`**: ").map_or(line, |(_, description)| description));
         for line in prose.map(words).filter(|line| line.len() > 20) {
             assert!(text.contains(&line), "{name} lacks: {line}");
         }
@@ -211,7 +246,10 @@ fn pages_lint_cleanly_and_fit_80_columns() {
                 }
                 Err(error) => panic!("{program}: {error}"),
             };
-            let (text, stderr) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+            let (text, stderr) = (
+                String::from_utf8(output.stdout).unwrap(),
+                String::from_utf8(output.stderr).unwrap(),
+            );
             if program == "mandoc" {
                 assert_eq!(format!("{text}{stderr}"), "", "{file}");
                 continue;
@@ -227,18 +265,26 @@ fn pages_lint_cleanly_and_fit_80_columns() {
 
 #[test]
 fn date_comes_from_changelog_or_source_date_epoch() {
-    let changelog = "# Changelog\n\n## Unreleased\n\n## [1.2.3] - 2026-03-04\n- x\n\n## 1.2 - 2025-01-01\n";
+    let changelog =
+        "# Changelog\n\n## Unreleased\n\n## [1.2.3] - 2026-03-04\n- x\n\n## 1.2 - 2025-01-01\n";
     assert_eq!(date(None, changelog, "1.2.3").unwrap(), "2026-03-04");
     assert_eq!(date(None, changelog, "1.2").unwrap(), "2025-01-01");
     assert_eq!(date(None, changelog, "1.3.0").unwrap(), "");
     assert_eq!(date(Some("86400"), changelog, "1.2.3").unwrap(), "1970-01-02");
-    assert!(date(Some("today"), changelog, "1.2.3").unwrap_err().to_string().contains("not a Unix time: `today`"));
+    assert!(
+        date(Some("today"), changelog, "1.2.3")
+            .unwrap_err()
+            .to_string()
+            .contains("not a Unix time: `today`")
+    );
 }
 
 #[test]
 fn directory_with_other_files_is_refused() {
     let dir = TempDir::new("others");
-    let files = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "text".to_owned())).collect::<Vec<_>>();
+    let files = |names: &[&str]| {
+        names.iter().map(|name| ((*name).to_owned(), "text".to_owned())).collect::<Vec<_>>()
+    };
     write(&dir.0, &files(&["a.8", "b.8"])).unwrap();
     write(&dir.0, &files(&["a.8", "b.8"])).unwrap();
     let error = write(&dir.0, &files(&["a.8", "c.8"])).unwrap_err().to_string();
@@ -249,6 +295,9 @@ fn directory_with_other_files_is_refused() {
 #[test]
 fn page_refers_to_the_pages_it_mentions() {
     let commands = ["node", "plan", "no"].map(str::to_owned);
-    let found = references("see `lvs-agent node list` and the cluster file; not lvs-agent planned", &commands);
+    let found = references(
+        "see `lvs-agent node list` and the cluster file; not lvs-agent planned",
+        &commands,
+    );
     assert_eq!(found, [(8, "lvs-agent-node".to_owned()), (5, "cluster.toml".to_owned())]);
 }

@@ -1,8 +1,8 @@
 //! Random faults and Raft activity.
 
 use super::{TTL, world::Event, world::World};
-use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
 use lvs_model::{Fitness, NodeId};
+use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The range of voter counts. Two directors vote alone while they replace a real server as the
@@ -110,8 +110,14 @@ impl World {
     }
 
     fn change_fitness(&mut self, node: usize) {
-        let names = self.rules.at(self.nodes[node].revision).iter().map(|order| order.group.name.clone()).collect::<Vec<_>>();
-        let mut fitness = || Fitness(self.rng.pick(&[1, 300, 300, 700, 1000, 1000]).unwrap_or(1000));
+        let names = self
+            .rules
+            .at(self.nodes[node].revision)
+            .iter()
+            .map(|order| order.group.name.clone())
+            .collect::<Vec<_>>();
+        let mut fitness =
+            || Fitness(self.rng.pick(&[1, 300, 300, 700, 1000, 1000]).unwrap_or(1000));
         let fitnesses = names.into_iter().map(|name| (name, fitness())).collect();
         self.input(node, LeaseEvent::Fitness(fitnesses));
     }
@@ -147,7 +153,11 @@ impl World {
             (_, Some(leader)) => {
                 let follower = self.random_node();
                 let all = self.log.len(leader);
-                let sent = if self.rng.chance(700) { all } else { self.rng.between(1, all as u64) as usize };
+                let sent = if self.rng.chance(700) {
+                    all
+                } else {
+                    self.rng.between(1, all as u64) as usize
+                };
                 self.replicate(leader, follower, sent);
             }
         }
@@ -179,8 +189,11 @@ impl World {
     }
 
     fn reachable(&self, node: usize) -> Vec<usize> {
-        let connected =
-            |other: &usize| self.nodes[*other].has_worker() && !self.raft_partitioned.contains(other) && self.network.connected(node, *other);
+        let connected = |other: &usize| {
+            self.nodes[*other].has_worker()
+                && !self.raft_partitioned.contains(other)
+                && self.network.connected(node, *other)
+        };
         (0..self.nodes.len()).filter(|other| *other != node).filter(connected).collect()
     }
 
@@ -204,7 +217,9 @@ impl World {
 
     /// Sends `follower` the first `sent` entries of the leader's log. The response may be lost.
     pub fn replicate(&mut self, leader: usize, follower: usize, sent: usize) {
-        let is_connected = self.nodes[follower].has_worker() && !self.raft_partitioned.contains(&follower) && !self.raft_partitioned.contains(&leader);
+        let is_connected = self.nodes[follower].has_worker()
+            && !self.raft_partitioned.contains(&follower)
+            && !self.raft_partitioned.contains(&leader);
         let reachable = is_connected && self.network.connected(leader, follower);
         if leader == follower || !reachable {
             return;

@@ -8,9 +8,12 @@ use super::{
     node::{KernelRequest, node_at},
     world::{Event, World},
 };
-use lvs_vip::{guard::{effect::Effect, leases::LeaseEvent, Placement}, lease::LeaseMessage};
 use lvs_dataplane::kernel::io::address::lifetime;
 use lvs_model::{NodeId, VipName};
+use lvs_vip::{
+    guard::{Placement, effect::Effect, leases::LeaseEvent},
+    lease::LeaseMessage,
+};
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,
@@ -33,10 +36,14 @@ impl World {
         for _ in 0..MAX_TURNS {
             self.start_kernel_request(node);
             let now = self.nodes[node].clock.now(self.now);
-            let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused) else { return };
+            let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused) else {
+                return;
+            };
             let is_due = guard.leases.deadline().is_some_and(|deadline| deadline <= now);
-            let next =
-                is_due.then_some(LeaseEvent::Tick).or_else(|| guard.results.pop_front()).or_else(|| guard.inbox.pop_front());
+            let next = is_due
+                .then_some(LeaseEvent::Tick)
+                .or_else(|| guard.results.pop_front())
+                .or_else(|| guard.inbox.pop_front());
             let Some(event) = next else { return self.set_alarm(node) };
             self.step(node, event);
         }
@@ -57,9 +64,15 @@ impl World {
             Effect::Send { to, message } => self.send_or_lie(node, node_at(*to), message.clone()),
             // The fence is modelled only as a delay of installs and handovers, since it never gives
             // a node a VIP.
-            Effect::Announce { .. } | Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => {}
+            Effect::Announce { .. }
+            | Effect::Extend { .. }
+            | Effect::Probe { .. }
+            | Effect::Advertise { .. } => {}
             Effect::Install { group, places, kept, .. } => {
-                let (group, after) = (group.clone(), if places.is_subset(kept) { 0 } else { self.change_fence(node) });
+                let (group, after) = (
+                    group.clone(),
+                    if places.is_subset(kept) { 0 } else { self.change_fence(node) },
+                );
                 if let Some(guard) = self.nodes[node].guard.as_mut() {
                     guard.requests.install(group, after, effect);
                 }
@@ -103,7 +116,10 @@ impl World {
     pub(super) fn fence_updated(&mut self, node: usize, incarnation: u64, change: u64) {
         let state = &mut self.nodes[node];
         let now = state.clock.now(self.now);
-        let Some(guard) = state.guard.as_mut().filter(|guard| guard.incarnation == incarnation) else { return };
+        let Some(guard) = state.guard.as_mut().filter(|guard| guard.incarnation == incarnation)
+        else {
+            return;
+        };
         guard.requests.fence_applied(change);
         let is_next = guard.closing.front().is_some_and(|(closing, _)| *closing == change);
         if is_next && let Some((_, group)) = guard.closing.pop_front() {
@@ -115,7 +131,8 @@ impl World {
 
     /// A random request duration, and whether it exceeds what the guard allows for.
     fn kernel_latency(&mut self) -> (Nanos, bool) {
-        let (hangs, slowly) = (self.options.kernel_failures && self.rng.chance(4), self.rng.chance(20));
+        let (hangs, slowly) =
+            (self.options.kernel_failures && self.rng.chance(4), self.rng.chance(20));
         let longest = if hangs {
             HUNG
         } else if slowly {
@@ -129,14 +146,22 @@ impl World {
     /// Starts the next kernel request, unless one is pending or the guard is paused.
     fn start_kernel_request(&mut self, node: usize) {
         let now = self.nodes[node].clock.now(self.now);
-        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused && guard.in_progress.is_none()) else { return };
+        let Some(guard) = self.nodes[node]
+            .guard
+            .as_mut()
+            .filter(|guard| !guard.paused && guard.in_progress.is_none())
+        else {
+            return;
+        };
         while let Some(effect) = guard.requests.take() {
             let addresses = match &effect {
                 Effect::Install { group, until, .. } if now >= *until => {
                     guard.results.push_back(LeaseEvent::InstallExpired(group.clone()));
                     continue;
                 }
-                Effect::Install { places, .. } | Effect::Remove { places, .. } => places.len() as u64,
+                Effect::Install { places, .. } | Effect::Remove { places, .. } => {
+                    places.len() as u64
+                }
                 Effect::Send { .. }
                 | Effect::Announce { .. }
                 | Effect::Close { .. }
@@ -162,7 +187,11 @@ impl World {
     /// Completes the pending kernel request, even if the guard is paused.
     pub(super) fn kernel_done(&mut self, node: usize, incarnation: u64) {
         let now = self.nodes[node].clock.now(self.now);
-        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.incarnation == incarnation) else { return };
+        let Some(guard) =
+            self.nodes[node].guard.as_mut().filter(|guard| guard.incarnation == incarnation)
+        else {
+            return;
+        };
         let Some(doing) = guard.in_progress.take() else { return };
         // An install that began before the lease expired still takes effect.
         let is_late = matches!(doing.effect, Effect::Install { until, .. } if now >= until);
@@ -170,7 +199,9 @@ impl World {
             guard.steady_since = guard.steady_since.max(now);
         }
         let answer = match doing.effect.clone() {
-            Effect::Install { group, places, stale, .. } => self.install(node, group, &places, &stale, &doing),
+            Effect::Install { group, places, stale, .. } => {
+                self.install(node, group, &places, &stale, &doing)
+            }
             Effect::Remove { group, places, .. } => self.remove(node, group, &places),
             Effect::Send { .. }
             | Effect::Announce { .. }
@@ -208,13 +239,24 @@ impl World {
         let fails = self.options.kernel_failures && self.rng.chance(2);
         // Addresses are added one at a time, and none after the lease has expired.
         let lapses = self.nodes[node].clock.now(self.now) >= until;
-        let done = if fails || lapses { self.rng.below(places.len() as u64 + 1) as usize } else { places.len() };
+        let done = if fails || lapses {
+            self.rng.below(places.len() as u64 + 1) as usize
+        } else {
+            places.len()
+        };
         for (_, address) in places.iter().take(done) {
             let early = Duration::from_nanos(self.rng.below(EARLY));
             let now = self.nodes[node].clock.now(self.now);
             let by = self.nodes[node].guard.as_ref().map_or(0, |guard| guard.incarnation);
             let lasts = (now + lasts_for).saturating_sub(early);
-            let entry = InstalledAddress { by, group: group.clone(), lease_until: until, expires_at: lasts, refused_at: None, closed_at: None };
+            let entry = InstalledAddress {
+                by,
+                group: group.clone(),
+                lease_until: until,
+                expires_at: lasts,
+                refused_at: None,
+                closed_at: None,
+            };
             if self.nodes[node].kernel.add(*address, entry, now) {
                 self.takeovers.push((self.now, node));
             }
@@ -231,7 +273,11 @@ impl World {
     }
 
     fn remove(&mut self, node: usize, group: VipName, places: &BTreeSet<Placement>) -> LeaseEvent {
-        if self.remove_addresses(node, places) { LeaseEvent::Removed(group) } else { LeaseEvent::RemovalFailed(group) }
+        if self.remove_addresses(node, places) {
+            LeaseEvent::Removed(group)
+        } else {
+            LeaseEvent::RemovalFailed(group)
+        }
     }
 
     /// Tries to remove every address. Returns true if all were removed.
@@ -251,7 +297,10 @@ impl World {
 
     fn set_alarm(&mut self, node: usize) {
         let Some(guard) = self.nodes[node].guard.as_ref() else { return };
-        let at = guard.leases.deadline().map(|deadline| self.nodes[node].clock.real_of(deadline).max(self.now));
+        let at = guard
+            .leases
+            .deadline()
+            .map(|deadline| self.nodes[node].clock.real_of(deadline).max(self.now));
         let (incarnation, is_set) = (guard.incarnation, at == guard.tick_at && at > Some(self.now));
         if let (Some(at), false) = (at, is_set) {
             self.after(at - self.now, Event::Alarm(node, incarnation));

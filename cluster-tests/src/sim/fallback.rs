@@ -3,12 +3,15 @@
 //! lease is abstracted: any director that reaches a majority may win it.
 
 use super::{
-    rng::SimRng,
     fallback_rules::{Rules, Violation},
+    rng::SimRng,
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
-use lvs_vip::lease::{ArpKind, FallbackContext, Fallback, FallbackEffect, FallbackEvent, LeaseSide, LeaseTiming, AdvertState};
+use lvs_vip::lease::{
+    AdvertState, ArpKind, Fallback, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide,
+    LeaseTiming,
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Simulator time in microseconds.
@@ -86,8 +89,10 @@ impl World {
         let candidates: Vec<NodeId> = (0..count).map(|n| NodeId(n as u64)).collect();
         let directors = (0..count).map(|me| {
             let mut fallback = Fallback::new(candidates[me], LeaseTiming::from_ttl(TTL));
-            let first = candidates.iter().copied().filter(|node| rules.rank || *node == candidates[me]);
-            let others = candidates.iter().copied().filter(|node| !rules.rank && *node != candidates[me]);
+            let first =
+                candidates.iter().copied().filter(|node| rules.rank || *node == candidates[me]);
+            let others =
+                candidates.iter().copied().filter(|node| !rules.rank && *node != candidates[me]);
             fallback.set_candidates(first.chain(others).collect());
             Director {
                 fallback,
@@ -126,7 +131,11 @@ impl World {
     /// convergence.
     pub fn run(&mut self, changes: u64) -> Result<(), Violation> {
         for _ in 0..changes {
-            let pause = if self.dice.chance(400) { SETTLED + 500_000 } else { self.dice.between(1_000, 2_500_000) };
+            let pause = if self.dice.chance(400) {
+                SETTLED + 500_000
+            } else {
+                self.dice.between(1_000, 2_500_000)
+            };
             let until = self.now + pause;
             while self.now < until {
                 self.step()?;
@@ -159,12 +168,16 @@ impl World {
             4 => {
                 let (all, reaches) = (self.dice.chance(600), self.dice.chance(400));
                 let one = self.dice.below(count) as usize;
-                (0..self.directors.len()).filter(|n| all || *n == one).for_each(|n| self.set_reachable(n, reaches));
+                (0..self.directors.len())
+                    .filter(|n| all || *n == one)
+                    .for_each(|n| self.set_reachable(n, reaches));
             }
             _ => {
                 let one = self.dice.below(count) as usize;
-                self.directors[one].fitness =
-                    self.dice.pick(&[Fitness::FULL, Fitness(500), Fitness::LAST_RESORT]).unwrap_or(Fitness::FULL);
+                self.directors[one].fitness = self
+                    .dice
+                    .pick(&[Fitness::FULL, Fitness(500), Fitness::LAST_RESORT])
+                    .unwrap_or(Fitness::FULL);
             }
         }
     }
@@ -185,14 +198,17 @@ impl World {
     fn step(&mut self) -> Result<(), Violation> {
         self.now += STEP;
         self.step_leases()?;
-        while let Some(entry) = self.in_flight.first_entry().filter(|entry| *entry.key() <= self.now) {
+        while let Some(entry) =
+            self.in_flight.first_entry().filter(|entry| *entry.key() <= self.now)
+        {
             for (to, arrival) in entry.remove() {
                 self.deliver(to, arrival);
             }
         }
         for node in 0..self.directors.len() {
             self.kernel(node);
-            let due = self.directors[node].fallback.deadline().is_some_and(|at| at <= self.clock(node));
+            let due =
+                self.directors[node].fallback.deadline().is_some_and(|at| at <= self.clock(node));
             if due || self.directors[node].last_poll != self.now / REQUEST_INTERVAL {
                 self.directors[node].last_poll = self.now / REQUEST_INTERVAL;
                 self.feed(node, FallbackEvent::Tick);
@@ -215,7 +231,8 @@ impl World {
     fn step_leases(&mut self) -> Result<(), Violation> {
         for node in 0..self.directors.len() {
             let own = self.clock(node);
-            let (now, leased) = (self.now, self.directors.iter().any(|director| director.lease_until.is_some()));
+            let (now, leased) =
+                (self.now, self.directors.iter().any(|director| director.lease_until.is_some()));
             let director = &mut self.directors[node];
             match director.lease_until {
                 Some(_) if director.reaches => director.lease_until = Some(now + LEASE),
@@ -247,9 +264,14 @@ impl World {
         let other_could = |(other, director): (usize, &Director)| {
             let hears = self.agents[other] == self.agents[node];
             let has_held_long =
-                director.vip.is_some_and(|(since, _)| since + BOUND < mine.reached_at) && director.fallback.until().is_some();
+                director.vip.is_some_and(|(since, _)| since + BOUND < mine.reached_at)
+                    && director.fallback.until().is_some();
             let could_as_early = director.reaches && director.reached_at <= mine.reached_at;
-            other != node && hears && self.agents_changed + BOUND < mine.reached_at && has_held_long && could_as_early
+            other != node
+                && hears
+                && self.agents_changed + BOUND < mine.reached_at
+                && has_held_long
+                && could_as_early
         };
         let has = mine.fallback.until().is_some();
         if !has && self.directors.iter().enumerate().any(other_could) {
@@ -274,11 +296,21 @@ impl World {
         let holds = director.fallback.until().is_some();
         let event = match arrival {
             Arrival::Advert { standing: AdvertState::Leased, .. } if !self.rules.lease => return,
-            Arrival::Advert { standing: AdvertState::Fallback, .. } if !self.rules.better && holds => return,
-            Arrival::Advert { from, standing, fitness } => FallbackEvent::Advert { from: NodeId(from as u64), state: standing, fitness },
+            Arrival::Advert { standing: AdvertState::Fallback, .. }
+                if !self.rules.better && holds =>
+            {
+                return;
+            }
+            Arrival::Advert { from, standing, fitness } => {
+                FallbackEvent::Advert { from: NodeId(from as u64), state: standing, fitness }
+            }
             // The guard listens to ARP only in fallback mode.
             Arrival::Seen(_) if !director.fallback.is_active() => return,
-            Arrival::Seen(ArpKind::Claim) if holds && !self.rules.conflict || !holds && !self.rules.probe => return,
+            Arrival::Seen(ArpKind::Claim)
+                if holds && !self.rules.conflict || !holds && !self.rules.probe =>
+            {
+                return;
+            }
             Arrival::Seen(seen) => FallbackEvent::Arp(seen),
         };
         self.feed(to, event);
@@ -287,7 +319,8 @@ impl World {
     fn feed(&mut self, node: usize, event: FallbackEvent) {
         let now = self.clock(node);
         let director = &self.directors[node];
-        let removing = director.lease_until.is_none() && director.vip.is_some_and(|(_, until)| until == FOREVER);
+        let removing = director.lease_until.is_none()
+            && director.vip.is_some_and(|(_, until)| until == FOREVER);
         let lease = match director.lease_until {
             Some(_) => LeaseSide::Holds,
             None if removing => LeaseSide::Busy,
@@ -311,23 +344,35 @@ impl World {
             FallbackEffect::Send { to, state: standing } => {
                 let (to, fitness) = (to.0 as usize, self.directors[node].fitness);
                 if self.agents[to] == self.agents[node] {
-                    self.in_flight.entry(soon).or_default().push((to, Arrival::Advert { from: node, standing, fitness }));
+                    self.in_flight
+                        .entry(soon)
+                        .or_default()
+                        .push((to, Arrival::Advert { from: node, standing, fitness }));
                 }
             }
             FallbackEffect::Probe { .. } => {
                 for other in self.neighbours(node) {
                     let deliver = self.now + self.dice.between(50, 500);
-                    self.in_flight.entry(deliver).or_default().push((other, Arrival::Seen(ArpKind::Probe)));
+                    self.in_flight
+                        .entry(deliver)
+                        .or_default()
+                        .push((other, Arrival::Seen(ArpKind::Probe)));
                     // The kernel replies to the probe.
                     if self.directors[other].vip.is_some() {
-                        self.in_flight.entry(deliver + 300).or_default().push((node, Arrival::Seen(ArpKind::Claim)));
+                        self.in_flight
+                            .entry(deliver + 300)
+                            .or_default()
+                            .push((node, Arrival::Seen(ArpKind::Claim)));
                     }
                 }
             }
             FallbackEffect::Announce => {
                 for other in self.neighbours(node) {
                     let deliver = self.now + self.dice.between(50, 500);
-                    self.in_flight.entry(deliver).or_default().push((other, Arrival::Seen(ArpKind::Claim)));
+                    self.in_flight
+                        .entry(deliver)
+                        .or_default()
+                        .push((other, Arrival::Seen(ArpKind::Claim)));
                 }
             }
             FallbackEffect::Hold { until, fresh } => {
@@ -343,7 +388,8 @@ impl World {
 
     fn kernel(&mut self, node: usize) {
         let (now, own) = (self.now, self.clock(node));
-        let due: Vec<_> = self.directors[node].kernel.extract_if(.., |(at, _)| *at <= now).collect();
+        let due: Vec<_> =
+            self.directors[node].kernel.extract_if(.., |(at, _)| *at <= now).collect();
         for (_, what) in due {
             match what {
                 Some(until) => self.directors[node].vip = Some((now, until)),
@@ -358,20 +404,29 @@ impl World {
             self.directors[node].vip = None;
         } else if ANNOUNCED.iter().any(|after| since + after == now) {
             for other in self.neighbours(node) {
-                self.in_flight.entry(now + 200).or_default().push((other, Arrival::Seen(ArpKind::Claim)));
+                self.in_flight
+                    .entry(now + 200)
+                    .or_default()
+                    .push((other, Arrival::Seen(ArpKind::Claim)));
             }
         }
     }
 
     fn neighbours(&self, node: usize) -> Vec<usize> {
-        (0..self.directors.len()).filter(|other| *other != node && self.segments[*other] == self.segments[node]).collect()
+        (0..self.directors.len())
+            .filter(|other| *other != node && self.segments[*other] == self.segments[node])
+            .collect()
     }
 
     fn check(&mut self) -> Result<(), Violation> {
-        let having: Vec<usize> = (0..self.directors.len()).filter(|node| self.directors[*node].vip.is_some()).collect();
+        let having: Vec<usize> =
+            (0..self.directors.len()).filter(|node| self.directors[*node].vip.is_some()).collect();
         let by_lease = |node: usize| self.directors[node].lease_until.is_some();
-        let pairs = || having.iter().flat_map(|a| having.iter().filter(move |b| a < *b).map(move |b| (*a, *b)));
-        let both = pairs().filter(|(a, b)| self.segments[*a] == self.segments[*b]).collect::<Vec<_>>();
+        let pairs = || {
+            having.iter().flat_map(|a| having.iter().filter(move |b| a < *b).map(move |b| (*a, *b)))
+        };
+        let both =
+            pairs().filter(|(a, b)| self.segments[*a] == self.segments[*b]).collect::<Vec<_>>();
         if both.is_empty() {
             self.both_since = None;
         } else {
@@ -388,12 +443,17 @@ impl World {
         if self.now < self.changed + SETTLED {
             return Ok(());
         }
-        let sees = |a: usize, b: usize| self.segments[a] == self.segments[b] || self.agents[a] == self.agents[b];
-        let served = |node: usize| having.iter().any(|holder| *holder == node || sees(node, *holder));
+        let sees = |a: usize, b: usize| {
+            self.segments[a] == self.segments[b] || self.agents[a] == self.agents[b]
+        };
+        let served =
+            |node: usize| having.iter().any(|holder| *holder == node || sees(node, *holder));
         if (0..self.directors.len()).any(|node| !self.directors[node].reaches && !served(node)) {
             return Err(Violation::Unserved);
         }
-        let not_yielded = |(a, b): (usize, usize)| self.agents[a] == self.agents[b] && !(by_lease(a) && by_lease(b));
+        let not_yielded = |(a, b): (usize, usize)| {
+            self.agents[a] == self.agents[b] && !(by_lease(a) && by_lease(b))
+        };
         if pairs().any(not_yielded) { Err(Violation::NotYielded) } else { Ok(()) }
     }
 }

@@ -18,7 +18,14 @@ pub struct Rules {
 }
 
 impl Rules {
-    pub const ON: Self = Self { probe: true, conflict: true, lease: true, better: true, rank: true, deference: true };
+    pub const ON: Self = Self {
+        probe: true,
+        conflict: true,
+        lease: true,
+        better: true,
+        rank: true,
+        deference: true,
+    };
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

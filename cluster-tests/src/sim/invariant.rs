@@ -11,8 +11,8 @@
 
 use super::{TTL, Violation, kernel::InstalledAddress, rules::placement, world::World};
 use lvs_base::clock::BootInstant;
-use lvs_vip::guard::LINGER_TIME;
 use lvs_model::VipName;
+use lvs_vip::guard::LINGER_TIME;
 use std::{net::IpAddr, time::Duration};
 
 /// The retry delay after a refused removal, plus the time that the retry takes.
@@ -29,8 +29,13 @@ impl World {
         let node_state = &mut self.nodes[node];
         let Some(guard) = &node_state.guard else { return };
         let mut renewed = Vec::new();
-        for (address, entry) in node_state.kernel.addresses_mut().filter(|(_, entry)| entry.by == guard.incarnation) {
-            if let Some(until) = guard.leases.lease_on(&entry.group, &placement(*address)).filter(|until| *until > entry.lease_until)
+        for (address, entry) in
+            node_state.kernel.addresses_mut().filter(|(_, entry)| entry.by == guard.incarnation)
+        {
+            if let Some(until) = guard
+                .leases
+                .lease_on(&entry.group, &placement(*address))
+                .filter(|until| *until > entry.lease_until)
             {
                 entry.lease_until = until;
                 renewed.push(*address);
@@ -56,13 +61,18 @@ impl World {
         }
         // A slow kernel also delays the retry.
         let is_slow = node_state.kernel.per_address_latency > 0;
-        let (reserve, next_try) =
-            if is_slow { (LONGEST_RESERVE, RETRY_DELAY + LONGEST_RESERVE) } else { (SHORTEST_RESERVE, RETRY_DELAY) };
+        let (reserve, next_try) = if is_slow {
+            (LONGEST_RESERVE, RETRY_DELAY + LONGEST_RESERVE)
+        } else {
+            (SHORTEST_RESERVE, RETRY_DELAY)
+        };
         let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
         // An address may already belong to its next group when the previous one last refreshes it.
         let has_another = |address: &IpAddr, group: &VipName| {
             let held = guard.leases.claims().held;
-            held.iter().any(|(name, places)| name != group && places.iter().any(|(_, held)| held == address))
+            held.iter().any(|(name, places)| {
+                name != group && places.iter().any(|(_, held)| held == address)
+            })
         };
         let is_late = |entry: &InstalledAddress| match entry.closed_at {
             // The guard counts from when it learns that the fence is closed.
@@ -71,7 +81,10 @@ impl World {
         };
         let left = node_state.kernel.addresses(now).find(|(address, entry)| {
             let refused = entry.refused_at.is_some_and(|at| now < at + next_try);
-            entry.by == guard.incarnation && is_late(entry) && !refused && !has_another(address, &entry.group)
+            entry.by == guard.incarnation
+                && is_late(entry)
+                && !refused
+                && !has_another(address, &entry.group)
         });
         if let Some((address, _)) = left {
             let address = *address;
@@ -90,7 +103,12 @@ impl World {
 
     /// The nodes that have any configured address under an unexpired lease.
     pub fn holders(&self) -> Vec<usize> {
-        let mut nodes: Vec<usize> = self.rules.addresses().into_iter().flat_map(|address| self.holders_of(address)).collect();
+        let mut nodes: Vec<usize> = self
+            .rules
+            .addresses()
+            .into_iter()
+            .flat_map(|address| self.holders_of(address))
+            .collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes

@@ -47,7 +47,10 @@ impl Kernel {
 
     /// Stops answering for the group's addresses until they are added again.
     pub fn close(&mut self, group: &VipName, now: BootInstant) {
-        self.addresses.values_mut().filter(|entry| entry.group == *group).for_each(|entry| entry.closed_at = Some(now));
+        self.addresses
+            .values_mut()
+            .filter(|entry| entry.group == *group)
+            .for_each(|entry| entry.closed_at = Some(now));
     }
 
     /// Records a refused removal.
@@ -62,7 +65,10 @@ impl Kernel {
     }
 
     /// The unexpired addresses.
-    pub fn addresses(&self, now: BootInstant) -> impl Iterator<Item = (&IpAddr, &InstalledAddress)> {
+    pub fn addresses(
+        &self,
+        now: BootInstant,
+    ) -> impl Iterator<Item = (&IpAddr, &InstalledAddress)> {
         self.addresses.iter().filter(move |(_, entry)| now < entry.expires_at)
     }
 

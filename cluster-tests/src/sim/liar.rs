@@ -7,7 +7,7 @@ use super::{
     node::guard_address,
     world::{Event, World},
 };
-use lvs_model::{NodeId, LeaseMembership, MembershipId};
+use lvs_model::{LeaseMembership, MembershipId, NodeId};
 use lvs_vip::lease::{LeaseMessage, RefusalReason};
 use std::collections::BTreeSet;
 
@@ -25,10 +25,14 @@ impl World {
     /// The lying voter's replacement for `answer`.
     pub(super) fn lie(&mut self, voter: usize, answer: LeaseMessage) -> LeaseMessage {
         if let LeaseMessage::Renewed { round } = answer {
-            return if self.rng.chance(LIES_PER_MILLE) { LeaseMessage::NotRenewed { round } } else { answer };
+            return if self.rng.chance(LIES_PER_MILLE) {
+                LeaseMessage::NotRenewed { round }
+            } else {
+                answer
+            };
         }
-        let (LeaseMessage::Grant { group, round, incarnation: life, epoch, .. } | LeaseMessage::Refuse { group, round, incarnation: life, epoch, .. }) =
-            answer.clone()
+        let (LeaseMessage::Grant { group, round, incarnation: life, epoch, .. }
+        | LeaseMessage::Refuse { group, round, incarnation: life, epoch, .. }) = answer.clone()
         else {
             return answer;
         };
@@ -41,10 +45,18 @@ impl World {
         let why = match self.rng.below(6) {
             // A membership far ahead of everyone, or one with the ID that others are about to use.
             0 | 1 => newer_membership(MembershipId { index: known.index + 1_000, ..known }, liar),
-            2 => newer_membership(MembershipId { index: known.index + self.rng.below(2), ..known }, liar),
-            3 => RefusalReason::OldRound { last: self.rng.pick(&[u64::MAX, (1 << 60) - 1, round + 1_000]).unwrap_or(round) },
+            2 => newer_membership(
+                MembershipId { index: known.index + self.rng.below(2), ..known },
+                liar,
+            ),
+            3 => RefusalReason::OldRound {
+                last: self.rng.pick(&[u64::MAX, (1 << 60) - 1, round + 1_000]).unwrap_or(round),
+            },
             4 => RefusalReason::Quiet { remaining },
-            _ => RefusalReason::Held { by: NodeId(self.rng.below(self.nodes.len() as u64)), remaining },
+            _ => RefusalReason::Held {
+                by: NodeId(self.rng.below(self.nodes.len() as u64)),
+                remaining,
+            },
         };
         LeaseMessage::Refuse { group, round, incarnation: life, why, epoch }
     }
@@ -54,16 +66,26 @@ impl World {
         if let LeaseMessage::Renew { round, .. } = *message
             && (to == LIAR || self.rng.chance(FORGERY_PER_MILLE))
         {
-            let message =
-                if self.rng.chance(900) { LeaseMessage::Renewed { round } } else { LeaseMessage::NotRenewed { round } };
+            let message = if self.rng.chance(900) {
+                LeaseMessage::Renewed { round }
+            } else {
+                LeaseMessage::NotRenewed { round }
+            };
             return self.after(DELAY, Event::Arrive { to: from, from: LIAR, message });
         }
-        let LeaseMessage::Request { group, round, incarnation: life, membership, epoch, .. } = message.clone() else { return };
+        let LeaseMessage::Request { group, round, incarnation: life, membership, epoch, .. } =
+            message.clone()
+        else {
+            return;
+        };
         let answer = if to == LIAR {
             LeaseMessage::Grant { group, round, incarnation: life, lacking: BTreeSet::new(), epoch }
         } else if self.rng.chance(FORGERY_PER_MILLE) {
             let why = if self.rng.chance(900) {
-                newer_membership(MembershipId { index: membership.index + 1_000, ..membership }, LIAR)
+                newer_membership(
+                    MembershipId { index: membership.index + 1_000, ..membership },
+                    LIAR,
+                )
             } else {
                 RefusalReason::OldRound { last: u64::MAX }
             };

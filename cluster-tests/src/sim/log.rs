@@ -3,7 +3,7 @@
 //! but which node has stored what, and when a leader may proceed, follow Raft.
 
 use super::{Nanos, node::guard_address};
-use lvs_model::{NodeId, LeaseMembership, MembershipId};
+use lvs_model::{LeaseMembership, MembershipId, NodeId};
 use lvs_vip::lease::majority_of_each;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +77,8 @@ impl MembershipLog {
     /// Every node starts with `first` stored and committed.
     pub fn new(nodes: usize, first: Sets, spacing: Nanos, rules: LogRuleToggles) -> Self {
         let entry = Entry { term: 1, leader: NodeId(0), sets: Some(first) };
-        let replica = Replica { term: 1, entries: vec![entry], known_committed: 1, seen: Some((0, 0)) };
+        let replica =
+            Replica { term: 1, entries: vec![entry], known_committed: 1, seen: Some((0, 0)) };
         Self { replicas: vec![replica; nodes], leaders: BTreeMap::new(), rules, spacing }
     }
 
@@ -126,7 +127,8 @@ impl MembershipLog {
             }
         }
         let is_up_to_date = self.replicas[candidate].term == term;
-        let won = is_up_to_date && majority_of_each(&self.effective(candidate).voters, |node| votes.contains(node));
+        let won = is_up_to_date
+            && majority_of_each(&self.effective(candidate).voters, |node| votes.contains(node));
         if won {
             let matched = vec![0; self.replicas.len()];
             self.leaders.insert(candidate, Leadership { term, began: local_now, matched });
@@ -142,17 +144,27 @@ impl MembershipLog {
     /// The leader's log plus a membership entry towards `target`, if the rules allow one. A joint
     /// membership always completes to its new set, unless `completes_forward` is off and `target`
     /// is the old set.
-    pub fn with_change(&self, leader: usize, target: &BTreeSet<NodeId>, local_now: Nanos) -> Option<Vec<Entry>> {
+    pub fn with_change(
+        &self,
+        leader: usize,
+        target: &BTreeSet<NodeId>,
+        local_now: Nanos,
+    ) -> Option<Vec<Entry>> {
         let leadership = self.leaders.get(&leader)?;
         let replica = &self.replicas[leader];
         let last = last_membership(&replica.entries);
-        let own_term = replica.known_committed.checked_sub(1).is_some_and(|at| replica.entries[at].term == leadership.term);
+        let own_term = replica
+            .known_committed
+            .checked_sub(1)
+            .is_some_and(|at| replica.entries[at].term == leadership.term);
         if replica.known_committed <= last || (self.rules.own_term && !own_term) {
             return None;
         }
         let sets = replica.entries[last].sets.clone()?;
         match &sets[..] {
-            [old, _] if !self.rules.completes_forward && old == target => Some(self.with_entry(leader, Some(vec![old.clone()]))),
+            [old, _] if !self.rules.completes_forward && old == target => {
+                Some(self.with_entry(leader, Some(vec![old.clone()])))
+            }
             [_, new] => Some(self.with_entry(leader, Some(vec![new.clone()]))),
             [old] if self.spaced(leadership, replica, local_now) && self.is_legal(old, target) => {
                 Some(self.with_entry(leader, Some(vec![old.clone(), target.clone()])))
@@ -163,7 +175,11 @@ impl MembershipLog {
 
     fn spaced(&self, leadership: &Leadership, replica: &Replica, local_now: Nanos) -> bool {
         let seen = replica.seen.map_or(leadership.began, |(_, at)| at);
-        let from = if self.rules.later_of { seen.max(leadership.began) } else { seen.min(leadership.began) };
+        let from = if self.rules.later_of {
+            seen.max(leadership.began)
+        } else {
+            seen.min(leadership.began)
+        };
         !self.rules.spacing || local_now >= from + self.spacing
     }
 
@@ -174,7 +190,10 @@ impl MembershipLog {
 
     fn with_entry(&self, leader: usize, sets: Option<Sets>) -> Vec<Entry> {
         let mut entries = self.replicas[leader].entries.clone();
-        let term = self.leaders.get(&leader).map_or(self.replicas[leader].term, |leadership| leadership.term);
+        let term = self
+            .leaders
+            .get(&leader)
+            .map_or(self.replicas[leader].term, |leadership| leadership.term);
         entries.push(Entry { term, leader: NodeId(leader as u64), sets });
         entries
     }
@@ -210,7 +229,9 @@ impl MembershipLog {
         let sets = membership_of(&replica.entries).voters;
         let committed = (replica.known_committed + 1..=replica.entries.len())
             .filter(|count| replica.entries[count - 1].term == leadership.term)
-            .rfind(|count| majority_of_each(&sets, |node| leadership.matched[node.0 as usize] >= *count));
+            .rfind(|count| {
+                majority_of_each(&sets, |node| leadership.matched[node.0 as usize] >= *count)
+            });
         if let Some(committed) = committed {
             let last = last_membership(&replica.entries[..committed]);
             let replica = &mut self.replicas[leader];
@@ -223,8 +244,10 @@ impl MembershipLog {
 
     /// Passes the leader's commit index to `follower`.
     pub fn learn_commit(&mut self, leader: usize, follower: usize) {
-        let known = self.replicas[leader].known_committed.min(self.replicas[follower].entries.len());
-        let same = self.replicas[leader].entries[..known] == self.replicas[follower].entries[..known];
+        let known =
+            self.replicas[leader].known_committed.min(self.replicas[follower].entries.len());
+        let same =
+            self.replicas[leader].entries[..known] == self.replicas[follower].entries[..known];
         if same {
             let replica = &mut self.replicas[follower];
             replica.known_committed = replica.known_committed.max(known);

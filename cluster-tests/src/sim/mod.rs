@@ -6,7 +6,6 @@
 //! separate simulations of fallback mode and of health verdicts.
 
 pub mod chaos;
-pub mod rng;
 mod driver;
 pub mod fallback;
 pub mod fallback_rules;
@@ -16,6 +15,7 @@ pub mod liar;
 pub mod log;
 pub mod network;
 pub mod node;
+pub mod rng;
 pub mod rules;
 pub mod run;
 pub mod verdicts;

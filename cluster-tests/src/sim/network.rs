@@ -22,7 +22,14 @@ pub struct Network {
 impl Network {
     /// A fault-free LAN.
     pub fn calm() -> Self {
-        Self { cut: BTreeSet::new(), loss: 0, duplicates: 0, stragglers: 0, straggle: 0, delay: TTL / 300 }
+        Self {
+            cut: BTreeSet::new(),
+            loss: 0,
+            duplicates: 0,
+            stragglers: 0,
+            straggle: 0,
+            delay: TTL / 300,
+        }
     }
 
     /// Makes datagrams from earlier leases likely to arrive during later ones.
@@ -60,12 +67,16 @@ impl Network {
             3 => self.isolate(rng.below(nodes as u64) as usize, nodes),
             4 => self.split(nodes, rng),
             5 => {
-                let (from, to) = (rng.below(nodes as u64) as usize, rng.below(nodes as u64) as usize);
+                let (from, to) =
+                    (rng.below(nodes as u64) as usize, rng.below(nodes as u64) as usize);
                 self.cut.insert((from, to));
             }
             6 => self.loss = rng.pick(&[0, 0, 20, 100, 300]).unwrap_or(0),
             7 => self.duplicates = rng.pick(&[0, 50, 300]).unwrap_or(0),
-            8 => self.delay = rng.pick(&[TTL / 300, TTL / 300, TTL / 60, TTL / 10, TTL / 3]).unwrap_or(TTL),
+            8 => {
+                self.delay =
+                    rng.pick(&[TTL / 300, TTL / 300, TTL / 60, TTL / 10, TTL / 3]).unwrap_or(TTL)
+            }
             _ => {
                 self.stragglers = rng.pick(&[0, 20, 100, 300]).unwrap_or(0);
                 self.straggle = rng.pick(&[TTL / 4, TTL, 3 * TTL]).unwrap_or(TTL);

@@ -2,8 +2,12 @@
 
 use super::{Nanos, Options, TTL, kernel::Kernel, liar::LIAR};
 use lvs_base::clock::BootInstant;
-use lvs_vip::guard::{effect::Effect, kernel_queue::KernelQueue, leases::{LeaseEvent, Leases, Moment}};
 use lvs_model::{NodeId, TimingProfile, VipName};
+use lvs_vip::guard::{
+    effect::Effect,
+    kernel_queue::KernelQueue,
+    leases::{LeaseEvent, Leases, Moment},
+};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
 /// A piecewise linear clock: `offset + rate · time`.
@@ -30,7 +34,8 @@ impl DriftingClock {
 
     /// The first simulator time at which the clock reads `local`.
     pub fn real(&self, local: Nanos) -> Nanos {
-        let passed = (u128::from(local.saturating_sub(self.local)) * MILLION).div_ceil(u128::from(self.rate));
+        let passed = (u128::from(local.saturating_sub(self.local)) * MILLION)
+            .div_ceil(u128::from(self.rate));
         self.real + u64::try_from(passed).expect("a simulation is short")
     }
 
@@ -124,7 +129,13 @@ impl Node {
         let (started, life) = (self.clock.now(now), self.starts << 16);
         self.guard = Some(Guard {
             incarnation: self.starts,
-            leases: Leases::with_toggles(self.id, TimingProfile::Lan, started, life, options.product),
+            leases: Leases::with_toggles(
+                self.id,
+                TimingProfile::Lan,
+                started,
+                life,
+                options.product,
+            ),
             clock_step_back,
             paused: false,
             stopping: false,
@@ -169,5 +180,9 @@ pub fn guard_address(node: NodeId) -> SocketAddr {
 
 /// The inverse of [`guard_address`].
 pub fn node_at(address: SocketAddr) -> NodeId {
-    [LIAR].into_iter().chain((0..254).map(NodeId)).find(|node| guard_address(*node) == address).unwrap_or(LIAR)
+    [LIAR]
+        .into_iter()
+        .chain((0..254).map(NodeId))
+        .find(|node| guard_address(*node) == address)
+        .unwrap_or(LIAR)
 }

@@ -6,9 +6,9 @@ use super::{
     rng::SimRng,
     world::{Event, World},
 };
-use lvs_vip::guard::{leases::LeaseEvent, Placement, protocol::GroupSpec};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
+use lvs_vip::guard::{Placement, leases::LeaseEvent, protocol::GroupSpec};
 use std::{collections::BTreeSet, net::IpAddr};
 
 const INTERFACE: &str = "eth0";
@@ -54,7 +54,9 @@ pub fn one_group(candidates: &[usize]) -> Vec<GroupSpec> {
 /// Up to three groups, with one or two addresses each.
 pub fn random_groups(nodes: usize, rng: &mut SimRng) -> Vec<GroupSpec> {
     let groups = rng.between(1, 3) as usize;
-    (0..groups).map(|group| order(group, random_addresses(group, rng), &random_candidates(nodes, rng))).collect()
+    (0..groups)
+        .map(|group| order(group, random_addresses(group, rng), &random_candidates(nodes, rng)))
+        .collect()
 }
 
 pub fn placement(address: IpAddr) -> Placement {
@@ -116,17 +118,22 @@ impl World {
             _ if moves => move_addresses(&mut next, &mut self.rng),
             0..=4 => {
                 if let Some(order) = one_of(&mut next, &mut self.rng) {
-                    order.candidates =
-                        random_candidates(nodes, &mut self.rng).into_iter().map(|node| NodeId(node as u64)).collect();
+                    order.candidates = random_candidates(nodes, &mut self.rng)
+                        .into_iter()
+                        .map(|node| NodeId(node as u64))
+                        .collect();
                 }
             }
             5..=6 => {
                 let group = self.rng.below(3) as usize;
                 let fresh = random_addresses(group, &mut self.rng);
-                let is_free = !next
-                    .iter()
-                    .any(|order| !order.group.addresses.is_disjoint(&fresh) && order.group.name != name(NAMES[group]));
-                if let Some(order) = next.iter_mut().find(|order| order.group.name == name(NAMES[group]) && is_free) {
+                let is_free = !next.iter().any(|order| {
+                    !order.group.addresses.is_disjoint(&fresh)
+                        && order.group.name != name(NAMES[group])
+                });
+                if let Some(order) =
+                    next.iter_mut().find(|order| order.group.name == name(NAMES[group]) && is_free)
+                {
                     order.group.addresses = fresh;
                 }
             }
@@ -144,9 +151,15 @@ impl World {
     /// Adds a new or previously removed group.
     fn add_group(&mut self, next: &mut Vec<GroupSpec>) {
         let group = self.rng.below(3) as usize;
-        let back = order(group, random_addresses(group, &mut self.rng), &random_candidates(self.nodes.len(), &mut self.rng));
-        let is_free =
-            |order: &GroupSpec| order.group.name != back.group.name && order.group.addresses.is_disjoint(&back.group.addresses);
+        let back = order(
+            group,
+            random_addresses(group, &mut self.rng),
+            &random_candidates(self.nodes.len(), &mut self.rng),
+        );
+        let is_free = |order: &GroupSpec| {
+            order.group.name != back.group.name
+                && order.group.addresses.is_disjoint(&back.group.addresses)
+        };
         if next.iter().all(is_free) {
             next.push(back);
         }
@@ -171,7 +184,10 @@ impl World {
 
     /// Delivers a revision to the worker of `node`, which forwards it to the guard.
     pub(super) fn receive_rules(&mut self, node: usize, revision: usize) {
-        if self.nodes[node].has_worker() && !self.raft_partitioned.contains(&node) && revision > self.nodes[node].revision {
+        if self.nodes[node].has_worker()
+            && !self.raft_partitioned.contains(&node)
+            && revision > self.nodes[node].revision
+        {
             self.nodes[node].revision = revision;
             if self.rng.chance(50) {
                 self.send_groups_without_interface(node);
@@ -193,7 +209,11 @@ impl World {
         let mut specs = self.rules.at(self.nodes[node].revision).to_vec();
         let me = self.nodes[node].id;
         let lacking = self.rng.below(specs.len() as u64) as usize;
-        specs.iter_mut().skip(lacking).take(1).for_each(|order| order.candidates.retain(|candidate| *candidate != me));
+        specs
+            .iter_mut()
+            .skip(lacking)
+            .take(1)
+            .for_each(|order| order.candidates.retain(|candidate| *candidate != me));
         self.input(node, LeaseEvent::Groups(specs));
     }
 }
@@ -206,8 +226,11 @@ fn one_of<'a>(specs: &'a mut [GroupSpec], rng: &mut SimRng) -> Option<&'a mut Gr
 /// Renames a group, splits one, or moves an address to another group. A group left empty is
 /// removed.
 fn move_addresses(specs: &mut Vec<GroupSpec>, rng: &mut SimRng) {
-    let free: Vec<VipName> =
-        NAMES.iter().map(|free| name(free)).filter(|free| specs.iter().all(|order| order.group.name != *free)).collect();
+    let free: Vec<VipName> = NAMES
+        .iter()
+        .map(|free| name(free))
+        .filter(|free| specs.iter().all(|order| order.group.name != *free))
+        .collect();
     let fresh = free.get(rng.below(free.len() as u64) as usize).cloned();
     let kind = rng.below(3);
     let other = rng.below(specs.len() as u64) as usize;

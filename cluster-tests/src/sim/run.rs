@@ -2,13 +2,13 @@
 
 use super::{
     Nanos, Options, TTL, ViolationReport,
-    rng::SimRng,
     network::Network,
+    rng::SimRng,
     rules::random_groups,
     world::{Event, World},
 };
-use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
 use lvs_model::{Fitness, NodeId};
+use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -59,14 +59,19 @@ pub fn run_world(world: &mut World) -> Result<RunStats, Failure> {
     let mut stats = RunStats { installs, ..RunStats::default() };
     let healing_began = world.now;
     heal(world);
-    let bound = if options.kernel_failures { HOLDER_WITHIN_TTLS_AFTER_FAILURES } else { HOLDER_WITHIN_TTLS };
+    let bound = if options.kernel_failures {
+        HOLDER_WITHIN_TTLS_AFTER_FAILURES
+    } else {
+        HOLDER_WITHIN_TTLS
+    };
     all_held(world, None, bound, "a holder after healing")?;
     stats.healed = world.now - healing_began;
     stats.takeover = measure_takeover(world)?;
     stats.handover = measure_handover(world)?;
     stats.steps = world.steps;
     stats.revisions = world.rules.newest() as u64;
-    stats.log_entries = (0..world.nodes.len()).map(|node| world.log.len(node) as u64).max().unwrap_or(0);
+    stats.log_entries =
+        (0..world.nodes.len()).map(|node| world.log.len(node) as u64).max().unwrap_or(0);
     Ok(stats)
 }
 
@@ -154,7 +159,13 @@ fn heal(world: &mut World) {
         world.nodes[node].revision = world.rules.newest();
         let groups = world.rules.at(world.rules.newest()).to_vec();
         let healthy = LeaseEvent::Fitness(BTreeMap::new());
-        for input in [LeaseEvent::Resume, LeaseEvent::Groups(groups), LeaseEvent::Ready(true), healthy, LeaseEvent::WorkerAlive(true)] {
+        for input in [
+            LeaseEvent::Resume,
+            LeaseEvent::Groups(groups),
+            LeaseEvent::Ready(true),
+            healthy,
+            LeaseEvent::WorkerAlive(true),
+        ] {
             world.input(node, input);
         }
     }
@@ -186,7 +197,11 @@ fn complete_change(world: &mut World, leader: usize) {
 
 /// Two voters have no majority after a crash, so a healthy cluster adds a third, as the agent does.
 fn add_third_voter(world: &mut World) {
-    let Some(mut voters) = world.log.effective(0).voters.last().cloned().filter(|voters| voters.len() < 3) else { return };
+    let Some(mut voters) =
+        world.log.effective(0).voters.last().cloned().filter(|voters| voters.len() < 3)
+    else {
+        return;
+    };
     let Some(leader) = settle_raft(world) else { return };
     let third = (0..world.nodes.len() as u64).map(NodeId).find(|node| !voters.contains(node));
     voters.extend(third);
@@ -201,13 +216,21 @@ fn add_third_voter(world: &mut World) {
 }
 
 /// Waits until every address is held by a node other than `not_on`, and returns the time taken.
-fn all_held(world: &mut World, not_on: Option<usize>, ttls: u64, what: &'static str) -> Result<Nanos, Failure> {
+fn all_held(
+    world: &mut World,
+    not_on: Option<usize>,
+    ttls: u64,
+    what: &'static str,
+) -> Result<Nanos, Failure> {
     let start = world.now;
     let addresses = world.rules.addresses();
     while world.now < start + ttls * TTL {
         world.run_until(world.now + TTL / 1000);
         check_safety(world)?;
-        if addresses.iter().all(|address| world.holders_of(*address).iter().any(|holder| Some(*holder) != not_on)) {
+        if addresses
+            .iter()
+            .all(|address| world.holders_of(*address).iter().any(|holder| Some(*holder) != not_on))
+        {
             return Ok(world.now - start);
         }
     }
@@ -235,7 +258,11 @@ fn measure_takeover(world: &mut World) -> Result<Option<Nanos>, Failure> {
 
 fn measure_handover(world: &mut World) -> Result<Option<Nanos>, Failure> {
     let Some(holder) = settled_holder(world)? else { return Ok(None) };
-    let names = world.rules.at(world.rules.newest()).iter().map(|order| (order.group.name.clone(), Fitness(300)));
+    let names = world
+        .rules
+        .at(world.rules.newest())
+        .iter()
+        .map(|order| (order.group.name.clone(), Fitness(300)));
     let unfit = LeaseEvent::Fitness(names.collect());
     let unfit = if world.rng.chance(500) { LeaseEvent::Ready(false) } else { unfit };
     world.input(holder, unfit);

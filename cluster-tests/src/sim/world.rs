@@ -1,16 +1,19 @@
 //! The simulated cluster and its event queue.
 
 use super::{
-    Nanos, Options, TTL, ViolationReport, Violation,
-    rng::SimRng,
+    Nanos, Options, TTL, Violation, ViolationReport,
     liar::LIAR,
     log::{Entry, MembershipLog, Sets, membership_of},
     network::Network,
     node::{DriftingClock, Node, guard_address},
+    rng::SimRng,
     rules::Rules,
 };
-use lvs_vip::{guard::{leases::LeaseEvent, protocol::GroupSpec}, lease::LeaseMessage};
-use lvs_model::{NodeId, LeaseMembership};
+use lvs_model::{LeaseMembership, NodeId};
+use lvs_vip::{
+    guard::{leases::LeaseEvent, protocol::GroupSpec},
+    lease::LeaseMessage,
+};
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, BinaryHeap},
@@ -112,9 +115,16 @@ pub struct World {
 impl World {
     /// Starts `nodes` nodes at time 0 on a fault-free network, with the initial `voters` and
     /// `rules`.
-    pub fn new(nodes: usize, voters: Sets, rules: Vec<GroupSpec>, options: Options, mut rng: SimRng) -> Self {
+    pub fn new(
+        nodes: usize,
+        voters: Sets,
+        rules: Vec<GroupSpec>,
+        options: Options,
+        mut rng: SimRng,
+    ) -> Self {
         let make = |id| {
-            let clock = DriftingClock::new(0, rng.below(1_000 * TTL), rng.between(995_000, 1_005_000));
+            let clock =
+                DriftingClock::new(0, rng.below(1_000 * TTL), rng.between(995_000, 1_005_000));
             Node::new(id, clock)
         };
         let nodes: Vec<Node> = (0..nodes).map(make).collect();
@@ -152,7 +162,9 @@ impl World {
 
     /// Runs until `end` or the first violation.
     pub fn run_until(&mut self, end: Nanos) {
-        while self.violation.is_none() && self.queue.peek().is_some_and(|Reverse(due)| due.at <= end) {
+        while self.violation.is_none()
+            && self.queue.peek().is_some_and(|Reverse(due)| due.at <= end)
+        {
             let Some(Reverse(due)) = self.queue.pop() else { break };
             self.now = due.at;
             self.steps += 1;
@@ -164,7 +176,13 @@ impl World {
     /// Records a violation, unless there already is one.
     pub(super) fn report_violation(&mut self, what: Violation, nodes: Vec<usize>, address: IpAddr) {
         if self.violation.is_none() {
-            self.violation = Some(ViolationReport { kind: what, at: self.now, nodes, address, steps: self.steps });
+            self.violation = Some(ViolationReport {
+                kind: what,
+                at: self.now,
+                nodes,
+                address,
+                steps: self.steps,
+            });
         }
     }
 
@@ -172,7 +190,14 @@ impl World {
         match event {
             Event::Arrive { to, from, message } => {
                 self.check_overdue(to);
-                self.input(to, LeaseEvent::Received { from, source: guard_address(from), messages: vec![message] });
+                self.input(
+                    to,
+                    LeaseEvent::Received {
+                        from,
+                        source: guard_address(from),
+                        messages: vec![message],
+                    },
+                );
             }
             Event::For { node, incarnation, input } => {
                 if self.runs(node, incarnation) {
@@ -182,13 +207,18 @@ impl World {
             Event::Alarm(node, incarnation) => {
                 self.check_overdue(node);
                 if self.runs(node, incarnation)
-                    && self.nodes[node].guard.as_ref().is_some_and(|guard| guard.tick_at == Some(self.now))
+                    && self.nodes[node]
+                        .guard
+                        .as_ref()
+                        .is_some_and(|guard| guard.tick_at == Some(self.now))
                 {
                     self.run_guard(node);
                 }
             }
             Event::KernelDone(node, incarnation) => self.kernel_done(node, incarnation),
-            Event::FenceUpdated(node, incarnation, change) => self.fence_updated(node, incarnation, change),
+            Event::FenceUpdated(node, incarnation, change) => {
+                self.fence_updated(node, incarnation, change)
+            }
             Event::WorkerUp(node, start) => self.worker_up(node, start),
             Event::Rules(node, revision) => self.receive_rules(node, revision),
             Event::Start(node) => self.start_guard(node),
@@ -240,10 +270,14 @@ impl World {
         }
         self.nodes[node].worker = true;
         let membership = self.log.effective(node);
-        let members = self.nodes.iter().map(|member| (member.id, guard_address(member.id))).collect();
-        for input in
-            [LeaseEvent::Members(members), LeaseEvent::Resume, LeaseEvent::Membership(membership), LeaseEvent::WorkerAlive(true)]
-        {
+        let members =
+            self.nodes.iter().map(|member| (member.id, guard_address(member.id))).collect();
+        for input in [
+            LeaseEvent::Members(members),
+            LeaseEvent::Resume,
+            LeaseEvent::Membership(membership),
+            LeaseEvent::WorkerAlive(true),
+        ] {
             self.input(node, input);
         }
         self.send_groups(node);
@@ -280,7 +314,8 @@ impl World {
         if !self.nodes[node].is_idle() {
             return self.after(TTL / 30, Event::Stop(node, incarnation));
         }
-        let left = self.nodes[node].guard.as_ref().map(|guard| guard.leases.places()).unwrap_or_default();
+        let left =
+            self.nodes[node].guard.as_ref().map(|guard| guard.leases.places()).unwrap_or_default();
         self.remove_addresses(node, &left);
         self.crash(node, false);
     }
@@ -296,7 +331,9 @@ impl World {
     /// Resumes the guard, which then handles its queued input.
     pub fn resume(&mut self, node: usize) {
         let now = self.nodes[node].clock.now(self.now);
-        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.paused) else { return };
+        let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.paused) else {
+            return;
+        };
         guard.paused = false;
         guard.steady_since = now;
         self.run_guard(node);
@@ -321,10 +358,17 @@ impl World {
             return;
         }
         if self.intercept.is_some_and(|wanted| wanted(from, receiver, &message)) {
-            return self.intercepted.push(Event::Arrive { to: receiver, from: NodeId(from as u64), message });
+            return self.intercepted.push(Event::Arrive {
+                to: receiver,
+                from: NodeId(from as u64),
+                message,
+            });
         }
         for delay in self.network.delivery_delays(from, receiver, &mut self.rng) {
-            self.after(delay, Event::Arrive { to: receiver, from: NodeId(from as u64), message: message.clone() });
+            self.after(
+                delay,
+                Event::Arrive { to: receiver, from: NodeId(from as u64), message: message.clone() },
+            );
         }
     }
 

@@ -15,8 +15,10 @@ pub fn releases() -> Vec<PathBuf> {
 
 /// The entries of a folder, sorted.
 pub fn list(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a readable folder").path()).collect();
+    let entries =
+        fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let mut paths: Vec<PathBuf> =
+        entries.map(|entry| entry.expect("a readable folder").path()).collect();
     paths.sort();
     paths
 }
@@ -66,14 +68,22 @@ pub struct Exchange {
 pub fn recordings(release: &Path) -> Vec<Recording> {
     let recording = |line: &str| {
         let mut command: Value = serde_json::from_str(line).expect("a line of JSON");
-        let [requests, responses] = ["requests", "responses"].map(|key| http_messages(command[key].as_str().expect("a string")));
+        let [requests, responses] = ["requests", "responses"]
+            .map(|key| http_messages(command[key].as_str().expect("a string")));
         assert_eq!(requests.len(), responses.len());
-        let exchanges = requests.into_iter().zip(responses).map(|((request, request_body), (status, body))| Exchange {
-            request: request.trim_end_matches(" HTTP/1.1").to_owned(),
-            request_body,
-            status: status.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status line"),
-            response_body: with_known_changes(&body),
-        });
+        let exchanges =
+            requests.into_iter().zip(responses).map(|((request, request_body), (status, body))| {
+                Exchange {
+                    request: request.trim_end_matches(" HTTP/1.1").to_owned(),
+                    request_body,
+                    status: status
+                        .split(' ')
+                        .nth(1)
+                        .and_then(|code| code.parse().ok())
+                        .expect("a status line"),
+                    response_body: with_known_changes(&body),
+                }
+            });
         let exchanges = exchanges.collect();
         if let Some(stdout) = command["stdout"].as_str() {
             command["stdout"] = with_known_changes(stdout).into();
@@ -113,20 +123,31 @@ fn with_known_changes(text: &str) -> String {
 
 /// Lists where `current` lacks something that `recorded` has. Extra fields are allowed. `is_same`
 /// compares leaf values.
-pub fn losses(place: &str, recorded: &Value, current: &Value, is_same: fn(&Value, &Value) -> bool) -> Vec<String> {
+pub fn losses(
+    place: &str,
+    recorded: &Value,
+    current: &Value,
+    is_same: fn(&Value, &Value) -> bool,
+) -> Vec<String> {
     match (recorded, current) {
         (Value::Object(recorded), Value::Object(current)) => {
             let of_field = |(key, value)| match current.get(key) {
-                Some(current_value) => losses(&format!("{place}.{key}"), value, current_value, is_same),
+                Some(current_value) => {
+                    losses(&format!("{place}.{key}"), value, current_value, is_same)
+                }
                 None => vec![format!("{place}.{key} is gone")],
             };
             recorded.iter().flat_map(of_field).collect()
         }
-        (Value::Array(recorded), Value::Array(current)) if recorded.len() == current.len() => recorded
-            .iter()
-            .zip(current)
-            .flat_map(|(recorded, current)| losses(&format!("{place}[]"), recorded, current, is_same))
-            .collect(),
+        (Value::Array(recorded), Value::Array(current)) if recorded.len() == current.len() => {
+            recorded
+                .iter()
+                .zip(current)
+                .flat_map(|(recorded, current)| {
+                    losses(&format!("{place}[]"), recorded, current, is_same)
+                })
+                .collect()
+        }
         _ if is_same(recorded, current) => Vec::new(),
         _ => vec![format!("{place} was {recorded} and is {current}")],
     }
@@ -137,5 +158,10 @@ pub fn losses(place: &str, recorded: &Value, current: &Value, is_same: fn(&Value
 pub fn assert_none(release: &Path, mut problems: Vec<String>) {
     problems.sort();
     problems.dedup();
-    assert!(problems.is_empty(), "incompatible with {}:\n{}", release.display(), problems.join("\n"));
+    assert!(
+        problems.is_empty(),
+        "incompatible with {}:\n{}",
+        release.display(),
+        problems.join("\n")
+    );
 }

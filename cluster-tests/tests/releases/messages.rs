@@ -7,12 +7,19 @@ mod gossip;
 mod raft;
 mod signed;
 
-use lvs_worker::{Handover, ZeroCounters, MoveVip, verify};
-use lvs_cluster::{members::{Locate, FetchAuthorityKey, CertifyRequest, JoinRequest, SignedJoin}, raft::message::{FetchState, Propose, GetVoters}, rpc::{RpcResponse, Rpc, BulkRequest, RpcRequest, hello::{Hello, Accepted}}};
-use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
+use data_encoding::HEXLOWER;
+use lvs_cluster::{
+    members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin},
+    raft::message::{FetchState, GetVoters, Propose},
+    rpc::{
+        BulkRequest, Rpc, RpcRequest, RpcResponse,
+        hello::{Accepted, Hello},
+    },
+};
 use lvs_dataplane::kernel::SyncedConnection;
 use lvs_model::{codec, state::Command};
-use data_encoding::HEXLOWER;
+use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
+use lvs_worker::{Handover, MoveVip, ZeroCounters, verify};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -78,7 +85,8 @@ pub fn record() -> String {
     let mut lines = String::new();
     for kind in kinds() {
         for bytes in &kind.samples {
-            let content = (kind.decode)(bytes).unwrap_or_else(|why| panic!("a sample of {}: {why}", kind.name));
+            let content = (kind.decode)(bytes)
+                .unwrap_or_else(|why| panic!("a sample of {}: {why}", kind.name));
             let sample = Sample { kind: kind.name.clone(), bytes: HEXLOWER.encode(bytes), content };
             lines += &serde_json::to_string(&sample).expect("a sample is JSON");
             lines.push('\n');
@@ -96,15 +104,25 @@ fn topic<Q: Rpc + 'static>(name: &str) -> [Kind; 3] {
 }
 
 fn generated<T: Serialize + DeserializeOwned + 'static>(name: &str) -> Kind {
-    encoded(name, &generator::samples::<T>(), |value| serde_json::to_value(value).expect("a message is JSON"))
+    encoded(name, &generator::samples::<T>(), |value| {
+        serde_json::to_value(value).expect("a message is JSON")
+    })
 }
 
 /// A kind in the project's codec. Values that the codec cannot express never reach the wire.
-fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &str, values: &[T], content: fn(&T) -> Value) -> Kind {
+fn encoded<T: Serialize + DeserializeOwned + 'static>(
+    name: &str,
+    values: &[T],
+    content: fn(&T) -> Value,
+) -> Kind {
     let decode = move |bytes: &[u8]| {
         let value: T = codec::decode(bytes, LIMIT).map_err(|error| format!("{error:?}"))?;
         let again = encode(&value);
-        if again == bytes { Ok(content(&value)) } else { Err(format!("re-encoded as {}", HEXLOWER.encode(&again))) }
+        if again == bytes {
+            Ok(content(&value))
+        } else {
+            Err(format!("re-encoded as {}", HEXLOWER.encode(&again)))
+        }
     };
     let samples = values.iter().filter_map(|value| codec::encode(value, LIMIT).ok()).collect();
     Kind { name: name.to_owned(), samples, decode: Box::new(decode) }

@@ -17,7 +17,9 @@ fn message_problems(recorded: &str) -> Vec<String> {
     let kinds = messages::kinds();
     let problems = |line: &str| {
         let Sample { kind, bytes, content } = serde_json::from_str(line).unwrap();
-        let Some(current_kind) = kinds.iter().find(|known| known.name == kind) else { return vec![format!("{kind} is gone")] };
+        let Some(current_kind) = kinds.iter().find(|known| known.name == kind) else {
+            return vec![format!("{kind} is gone")];
+        };
         match (current_kind.decode)(&HEXLOWER.decode(bytes.as_bytes()).unwrap()) {
             Ok(current) => losses(&kind, &content, &current, Value::eq),
             Err(why) => vec![format!("{kind} {bytes:.80}: {why:.200}")],
@@ -44,6 +46,9 @@ fn added_fields_pass_and_lost_ones_are_named() {
     let recorded = json!({ "a": [{ "b": 1, "c": null }] });
     let compare = |current| losses("x", &recorded, &current, Value::eq);
     assert!(compare(json!({ "a": [{ "b": 1, "c": null, "d": 2 }], "e": 3 })).is_empty());
-    assert_eq!(compare(json!({ "a": [{ "b": "1" }] })), ["x.a[].b was 1 and is \"1\"", "x.a[].c is gone"]);
+    assert_eq!(
+        compare(json!({ "a": [{ "b": "1" }] })),
+        ["x.a[].b was 1 and is \"1\"", "x.a[].c is gone"]
+    );
     assert_eq!(compare(json!({ "a": [] })).len(), 1);
 }

@@ -34,7 +34,8 @@ pub fn find(sources: &[Source]) -> BTreeSet<Vec<String>> {
         .collect();
     let closure: Graph<'_> = graph.keys().map(|path| (*path, reachable(&graph, path))).collect();
     let describe = |path: &ModulePath| {
-        let circle: BTreeSet<_> = closure[path].iter().copied().filter(|other| closure[other].contains(path)).collect();
+        let circle: BTreeSet<_> =
+            closure[path].iter().copied().filter(|other| closure[other].contains(path)).collect();
         let line = |member: &&ModulePath| {
             let targets = graph[member].intersection(&circle).map(|target| &*modules[*target].file);
             format!("{} -> {}", modules[*member].file, targets.collect::<Vec<_>>().join(", "))
@@ -67,8 +68,13 @@ fn module_path(source: &Source) -> Option<ModulePath> {
 }
 
 /// Finds the module that defines `import`, following re-exports.
-fn resolve<'a>(modules: &'a BTreeMap<ModulePath, Module>, import: &ModulePath, depth: usize) -> Option<&'a ModulePath> {
-    let length = (1..=import.len()).rev().find(|length| modules.contains_key(&import[..*length]))?;
+fn resolve<'a>(
+    modules: &'a BTreeMap<ModulePath, Module>,
+    import: &ModulePath,
+    depth: usize,
+) -> Option<&'a ModulePath> {
+    let length =
+        (1..=import.len()).rev().find(|length| modules.contains_key(&import[..*length]))?;
     let (path, module) = modules.get_key_value(&import[..length])?;
     match import.get(length).and_then(|name| module.reexports.get(name)).filter(|_| depth < 8) {
         Some(origin) => resolve(modules, origin, depth + 1).or(Some(path)),
@@ -87,7 +93,8 @@ fn parse(source: &Source, path: &ModulePath) -> Module {
         let (before, statement) = rest.split_at(start);
         let end = statement.find(';').unwrap_or(statement.len());
         body.push_str(before);
-        let is_public = before.rsplit('\n').next().is_some_and(|line| line.trim_start().starts_with("pub"));
+        let is_public =
+            before.rsplit('\n').next().is_some_and(|line| line.trim_start().starts_with("pub"));
         for (segments, name) in flatten(&statement["use ".len()..end]) {
             let Some(target) = absolute(path, &children, &segments) else { continue };
             if is_public {
@@ -99,7 +106,9 @@ fn parse(source: &Source, path: &ModulePath) -> Module {
         rest = &statement[end..];
     }
     body.push_str(rest);
-    module.imports.extend(inline_paths(&body).iter().filter_map(|segments| absolute(path, &children, segments)));
+    module.imports.extend(
+        inline_paths(&body).iter().filter_map(|segments| absolute(path, &children, segments)),
+    );
     module
 }
 
@@ -107,21 +116,32 @@ fn parse(source: &Source, path: &ModulePath) -> Module {
 fn find_use(text: &str) -> Option<usize> {
     text.match_indices("use ").map(|(start, _)| start).find(|start| {
         let prefix = text[..*start].rsplit('\n').next().unwrap_or("").trim();
-        prefix.is_empty() || prefix == "pub" || (prefix.starts_with("pub(") && prefix.ends_with(')'))
+        prefix.is_empty()
+            || prefix == "pub"
+            || (prefix.starts_with("pub(") && prefix.ends_with(')'))
     })
 }
 
 /// Expands a `use` tree into its paths, each with the name that it binds (`None` for `*`).
 fn flatten(tree: &str) -> Vec<(Vec<String>, Option<String>)> {
     let split = |path: &str| -> Vec<String> {
-        path.split("::").map(str::trim).filter(|segment| !segment.is_empty()).map(str::to_owned).collect()
+        path.split("::")
+            .map(str::trim)
+            .filter(|segment| !segment.is_empty())
+            .map(str::to_owned)
+            .collect()
     };
     let Some((prefix, group)) = tree.split_once('{') else {
-        let (path, alias) = tree.split_once(" as ").map_or((tree, None), |(path, alias)| (path, Some(alias.trim())));
+        let (path, alias) = tree
+            .split_once(" as ")
+            .map_or((tree, None), |(path, alias)| (path, Some(alias.trim())));
         let mut segments = split(path);
         let last = segments.last().cloned().unwrap_or_default();
         segments.pop_if(|last| last == "*" || last == "self");
-        return vec![(segments, Some(alias.map_or(last, str::to_owned)).filter(|name| name != "*"))];
+        return vec![(
+            segments,
+            Some(alias.map_or(last, str::to_owned)).filter(|name| name != "*"),
+        )];
     };
     let group = group.trim_end().strip_suffix('}').unwrap_or(group);
     let mut depth = 0;
@@ -135,10 +155,13 @@ fn flatten(tree: &str) -> Vec<(Vec<String>, Option<String>)> {
 
 /// Lists the paths in expressions and types that start with `crate::`, `super::` or `self::`.
 fn inline_paths(code: &str) -> Vec<Vec<String>> {
-    let paths = code.split(|character: char| !character.is_alphanumeric() && !"_:$".contains(character));
+    let paths =
+        code.split(|character: char| !character.is_alphanumeric() && !"_:$".contains(character));
     paths
         .filter(|path| ["crate::", "super::", "self::"].iter().any(|start| path.starts_with(start)))
-        .map(|path| path.split("::").filter(|segment| !segment.is_empty()).map(str::to_owned).collect())
+        .map(|path| {
+            path.split("::").filter(|segment| !segment.is_empty()).map(str::to_owned).collect()
+        })
         .collect()
 }
 
@@ -165,7 +188,12 @@ fn circles_are_found_through_groups_reexports_and_inline_paths() {
         ];
         find(&sources).into_iter().collect::<Vec<_>>()
     };
-    assert!(circles("use other::b;\n// see super::b\n#[cfg(test)]\nmod tests {\n    use crate::b::B;\n}\n").is_empty());
+    assert!(
+        circles(
+            "use other::b;\n// see super::b\n#[cfg(test)]\nmod tests {\n    use crate::b::B;\n}\n"
+        )
+        .is_empty()
+    );
     for c in ["fn f() { super::b::g() }", "#[cfg(test)]\nmod tests;\nuse crate::b::B;"] {
         assert_eq!(circles(c), [["src/a/b.rs -> src/a/c.rs", "src/a/c.rs -> src/a/b.rs"]], "{c}");
     }

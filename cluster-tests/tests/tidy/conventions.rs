@@ -58,13 +58,15 @@ fn is_listed(list: &[(&str, &str)], path: &str) -> bool {
 }
 
 fn may_wait(path: &str) -> bool {
-    let is_task = path.ends_with("/task.rs") || path.ends_with("_task.rs") || path.contains("/task/");
+    let is_task =
+        path.ends_with("/task.rs") || path.ends_with("_task.rs") || path.contains("/task/");
     is_task || path.contains("/io/") || is_listed(ASYNC_CODE, path)
 }
 
 fn awaits(code: &str) -> bool {
     // `.awaited` is an ordinary field.
-    let is_keyword = |rest: &str| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
+    let is_keyword =
+        |rest: &str| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
     code.contains("tokio::") || code.split(".await").skip(1).any(is_keyword)
 }
 
@@ -80,7 +82,8 @@ pub fn check_rust(source: &Source) -> Vec<String> {
     let may_print = path.starts_with("src/cli/") || path == "src/main.rs";
     for line in source.lines() {
         let has = |patterns: &[&str]| patterns.iter().any(|pattern| line.code.contains(pattern));
-        let mut report = |advice: &str| violations.push(format!("{path}:{}: {advice}", line.number));
+        let mut report =
+            |advice: &str| violations.push(format!("{path}:{}: {advice}", line.number));
         if is_pure && has(&["::now()"]) {
             report("pure code takes the time as a parameter");
         }
@@ -121,7 +124,10 @@ fn each_rule_reports_its_violation() {
         ("src/worker/a_task.rs", "//! a\nfn f() { tokio::spawn(g()); }", "spawn through"),
     ] {
         let violations = check_rust(&Source::new(path, text));
-        assert!(violations.len() == 1 && violations[0].contains(expected), "{text}: {violations:?}");
+        assert!(
+            violations.len() == 1 && violations[0].contains(expected),
+            "{text}: {violations:?}"
+        );
     }
     let violations = check_machine_paths(&Source::new("README.md", concat!("see\n/ho", "me/me")));
     assert!(violations[0].starts_with("README.md:2:"), "{violations:?}");

@@ -40,7 +40,8 @@ pub fn check(tree: &Tree<'_>) -> Vec<String> {
         }
     }
     // Recorded releases name the pages of their time, and this check's own tests name broken ones.
-    let is_exempt = |path: &str| path.starts_with("cluster-tests/releases/") || path.contains("/tidy/");
+    let is_exempt =
+        |path: &str| path.starts_with("cluster-tests/releases/") || path.contains("/tidy/");
     for Source { path, text } in tree.code.iter().filter(|source| !is_exempt(&source.path)) {
         let broken = pages_named(text).filter(|page| !link_resolves(tree, "", page));
         violations.extend(broken.map(|page| format!("{path}: broken link to {page}")));
@@ -65,12 +66,16 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 
 /// Lists the pages of the manual that comments and messages refer to.
 fn pages_named(code: &str) -> impl Iterator<Item = &str> {
-    let words = code.split(|character: char| !character.is_alphanumeric() && !"/.#_-".contains(character));
-    words.filter(|word| word.starts_with("docs/") && word.contains(".md")).map(|word| word.trim_end_matches('.'))
+    let words =
+        code.split(|character: char| !character.is_alphanumeric() && !"/.#_-".contains(character));
+    words
+        .filter(|word| word.starts_with("docs/") && word.contains(".md"))
+        .map(|word| word.trim_end_matches('.'))
 }
 
 fn link_resolves(tree: &Tree<'_>, from: &str, link: &str) -> bool {
-    let (path, anchor) = link.split_once('#').map_or((link, None), |(path, anchor)| (path, Some(anchor)));
+    let (path, anchor) =
+        link.split_once('#').map_or((link, None), |(path, anchor)| (path, Some(anchor)));
     let target = if path.is_empty() { from.to_owned() } else { join(from, path) };
     let Some(anchor) = anchor else { return (tree.exists)(&target) };
     let document = tree.documents.iter().find(|document| document.path == target);
@@ -95,7 +100,10 @@ fn join(from: &str, path: &str) -> String {
 fn anchors(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| line.starts_with('#')).map(|line| {
         let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        title.chars().filter(|character| character.is_alphanumeric() || "_-".contains(*character)).collect()
+        title
+            .chars()
+            .filter(|character| character.is_alphanumeric() || "_-".contains(*character))
+            .collect()
     })
 }
 
@@ -112,21 +120,25 @@ fn is_path(span: &str) -> bool {
 
 /// Returns true for a snake-case name of three or more words, such as a test or a setting.
 fn is_identifier(span: &str) -> bool {
-    span.matches('_').count() >= 2 && span.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
+    span.matches('_').count() >= 2
+        && span.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
 }
 
 fn scenarios(text: &str) -> impl Iterator<Item = &str> {
-    let mentions = ["scenario `", "scenario\n`"].into_iter().flat_map(|prefix| text.split(prefix).skip(1));
+    let mentions =
+        ["scenario `", "scenario\n`"].into_iter().flat_map(|prefix| text.split(prefix).skip(1));
     mentions.filter_map(|rest| rest.split('`').next())
 }
 
 #[test]
 fn broken_references_are_reported() {
     let violations = |text: &str, code: &str| {
-        let documents = [Source::new("docs/internals/a.md", text), Source::new("README.md", "# Try it: two\n")];
+        let documents =
+            [Source::new("docs/internals/a.md", text), Source::new("README.md", "# Try it: two\n")];
         let files = ["README.md", "docs/internals/a.md", "cluster-tests/scenarios/leave.sh"];
         let code = [Source::new("src/a/lib.rs", code)];
-        check(&Tree { documents: &documents, code: &code, exists: &|path| files.contains(&path) }).len()
+        check(&Tree { documents: &documents, code: &code, exists: &|path| files.contains(&path) })
+            .len()
     };
     for (text, expected) in [
         ("[a](../../README.md), [b](../../README.md#try-it-two), [c](https://example.org/x)", 0),

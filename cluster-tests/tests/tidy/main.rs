@@ -30,7 +30,8 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 fn sources(suffix: &str) -> Vec<Source> {
     let root = repository_root();
     let read = |path: PathBuf| {
-        let relative = path.strip_prefix(&root).ok()?.to_str().filter(|name| name.ends_with(suffix))?;
+        let relative =
+            path.strip_prefix(&root).ok()?.to_str().filter(|name| name.ends_with(suffix))?;
         Some(Source::new(relative, &fs::read_to_string(&path).ok()?))
     };
     let sources: Vec<Source> = files_below(&root).into_iter().filter_map(read).collect();
@@ -39,7 +40,8 @@ fn sources(suffix: &str) -> Vec<Source> {
 }
 
 fn read(path: &str) -> String {
-    fs::read_to_string(repository_root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+    fs::read_to_string(repository_root().join(path))
+        .unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 #[track_caller]
@@ -105,5 +107,9 @@ fn every_condition_code_is_documented() {
 fn references_to_files_and_headings_resolve() {
     let code: Vec<Source> = [".rs", ".sh", ".toml"].into_iter().flat_map(sources).collect();
     let exists = |path: &str| repository_root().join(path).exists();
-    assert_none(documents::check(&documents::Tree { documents: &sources(".md"), code: &code, exists: &exists }));
+    assert_none(documents::check(&documents::Tree {
+        documents: &sources(".md"),
+        code: &code,
+        exists: &exists,
+    }));
 }

@@ -9,7 +9,9 @@ const DEFAULT_TIMEOUT: u64 = 300;
 
 /// Returns the text after ` -- ` in a scenario's `# lab:` line.
 fn reason(lab: &str) -> Option<&str> {
-    lab.split_once(" -- ").map(|(_, reason)| reason.trim()).filter(|reason| reason.split(' ').count() >= 3)
+    lab.split_once(" -- ")
+        .map(|(_, reason)| reason.trim())
+        .filter(|reason| reason.split(' ').count() >= 3)
 }
 
 fn timeout(lab: &str) -> Option<u64> {
@@ -32,7 +34,8 @@ pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
     for (name, text) in scenarios {
         let lab = text.lines().find(|line| line.starts_with("# lab:")).unwrap_or("");
         let Some(&(_, duration)) = durations.iter().find(|(known, _)| known == name) else {
-            violations.push(format!("seconds: {name} is missing; run `scripts/test --record {name}`"));
+            violations
+                .push(format!("seconds: {name} is missing; run `scripts/test --record {name}`"));
             continue;
         };
         if lab.contains("--gate") {

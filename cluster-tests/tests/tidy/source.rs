@@ -34,10 +34,15 @@ impl Source {
             if code.trim_start() == "#[cfg(test)]" {
                 test_item_indent.get_or_insert(indent);
             }
-            lines.push(Line { number: index + 1, code, is_test: is_test_file || test_item_indent.is_some() });
+            lines.push(Line {
+                number: index + 1,
+                code,
+                is_test: is_test_file || test_item_indent.is_some(),
+            });
             let ends_item = code.ends_with([';', ',', '}']);
             // Multi-line string literals in a test module may start in its column.
-            let is_literal = indent == 0 && !code.starts_with(['}', ')', ']']) && code.contains(" = ");
+            let is_literal =
+                indent == 0 && !code.starts_with(['}', ')', ']']) && code.contains(" = ");
             if test_item_indent == Some(indent) && ends_item && !is_literal {
                 test_item_indent = None;
             }
@@ -56,6 +61,9 @@ impl Source {
 fn code_after_a_test_item_is_production_code() {
     let text = "#[cfg(test)]\nmod fixture;\nimpl A {\n    #[cfg(test)]\n    fn b() {\n        c();\n    }\n    \
                 fn d() {} // e\n}\n#[cfg(test)]\nmod tests {\n    fn f() {}\n}\nfn g() {}";
-    assert_eq!(Source::new("src/a/b.rs", text).production_code(), "impl A {\n    fn d() {}\n}\nfn g() {}");
+    assert_eq!(
+        Source::new("src/a/b.rs", text).production_code(),
+        "impl A {\n    fn d() {}\n}\nfn g() {}"
+    );
     assert_eq!(Source::new("src/a/b/tests.rs", text).production_code(), "");
 }

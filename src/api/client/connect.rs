@@ -2,10 +2,10 @@
 
 use super::error::ClientError;
 use crate::MAX_RESPONSE_BYTES;
-use lvs_transport::{certificate::Subject, handshake, TlsStream, tls::Credentials};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
 use hyper_util::rt::TokioIo;
+use lvs_transport::{TlsStream, certificate::Subject, handshake, tls::Credentials};
 use std::{error::Error, io, path::PathBuf, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -35,7 +35,12 @@ pub(super) enum AgentEndpoint {
 
 impl AgentEndpoint {
     /// Returns the response body if the status is 200.
-    pub(super) async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes, ClientError> {
+    pub(super) async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -45,15 +50,22 @@ impl AgentEndpoint {
             .map_err(|error| ClientError::Protocol(error.to_string()))?;
         match self {
             AgentEndpoint::Socket(socket) => {
-                let stream = UnixStream::connect(socket).await.map_err(|source| match source.kind() {
-                    io::ErrorKind::PermissionDenied => ClientError::PermissionDenied(socket.clone()),
-                    _ => ClientError::NotReachable { socket: socket.clone(), source },
-                })?;
-                send_request(stream, request).await.map_err(|error| ClientError::Protocol(error.to_string()))?
+                let stream =
+                    UnixStream::connect(socket).await.map_err(|source| match source.kind() {
+                        io::ErrorKind::PermissionDenied => {
+                            ClientError::PermissionDenied(socket.clone())
+                        }
+                        _ => ClientError::NotReachable { socket: socket.clone(), source },
+                    })?;
+                send_request(stream, request)
+                    .await
+                    .map_err(|error| ClientError::Protocol(error.to_string()))?
             }
             AgentEndpoint::Remote(server) => {
                 let stream = server.connect().await?;
-                send_request(stream, request).await.map_err(|error| server.classify_error(&error))?
+                send_request(stream, request)
+                    .await
+                    .map_err(|error| server.classify_error(&error))?
             }
         }
     }
@@ -61,25 +73,35 @@ impl AgentEndpoint {
 
 impl RemoteAgent {
     async fn connect(&self) -> Result<TlsStream, ClientError> {
-        let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
+        let unreachable =
+            |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
         // The binary is statically linked, so it resolves only names that libc finds in files.
-        let add_hint = |error: io::Error| io::Error::new(error.kind(), format!("{error}; use its IP address instead"));
-        let addresses = lookup_host(&self.name).await.map_err(|error| unreachable(add_hint(error)))?;
-        let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
+        let add_hint = |error: io::Error| {
+            io::Error::new(error.kind(), format!("{error}; use its IP address instead"))
+        };
+        let addresses =
+            lookup_host(&self.name).await.map_err(|error| unreachable(add_hint(error)))?;
+        let mut last_error =
+            io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
         for address in addresses.take(MAX_ADDRESSES) {
             match timeout(CONNECT_DEADLINE, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return self.tls_handshake(stream).await,
                 Ok(Err(error)) => last_error = error,
-                Err(_) => last_error = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
+                Err(_) => {
+                    last_error = io::Error::new(io::ErrorKind::TimedOut, "connection timed out")
+                }
             }
         }
         Err(unreachable(last_error))
     }
 
     async fn tls_handshake(&self, stream: TcpStream) -> Result<TlsStream, ClientError> {
-        let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
+        let unreachable =
+            |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
         let result = timeout(CONNECT_DEADLINE, handshake::connect(stream, &self.credentials)).await;
-        let result = result.map_err(|_| unreachable(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")))?;
+        let result = result.map_err(|_| {
+            unreachable(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out"))
+        })?;
         let (stream, certificate) = result.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => self.not_trusted(error.to_string()),
             _ => unreachable(error),
@@ -87,9 +109,9 @@ impl RemoteAgent {
         match certificate.subject {
             Subject::Node { .. } => Ok(stream),
             // A remote identity signed by the same CA must not be accepted as an agent.
-            Subject::Identity { name, .. } => {
-                Err(self.not_trusted(format!("it presented the certificate of remote identity {name}, not a node certificate")))
-            }
+            Subject::Identity { name, .. } => Err(self.not_trusted(format!(
+                "it presented the certificate of remote identity {name}, not a node certificate"
+            ))),
         }
     }
 
@@ -111,8 +133,13 @@ impl RemoteAgent {
             }
         };
         match io {
-            Some(io) if let Some(tls) = io.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) => {
-                self.not_trusted(handshake::explain(io::Error::new(io.kind(), tls.clone())).to_string())
+            Some(io)
+                if let Some(tls) =
+                    io.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) =>
+            {
+                self.not_trusted(
+                    handshake::explain(io::Error::new(io.kind(), tls.clone())).to_string(),
+                )
             }
             Some(io) => {
                 let source = io::Error::new(io.kind(), format!("connection lost: {io}"));
@@ -128,7 +155,8 @@ async fn send_request<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     stream: S,
     request: Request<Full<Bytes>>,
 ) -> Result<Result<Bytes, ClientError>, hyper::Error> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let driver = tokio::spawn(connection);
     let response = sender.send_request(request).await?;
     let code = response.status();

@@ -1,10 +1,12 @@
 //! Fake upgrade, backup and recovery: a fully upgraded cluster with quorum.
 
 use super::Fake;
-use crate::{AdminError, BackupResponse, FinishResponse, LifecycleAdmin, RecoverResponse, UpgradeStatus};
+use crate::{
+    AdminError, BackupResponse, FinishResponse, LifecycleAdmin, RecoverResponse, UpgradeStatus,
+};
+use async_trait::async_trait;
 use lvs_cluster::members::Backup;
 use lvs_model::Level;
-use async_trait::async_trait;
 
 #[async_trait]
 impl LifecycleAdmin for Fake {

@@ -1,10 +1,13 @@
 //! Tests of the admin API over TLS on the loopback interface.
 
 use super::*;
-use crate::{SecurityAdmin, ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
+use crate::{
+    ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest,
+    MAX_REQUEST_BYTES, RemoteAgent, SecurityAdmin, TokenRequest, Version, fake::Fake,
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::tls::{TlsIdentity, Trust};
 use lvs_model::{Access, Role, Roles};
+use lvs_transport::tls::{TlsIdentity, Trust};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
@@ -12,19 +15,30 @@ const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterf
 async fn start(fake: &Arc<Fake>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve_remote(listener, fake.credentials(), fake.clone(), fake.clone(), CancellationToken::new()));
+    tokio::spawn(serve_remote(
+        listener,
+        fake.credentials(),
+        fake.clone(),
+        fake.clone(),
+        CancellationToken::new(),
+    ));
     address
 }
 
 fn client(address: SocketAddr, presented: Option<TlsIdentity>, trusts: &Fake) -> Client {
-    let credentials = Credentials::new(presented, Trust::Authorities(vec![trusts.authority.certificate().to_vec()])).unwrap();
+    let credentials = Credentials::new(
+        presented,
+        Trust::Authorities(vec![trusts.authority.certificate().to_vec()]),
+    )
+    .unwrap();
     Client::remote(RemoteAgent { name: address.to_string(), credentials })
 }
 
 /// Creates a one-hour certificate from this cluster's CA, issued `ago` in the past.
 fn certificate(fake: &Fake, name: &str, access: Access, ago: Duration) -> TlsIdentity {
     let (lifetime, now) = (Duration::from_secs(3600), BootClock.unix_now() - ago);
-    let (leaf, key) = fake.authority.issue_identity("c1", &name.parse().unwrap(), access, lifetime, now).unwrap();
+    let (leaf, key) =
+        fake.authority.issue_identity("c1", &name.parse().unwrap(), access, lifetime, now).unwrap();
     TlsIdentity { chain: vec![leaf.der], key }
 }
 
@@ -37,7 +51,11 @@ async fn identity(fake: &Fake, name: &str, access: Access) -> TlsIdentity {
     let request = IdentityRequest { name: name.parse().unwrap(), access, ttl_s: 3600 };
     let bundle = fake.create_identity(request).await.unwrap().bundle;
     // Concurrent tests use the same identity name.
-    let file = std::env::temp_dir().join(format!("lvs-agent-{}-{name}-{:x}.pem", std::process::id(), rand::random::<u64>()));
+    let file = std::env::temp_dir().join(format!(
+        "lvs-agent-{}-{name}-{:x}.pem",
+        std::process::id(),
+        rand::random::<u64>()
+    ));
     std::fs::write(&file, bundle).unwrap();
     let (mut chain, key) = lvs_transport::io::files::external(&file, &file).unwrap();
     std::fs::remove_file(&file).unwrap();
@@ -46,7 +64,13 @@ async fn identity(fake: &Fake, name: &str, access: Access) -> TlsIdentity {
 }
 
 fn apply_request(text: &str) -> ApplyRequest {
-    ApplyRequest { file_name: "c.toml".to_owned(), text: text.to_owned(), base_revision: None, prune: false, strict: false }
+    ApplyRequest {
+        file_name: "c.toml".to_owned(),
+        text: text.to_owned(),
+        base_revision: None,
+        prune: false,
+        strict: false,
+    }
 }
 
 fn token_request() -> TokenRequest {
@@ -92,13 +116,19 @@ async fn export_hides_vrrp_keys_from_read_only_identities() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let key = format!("hex:{}", "0f".repeat(32));
-    let signed = format!("{WEB}[vip.vrrp]\nvrid = 51\n[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{key}\" }}\n");
+    let signed =
+        format!("{WEB}[vip.vrrp]\nvrid = 51\n[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{key}\" }}\n");
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     admin.apply(&apply_request(&signed)).await.unwrap();
     assert!(admin.export().await.unwrap().contains(&key));
-    let shown = registered(&fake, address, "grafana", Access::ReadOnly).await.export().await.unwrap();
+    let shown =
+        registered(&fake, address, "grafana", Access::ReadOnly).await.export().await.unwrap();
     assert!(shown.contains("keys = { 1 = \"hidden\" }") && !shown.contains("0f0f"), "{shown}");
-    assert_eq!(refusal(admin.apply(&apply_request(&shown)).await).0, 422, "applying it would delete the key");
+    assert_eq!(
+        refusal(admin.apply(&apply_request(&shown)).await).0,
+        422,
+        "applying it would delete the key"
+    );
     assert!(admin.export().await.unwrap().contains(&key));
 }
 
@@ -113,12 +143,14 @@ async fn remote_admin_cannot_use_local_only_routes() {
     assert_eq!(refusal(admin.revoke_token(token.status.id).await).0, 409);
     admin.remove_node(&"r3".parse().unwrap()).await.unwrap();
     admin.allow_node(&"r3".parse().unwrap()).await.unwrap();
-    let request = JoinClusterRequest { seeds: vec!["10.0.0.11:7400".parse().unwrap()], token: None };
+    let request =
+        JoinClusterRequest { seeds: vec!["10.0.0.11:7400".parse().unwrap()], token: None };
     assert_eq!(refusal(admin.join(&request).await).0, 403);
     assert_eq!(refusal(admin.leave(&LeaveRequest::default()).await).0, 403);
     assert_eq!(refusal(admin.withdraw().await).0, 403);
     assert_eq!(refusal(admin.restart_worker().await).0, 403);
-    let names: Vec<String> = admin.identities().await.unwrap().iter().map(|known| known.name.to_string()).collect();
+    let names: Vec<String> =
+        admin.identities().await.unwrap().iter().map(|known| known.name.to_string()).collect();
     assert_eq!(names, ["ann"]);
 }
 
@@ -132,7 +164,8 @@ async fn revocation_applies_to_the_next_request() {
     let (code, reason) = refusal(admin.status().await);
     assert_eq!((code, reason.as_str()), (403, "the certificate of ann was revoked"));
     // Signed by the CA, but not registered.
-    let unknown = client(address, Some(certificate(&fake, "bob", Access::Admin, Duration::ZERO)), &fake);
+    let unknown =
+        client(address, Some(certificate(&fake, "bob", Access::Admin, Duration::ZERO)), &fake);
     assert_eq!(refusal(unknown.status().await).0, 403);
 }
 
@@ -156,13 +189,19 @@ async fn missing_certificate_gets_401_with_a_hint() {
 async fn both_sides_reject_another_clusters_certificate() {
     let (fake, other) = (Arc::new(Fake::default()), Fake::default());
     let address = start(&fake).await;
-    let foreign = client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
+    let foreign =
+        client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
     let reason = trust_error(foreign.status().await);
     assert!(reason.contains("refuses our certificate"), "{reason}");
-    let misled = client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), &other);
+    let misled =
+        client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), &other);
     let reason = trust_error(misled.status().await);
     assert!(reason.contains("another cluster's CA"), "{reason}");
-    let late = client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::from_secs(7200))), &fake);
+    let late = client(
+        address,
+        Some(certificate(&fake, "ann", Access::Admin, Duration::from_secs(7200))),
+        &fake,
+    );
     let reason = trust_error(late.status().await);
     assert!(reason.contains("expired"), "{reason}");
 }
@@ -172,7 +211,10 @@ async fn oversized_body_gets_413() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
-    assert_eq!(refusal(admin.apply(&apply_request(&"x".repeat(MAX_REQUEST_BYTES + (1 << 20)))).await).0, 413);
+    assert_eq!(
+        refusal(admin.apply(&apply_request(&"x".repeat(MAX_REQUEST_BYTES + (1 << 20)))).await).0,
+        413
+    );
     admin.status().await.unwrap();
 }
 
@@ -183,11 +225,17 @@ async fn connection_failures_are_not_trust_errors() {
     let unlistened = tokio::net::TcpSocket::new_v4().unwrap();
     unlistened.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = unlistened.local_addr().unwrap();
-    assert!(matches!(client(address, None, &fake).status().await, Err(ClientError::ServerNotReachable { .. })));
+    assert!(matches!(
+        client(address, None, &fake).status().await,
+        Err(ClientError::ServerNotReachable { .. })
+    ));
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
     tokio::spawn(async move { while silent.accept().await.is_ok() {} });
-    assert!(matches!(client(address, None, &fake).status().await, Err(ClientError::ServerNotReachable { .. })));
+    assert!(matches!(
+        client(address, None, &fake).status().await,
+        Err(ClientError::ServerNotReachable { .. })
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,8 +250,11 @@ async fn slow_clients_are_disconnected() {
     assert!(started.elapsed() >= HANDSHAKE_DEADLINE, "{:?}", started.elapsed());
 
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
-    let credentials = Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust).unwrap();
-    let (mut slow, _) = handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
+    let credentials =
+        Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust)
+            .unwrap();
+    let (mut slow, _) =
+        handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
     let started = tokio::time::Instant::now();
     let _ = slow.read_to_end(&mut response).await;
@@ -216,8 +267,10 @@ async fn revocation_during_a_request_rejects_it() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
-    let credentials = Credentials::new(Some(identity(&fake, "ann", Access::Admin).await), trust).unwrap();
-    let (mut stream, _) = handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
+    let credentials =
+        Credentials::new(Some(identity(&fake, "ann", Access::Admin).await), trust).unwrap();
+    let (mut stream, _) =
+        handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     let body = serde_json::to_string(&token_request()).unwrap();
     let head = format!(
         "POST /v1/tokens HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
@@ -226,7 +279,11 @@ async fn revocation_during_a_request_rejects_it() {
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut interim = [0; 25];
     stream.read_exact(&mut interim).await.unwrap();
-    assert!(interim.starts_with(b"HTTP/1.1 100"), "the head should be accepted: {}", String::from_utf8_lossy(&interim));
+    assert!(
+        interim.starts_with(b"HTTP/1.1 100"),
+        "the head should be accepted: {}",
+        String::from_utf8_lossy(&interim)
+    );
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
     stream.write_all(body.as_bytes()).await.unwrap();
     let mut response = Vec::new();
@@ -251,7 +308,10 @@ async fn one_address_cannot_take_all_slots() {
     let elsewhere = tokio::net::TcpSocket::new_v4().unwrap();
     elsewhere.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     let mut elsewhere = elsewhere.connect(address).await.unwrap();
-    elsewhere.write_all(b"not tls, but it is read and answered with an alert\r\n\r\n").await.unwrap();
+    elsewhere
+        .write_all(b"not tls, but it is read and answered with an alert\r\n\r\n")
+        .await
+        .unwrap();
     let _ = elsewhere.read_to_end(&mut response).await;
     assert!(!response.is_empty(), "another address should still get a slot");
 }
@@ -262,7 +322,10 @@ async fn response_reaches_a_client_that_writes_first() {
     let address = start(&fake).await;
     let mut eager = TcpStream::connect(address).await.unwrap();
     let line = b"POST /v1/apply HTTP/1.1\r\n";
-    eager.write_all(&line.repeat((8 << 20) / line.len())).await.expect("closing over unread bytes would reset the connection");
+    eager
+        .write_all(&line.repeat((8 << 20) / line.len()))
+        .await
+        .expect("closing over unread bytes would reset the connection");
     let mut response = Vec::new();
     eager.read_to_end(&mut response).await.unwrap();
     assert_eq!(response.first(), Some(&21), "a TLS alert");
@@ -273,11 +336,21 @@ async fn oversized_head_gets_431() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
-    let credentials = Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust).unwrap();
-    let (mut stream, _) = handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
-    let head = format!("GET /v1/status HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n", "x".repeat(2 * MAX_HEAD_BYTES));
+    let credentials =
+        Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust)
+            .unwrap();
+    let (mut stream, _) =
+        handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
+    let head = format!(
+        "GET /v1/status HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n",
+        "x".repeat(2 * MAX_HEAD_BYTES)
+    );
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut response = Vec::new();
     let _ = stream.read_to_end(&mut response).await;
-    assert!(String::from_utf8_lossy(&response).starts_with("HTTP/1.1 431"), "{}", String::from_utf8_lossy(&response));
+    assert!(
+        String::from_utf8_lossy(&response).starts_with("HTTP/1.1 431"),
+        "{}",
+        String::from_utf8_lossy(&response)
+    );
 }

@@ -1,18 +1,30 @@
 //! Handlers for `verify` and the IPVS routes.
 
 use super::{Api, JsonBody, UrlQuery, slow_read};
-use crate::{CHANGE_DEADLINE, failure::FailureResponse, ipvs::{NodeIpvs, NodeTable, NodeZeroed, IpvsStateQuery, ZeroRequest}, message::NodeQuery, verification::Verification};
+use crate::{
+    CHANGE_DEADLINE,
+    failure::FailureResponse,
+    ipvs::{IpvsStateQuery, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
+    message::NodeQuery,
+    verification::Verification,
+};
 use axum::{
     Json,
     extract::{Query, State},
 };
 
-pub(super) async fn verify(State(api): State<Api>, query: UrlQuery<NodeQuery>) -> Result<Json<Verification>, FailureResponse> {
+pub(super) async fn verify(
+    State(api): State<Api>,
+    query: UrlQuery<NodeQuery>,
+) -> Result<Json<Verification>, FailureResponse> {
     let Query(NodeQuery { node }) = query?;
     slow_read(api.admin.verify(node)).await.map(Json)
 }
 
-pub(super) async fn ipvs(State(api): State<Api>, query: UrlQuery<NodeQuery>) -> Result<Json<Vec<NodeTable>>, FailureResponse> {
+pub(super) async fn ipvs(
+    State(api): State<Api>,
+    query: UrlQuery<NodeQuery>,
+) -> Result<Json<Vec<NodeTable>>, FailureResponse> {
     let Query(NodeQuery { node }) = query?;
     slow_read(api.admin.ipvs(node)).await.map(Json)
 }

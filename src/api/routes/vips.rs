@@ -1,7 +1,10 @@
 //! Handlers for switchover and node maintenance.
 
 use super::{Api, JsonBody, UrlQuery, slow_read};
-use crate::{NextHolder, NodeMaintenanceResponse, NodeMaintenanceRequest, SwitchoverResponse, SwitchoverRequest, GroupQuery, failure::FailureResponse, switchover_deadline};
+use crate::{
+    GroupQuery, NextHolder, NodeMaintenanceRequest, NodeMaintenanceResponse, SwitchoverRequest,
+    SwitchoverResponse, failure::FailureResponse, switchover_deadline,
+};
 use axum::{
     Json,
     extract::{Query, State},
@@ -52,7 +55,10 @@ mod tests {
         let api = Api::new(fake.clone());
         let none = deadline(&api).await;
         let vips = (0..200_u8).map(|number| fixture::vip(&format!("vip{number}"), number));
-        let rules = RuleSet { vips: vips.map(|vip| (vip.name.clone(), vip)).collect(), ..RuleSet::default() };
+        let rules = RuleSet {
+            vips: vips.map(|vip| (vip.name.clone(), vip)).collect(),
+            ..RuleSet::default()
+        };
         *fake.rules.lock().unwrap() = (1, rules.into());
         assert_eq!(deadline(&api).await, none + Duration::from_secs(400));
     }

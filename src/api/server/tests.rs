@@ -1,15 +1,26 @@
 //! Tests of the admin API over a unix socket.
 
 use super::*;
-use crate::{MembersAdmin, SecurityAdmin, AdminError, ApplyResponse, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
-use lvs_model::{Access, IdentityName, Role, Roles, state::{RuleSet, Warning}};
+use crate::{
+    AdminError, ApplyRequest, ApplyResponse, BindError, CHANGE_DEADLINE, Client, ClientError,
+    ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest,
+    MAX_REQUEST_BYTES, MembersAdmin, PlanRequest, SecurityAdmin, TokenRequest, Version,
+    fake::{Fake, SocketDir},
+};
 use axum::http::StatusCode;
+use lvs_model::{
+    Access, IdentityName, Role, Roles,
+    state::{RuleSet, Warning},
+};
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
-fn start(dir: &SocketDir, fake: &Arc<Fake>) -> (Client, CancellationToken, tokio::task::JoinHandle<()>) {
+fn start(
+    dir: &SocketDir,
+    fake: &Arc<Fake>,
+) -> (Client, CancellationToken, tokio::task::JoinHandle<()>) {
     let listener = AdminListener::bind(&dir.socket()).unwrap();
     let shutdown = CancellationToken::new();
     let server = tokio::spawn(serve(listener, fake.clone(), shutdown.clone()));
@@ -21,7 +32,13 @@ fn plan_request(text: &str) -> PlanRequest {
 }
 
 fn apply_request(text: &str, base_revision: Option<u64>) -> ApplyRequest {
-    ApplyRequest { file_name: "c.toml".to_owned(), text: text.to_owned(), base_revision, prune: false, strict: false }
+    ApplyRequest {
+        file_name: "c.toml".to_owned(),
+        text: text.to_owned(),
+        base_revision,
+        prune: false,
+        strict: false,
+    }
 }
 
 fn refusal<T: std::fmt::Debug>(response: Result<T, ClientError>) -> (u16, ErrorBody) {
@@ -52,18 +69,41 @@ async fn plan_apply_and_export_round_trip() {
     assert_eq!((plan.revision, plan.changes.len()), (0, 1));
     let notes = fake.status.lock().unwrap().notes.clone();
     assert_eq!((notes.len(), &plan.notes), (1, &notes));
-    let service = "[[service]]\nname = \"http\"\nvip = \"web\"\nport = [80, 443]\npersistence = {}\n";
-    let multi_port_notes = client.plan(&plan_request(&format!("{WEB}{service}"))).await.unwrap().notes;
-    assert!(multi_port_notes.len() == 2 && multi_port_notes[0].starts_with("service http: each port"), "{multi_port_notes:?}");
+    let service =
+        "[[service]]\nname = \"http\"\nvip = \"web\"\nport = [80, 443]\npersistence = {}\n";
+    let multi_port_notes =
+        client.plan(&plan_request(&format!("{WEB}{service}"))).await.unwrap().notes;
+    assert!(
+        multi_port_notes.len() == 2 && multi_port_notes[0].starts_with("service http: each port"),
+        "{multi_port_notes:?}"
+    );
     let response = client.apply(&apply_request(WEB, Some(plan.revision))).await.unwrap();
     assert_eq!(
         response,
-        ApplyResponse { revision: 1, changed: true, changes: plan.changes, warnings: Vec::new(), notes: notes.clone() }
+        ApplyResponse {
+            revision: 1,
+            changed: true,
+            changes: plan.changes,
+            warnings: Vec::new(),
+            notes: notes.clone()
+        }
     );
     let exported = client.export().await.unwrap();
-    assert!(exported.starts_with("# lvs-agent cluster file, exported at revision 1\n"), "{exported}");
+    assert!(
+        exported.starts_with("# lvs-agent cluster file, exported at revision 1\n"),
+        "{exported}"
+    );
     let again = client.apply(&apply_request(&exported, None)).await.unwrap();
-    assert_eq!(again, ApplyResponse { revision: 1, changed: false, changes: Vec::new(), warnings: Vec::new(), notes });
+    assert_eq!(
+        again,
+        ApplyResponse {
+            revision: 1,
+            changed: false,
+            changes: Vec::new(),
+            warnings: Vec::new(),
+            notes
+        }
+    );
 }
 
 #[tokio::test]
@@ -71,7 +111,10 @@ async fn next_holder_reports_synced_connections() {
     let (dir, fake) = (SocketDir::new("next-holder"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
     let next = client.next_holder(&"web".parse().unwrap()).await.unwrap().unwrap();
-    assert_eq!((next.node.as_str(), next.connections.known, next.connections.open), ("d2", Some(818), 820));
+    assert_eq!(
+        (next.node.as_str(), next.connections.known, next.connections.open),
+        ("d2", Some(818), 820)
+    );
 }
 
 #[tokio::test]
@@ -84,16 +127,28 @@ async fn strict_apply_with_warnings_changes_nothing() {
         address: "10.0.0.99".parse().unwrap(),
     };
     fake.warnings.lock().unwrap().push(warning.clone());
-    assert_eq!(client.plan(&plan_request(WEB)).await.unwrap().warnings, std::slice::from_ref(&warning));
+    assert_eq!(
+        client.plan(&plan_request(WEB)).await.unwrap().warnings,
+        std::slice::from_ref(&warning)
+    );
     let strict = ApplyRequest { strict: true, ..apply_request(WEB, None) };
-    let Err(ClientError::Refused { code: 409, body }) = client.apply(&strict).await else { panic!("not refused") };
+    let Err(ClientError::Refused { code: 409, body }) = client.apply(&strict).await else {
+        panic!("not refused")
+    };
     assert_eq!(body.error, "refused because of --strict: nothing was changed");
-    assert!(body.details[0].starts_with("warning: server http/r9: no member of the cluster is at 10.0.0.99"), "{body:?}");
+    assert!(
+        body.details[0]
+            .starts_with("warning: server http/r9: no member of the cluster is at 10.0.0.99"),
+        "{body:?}"
+    );
     assert_eq!(fake.rules.lock().unwrap().0, 0);
     let applied = client.apply(&apply_request(WEB, None)).await.unwrap();
     assert_eq!((applied.revision, applied.warnings), (1, vec![warning]));
     fake.warnings.lock().unwrap().clear();
-    client.apply(&ApplyRequest { strict: true, prune: true, ..apply_request("", None) }).await.unwrap();
+    client
+        .apply(&ApplyRequest { strict: true, prune: true, ..apply_request("", None) })
+        .await
+        .unwrap();
     assert_eq!(fake.rules.lock().unwrap().0, 2, "no warnings are left");
 }
 
@@ -101,7 +156,8 @@ async fn strict_apply_with_warnings_changes_nothing() {
 async fn invalid_file_is_refused_with_all_problems() {
     let (dir, fake) = (SocketDir::new("wrong"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
-    let (code, body) = refusal(client.apply(&apply_request(&format!("{WEB}colour = 1\nport = 2\n"), None)).await);
+    let (code, body) =
+        refusal(client.apply(&apply_request(&format!("{WEB}colour = 1\nport = 2\n"), None)).await);
     assert_eq!((code, body.error.as_str(), body.details.len()), (422, "c.toml has 2 problems", 2));
     assert!(body.details[0].starts_with("c.toml:5:1: [[vip]] has no key `colour`"), "{body:?}");
     assert_eq!(*fake.rules.lock().unwrap(), (0, RuleSet::default().into()));
@@ -120,13 +176,20 @@ async fn errors_map_to_http_statuses() {
     assert!(body.error.contains("revision 0, the change was made for revision 9"), "{body:?}");
     let socket = dir.socket();
     assert!(raw(&socket, "GET /v2 HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 404"));
-    assert!(raw(&socket, "GET /v1/apply HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 405"));
+    assert!(
+        raw(&socket, "GET /v1/apply HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 405")
+    );
     let unknown_field = "{\"file_name\":\"a\",\"text\":\"\",\"base\":1}";
     let post = |body: &str, length: usize| {
-        format!("POST /v1/apply HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}")
+        format!(
+            "POST /v1/apply HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
     };
     let response = raw(&socket, &post(unknown_field, unknown_field.len())).await;
-    assert!(response.starts_with("HTTP/1.1 400") && response.contains("unknown field `base`"), "{response}");
+    assert!(
+        response.starts_with("HTTP/1.1 400") && response.contains("unknown field `base`"),
+        "{response}"
+    );
     let long = format!("\"{}", "x".repeat(MAX_REQUEST_BYTES));
     assert!(raw(&socket, &post(&long, long.len())).await.starts_with("HTTP/1.1 413"));
 }
@@ -136,7 +199,10 @@ async fn token_node_key_and_identity_routes_work() {
     let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
-    let token = client.create_token(&TokenRequest { ttl_s: 60, uses: 2, roles: roles.clone() }).await.unwrap();
+    let token = client
+        .create_token(&TokenRequest { ttl_s: 60, uses: 2, roles: roles.clone() })
+        .await
+        .unwrap();
     assert_eq!((token.status.uses_left, &token.status.roles), (2, &roles));
     assert_eq!(client.tokens().await.unwrap(), std::slice::from_ref(&token.status));
     client.revoke_token(token.status.id).await.unwrap();
@@ -144,7 +210,10 @@ async fn token_node_key_and_identity_routes_work() {
     client.set_roles(&"r3".parse().unwrap(), &roles).await.unwrap();
     assert_eq!(client.status().await.unwrap().nodes[4].roles, roles);
     client.remove_node(&"r3".parse().unwrap()).await.unwrap();
-    assert_eq!(refusal(client.remove_node(&"r3".parse().unwrap()).await), (409, body("no node named r3")));
+    assert_eq!(
+        refusal(client.remove_node(&"r3".parse().unwrap()).await),
+        (409, body("no node named r3"))
+    );
     client.allow_node(&"r3".parse().unwrap()).await.unwrap();
     let (code, error) = refusal(client.allow_node(&"r3".parse().unwrap()).await);
     assert_eq!((code, error.error.contains("r3 is not barred")), (409, true), "{error:?}");
@@ -165,17 +234,21 @@ async fn out_of_range_values_are_refused() {
     let (dir, fake) = (SocketDir::new("bounds"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
     let roles = Roles::new([Role::Witness]).unwrap();
-    for (ttl_s, uses) in [(59, 1), (30 * 86_400 + 1, 1), (60, 0), (60, 1001), (u64::MAX, u32::MAX)] {
+    for (ttl_s, uses) in [(59, 1), (30 * 86_400 + 1, 1), (60, 0), (60, 1001), (u64::MAX, u32::MAX)]
+    {
         let request = TokenRequest { ttl_s, uses, roles: roles.clone() };
         assert_eq!(refusal(client.create_token(&request).await).0, 422, "{request:?}");
     }
-    let identity = |ttl_s| IdentityRequest { name: "a".parse().unwrap(), access: Access::Admin, ttl_s };
+    let identity =
+        |ttl_s| IdentityRequest { name: "a".parse().unwrap(), access: Access::Admin, ttl_s };
     for ttl_s in [0, 366 * 86_400] {
         assert_eq!(refusal(client.create_identity(&identity(ttl_s)).await).0, 422);
     }
     let build_request = |method: &str, path: &str, body: &str| {
         let length = body.len();
-        format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}")
+        format!(
+            "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
     };
     for (request, code) in [
         (build_request("PUT", "/v1/nodes/r3/roles", "{\"roles\":[]}"), 400),
@@ -197,10 +270,14 @@ async fn out_of_range_values_are_refused() {
 
 #[tokio::test]
 async fn status_outside_a_cluster_gives_the_next_step() {
-    let (dir, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    let (dir, fake) =
+        (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
     let (client, _shutdown, _server) = start(&dir, &fake);
     let status = client.status().await.unwrap();
-    assert_eq!((status.cluster, status.problems), (None, vec![AdminError::NotInCluster.to_string()]));
+    assert_eq!(
+        (status.cluster, status.problems),
+        (None, vec![AdminError::NotInCluster.to_string()])
+    );
     assert_eq!(refusal(client.export().await).0, 409);
     assert_eq!(client.version().await.unwrap(), Version::current());
 }
@@ -213,7 +290,9 @@ async fn change_outlives_its_client_and_blocks_others() {
     let api = Api::new(fake.clone());
     let admin = fake.clone();
     let seeds = vec!["10.0.0.11:7400".parse().unwrap()];
-    let gone = timeout(SOON, api.change(JOIN_DEADLINE, async move { admin.join(seeds, None).await })).await;
+    let gone =
+        timeout(SOON, api.change(JOIN_DEADLINE, async move { admin.join(seeds, None).await }))
+            .await;
     assert!(gone.is_err(), "the client should disconnect first");
     let second = api.change(SOON, async { Ok(()) }).await.unwrap_err();
     assert_eq!(second.code, StatusCode::SERVICE_UNAVAILABLE);
@@ -227,7 +306,11 @@ async fn timed_out_change_releases_the_lock() {
     let api = Api::new(Arc::new(Fake::default()));
     let late = api.change::<()>(SOON, std::future::pending()).await.unwrap_err();
     assert_eq!(late.code, StatusCode::GATEWAY_TIMEOUT);
-    assert!(late.body.error.contains("check `lvs-agent status` before retrying"), "{:?}", late.body);
+    assert!(
+        late.body.error.contains("check `lvs-agent status` before retrying"),
+        "{:?}",
+        late.body
+    );
     assert!(api.change(CHANGE_DEADLINE, async { Ok(()) }).await.is_ok());
 }
 
@@ -241,7 +324,10 @@ async fn only_a_stale_socket_is_replaced() {
     assert!(!dir.socket().exists(), "the socket is removed at shutdown");
     // A dead agent leaves its socket behind.
     drop(std::os::unix::net::UnixListener::bind(dir.socket()).unwrap());
-    assert!(matches!(Client::new(dir.socket()).status().await, Err(ClientError::NotReachable { .. })));
+    assert!(matches!(
+        Client::new(dir.socket()).status().await,
+        Err(ClientError::NotReachable { .. })
+    ));
     let listener = AdminListener::bind(&dir.socket()).unwrap();
     assert_eq!(std::fs::metadata(dir.socket()).unwrap().permissions().mode() & 0o777, 0o600);
     drop(listener);
@@ -257,5 +343,8 @@ async fn shutdown_does_not_wait_for_slow_clients() {
     let mut slow = UnixStream::connect(dir.socket()).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
     shutdown.cancel();
-    timeout(Duration::from_secs(30), server).await.expect("it must not wait for the client").unwrap();
+    timeout(Duration::from_secs(30), server)
+        .await
+        .expect("it must not wait for the client")
+        .unwrap();
 }

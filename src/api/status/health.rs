@@ -47,12 +47,14 @@ impl Status {
 
     /// Adds a condition's text to `problems` or `notes`.
     pub fn add_line(&mut self, condition: &Condition) {
-        let lines = if condition.severity == Severity::Info { &mut self.notes } else { &mut self.problems };
+        let lines =
+            if condition.severity == Severity::Info { &mut self.notes } else { &mut self.problems };
         lines.push(condition.to_string());
     }
 
     pub(super) fn with_no_member(mut self, reason: &AdminError) -> Self {
-        self.conditions = vec![Condition::local(&NoMember(reason), &self.this, unix_ms(BootClock.unix_now()))];
+        self.conditions =
+            vec![Condition::local(&NoMember(reason), &self.this, unix_ms(BootClock.unix_now()))];
         self
     }
 }
@@ -61,17 +63,29 @@ struct NoMember<'a>(&'a AdminError);
 
 impl fmt::Display for NoMember<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if matches!(self.0, AdminError::NotInCluster) { f.write_str("not in a cluster") } else { self.0.fmt(f) }
+        if matches!(self.0, AdminError::NotInCluster) {
+            f.write_str("not in a cluster")
+        } else {
+            self.0.fmt(f)
+        }
     }
 }
 
 impl Problem for NoMember<'_> {
     fn code(&self) -> &'static str {
-        if matches!(self.0, AdminError::NotInCluster) { "not_in_cluster" } else { "member_not_started" }
+        if matches!(self.0, AdminError::NotInCluster) {
+            "not_in_cluster"
+        } else {
+            "member_not_started"
+        }
     }
 
     fn severity(&self) -> Severity {
-        if matches!(self.0, AdminError::NotInCluster) { Severity::Warning } else { Severity::Critical }
+        if matches!(self.0, AdminError::NotInCluster) {
+            Severity::Warning
+        } else {
+            Severity::Critical
+        }
     }
 
     fn subject(&self) -> Subject {
@@ -80,7 +94,9 @@ impl Problem for NoMember<'_> {
 
     fn fix(&self) -> String {
         match self.0 {
-            AdminError::NotInCluster => "run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`",
+            AdminError::NotInCluster => {
+                "run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"
+            }
             _ => "the agent keeps retrying; see `journalctl -u lvs-agent`",
         }
         .to_owned()

@@ -90,8 +90,19 @@ pub fn status() -> Status {
     use lvs_model::Role::{Director, RealServer};
     let refused = "connection refused";
     let r1 = ServerStatus {
-        local: Some(LocalView { state: ObservationStatus::Down, reason: "timeout after 500ms".to_owned() }),
-        ..server("r1", 21, vec![vote("d1", ObservationStatus::Down, "timeout after 500ms", true), up("d2"), up("r2")])
+        local: Some(LocalView {
+            state: ObservationStatus::Down,
+            reason: "timeout after 500ms".to_owned(),
+        }),
+        ..server(
+            "r1",
+            21,
+            vec![
+                vote("d1", ObservationStatus::Down, "timeout after 500ms", true),
+                up("d2"),
+                up("r2"),
+            ],
+        )
     };
     let r2 = ServerStatus {
         state: Rotation::Out,
@@ -114,7 +125,11 @@ pub fn status() -> Status {
         verdict: VerdictStatus::Undecided,
         why: "waiting for r3 to configure the VIP".to_owned(),
         in_place: false,
-        votes: vec![up("d1"), up("d2"), VoteStatus { age_ms: None, ..vote("r1", ObservationStatus::Unknown, "", false) }],
+        votes: vec![
+            up("d1"),
+            up("d2"),
+            VoteStatus { age_ms: None, ..vote("r1", ObservationStatus::Unknown, "", false) },
+        ],
         ..server("r3", 23, Vec::new())
     };
     Status {
@@ -155,9 +170,16 @@ pub fn status() -> Status {
             could_hold: Some(vec![name("d2")]),
             cannot_hold: [].into(),
             moved_off: Vec::new(),
-            less_fit: vec![DegradedDirector { node: name("d2"), fitness: 333, why: "reaches 1 of 3 servers of http".to_owned() }],
+            less_fit: vec![DegradedDirector {
+                node: name("d2"),
+                fitness: 333,
+                why: "reaches 1 of 3 servers of http".to_owned(),
+            }],
             in_place: vec![name("r1"), name("r2")],
-            missing: vec![MissingVip { node: name("r3"), why: "its agent is unreachable".to_owned() }],
+            missing: vec![MissingVip {
+                node: name("r3"),
+                why: "its agent is unreachable".to_owned(),
+            }],
             vrrp: None,
         }],
         services: vec![ServiceStatus {
@@ -170,20 +192,32 @@ pub fn status() -> Status {
             scheduler: Scheduler::Wlc,
             persistence: None,
             forward: vec!["dr".to_owned()],
-            check: Some("http GET / expects 200-299 every 1s, timeout 500ms, fall 2, rise 2".to_owned()),
+            check: Some(
+                "http GET / expects 200-299 every 1s, timeout 500ms, fall 2, rise 2".to_owned(),
+            ),
             servers: vec![r1, r2, r3],
         }],
         counts: PoolCounts { services: 1, servers: 3, servers_in: 1 },
         foreign: vec!["tcp 192.0.2.9:443 wrr".to_owned()],
         health: Health::Warning,
         conditions: vec![
-            condition("node_unreachable", Severity::Warning, "node r3 is unreachable", "check the machine"),
+            condition(
+                "node_unreachable",
+                Severity::Warning,
+                "node r3 is unreachable",
+                "check the machine",
+            ),
             Condition {
                 scope: Scope::Cluster,
                 subject: "cluster".to_owned(),
                 node: None,
                 advice: true,
-                ..condition("voters_are_real_servers", Severity::Info, "quorum depends on real servers r1, r2 and r3", "add a witness")
+                ..condition(
+                    "voters_are_real_servers",
+                    Severity::Info,
+                    "quorum depends on real servers r1, r2 and r3",
+                    "add a witness",
+                )
             },
         ],
         problems: vec!["node r3 is unreachable".to_owned()],
@@ -197,9 +231,14 @@ pub fn status() -> Status {
 /// Like [`status`], with maximum-length names and reasons longer than a line.
 pub fn status_with_long_names() -> Status {
     let text = serde_json::to_string(&status()).expect("a status is JSON");
-    let long = ["d1", "d2", "r1", "r2", "r3", "web", "http"].into_iter().fold(text, |text, short| {
-        text.replace(&format!("\"{short}\""), &format!("\"{short}-{}\"", "x".repeat(62 - short.len())))
-    });
+    let long =
+        ["d1", "d2", "r1", "r2", "r3", "web", "http"].into_iter().fold(text, |text, short| {
+            text.replace(
+                &format!("\"{short}\""),
+                &format!("\"{short}-{}\"", "x".repeat(62 - short.len())),
+            )
+        });
     let long = long.replace("connection refused", &"connection refused by a peer ".repeat(20));
-    serde_json::from_str(&long.replace("node r3 is unreachable", &"y".repeat(300))).expect("still a status")
+    serde_json::from_str(&long.replace("node r3 is unreachable", &"y".repeat(300)))
+        .expect("still a status")
 }

@@ -3,13 +3,18 @@
 #[test]
 fn json_field_names_are_stable() {
     let json = serde_json::to_value(super::sample::status()).unwrap();
-    let keys = |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" ");
+    let keys = |value: &serde_json::Value| {
+        value.as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" ")
+    };
     assert_eq!(
         keys(&json),
         "cluster conditions counts foreign guard_version health no_fence nodes not_started notes problems self services version vips"
     );
     assert_eq!(keys(&json["cluster"]), "id leader level quorum revision security term voters");
-    assert_eq!(keys(&json["cluster"]["security"]), "authority barred key other_authorities other_keys rotating");
+    assert_eq!(
+        keys(&json["cluster"]["security"]),
+        "authority barred key other_authorities other_keys rotating"
+    );
     assert_eq!(
         keys(&json["nodes"][0]),
         "address applied_index certificate_expires_unix_s kernel maintenance_since_unix_s name reachable revision roles state_hash version voter voter_why withdrawn zone"
@@ -36,7 +41,10 @@ fn json_field_names_are_stable() {
 #[test]
 fn status_without_protocol_and_port_parses() {
     let mut json = serde_json::to_value(super::sample::status()).unwrap();
-    json["services"][0].as_object_mut().unwrap().retain(|key, _| key != "protocol" && key != "port");
+    json["services"][0]
+        .as_object_mut()
+        .unwrap()
+        .retain(|key, _| key != "protocol" && key != "port");
     let status: super::Status = serde_json::from_value(json).unwrap();
     assert_eq!((status.services[0].protocol, status.services[0].port), (None, None));
 }

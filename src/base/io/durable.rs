@@ -47,7 +47,8 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileIoError> {
         // An interrupted write may have left a temporary file. Create the new one exclusively, so
         // that a planted symlink is never followed.
         ignore_not_found(fs::remove_file(temp_path))?;
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(temp_path)?;
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(mode).open(temp_path)?;
         file.write_all(content)?;
         file.set_permissions(fs::Permissions::from_mode(mode))?;
         file.sync_all()?;
@@ -66,7 +67,10 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileIoError> {
         let mut content = Vec::new();
         File::open(path)?.take(limit + 1).read_to_end(&mut content)?;
         if content.len() as u64 > limit {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("file is larger than {limit} bytes")));
+            return Err(io::Error::new(
+                io::ErrorKind::FileTooLarge,
+                format!("file is larger than {limit} bytes"),
+            ));
         }
         Ok(content)
     };
@@ -82,7 +86,9 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileIoError> {
 /// # Errors
 /// Any I/O error.
 pub fn remove(path: &Path) -> Result<(), FileIoError> {
-    ignore_not_found(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(file_error("remove", path))
+    ignore_not_found(fs::remove_file(path))
+        .and_then(|()| sync_parent(path))
+        .map_err(file_error("remove", path))
 }
 
 /// Syncs the parent directory, which makes a created or removed name durable.
@@ -90,7 +96,8 @@ pub fn remove(path: &Path) -> Result<(), FileIoError> {
 /// # Errors
 /// Any I/O error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory =
+        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }
 
@@ -126,7 +133,12 @@ mod tests {
         assert!(!dir.join("record.new").exists());
         remove(&path).unwrap();
         remove(&path).unwrap();
-        assert!(write(&dir.join("no such directory/record"), b"x").unwrap_err().to_string().starts_with("cannot write"));
+        assert!(
+            write(&dir.join("no such directory/record"), b"x")
+                .unwrap_err()
+                .to_string()
+                .starts_with("cannot write")
+        );
         fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -36,7 +36,9 @@ pub fn take(variable: &str) -> Result<OwnedFd, NotInherited> {
     let number = text.parse::<RawFd>().ok().filter(|fd| *fd > 2).ok_or(NotInherited::NotOpen)?;
     // SAFETY: borrowed only to test whether it is open; calls on a closed descriptor just fail.
     let borrowed = unsafe { BorrowedFd::borrow_raw(number) };
-    fcntl_getfd(borrowed).and_then(|_| fcntl_setfd(borrowed, FdFlags::CLOEXEC)).map_err(|_| NotInherited::NotOpen)?;
+    fcntl_getfd(borrowed)
+        .and_then(|_| fcntl_setfd(borrowed, FdFlags::CLOEXEC))
+        .map_err(|_| NotInherited::NotOpen)?;
     // SAFETY: it is open, the parent passed it for this purpose, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }

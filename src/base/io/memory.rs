@@ -129,13 +129,20 @@ impl Segment {
 }
 
 fn program_segments() -> Vec<Segment> {
-    unsafe extern "C" fn add(info: *mut libc::dl_phdr_info, _size: usize, segments: *mut c_void) -> libc::c_int {
+    unsafe extern "C" fn add(
+        info: *mut libc::dl_phdr_info,
+        _size: usize,
+        segments: *mut c_void,
+    ) -> libc::c_int {
         // SAFETY: both pointers are valid during the call (dl_iterate_phdr(3)); the second is the
         // vector passed below.
         let (info, segments) = unsafe { (&*info, &mut *segments.cast::<Vec<Segment>>()) };
         // SAFETY: the loader provides `dlpi_phnum` headers.
         let headers = unsafe { std::slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
-        for header in headers.iter().filter(|header| header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0) {
+        for header in headers
+            .iter()
+            .filter(|header| header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0)
+        {
             // The load offset wraps for an object mapped below its link address, as the vDSO can
             // be.
             let begin = info.dlpi_addr.wrapping_add(header.p_vaddr) as usize;
@@ -186,8 +193,12 @@ mod tests {
         let segments = program_segments();
         let (mut inside, mut sum) = (false, 0);
         for line in std::fs::read_to_string("/proc/self/smaps").unwrap().lines() {
-            if let Some(begin) = line.split_once('-').and_then(|(begin, _)| usize::from_str_radix(begin, 16).ok()) {
-                inside = segments.iter().any(|segment| (segment.begin..segment.begin + segment.bytes).contains(&begin));
+            if let Some(begin) =
+                line.split_once('-').and_then(|(begin, _)| usize::from_str_radix(begin, 16).ok())
+            {
+                inside = segments
+                    .iter()
+                    .any(|segment| (segment.begin..segment.begin + segment.bytes).contains(&begin));
             } else if let Some(size) = line.strip_prefix("Rss:").filter(|_| inside) {
                 sum += size.trim_end_matches("kB").trim().parse::<u64>().unwrap();
             }
@@ -199,7 +210,10 @@ mod tests {
     fn dropping_program_pages_lowers_rss() {
         // Needs its own process: concurrent tests would fault the pages back in.
         let test = "io::memory::tests::a_start_is_forgotten";
-        let output = Command::new(std::env::current_exe().unwrap()).args(["--exact", test, "--ignored"]).output().unwrap();
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", test, "--ignored"])
+            .output()
+            .unwrap();
         let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
     }
@@ -210,8 +224,11 @@ mod tests {
         // Touch every page, so that there is something to drop.
         for segment in program_segments() {
             // SAFETY: the segment is mapped and readable.
-            let bytes = unsafe { std::slice::from_raw_parts(segment.at(0).cast::<u8>(), segment.bytes) };
-            black_box(bytes.iter().step_by(PAGE_BYTES).fold(0_u8, |sum, byte| sum.wrapping_add(*byte)));
+            let bytes =
+                unsafe { std::slice::from_raw_parts(segment.at(0).cast::<u8>(), segment.bytes) };
+            black_box(
+                bytes.iter().step_by(PAGE_BYTES).fold(0_u8, |sum, byte| sum.wrapping_add(*byte)),
+            );
         }
         let before = program_kb();
         split_program_mappings();

@@ -1,11 +1,11 @@
 //! Utilities for files, process memory and privileges.
 
-pub mod runner_channel;
-#[cfg(any(test, feature = "testing"))]
-pub mod scratch;
 pub mod durable;
 pub mod inherit;
 pub mod memory;
 pub mod plain_file;
 pub mod port_names;
 pub mod privilege;
+pub mod runner_channel;
+#[cfg(any(test, feature = "testing"))]
+pub mod scratch;

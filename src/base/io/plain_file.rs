@@ -22,7 +22,8 @@ mod tests {
 
     #[test]
     fn fifo_and_directory_are_rejected_without_blocking() {
-        let directory = std::env::temp_dir().join(format!("lvs-agent-plain-file-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("lvs-agent-plain-file-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let pipe = directory.join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());

@@ -22,7 +22,9 @@ impl PortNames {
         let mut read = Self::default();
         for line in text.lines() {
             let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
-            let (Some(name), Some((port, protocol))) = (words.next(), words.next().and_then(|word| word.split_once('/'))) else {
+            let (Some(name), Some((port, protocol))) =
+                (words.next(), words.next().and_then(|word| word.split_once('/')))
+            else {
                 continue;
             };
             let Ok(port) = port.parse::<u16>() else { continue };
@@ -50,9 +52,13 @@ mod tests {
 
     #[test]
     fn aliases_resolve_and_first_name_wins() {
-        let read =
-            PortNames::read("# a comment\nhttp\t80/tcp\twww # WorldWideWeb\nwww-old 80/tcp\ndomain 53/udp\nodd\nodd2 x/tcp\n");
+        let read = PortNames::read(
+            "# a comment\nhttp\t80/tcp\twww # WorldWideWeb\nwww-old 80/tcp\ndomain 53/udp\nodd\nodd2 x/tcp\n",
+        );
         assert_eq!((read.name("tcp", 80), read.name("udp", 80)), (Some("http"), None));
-        assert_eq!((read.port("tcp", "www"), read.port("udp", "domain"), read.port("tcp", "domain")), (Some(80), Some(53), None));
+        assert_eq!(
+            (read.port("tcp", "www"), read.port("udp", "domain"), read.port("tcp", "domain")),
+            (Some(80), Some(53), None)
+        );
     }
 }

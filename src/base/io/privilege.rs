@@ -59,7 +59,10 @@ pub fn lower_limits() {
         let limit = getrlimit(resource);
         let lower = |of: Option<u64>| Some(of.map_or(max, |of| of.min(max)));
         // Lowering a limit needs no privilege.
-        let _ = setrlimit(resource, Rlimit { current: lower(limit.current), maximum: lower(limit.maximum) });
+        let _ = setrlimit(
+            resource,
+            Rlimit { current: lower(limit.current), maximum: lower(limit.maximum) },
+        );
     };
     lower(Resource::Rtprio, 0);
     lower(Resource::Memlock, DEFAULT_MEMLOCK_BYTES);
@@ -96,11 +99,15 @@ pub fn missing(needs: &[NeededCapability]) -> Result<Option<NeededCapability>, P
 ///
 /// # Errors
 /// A privilege cannot be dropped. The caller must exit.
-pub fn drop_privileges(needs: &[NeededCapability], extra: &[Capability]) -> Result<(), PrivilegeError> {
+pub fn drop_privileges(
+    needs: &[NeededCapability],
+    extra: &[Capability],
+) -> Result<(), PrivilegeError> {
     disable_dumps()?;
     set_no_new_privs(true).map_err(process("set no_new_privs"))?;
     let had = caps::read(None, CapSet::Permitted)?;
-    let wanted: CapsHashSet = needs.iter().map(|(capability, _)| *capability).chain(extra.iter().copied()).collect();
+    let wanted: CapsHashSet =
+        needs.iter().map(|(capability, _)| *capability).chain(extra.iter().copied()).collect();
     let kept: CapsHashSet = wanted.intersection(&had).copied().collect();
     narrow_bounding_set(&wanted, &had)?;
     caps::clear(None, CapSet::Ambient)?;
@@ -157,7 +164,10 @@ mod tests {
     const TEST: &str = "io::privilege::tests::what_is_given_up_stays_given_up_in_this_process_and_in_what_it_starts";
 
     fn status(text: &str) -> BTreeMap<&str, &str> {
-        text.lines().filter_map(|line| line.split_once(':')).map(|(key, value)| (key, value.trim())).collect()
+        text.lines()
+            .filter_map(|line| line.split_once(':'))
+            .map(|(key, value)| (key, value.trim()))
+            .collect()
     }
 
     fn mask(capabilities: &CapsHashSet) -> u64 {
@@ -186,7 +196,11 @@ mod tests {
         let ours = std::fs::read_to_string("/proc/thread-self/status").unwrap();
         let childs = Command::new("cat").arg("/proc/self/status").output().unwrap().stdout;
         let childs = String::from_utf8(childs).unwrap();
-        let wanted: CapsHashSet = AGENT.iter().map(|(capability, _)| *capability).chain([Capability::CAP_IPC_LOCK]).collect();
+        let wanted: CapsHashSet = AGENT
+            .iter()
+            .map(|(capability, _)| *capability)
+            .chain([Capability::CAP_IPC_LOCK])
+            .collect();
         let kept = mask(&wanted.intersection(&had).copied().collect());
         let narrowed = had.contains(&Capability::CAP_SETPCAP);
         for (owner, text) in [("ours", &ours), ("a child's", &childs)] {
@@ -194,8 +208,16 @@ mod tests {
             for set in ["CapPrm", "CapEff"] {
                 assert_eq!(hex(status[set]) & !kept, 0, "{owner} {set} {}", status[set]);
             }
-            assert_eq!((status["CapInh"], status["CapAmb"]), ("0000000000000000", "0000000000000000"), "{owner}");
-            assert!(!narrowed || hex(status["CapBnd"]) & !mask(&wanted) == 0, "{owner} {}", status["CapBnd"]);
+            assert_eq!(
+                (status["CapInh"], status["CapAmb"]),
+                ("0000000000000000", "0000000000000000"),
+                "{owner}"
+            );
+            assert!(
+                !narrowed || hex(status["CapBnd"]) & !mask(&wanted) == 0,
+                "{owner} {}",
+                status["CapBnd"]
+            );
             assert_eq!(status["NoNewPrivs"], "1", "{owner}");
         }
         assert_eq!(hex(status(&ours)["CapEff"]), kept);

@@ -28,5 +28,6 @@ pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
 
 /// Returns true if `fd` is a Unix `SOCK_SEQPACKET` socket.
 pub fn is_packet_socket(fd: impl AsFd) -> bool {
-    socket_domain(&fd).ok() == Some(AddressFamily::UNIX) && socket_type(&fd).ok() == Some(SocketType::SEQPACKET)
+    socket_domain(&fd).ok() == Some(AddressFamily::UNIX)
+        && socket_type(&fd).ok() == Some(SocketType::SEQPACKET)
 }

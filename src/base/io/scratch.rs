@@ -11,7 +11,10 @@ pub struct Scratch(PathBuf);
 
 impl Scratch {
     /// Uses `/dev/shm` if it exists, because some tests wait for a thousand commits.
-    #[expect(clippy::new_without_default, reason = "creating a directory is too much for a default")]
+    #[expect(
+        clippy::new_without_default,
+        reason = "creating a directory is too much for a default"
+    )]
     pub fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);

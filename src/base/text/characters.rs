@@ -5,7 +5,8 @@ use std::{borrow::Cow, fmt};
 /// Whether a character can move the cursor, change the terminal's state or reorder a line.
 pub fn is_unsafe(c: char) -> bool {
     // The line and paragraph separators, and the Bidi_Control characters of Unicode.
-    c.is_control() || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Writes the characters that `pick` selects as `\u001B`, which JSON and TOML strings read back.
@@ -15,7 +16,11 @@ pub fn escape(text: &str, pick: impl Fn(char) -> bool) -> Cow<'_, str> {
     }
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        if pick(c) { escaped.push_str(&format!("\\u{:04X}", u32::from(c))) } else { escaped.push(c) }
+        if pick(c) {
+            escaped.push_str(&format!("\\u{:04X}", u32::from(c)))
+        } else {
+            escaped.push(c)
+        }
     }
     escaped.into()
 }
@@ -53,7 +58,9 @@ impl Suspect {
             '\u{2013}' => ("an en dash", Some('-')),
             '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", Some('-')),
             '\u{3002}' => ("a full-width character", Some('.')),
-            '\u{ff01}'..='\u{ff5e}' => ("a full-width character", char::from_u32(u32::from(found) - 0xfee0)),
+            '\u{ff01}'..='\u{ff5e}' => {
+                ("a full-width character", char::from_u32(u32::from(found) - 0xfee0))
+            }
             char::REPLACEMENT_CHARACTER => ("bytes that are not UTF-8", None),
             _ if is_unsafe(found) => ("a control character", None),
             _ => return None,
@@ -63,7 +70,9 @@ impl Suspect {
 
     /// Finds the first one in a text, with its byte offset. Tabs and line ends do not count.
     pub fn find(text: &str) -> Option<(usize, Self)> {
-        text.char_indices().filter(|(_, c)| !matches!(c, '\t' | '\r' | '\n')).find_map(|(at, c)| Some((at, Self::classify(c)?)))
+        text.char_indices()
+            .filter(|(_, c)| !matches!(c, '\t' | '\r' | '\n'))
+            .find_map(|(at, c)| Some((at, Self::classify(c)?)))
     }
 
     /// The ASCII character that it resembles, if any.
@@ -80,7 +89,9 @@ impl fmt::Display for Suspect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, code) = (self.name, u32::from(self.character));
         match self.lookalike {
-            _ if self.character == char::REPLACEMENT_CHARACTER => write!(f, "{name}: save the file as UTF-8"),
+            _ if self.character == char::REPLACEMENT_CHARACTER => {
+                write!(f, "{name}: save the file as UTF-8")
+            }
             None => write!(f, "{name} (U+{code:04X}): remove it"),
             Some(' ') => write!(f, "{name} (U+{code:04X}): type a plain space instead"),
             Some(lookalike) => write!(f, "{name} (U+{code:04X}): type `{lookalike}` instead"),
@@ -96,13 +107,19 @@ mod tests {
     fn suspects_are_named_with_a_remedy() {
         let named = |text| Suspect::find(text).map(|(at, suspect)| format!("{at}: {suspect}"));
         assert_eq!(named("a\t“b”").unwrap(), "2: curly quotes (U+201C): type `\"` instead");
-        assert_eq!(named("10：80").unwrap(), "2: a full-width character (U+FF1A): type `:` instead");
+        assert_eq!(
+            named("10：80").unwrap(),
+            "2: a full-width character (U+FF1A): type `:` instead"
+        );
         assert_eq!(named("1\u{200b}").unwrap(), "1: a zero-width space (U+200B): remove it");
         assert_eq!(named("正常 é\r\n"), None);
     }
 
     #[test]
     fn only_invisible_characters_are_escaped() {
-        assert_eq!(visible("“正常”\u{a0}\x1b\u{9b}\u{202e}\n"), r"“正常”\u00A0\u001B\u009B\u202E\u000A");
+        assert_eq!(
+            visible("“正常”\u{a0}\x1b\u{9b}\u{202e}\n"),
+            r"“正常”\u00A0\u001B\u009B\u202E\u000A"
+        );
     }
 }

@@ -34,7 +34,8 @@ pub fn decode(mut bytes: Vec<u8>) -> Text {
     };
     if text.content.match_indices('\r').any(|(at, _)| !text.content[at..].starts_with("\r\n")) {
         // Converting a file to CRLF twice leaves CR CR LF.
-        text.content = text.content.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
+        text.content =
+            text.content.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
     }
     text
 }
@@ -48,7 +49,9 @@ fn has_zeros_at(half: usize, bytes: &[u8]) -> bool {
 fn utf8(bytes: Vec<u8>) -> Text {
     match String::from_utf8(bytes) {
         Ok(content) => Text { content, is_lossy: false },
-        Err(error) => Text { content: String::from_utf8_lossy(error.as_bytes()).into_owned(), is_lossy: true },
+        Err(error) => {
+            Text { content: String::from_utf8_lossy(error.as_bytes()).into_owned(), is_lossy: true }
+        }
     }
 }
 
@@ -83,7 +86,11 @@ mod tests {
         for text in [SAMPLE.to_owned(), format!("\u{feff}{SAMPLE}")] {
             let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            let wide = "\u{feff}".chars().chain(SAMPLE.chars()).flat_map(|c| u32::from(c).to_le_bytes()).collect();
+            let wide = "\u{feff}"
+                .chars()
+                .chain(SAMPLE.chars())
+                .flat_map(|c| u32::from(c).to_le_bytes())
+                .collect();
             for bytes in [text.into_bytes(), little, big, wide] {
                 assert_eq!(decode(bytes), Text { content: SAMPLE.to_owned(), is_lossy: false });
             }
@@ -92,8 +99,14 @@ mod tests {
 
     #[test]
     fn invalid_bytes_are_marked() {
-        assert_eq!(decode(b"# caf\xe9\na".to_vec()), Text { content: "# caf\u{fffd}\na".to_owned(), is_lossy: true });
-        assert_eq!(decode(b"\xff\xfea\0b".to_vec()), Text { content: "a\u{fffd}".to_owned(), is_lossy: true });
+        assert_eq!(
+            decode(b"# caf\xe9\na".to_vec()),
+            Text { content: "# caf\u{fffd}\na".to_owned(), is_lossy: true }
+        );
+        assert_eq!(
+            decode(b"\xff\xfea\0b".to_vec()),
+            Text { content: "a\u{fffd}".to_owned(), is_lossy: true }
+        );
     }
 
     #[test]

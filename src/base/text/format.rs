@@ -59,7 +59,8 @@ impl Format {
     }
 
     fn of_line(line: &str) -> Option<Self> {
-        let mut words = line.split(|c: char| c.is_whitespace() || c == '{').filter(|word| !word.is_empty());
+        let mut words =
+            line.split(|c: char| c.is_whitespace() || c == '{').filter(|word| !word.is_empty());
         let (first, second) = (words.next()?, words.next().unwrap_or_default());
         let key = line.split_once('=').map(|(key, _)| key.trim());
         Some(match (first, key) {
@@ -67,11 +68,17 @@ impl Format {
             (_, Some("roles" | "seeds")) => Self::AgentFile,
             (_, Some("virtual" | "virtual6")) => Self::Ldirectord,
             _ if first.starts_with("#!/") => Self::Script,
-            ("global_defs" | "vrrp_instance" | "vrrp_script" | "vrrp_sync_group" | "virtual_server" | "real_server", None) => {
-                Self::Keepalived
-            }
+            (
+                "global_defs" | "vrrp_instance" | "vrrp_script" | "vrrp_sync_group"
+                | "virtual_server" | "real_server",
+                None,
+            ) => Self::Keepalived,
             ("deadtime" | "auto_failback" | "bcast" | "ucast", None) => Self::Heartbeat,
-            _ if !first.starts_with('#') && (line.contains(" IPaddr::") || line.contains(" IPaddr2::")) => Self::Heartbeat,
+            _ if !first.starts_with('#')
+                && (line.contains(" IPaddr::") || line.contains(" IPaddr2::")) =>
+            {
+                Self::Heartbeat
+            }
             ("frontend" | "backend" | "defaults", None) => Self::Haproxy,
             ("upstream" | "worker_processes", None) => Self::Nginx,
             ("Prot", None) if second.starts_with("LocalAddress") => Self::IpvsListing,
@@ -79,7 +86,9 @@ impl Format {
             ("IP", _) if line.starts_with("IP Virtual Server") => Self::IpvsListing,
             ("-A" | "-a" | "--add-service" | "ipvsadm" | "/sbin/ipvsadm", _) => Self::IpvsRules,
             ("sudo", _) if second == "ipvsadm" => Self::IpvsRules,
-            ("apiVersion:" | "vip:" | "vips:" | "service:" | "services:" | "roles:", None) => Self::Yaml,
+            ("apiVersion:" | "vip:" | "vips:" | "service:" | "services:" | "roles:", None) => {
+                Self::Yaml
+            }
             _ => return None,
         })
     }

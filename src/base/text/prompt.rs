@@ -7,10 +7,14 @@ const MAX_PROMPT_CHARS: usize = 160;
 /// A bare `#` is taken for a comment, although it is root's prompt too.
 pub fn strip(line: &str) -> Option<&str> {
     let line = line.trim_start();
-    let (at, sign) = line.char_indices().take(MAX_PROMPT_CHARS).find(|(_, c)| matches!(c, '#' | '$' | '%'))?;
+    let (at, sign) =
+        line.char_indices().take(MAX_PROMPT_CHARS).find(|(_, c)| matches!(c, '#' | '$' | '%'))?;
     let (prompt, command) = (&line[..at], &line[at + 1..]);
     // The name of a Python environment comes first: `(venv) `.
-    let prompt = prompt.strip_prefix('(').and_then(|rest| rest.split_once(") ")).map_or(prompt, |(_, prompt)| prompt);
+    let prompt = prompt
+        .strip_prefix('(')
+        .and_then(|rest| rest.split_once(") "))
+        .map_or(prompt, |(_, prompt)| prompt);
     let has_gap = command.is_empty() || command.starts_with(char::is_whitespace);
     let is_plain = prompt.chars().all(|c| c.is_alphanumeric() || " @:~/._-[]".contains(c));
     let first = prompt.split(' ').next().unwrap_or_default();
@@ -32,9 +36,16 @@ mod tests {
 
     #[test]
     fn common_prompts_are_stripped() {
-        for prompt in
-            ["[root@lb1 ~]# ", "[ops@lb1 lvs]$", "root@lb1:/etc# ", "$ ", "% ", "lb1:~ # ", "sh-4.2# ", "(env) me@lb1 ~ % "]
-        {
+        for prompt in [
+            "[root@lb1 ~]# ",
+            "[ops@lb1 lvs]$",
+            "root@lb1:/etc# ",
+            "$ ",
+            "% ",
+            "lb1:~ # ",
+            "sh-4.2# ",
+            "(env) me@lb1 ~ % ",
+        ] {
             assert_eq!(strip(&format!("{prompt}ipvsadm -C")), Some("ipvsadm -C"), "{prompt}");
         }
         assert_eq!(strip("root@lb1:~#"), Some(""));
@@ -42,7 +53,16 @@ mod tests {
 
     #[test]
     fn scripts_and_comments_have_no_prompt() {
-        for line in ["# ipvsadm -C", "$IPVSADM -C", "ssh root@lb1 # go", "a=b# c", "[ipvs]# c", "[ $# = 0 ]", "fi # done", "-C"] {
+        for line in [
+            "# ipvsadm -C",
+            "$IPVSADM -C",
+            "ssh root@lb1 # go",
+            "a=b# c",
+            "[ipvs]# c",
+            "[ $# = 0 ]",
+            "fi # done",
+            "-C",
+        ] {
             assert_eq!(strip(line), None, "{line}");
         }
     }

@@ -1,8 +1,11 @@
 //! Arguments of `configure`.
 
 use super::security::roles;
-use lvs_model::{config::value::{interface, node_address}, NodeName, Roles, TimingProfile, ZoneName};
 use clap::Args as ClapArgs;
+use lvs_model::{
+    NodeName, Roles, TimingProfile, ZoneName,
+    config::value::{interface, node_address},
+};
 use std::net::SocketAddr;
 
 /// Arguments of `configure`.

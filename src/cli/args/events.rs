@@ -1,8 +1,8 @@
 //! Arguments and help of `events`.
 
+use clap::Args as ClapArgs;
 use lvs_base::clock::unix_ms;
 use lvs_model::{DurationText, KindSelector};
-use clap::Args as ClapArgs;
 use std::time::Duration;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
@@ -49,7 +49,9 @@ fn since(text: &str) -> Result<Since, String> {
     // Missing date parts default to zero, and a missing offset to UTC.
     let suffixes = ["", "Z", ":00Z", "T00:00:00Z"];
     let text = text.trim().replacen(' ', "T", 1);
-    let at = suffixes.iter().find_map(|suffix| OffsetDateTime::parse(&format!("{text}{suffix}"), &Rfc3339).ok());
+    let at = suffixes
+        .iter()
+        .find_map(|suffix| OffsetDateTime::parse(&format!("{text}{suffix}"), &Rfc3339).ok());
     let unix_ms = at.and_then(|at| u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok());
     unix_ms
         .map(Since::At)
@@ -88,9 +90,13 @@ mod tests {
         assert_eq!(since("10m"), Ok(Since::Ago(Duration::from_secs(600))));
         assert_eq!(since("7d"), Ok(Since::Ago(DAY * 7)));
         let at = |text: &str| since(text).map(|since| since.unix_ms(Duration::ZERO));
-        for text in
-            ["2026-12-20", "2026-12-20 00:00", "2026-12-20T00:00:00", "2026-12-20T00:00:00Z", "2026-12-20T01:00:00.000+01:00"]
-        {
+        for text in [
+            "2026-12-20",
+            "2026-12-20 00:00",
+            "2026-12-20T00:00:00",
+            "2026-12-20T00:00:00Z",
+            "2026-12-20T01:00:00.000+01:00",
+        ] {
             assert_eq!(at(text), Ok(1_797_724_800_000), "{text}");
         }
         for invalid in ["", "soon", "10", "2026-13-20", "2026-12-20T25:00", "1969-12-20"] {

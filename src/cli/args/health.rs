@@ -1,8 +1,8 @@
 //! Arguments and help of `health`.
 
 use super::seconds;
-use lvs_model::ServiceName;
 use clap::Args as ClapArgs;
+use lvs_model::ServiceName;
 use std::time::Duration;
 
 pub(super) const HEALTH_HELP: &str = "\

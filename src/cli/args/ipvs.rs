@@ -1,8 +1,8 @@
 //! Arguments of `ipvs`.
 
 use super::help::{IPVS_LIST_HELP, IPVS_RESTORE_HELP, IPVS_SAVE_HELP, IPVS_ZERO_HELP};
-use lvs_model::NodeName;
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
+use lvs_model::NodeName;
 use std::{net::IpAddr, path::PathBuf};
 
 /// Subcommands of `ipvs`.
@@ -99,7 +99,13 @@ pub struct IpvsListArgs {
     #[arg(long, group = "what")]
     pub tun_info: bool,
     /// List connections.
-    #[arg(long, short, visible_alias = "connection", group = "what", conflicts_with = "fwmark_service")]
+    #[arg(
+        long,
+        short,
+        visible_alias = "connection",
+        group = "what",
+        conflicts_with = "fwmark_service"
+    )]
     pub conn: bool,
     /// Show idle connection timeouts.
     #[arg(long, visible_alias = "timeout", group = "what", conflicts_with = "service")]

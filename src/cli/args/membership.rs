@@ -1,7 +1,7 @@
 //! Arguments of `init`, `join`, `leave` and `restart`.
 
-use lvs_model::{config::value::node_address, Level};
 use clap::Args as ClapArgs;
+use lvs_model::{Level, config::value::node_address};
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// Arguments of `init`.

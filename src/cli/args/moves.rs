@@ -1,8 +1,8 @@
 //! Arguments and help of `switchover`, `maintenance` and `withdraw`.
 
 use super::servers::timeout;
-use lvs_model::{NodeName, VipName};
 use clap::{Args as ClapArgs, ValueEnum};
+use lvs_model::{NodeName, VipName};
 use std::time::Duration;
 
 /// Arguments of `withdraw`.

@@ -1,6 +1,6 @@
 //! Arguments of `realserver-script`.
 
-use crate::realserver::{Os, TunnelKind, ForwardMethod};
+use crate::realserver::{ForwardMethod, Os, TunnelKind};
 use clap::Args as ClapArgs;
 use std::net::IpAddr;
 

@@ -1,12 +1,15 @@
 //! Arguments of `node`, `token`, `identity`, `keys` and `ca`.
 
 use super::help::{
-    CA_ROTATE_HELP, IDENTITY_CREATE_HELP, IDENTITY_LIST_HELP, IDENTITY_REVOKE_HELP, KEYS_ROTATE_HELP, NODE_ALLOW_HELP,
-    NODE_LIST_HELP, NODE_REMOVE_HELP, NODE_ROLES_HELP, TOKEN_CREATE_HELP, TOKEN_LIST_HELP, TOKEN_REVOKE_HELP,
+    CA_ROTATE_HELP, IDENTITY_CREATE_HELP, IDENTITY_LIST_HELP, IDENTITY_REVOKE_HELP,
+    KEYS_ROTATE_HELP, NODE_ALLOW_HELP, NODE_LIST_HELP, NODE_REMOVE_HELP, NODE_ROLES_HELP,
+    TOKEN_CREATE_HELP, TOKEN_LIST_HELP, TOKEN_REVOKE_HELP,
 };
-use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
-use lvs_model::{config::value, Access, DurationText, IdentityName, NodeName, Role, Roles, TokenId};
 use clap::{Args as ClapArgs, Subcommand};
+use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
+use lvs_model::{
+    Access, DurationText, IdentityName, NodeName, Role, Roles, TokenId, config::value,
+};
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -214,6 +217,10 @@ fn ttl(range_s: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String
         if range_s.contains(&ttl.as_secs()) {
             return Ok(ttl);
         }
-        Err(format!("use {} to {}d", DurationText(Duration::from_secs(*range_s.start())), range_s.end() / DAY.as_secs()))
+        Err(format!(
+            "use {} to {}d",
+            DurationText(Duration::from_secs(*range_s.start())),
+            range_s.end() / DAY.as_secs()
+        ))
     }
 }

@@ -1,7 +1,7 @@
 //! Arguments and help of `explain`, `check`, `drain`, `disable`, `enable` and `weight`.
 
-use lvs_model::{DurationText, ServerSelector, ServiceName};
 use clap::Args as ClapArgs;
+use lvs_model::{DurationText, ServerSelector, ServiceName};
 use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `explain`.

@@ -1,8 +1,8 @@
 //! Tests of argument parsing and help texts.
 
 use super::*;
-use lvs_model::Access;
 use clap::CommandFactory;
+use lvs_model::Access;
 
 fn command(line: &str) -> Result<CliCommand, clap::Error> {
     Args::try_parse_from(line.split(' ')).map(|args| args.command)
@@ -23,7 +23,10 @@ fn help_lists_all_commands_within_100_columns() {
     for word in words.chain(["  10  plan --exit-code", "  11  drain --wait"]) {
         assert!(help.contains(word), "{word} is missing in\n{help}");
     }
-    assert!(!help.contains("worker") && !help.contains("runner"), "internal commands must be hidden");
+    assert!(
+        !help.contains("worker") && !help.contains("runner"),
+        "internal commands must be hidden"
+    );
     check_help(&mut definition, "lvs-agent");
 }
 
@@ -34,7 +37,8 @@ fn check_help(definition: &mut clap::Command, path: &str) {
         let text = sub.clone().term_width(100).render_long_help().to_string();
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(
-            text.contains("xample") || matches!(sub.get_name(), "worker" | "script-runner" | "help"),
+            text.contains("xample")
+                || matches!(sub.get_name(), "worker" | "script-runner" | "help"),
             "{path} has no example"
         );
         check_help(sub, &path);
@@ -90,7 +94,10 @@ fn configure_requires_only_roles() {
         Err(error) => Err(error.to_string()),
     };
     let minimal = configure("--roles director").unwrap();
-    assert_eq!((minimal.address, minimal.interface, minimal.seeds.len(), minimal.force), (None, None, 0, false));
+    assert_eq!(
+        (minimal.address, minimal.interface, minimal.seeds.len(), minimal.force),
+        (None, None, 0, false)
+    );
     let all = "--roles real-server,director --address 10.0.0.11 --interface eth0 --node d1 --zone z1 --seeds 10.0.0.12,10.0.0.13:7500 \
                --timing wan --force --json --no-service --dry-run";
     let all = configure(&all.split_whitespace().collect::<Vec<_>>().join(" ")).unwrap();
@@ -106,14 +113,17 @@ fn configure_requires_only_roles() {
         ("--roles director --interface lo", "not on `lo`"),
         ("--roles director --timing slow", "use fast, lan or wan"),
     ] {
-        let error = configure(invalid).map(|args| panic!("{args:?}")).unwrap_or_else(|error: String| error);
+        let error =
+            configure(invalid).map(|args| panic!("{args:?}")).unwrap_or_else(|error: String| error);
         assert!(error.contains(expected), "{invalid}: {error}");
     }
 }
 
 #[test]
 fn seeds_are_addresses() {
-    let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11 10.0.0.12:7500") else { panic!("not parsed") };
+    let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11 10.0.0.12:7500") else {
+        panic!("not parsed")
+    };
     assert_eq!(join.seeds, ["10.0.0.11:7400".parse().unwrap(), "10.0.0.12:7500".parse().unwrap()]);
     let error = command("lvs-agent join d1.example.org").unwrap_err();
     assert_eq!(error.exit_code(), 2);
@@ -122,7 +132,9 @@ fn seeds_are_addresses() {
 
 #[test]
 fn seeds_may_be_comma_separated() {
-    let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11,10.0.0.12:7500 10.0.0.13 --token lvs1_x") else {
+    let Ok(CliCommand::Join(join)) =
+        command("lvs-agent join 10.0.0.11,10.0.0.12:7500 10.0.0.13 --token lvs1_x")
+    else {
         panic!("not parsed")
     };
     let seeds: Vec<String> = join.seeds.iter().map(ToString::to_string).collect();
@@ -133,7 +145,9 @@ fn seeds_may_be_comma_separated() {
 #[test]
 fn token_create_defaults_and_limits() {
     let create = |line: &str| match command(line) {
-        Ok(CliCommand::Token(TokenCommand::Create(args))) => Ok((args.ttl.as_secs(), args.uses, args.roles.to_string())),
+        Ok(CliCommand::Token(TokenCommand::Create(args))) => {
+            Ok((args.ttl.as_secs(), args.uses, args.roles.to_string()))
+        }
         Ok(other) => panic!("{other:?}"),
         Err(error) => Err(error.to_string()),
     };
@@ -170,9 +184,17 @@ fn identity_is_read_only_by_default() {
 
 #[test]
 fn server_option_is_global_and_needs_a_port() {
-    let server = |line: &str| Args::try_parse_from(line.split(' ')).map(|args| args.remote.server).map_err(|_| ());
-    assert_eq!(server("lvs-agent --server d1.example.org:7443 status"), Ok(Some("d1.example.org:7443".to_owned())));
-    assert_eq!(server("lvs-agent token list --server [::1]:7443"), Ok(Some("[::1]:7443".to_owned())));
+    let server = |line: &str| {
+        Args::try_parse_from(line.split(' ')).map(|args| args.remote.server).map_err(|_| ())
+    };
+    assert_eq!(
+        server("lvs-agent --server d1.example.org:7443 status"),
+        Ok(Some("d1.example.org:7443".to_owned()))
+    );
+    assert_eq!(
+        server("lvs-agent token list --server [::1]:7443"),
+        Ok(Some("[::1]:7443".to_owned()))
+    );
     for invalid in ["d1", ":7443", "d1:0", "d1:x", "d1:70000"] {
         assert_eq!(server(&format!("lvs-agent --server {invalid} status")), Err(()), "{invalid}");
     }
@@ -196,9 +218,10 @@ fn child_processes_inherit_the_guards_options() {
     let line = "lvs-agent --config /a.toml run --log debug --log-format json --socket /s";
     let args = Args::try_parse_from(line.split(' ')).unwrap();
     let CliCommand::Run(log) = &args.command else { panic!("{args:?}") };
-    for (process, command) in
-        [("worker", CliCommand::Worker(log.clone())), ("script-runner", CliCommand::ScriptRunner(log.clone()))]
-    {
+    for (process, command) in [
+        ("worker", CliCommand::Worker(log.clone())),
+        ("script-runner", CliCommand::ScriptRunner(log.clone())),
+    ] {
         let mut words = vec![OsString::from("lvs-agent")];
         words.extend(args.for_child(process, log));
         let child = Args::try_parse_from(words).unwrap();

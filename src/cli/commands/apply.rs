@@ -1,8 +1,8 @@
 //! `lvs-agent apply`: replaces the cluster configuration.
 
 use super::{cluster_file, palette, print_json};
-use lvs_api::{ApplyRequest, Client};
 use crate::{CommandFailure, Exit, args::ApplyArgs, render, terminal};
+use lvs_api::{ApplyRequest, Client};
 
 pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;

@@ -1,9 +1,9 @@
 //! `lvs-agent backup`: writes the cluster's state and keys to a file.
 
 use super::{print_json, upgrade::too_old};
+use crate::{CommandFailure, Exit, args::BackupArgs, terminal};
 use lvs_api::Client;
 use lvs_base::{errors::with_sources, io::durable};
-use crate::{CommandFailure, Exit, args::BackupArgs, terminal};
 use lvs_cluster::members::Backup;
 use std::{
     fs,
@@ -19,18 +19,26 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
     }
     let response = client.backup().await.map_err(too_old)?;
     let file = response.file().unwrap_or_default();
-    let Backup { state, .. } = Backup::decode(&file).map_err(|error| failed(format!("the agent's response {error}")))?;
+    let Backup { state, .. } =
+        Backup::decode(&file).map_err(|error| failed(format!("the agent's response {error}")))?;
     if !response.quorum {
-        terminal::warn("warning: this director has no quorum, so another node may have newer state\n");
+        terminal::warn(
+            "warning: this director has no quorum, so another node may have newer state\n",
+        );
     }
     if to_stdout {
         let written = stdout().write_all(&file).and_then(|()| stdout().flush());
-        return written.map(|()| Exit::Ok).map_err(|error| failed(format!("cannot write the backup to stdout: {error}")));
+        return written
+            .map(|()| Exit::Ok)
+            .map_err(|error| failed(format!("cannot write the backup to stdout: {error}")));
     }
     write(&args.file, &file)?;
-    let (name, cluster_id, revision) = (args.file.display().to_string(), &state.cluster_id, state.revision);
+    let (name, cluster_id, revision) =
+        (args.file.display().to_string(), &state.cluster_id, state.revision);
     if args.json {
-        print_json(&serde_json::json!({ "file": name, "cluster_id": cluster_id, "revision": revision, "bytes": file.len() }))?;
+        print_json(
+            &serde_json::json!({ "file": name, "cluster_id": cluster_id, "revision": revision, "bytes": file.len() }),
+        )?;
     } else {
         terminal::print(&format!(
             "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: it contains the cluster's keys\n",
@@ -43,7 +51,10 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
 /// Replaces the file atomically, so that a failure keeps the previous backup. Follows symlinks.
 fn write(path: &Path, content: &[u8]) -> Result<(), CommandFailure> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let line = format!("{} is not a regular file: give a file name, or `-` for stdout", path.display());
+        let line = format!(
+            "{} is not a regular file: give a file name, or `-` for stdout",
+            path.display()
+        );
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());

@@ -1,12 +1,26 @@
 //! `lvs-agent check`: runs a cluster file's health checks once, from this machine.
 
 use super::{cluster_file, palette, print_json};
-use lvs_base::{errors::with_sources, io::privilege::{AGENT, drop_privileges}, tasks::Tasks};
-use crate::{Args, CommandFailure, Exit, args::{CheckArgs, LogArgs}, render::{self, CheckResult}, terminal};
-use lvs_model::{config::cluster, Check, CheckKind, ServerName, ServerSelector, ServiceName, state::{RuleSet, Target}, verdict::check_address};
-use lvs_vip::guard::{RunnerCommand, io::runner};
-use lvs_health::{hysteresis::ProbeOutcome, io::probe, ScriptRunner};
+use crate::{
+    Args, CommandFailure, Exit,
+    args::{CheckArgs, LogArgs},
+    render::{self, CheckResult},
+    terminal,
+};
 use futures_util::stream::{self, StreamExt};
+use lvs_base::{
+    errors::with_sources,
+    io::privilege::{AGENT, drop_privileges},
+    tasks::Tasks,
+};
+use lvs_health::{ScriptRunner, hysteresis::ProbeOutcome, io::probe};
+use lvs_model::{
+    Check, CheckKind, ServerName, ServerSelector, ServiceName,
+    config::cluster,
+    state::{RuleSet, Target},
+    verdict::check_address,
+};
+use lvs_vip::guard::{RunnerCommand, io::runner};
 use serde::Serialize;
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
@@ -40,15 +54,21 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
     let rules = cluster::parse(&file, &text)?;
     let select_checks = select_checks(&rules, opts.real_server.as_ref());
     if select_checks.is_empty() {
-        let subject = opts.real_server.as_ref().map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
+        let subject = opts
+            .real_server
+            .as_ref()
+            .map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
         let line = format!("{file} has no {subject} with a health check: add [service.check]");
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let (tasks, stop) = (Tasks::default(), CancellationToken::new());
-    let runs_scripts = select_checks.iter().any(|job| matches!(job.check.kind, CheckKind::Script { .. }));
-    let scripts = if runs_scripts { script_runner(args, &tasks, &stop) } else { ScriptRunner::off() };
+    let runs_scripts =
+        select_checks.iter().any(|job| matches!(job.check.kind, CheckKind::Script { .. }));
+    let scripts =
+        if runs_scripts { script_runner(args, &tasks, &stop) } else { ScriptRunner::off() };
     // Drop to the agent's privileges, so that a check passes here only if it would pass there.
-    drop_privileges(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
+    drop_privileges(&AGENT, &[])
+        .map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
     let probes = run_checks(select_checks, &scripts).await;
     stop.cancel();
     if opts.json {
@@ -56,13 +76,17 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
     } else {
         terminal::print(&render::check_results(&probes, palette()))?;
     }
-    Ok(if probes.iter().all(|probe| probe.result.outcome == ProbeOutcome::Passed) { Exit::Ok } else { Exit::Failed })
+    Ok(if probes.iter().all(|probe| probe.result.outcome == ProbeOutcome::Passed) {
+        Exit::Ok
+    } else {
+        Exit::Failed
+    })
 }
 
 fn select_checks<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<CheckJob<'a>> {
-    let selected = rules
-        .checked_targets()
-        .filter(|(_, service, server)| of.is_none_or(|of| of.matches(&service.name, &server.name, server.address)));
+    let selected = rules.checked_targets().filter(|(_, service, server)| {
+        of.is_none_or(|of| of.matches(&service.name, &server.name, server.address))
+    });
     let select_checks = selected.flat_map(|(target, service, server)| {
         let has_several = service.checks_of(server).count() > 1;
         service.checks_of(server).enumerate().map(move |(nth, check)| CheckJob {
@@ -80,10 +104,12 @@ fn select_checks<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<Che
 pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken) -> ScriptRunner {
     let log = LogArgs { log: Some("warn".to_owned()), ..LogArgs::default() };
     let started = || -> Result<ScriptRunner, String> {
-        let program = std::env::current_exe().map_err(|error| format!("cannot find the path of this program: {error}"))?;
+        let program = std::env::current_exe()
+            .map_err(|error| format!("cannot find the path of this program: {error}"))?;
         let command = RunnerCommand { program, args: args.for_child("script-runner", &log) };
         let socket = runner::start(&command).map_err(|error| with_sources(&error))?;
-        ScriptRunner::serve(socket, tasks, stop).map_err(|error| format!("cannot connect to the script runner: {error}"))
+        ScriptRunner::serve(socket, tasks, stop)
+            .map_err(|error| format!("cannot connect to the script runner: {error}"))
     };
     started().unwrap_or_else(|why| {
         terminal::warn(&format!("warning: {why}\n"));
@@ -93,13 +119,14 @@ pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken
 
 /// Runs the checks concurrently and returns the results in input order.
 async fn run_checks(select_checks: Vec<CheckJob<'_>>, scripts: &ScriptRunner) -> Vec<CheckResult> {
-    let probes = select_checks.into_iter().map(|CheckJob { target, address, check, called }| async move {
-        let mut result = probe(scripts, &target, address, check).await;
-        if let Some(called) = called {
-            result.reason = result.reason.labelled(called);
-        }
-        CheckResult { target, address, result }
-    });
+    let probes =
+        select_checks.into_iter().map(|CheckJob { target, address, check, called }| async move {
+            let mut result = probe(scripts, &target, address, check).await;
+            if let Some(called) = called {
+                result.reason = result.reason.labelled(called);
+            }
+            CheckResult { target, address, result }
+        });
     stream::iter(probes).buffered(CONCURRENCY).collect().await
 }
 
@@ -122,7 +149,8 @@ mod tests {
 
     #[tokio::test]
     async fn selected_servers_are_probed_once_in_order() {
-        let directory = std::env::temp_dir().join(format!("lvs-agent-check-{:x}", rand::random::<u64>()));
+        let directory =
+            std::env::temp_dir().join(format!("lvs-agent-check-{:x}", rand::random::<u64>()));
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(directory.join("r1"), "-1").unwrap();
         std::fs::write(directory.join("r2"), "7").unwrap();
@@ -138,18 +166,44 @@ mod tests {
              [[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n",
             directory.display()
         );
-        let rules = cluster::parse("c.toml", &text).unwrap_or_else(|error| panic!("{}", error.lines().join("\n")));
+        let rules = cluster::parse("c.toml", &text)
+            .unwrap_or_else(|error| panic!("{}", error.lines().join("\n")));
         let count = |of: &str| select_checks(&rules, Some(&of.parse().unwrap())).len();
-        assert_eq!((count("r1"), count("http/r2"), count("10.0.0.22"), count("unasked/r1")), (1, 1, 1, 0));
+        assert_eq!(
+            (count("r1"), count("http/r2"), count("10.0.0.22"), count("unasked/r1")),
+            (1, 1, 1, 0)
+        );
         let probes = run_checks(select_checks(&rules, None), &ScriptRunner::off()).await;
         std::fs::remove_dir_all(&directory).unwrap();
         let results: Vec<String> = probes
             .iter()
             .map(json)
-            .map(|results| format!("{}/{} {} {} {:?}", results.service, results.server, results.address, results.result, results.weight))
+            .map(|results| {
+                format!(
+                    "{}/{} {} {} {:?}",
+                    results.service,
+                    results.server,
+                    results.address,
+                    results.result,
+                    results.weight
+                )
+            })
             .collect();
-        let r3_results = ["http/r3 10.0.0.23:80 passed Some(7)", "http/r3 10.0.0.23:81 failed None"];
-        assert_eq!(results, ["http/r1 10.0.0.21:80 failed None", "http/r2 10.0.0.22:80 passed Some(7)", r3_results[0], r3_results[1]]);
-        assert!(probes[3].result.reason.to_string().starts_with("check 2 (file): "), "{}", probes[3].result.reason);
+        let r3_results =
+            ["http/r3 10.0.0.23:80 passed Some(7)", "http/r3 10.0.0.23:81 failed None"];
+        assert_eq!(
+            results,
+            [
+                "http/r1 10.0.0.21:80 failed None",
+                "http/r2 10.0.0.22:80 passed Some(7)",
+                r3_results[0],
+                r3_results[1]
+            ]
+        );
+        assert!(
+            probes[3].result.reason.to_string().starts_with("check 2 (file): "),
+            "{}",
+            probes[3].result.reason
+        );
     }
 }

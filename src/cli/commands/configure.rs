@@ -5,14 +5,32 @@ mod modules;
 mod service;
 mod table_size;
 
-use super::{require_local, print_json};
+use super::{print_json, require_local};
+use crate::{
+    Args, CommandFailure, Exit,
+    args::ConfigureArgs,
+    render::{self, Configured, ServiceOutcome},
+    terminal::{self, Progress},
+};
+use file::ExistingFile;
 use lvs_api::Client;
 use lvs_base::errors::with_sources;
-use crate::{Args, CommandFailure, Exit, args::ConfigureArgs, render::{self, Configured, ServiceOutcome}, terminal::{self, Progress}};
-use lvs_model::{config::{AgentConfig, agent::{DEFAULT_DATA_DIR, DEFAULT_FILE}, agent_file::{AgentFile, short_address}, parse_agent, value::DEFAULT_PORT}, Role};
-use lvs_dataplane::kernel::{Family, io::{address::Addresses, primary_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
 use lvs_cluster::members::NodeIdentity;
-use file::ExistingFile;
+use lvs_dataplane::kernel::{
+    Family,
+    io::{address::Addresses, primary_name},
+    own_address::{ChosenAddress, NoAddress, WantedAddress, choose},
+};
+use lvs_model::{
+    Role,
+    config::{
+        AgentConfig,
+        agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
+        agent_file::{AgentFile, short_address},
+        parse_agent,
+        value::DEFAULT_PORT,
+    },
+};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -69,7 +87,10 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
             Ok((outcome, not_started)) => (done.service, reason) = (outcome, not_started),
             Err(mut failure) => {
                 if done.written {
-                    failure.lines.push(format!("{} was written; fix the error and run `configure` again", path.display()));
+                    failure.lines.push(format!(
+                        "{} was written; fix the error and run `configure` again",
+                        path.display()
+                    ));
                 }
                 return Err(failure);
             }
@@ -81,7 +102,10 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
     }
     report(opts, &done)?;
     match reason {
-        Some(reason) => Err(CommandFailure::new(Exit::NotStarted, format!("the agent is running, but its node cannot start: {reason}"))),
+        Some(reason) => Err(CommandFailure::new(
+            Exit::NotStarted,
+            format!("the agent is running, but its node cannot start: {reason}"),
+        )),
         None => Ok(Exit::Ok),
     }
 }
@@ -89,12 +113,16 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
 /// Chooses this node's address from the machine's current interfaces.
 async fn address(opts: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
     let read_error = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
-    let network = Addresses::open().map_err(read_error)?.host_network().await.map_err(read_error)?;
+    let network =
+        Addresses::open().map_err(read_error)?.host_network().await.map_err(read_error)?;
     let wanted = WantedAddress {
         address: opts.address.map(|address| address.ip()),
         // All nodes of a cluster use the same address family.
         family: opts.seeds.first().map(|seed| Family::of(&seed.ip())),
-        interface: opts.interface.as_ref().map(|name| primary_name(name).unwrap_or_else(|| name.clone())),
+        interface: opts
+            .interface
+            .as_ref()
+            .map(|name| primary_name(name).unwrap_or_else(|| name.clone())),
         is_vip_interface: opts.roles.has(Role::Director),
     };
     choose(&network, &wanted).map_err(|none| no_address(opts, none))
@@ -105,10 +133,14 @@ fn no_address(opts: &ConfigureArgs, none: NoAddress) -> CommandFailure {
     let roles = opts.roles.to_string().replace(", ", ",");
     let mut lines = vec![none.reason];
     if none.candidates.is_empty() {
-        lines.push(format!("give the address explicitly: lvs-agent configure --roles {roles} --address ADDRESS"));
+        lines.push(format!(
+            "give the address explicitly: lvs-agent configure --roles {roles} --address ADDRESS"
+        ));
     } else {
         lines.push("choose an address:".to_owned());
-        let line = |address, interface| format!("  lvs-agent configure --roles {roles} --address {address}   # on {interface}");
+        let line = |address, interface| {
+            format!("  lvs-agent configure --roles {roles} --address {address}   # on {interface}")
+        };
         lines.extend(none.candidates.iter().map(|found| line(found.address, &found.interface)));
     }
     CommandFailure { exit: Exit::Invalid, lines }
@@ -136,9 +168,13 @@ fn current_cluster(
     existing: Option<&AgentConfig>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<String>, CommandFailure> {
-    let data_dir = existing.map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |existing| existing.data_dir.clone());
+    let data_dir = existing
+        .map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |existing| existing.data_dir.clone());
     let identity = NodeIdentity::load(&data_dir).map_err(|error| {
-        CommandFailure::new(Exit::Failed, format!("cannot determine whether this node is in a cluster: {}", with_sources(&error)))
+        CommandFailure::new(
+            Exit::Failed,
+            format!("cannot determine whether this node is in a cluster: {}", with_sources(&error)),
+        )
     })?;
     let Some(identity) = identity else { return Ok(None) };
     let (name, id) = (&identity.name, &identity.cluster_id);
@@ -160,18 +196,29 @@ fn current_cluster(
     }
     if let Some(existing) = existing.filter(|existing| existing.address != config.address) {
         let (before, now) = (short_address(existing.address), short_address(config.address));
-        warnings.push(format!("at its next start, {name} will notify cluster {id} of its move from {before} to {now}"));
+        warnings.push(format!(
+            "at its next start, {name} will notify cluster {id} of its move from {before} to {now}"
+        ));
     }
     Ok(Some(identity.cluster_id))
 }
 
 /// Prints the file that would be written on stdout, and the commentary on stderr.
-fn dry_run_report(opts: &ConfigureArgs, done: &Configured, text: &str, would_write: bool) -> Result<Exit, CommandFailure> {
+fn dry_run_report(
+    opts: &ConfigureArgs,
+    done: &Configured,
+    text: &str,
+    would_write: bool,
+) -> Result<Exit, CommandFailure> {
     if opts.json {
         return report(opts, done);
     }
     let path = done.config.display();
-    let end = if would_write { format!("would write {path}:\n") } else { format!("{path} already has these settings:\n") };
+    let end = if would_write {
+        format!("would write {path}:\n")
+    } else {
+        format!("{path} already has these settings:\n")
+    };
     terminal::warn(&format!("{}{end}", render::chosen_settings(done)));
     terminal::warn(&render::warning_lines(&done.warnings));
     terminal::print(text)?;

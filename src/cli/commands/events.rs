@@ -1,8 +1,8 @@
 //! `lvs-agent events`: prints or follows the cluster's event history.
 
 use super::{palette, print_json};
-use lvs_api::Client;
 use crate::{CommandFailure, Exit, args::EventsArgs, render, terminal};
+use lvs_api::Client;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_events::{EventHistory, SeenEvents};
 use lvs_model::Event;
@@ -50,7 +50,9 @@ pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, Comm
 }
 
 fn show(args: &EventsArgs, events: Vec<Event>) -> Result<(), CommandFailure> {
-    let is_selected = |event: &Event| args.kind.is_empty() || args.kind.iter().any(|selector| selector.matches(event.kind));
+    let is_selected = |event: &Event| {
+        args.kind.is_empty() || args.kind.iter().any(|selector| selector.matches(event.kind))
+    };
     for event in events.iter().filter(|event| is_selected(event)) {
         if args.json {
             print_json(event)?;
@@ -64,6 +66,9 @@ fn show(args: &EventsArgs, events: Vec<Event>) -> Result<(), CommandFailure> {
 /// Warns about missing history once, and again only if it recurs.
 fn warn(history: &EventHistory, warned: &mut BTreeSet<String>) {
     let missing = render::missing_events(history);
-    missing.iter().filter(|line| !warned.contains(*line)).for_each(|line| terminal::warn(&format!("warning: {line}\n")));
+    missing
+        .iter()
+        .filter(|line| !warned.contains(*line))
+        .for_each(|line| terminal::warn(&format!("warning: {line}\n")));
     *warned = missing.into_iter().collect();
 }

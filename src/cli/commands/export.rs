@@ -1,7 +1,7 @@
 //! `lvs-agent export`: prints the cluster configuration as a cluster file.
 
-use lvs_api::{Client, OMITTED_PREFIX};
 use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
+use lvs_api::{Client, OMITTED_PREFIX};
 use std::{
     fs::OpenOptions,
     io::{self, Write},
@@ -13,8 +13,9 @@ pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, Comm
     let text = client.export().await?;
     match &args.output {
         None => terminal::print(&text)?,
-        Some(path) => write(path, &text)
-            .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))?,
+        Some(path) => write(path, &text).map_err(|error| {
+            CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
+        })?,
     }
     warn_about_overrides(&text);
     Ok(Exit::Ok)
@@ -23,13 +24,20 @@ pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, Comm
 /// Warns about overrides that the export omits. The file's header lists them all.
 fn warn_about_overrides(text: &str) {
     const SHOWN: usize = 10;
-    let omitted: Vec<&str> =
-        text.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix(OMITTED_PREFIX)).collect();
+    let omitted: Vec<&str> = text
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .filter_map(|line| line.strip_prefix(OMITTED_PREFIX))
+        .collect();
     if omitted.is_empty() {
         return;
     }
     let lines: String = omitted.iter().take(SHOWN).map(|line| format!("  {line}\n")).collect();
-    let more = if omitted.len() > SHOWN { format!("  and {} more\n", omitted.len() - SHOWN) } else { String::new() };
+    let more = if omitted.len() > SHOWN {
+        format!("  and {} more\n", omitted.len() - SHOWN)
+    } else {
+        String::new()
+    };
     terminal::warn(&format!(
         "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
     ));
@@ -38,5 +46,11 @@ fn warn_about_overrides(text: &str) {
 /// Creates the file with mode 0600, since it may contain VRRP keys. An existing file keeps its
 /// mode.
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(text.as_bytes())
+    OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?
+        .write_all(text.as_bytes())
 }

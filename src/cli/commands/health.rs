@@ -1,8 +1,8 @@
 //! `lvs-agent health`, which follows the conventions of Nagios plugins.
 
 use super::{client, print_json};
-use lvs_api::{Status, status::Health};
 use crate::{Args, CommandFailure, Exit, args::HealthArgs, render, terminal};
+use lvs_api::{Status, status::Health};
 use lvs_model::{Condition, Scope, ServiceName, Severity};
 use serde::Serialize;
 use std::process::ExitCode;
@@ -24,16 +24,24 @@ pub(super) async fn run(args: &Args, opts: &HealthArgs) -> ExitCode {
     };
     let printed = match opts.json {
         true => print_json(&report),
-        false => terminal::print(&render::plugin_line(report.health, &report.summary, &report.conditions)),
+        false => terminal::print(&render::plugin_line(
+            report.health,
+            &report.summary,
+            &report.conditions,
+        )),
     };
     exit_code(printed.map_or(Health::Unknown, |()| report.health))
 }
 
 /// Reports wrong arguments as unknown: their usual exit code, 2, would mean critical.
-pub(in crate) fn usage_error(error: &clap::Error) -> ExitCode {
+pub(crate) fn usage_error(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     // The exit code says the same if the line cannot be printed.
-    let _ = terminal::print(&render::plugin_line(Health::Unknown, text.lines().next().unwrap_or_default(), &[]));
+    let _ = terminal::print(&render::plugin_line(
+        Health::Unknown,
+        text.lines().next().unwrap_or_default(),
+        &[],
+    ));
     exit_code(Health::Unknown)
 }
 
@@ -47,8 +55,15 @@ fn exit_code(health: Health) -> ExitCode {
 }
 
 async fn status(args: &Args, opts: &HealthArgs) -> Result<Status, CommandFailure> {
-    let timed_out = |_| CommandFailure::new(Exit::NoQuorum, format!("the agent did not respond within {:?}", opts.timeout));
-    Ok(timeout(opts.timeout, client(args)?.status_of(opts.service.as_ref())).await.map_err(timed_out)??)
+    let timed_out = |_| {
+        CommandFailure::new(
+            Exit::NoQuorum,
+            format!("the agent did not respond within {:?}", opts.timeout),
+        )
+    };
+    Ok(timeout(opts.timeout, client(args)?.status_of(opts.service.as_ref()))
+        .await
+        .map_err(timed_out)??)
 }
 
 impl Report {
@@ -59,11 +74,16 @@ impl Report {
     fn from_status(mut status: Status, service: Option<&ServiceName>) -> Self {
         if let Some(name) = service.filter(|_| status.health != Health::Unknown) {
             let listed = status.services.iter().find(|listed| listed.name.matches(name));
-            let Some((name, vip)) = listed.map(|listed| (listed.name.clone(), listed.vip.clone())) else {
-                return Self::unknown(format!("no service named {name}: `lvs-agent status` lists all services"));
+            let Some((name, vip)) = listed.map(|listed| (listed.name.clone(), listed.vip.clone()))
+            else {
+                return Self::unknown(format!(
+                    "no service named {name}: `lvs-agent status` lists all services"
+                ));
             };
             status.conditions.retain(|condition| match condition.scope {
-                Scope::Service | Scope::Server => condition.subject.split('/').next() == Some(name.as_str()),
+                Scope::Service | Scope::Server => {
+                    condition.subject.split('/').next() == Some(name.as_str())
+                }
                 Scope::Vip => condition.subject == vip.as_str(),
                 Scope::Cluster | Scope::Node => true,
             });
@@ -83,7 +103,12 @@ mod tests {
     fn with_another_service_down() -> Status {
         let mut status = sample::status();
         let node = status.conditions[0].clone();
-        let down = Condition { severity: Severity::Critical, scope: Scope::Service, subject: "other".to_owned(), ..node };
+        let down = Condition {
+            severity: Severity::Critical,
+            scope: Scope::Service,
+            subject: "other".to_owned(),
+            ..node
+        };
         status.conditions.insert(0, down);
         Status { health: Health::Critical, ..status }
     }
@@ -92,12 +117,18 @@ mod tests {
     fn service_filter_ignores_other_services_but_not_nodes() {
         let own = sample::status().services[0].name.clone();
         assert_eq!(Report::from_status(with_another_service_down(), None).health, Health::Critical);
-        assert_eq!(Report::from_status(with_another_service_down(), Some(&own)).health, Health::Warning);
+        assert_eq!(
+            Report::from_status(with_another_service_down(), Some(&own)).health,
+            Health::Warning
+        );
     }
 
     #[test]
     fn misspelt_service_is_unknown() {
-        assert_eq!(Report::from_status(sample::status(), Some(&"nosuch".parse().unwrap())).health, Health::Unknown);
+        assert_eq!(
+            Report::from_status(sample::status(), Some(&"nosuch".parse().unwrap())).health,
+            Health::Unknown
+        );
     }
 
     #[test]
@@ -105,6 +136,9 @@ mod tests {
         let mut json = serde_json::to_value(sample::status()).unwrap();
         json.as_object_mut().unwrap().retain(|key, _| key != "health" && key != "conditions");
         let report = Report::from_status(serde_json::from_value(json).unwrap(), None);
-        assert!(report.health == Health::Unknown && report.summary.contains("upgrade"), "{report:?}");
+        assert!(
+            report.health == Health::Unknown && report.summary.contains("upgrade"),
+            "{report:?}"
+        );
     }
 }

@@ -1,8 +1,12 @@
 //! `lvs-agent identity`: manages client certificates for the remote API.
 
 use super::{palette, print_json, print_table};
+use crate::{
+    CommandFailure, Exit,
+    args::{IdentityCommand, IdentityCreateArgs},
+    render, terminal,
+};
 use lvs_api::{Client, CreatedIdentity, IdentityRequest};
-use crate::{CommandFailure, Exit, args::{IdentityCommand, IdentityCreateArgs}, render, terminal};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
@@ -11,7 +15,10 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-pub(super) async fn run(client: &Client, command: &IdentityCommand) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    client: &Client,
+    command: &IdentityCommand,
+) -> Result<Exit, CommandFailure> {
     match command {
         IdentityCommand::Create(args) => create(client, args).await?,
         IdentityCommand::List(args) => {
@@ -19,10 +26,7 @@ pub(super) async fn run(client: &Client, command: &IdentityCommand) -> Result<Ex
             if args.json {
                 print_json(&identities)?;
             } else {
-                print_table(
-                    &render::identities(&identities, palette()),
-                    "no remote identities",
-                )?;
+                print_table(&render::identities(&identities, palette()), "no remote identities")?;
             }
         }
         IdentityCommand::Revoke(args) => {
@@ -46,7 +50,11 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
     let path = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.pem", args.name)));
     // Create the file first: if it could not be written later, the key would be lost.
     let file = if path == Path::new("-") { None } else { Some(PendingFile::create(&path)?) };
-    let request = IdentityRequest { name: args.name.clone(), access: args.access(), ttl_s: args.ttl.as_secs() };
+    let request = IdentityRequest {
+        name: args.name.clone(),
+        access: args.access(),
+        ttl_s: args.ttl.as_secs(),
+    };
     let CreatedIdentity { bundle, status } = client.create_identity(&request).await?;
     let bundle = Zeroizing::new(bundle);
     let Some(file) = file else { return terminal::print(&bundle) };
@@ -73,7 +81,10 @@ impl<'a> PendingFile<'a> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => {
-                let line = format!("{} already exists: move it away, or choose another file with --output", path.display());
+                let line = format!(
+                    "{} already exists: move it away, or choose another file with --output",
+                    path.display()
+                );
                 CommandFailure::new(Exit::Invalid, line)
             }
             _ => write_error(path, &error),
@@ -82,7 +93,10 @@ impl<'a> PendingFile<'a> {
     }
 
     fn finish(mut self, text: &str) -> Result<(), CommandFailure> {
-        let written = self.file.as_mut().map_or(Ok(()), |file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+        let written = self
+            .file
+            .as_mut()
+            .map_or(Ok(()), |file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
         written.map_err(|error| write_error(self.path, &error))?;
         self.file = None;
         Ok(())

@@ -1,8 +1,8 @@
 //! `lvs-agent init`: creates a cluster.
 
 use super::print_json;
-use lvs_api::{Client, InitRequest};
 use crate::{CommandFailure, Exit, args::InitArgs, render, terminal};
+use lvs_api::{Client, InitRequest};
 use lvs_model::Level;
 
 pub(super) async fn run(client: &Client, args: &InitArgs) -> Result<Exit, CommandFailure> {

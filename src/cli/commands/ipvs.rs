@@ -1,11 +1,23 @@
 //! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
 use super::input_file;
+use crate::{
+    CommandFailure, Exit,
+    args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs},
+    import::ipvsadm::{self, ImportOptions, Resolver},
+    render::ipvs::{self, Columns, Style},
+    terminal,
+};
 use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
 use lvs_base::{errors::with_sources, io::port_names::PortNames, text::decode};
-use crate::{CommandFailure, Exit, args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs}, render::ipvs::{self, Columns, Style}, terminal, import::ipvsadm::{self, Resolver, ImportOptions}};
-use lvs_model::{config::{cluster, value::MAX_ADDRESSES}, NodeName};
-use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, connections}, Listing, WantedConnections};
+use lvs_dataplane::kernel::{
+    DataPlaneError, Listing, ServiceKey, WantedConnections,
+    io::{Ipvs, connections},
+};
+use lvs_model::{
+    NodeName,
+    config::{cluster, value::MAX_ADDRESSES},
+};
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -24,11 +36,16 @@ enum Source<'a> {
 }
 
 /// Runs an `ipvs` subcommand. `client` is set if it targets other nodes.
-pub(super) async fn run(command: &IpvsCommand, client: Option<&Client>) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    command: &IpvsCommand,
+    client: Option<&Client>,
+) -> Result<Exit, CommandFailure> {
     let source = |node| client.map_or(Source::Kernel, |client| Source::Nodes(client, node));
     match command {
         IpvsCommand::List(opts) => list(opts, source(opts.node.as_ref())).await?,
-        IpvsCommand::Save(opts) => terminal::print(&ipvs::saved(&table(source(opts.node.as_ref())).await?))?,
+        IpvsCommand::Save(opts) => {
+            terminal::print(&ipvs::saved(&table(source(opts.node.as_ref())).await?))?
+        }
         IpvsCommand::Zero(opts) => zero(opts, client).await?,
         IpvsCommand::Restore(opts) => restore(opts)?,
     }
@@ -39,8 +56,12 @@ pub(super) async fn run(command: &IpvsCommand, client: Option<&Client>) -> Resul
 fn selected_service(name: &IpvsServiceArgs) -> Result<Option<ServiceKey>, CommandFailure> {
     let IpvsServiceArgs { tcp_service, udp_service, sctp_service, fwmark_service, ipv6 } = name;
     let names = Resolver { ports: &PortNames::load(), host: &resolve };
-    ipvsadm::named_service([tcp_service, udp_service, sctp_service].map(Option::as_deref), (*fwmark_service, *ipv6), &names)
-        .map_err(|reason| CommandFailure::new(Exit::Invalid, reason))
+    ipvsadm::named_service(
+        [tcp_service, udp_service, sctp_service].map(Option::as_deref),
+        (*fwmark_service, *ipv6),
+        &names,
+    )
+    .map_err(|reason| CommandFailure::new(Exit::Invalid, reason))
 }
 
 /// Returns the connection filter for `service`.
@@ -57,10 +78,16 @@ fn connection_filter(service: Option<ServiceKey>) -> WantedConnections {
 async fn zero(opts: &IpvsZeroArgs, client: Option<&Client>) -> Result<(), CommandFailure> {
     let service = selected_service(&opts.service)?;
     let Some(client) = client else {
-        return if Ipvs::default().zero(service.as_ref()).await? { Ok(()) } else { Err(not_loaded()) };
+        return if Ipvs::default().zero(service.as_ref()).await? {
+            Ok(())
+        } else {
+            Err(not_loaded())
+        };
     };
     let zeroed = client.zero_counters(&ZeroRequest { node: opts.node.clone(), service }).await?;
-    let failed = |NodeZeroed { node, error }| Some(format!("cannot zero the counters on {node}: {}", error?));
+    let failed = |NodeZeroed { node, error }| {
+        Some(format!("cannot zero the counters on {node}: {}", error?))
+    };
     let lines: Vec<String> = zeroed.into_iter().filter_map(failed).collect();
     if lines.is_empty() { Ok(()) } else { Err(CommandFailure { exit: Exit::Failed, lines }) }
 }
@@ -69,7 +96,8 @@ async fn list(opts: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFail
     let names = if opts.numeric { PortNames::default() } else { PortNames::load() };
     let service = selected_service(&opts.service)?;
     let wanted = if opts.conn { connection_filter(service) } else { WantedConnections::None };
-    if let (Source::Nodes(client, node), true) = (source, opts.conn || opts.timeouts || opts.daemon) {
+    if let (Source::Nodes(client, node), true) = (source, opts.conn || opts.timeouts || opts.daemon)
+    {
         return list_remote_state(opts, wanted, (client, node), &names).await;
     }
     if opts.conn {
@@ -93,7 +121,10 @@ async fn list(opts: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFail
         (opts.persistent_conn, Columns::Persistent),
         (opts.tun_info, Columns::Tunnels),
     ];
-    let columns = columns.into_iter().find(|(wanted, _)| *wanted).map_or(Columns::Plain, |(_, columns)| columns);
+    let columns = columns
+        .into_iter()
+        .find(|(wanted, _)| *wanted)
+        .map_or(Columns::Plain, |(_, columns)| columns);
     let listing = table(source).await?;
     if listing.counters_frozen && (opts.stats || opts.rate) {
         terminal::warn(FROZEN_COUNTERS);
@@ -101,7 +132,8 @@ async fn list(opts: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFail
     let style = Style { columns, exact: opts.exact, names };
     let Some(service) = service else { return terminal::print(&ipvs::listing(&listing, &style)) };
     let listed = listing.services.iter().find(|listed| listed.key == service).ok_or_else(|| {
-        let line = format!("IPVS has no service {service}: `lvs-agent ipvs list -n` lists all services");
+        let line =
+            format!("IPVS has no service {service}: `lvs-agent ipvs list -n` lists all services");
         CommandFailure::new(Exit::Failed, line)
     })?;
     terminal::print(&ipvs::one_service(listed, &style))
@@ -127,13 +159,19 @@ async fn list_remote_state(
             terminal::print(&ipvs::daemons(&state.daemons))?;
         }
         if opts.timeouts {
-            let timeouts = state.timeouts.map_or_else(|| "IPVS is not loaded\n".to_owned(), |timeouts| ipvs::timeouts(&timeouts));
+            let timeouts = state.timeouts.map_or_else(
+                || "IPVS is not loaded\n".to_owned(),
+                |timeouts| ipvs::timeouts(&timeouts),
+            );
             terminal::print(&timeouts)?;
         }
         if opts.conn {
             terminal::print(&ipvs::connections_title(opts.persistent_conn))?;
             let shown = |connection| ipvs::connection(connection, names, opts.persistent_conn);
-            state.connections.iter().try_for_each(|connection| terminal::print(&shown(connection)))?;
+            state
+                .connections
+                .iter()
+                .try_for_each(|connection| terminal::print(&shown(connection)))?;
         }
         if state.has_more {
             let shown = state.connections.len();
@@ -146,16 +184,24 @@ async fn list_remote_state(
 }
 
 /// Turns a node's error into a warning, or into a failure if it is the only node queried.
-fn node_warning(name: &NodeName, error: Option<String>, is_only: bool) -> Result<Option<String>, CommandFailure> {
+fn node_warning(
+    name: &NodeName,
+    error: Option<String>,
+    is_only: bool,
+) -> Result<Option<String>, CommandFailure> {
     match error {
-        Some(error) if is_only => Err(CommandFailure::new(Exit::Failed, format!("{name} did not respond: {error}"))),
+        Some(error) if is_only => {
+            Err(CommandFailure::new(Exit::Failed, format!("{name} did not respond: {error}")))
+        }
         Some(error) => Ok(Some(format!("warning: skipping {name}: {error}\n"))),
         None => Ok(None),
     }
 }
 
 async fn table(source: Source<'_>) -> Result<Listing, CommandFailure> {
-    let Source::Nodes(client, node) = source else { return Ipvs::default().list().await?.ok_or_else(not_loaded) };
+    let Source::Nodes(client, node) = source else {
+        return Ipvs::default().list().await?.ok_or_else(not_loaded);
+    };
     let mut tables = Vec::new();
     for NodeTable { node: name, table, error } in client.ipvs(node.cloned()).await? {
         match node_warning(&name, error, node.is_some())? {
@@ -163,7 +209,9 @@ async fn table(source: Source<'_>) -> Result<Listing, CommandFailure> {
             None => tables.extend(table),
         }
     }
-    Listing::merge(tables).ok_or_else(|| CommandFailure::new(Exit::Failed, "IPVS is not loaded on any of these nodes"))
+    Listing::merge(tables).ok_or_else(|| {
+        CommandFailure::new(Exit::Failed, "IPVS is not loaded on any of these nodes")
+    })
 }
 
 fn not_loaded() -> CommandFailure {
@@ -178,31 +226,40 @@ fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     let invalid = |lines| CommandFailure { exit: Exit::Invalid, lines };
     // Cache lookups: each can block for the resolv.conf(5) timeout.
     let cache = RefCell::new(BTreeMap::new());
-    let host = |name: &str| cache.borrow_mut().entry(name.to_owned()).or_insert_with(|| resolve(name)).clone();
+    let host = |name: &str| {
+        cache.borrow_mut().entry(name.to_owned()).or_insert_with(|| resolve(name)).clone()
+    };
     let names = Resolver { ports: &PortNames::load(), host: &host };
     let read = ipvsadm::read(&file, &decode(bytes).content, &names).map_err(invalid)?;
-    let vips = if opts.vip.is_empty() { read.marked.clone() } else { opts.vip.iter().copied().collect() };
-    let origin = ImportOptions { interface: opts.interface.clone(), vips, group_size: MAX_ADDRESSES };
+    let vips =
+        if opts.vip.is_empty() { read.marked.clone() } else { opts.vip.iter().copied().collect() };
+    let origin =
+        ImportOptions { interface: opts.interface.clone(), vips, group_size: MAX_ADDRESSES };
     let rules = ipvsadm::rules(&read, &origin).map_err(invalid)?;
     for line in &read.skipped {
         terminal::warn(&format!("skipped {line}\n"));
     }
     let text = format!("{HEADER}\n{}", cluster::to_toml(&rules));
-    let warnings: String = read.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
+    let warnings: String =
+        read.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
     drop((read, rules));
     // Report rules that IPVS allows but a cluster file does not, rather than leave that to `apply`.
     cluster::parse("the cluster file", &text)?;
     terminal::warn(&warnings);
     match &opts.output {
         None => terminal::print(&text),
-        Some(path) => std::fs::write(path, text)
-            .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))),
+        Some(path) => std::fs::write(path, text).map_err(|error| {
+            CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
+        }),
     }
 }
 
 /// Resolves a host name. Returns no addresses on failure.
 fn resolve(host: &str) -> Vec<IpAddr> {
-    (host, 0).to_socket_addrs().map(|found| found.map(|address| address.ip()).collect()).unwrap_or_default()
+    (host, 0)
+        .to_socket_addrs()
+        .map(|found| found.map(|address| address.ip()).collect())
+        .unwrap_or_default()
 }
 
 const HEADER: &str = "\

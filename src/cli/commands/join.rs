@@ -1,8 +1,12 @@
 //! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
 use super::print_json;
-use lvs_api::{Client, ClientError, JoinClusterResponse, JoinClusterRequest, Status};
-use crate::{CommandFailure, Exit, args::JoinArgs, terminal::{self, Progress}};
+use crate::{
+    CommandFailure, Exit,
+    args::JoinArgs,
+    terminal::{self, Progress},
+};
+use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
 use lvs_model::config::read_text;
 use lvs_transport::token::{BadToken, JoinToken};
 use std::{fs::File, io::stdin, path::Path, time::Duration};
@@ -18,16 +22,22 @@ pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, Comman
     let request = JoinClusterRequest { seeds: args.seeds.clone(), token: token(args)? };
     let mut progress = Progress::begin();
     let seeds: Vec<String> = args.seeds.iter().map(ToString::to_string).collect();
-    let targets = if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
+    let targets =
+        if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
     progress.step(&format!("contacting {targets}"));
     let joined = send_join(client, &request, &mut progress).await?;
     progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
-    let revision = wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
+    let revision =
+        wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
     let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
-        print_json(&serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision }))?;
+        print_json(
+            &serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision }),
+        )?;
     } else {
-        terminal::print(&format!("{node} joined cluster {cluster_id} (configuration revision {revision})\n"))?;
+        terminal::print(&format!(
+            "{node} joined cluster {cluster_id} (configuration revision {revision})\n"
+        ))?;
     }
     Ok(Exit::Ok)
 }
@@ -44,14 +54,21 @@ fn token(args: &JoinArgs) -> Result<Option<Zeroizing<String>>, CommandFailure> {
             } else {
                 File::open(path).and_then(|file| read_text(file, MAX_TOKEN_FILE_BYTES))
             };
-            Zeroizing::new(read.map_err(|error| invalid(format!("cannot read the token from {}: {error}", path.display())))?)
+            Zeroizing::new(read.map_err(|error| {
+                invalid(format!("cannot read the token from {}: {error}", path.display()))
+            })?)
         }
     };
-    let token: JoinToken = text.trim().parse().map_err(|error: BadToken| invalid(error.to_string()))?;
+    let token: JoinToken =
+        text.trim().parse().map_err(|error: BadToken| invalid(error.to_string()))?;
     Ok(Some(token.text()))
 }
 
-async fn send_join(client: &Client, request: &JoinClusterRequest, progress: &mut Progress) -> Result<JoinClusterResponse, ClientError> {
+async fn send_join(
+    client: &Client,
+    request: &JoinClusterRequest,
+    progress: &mut Progress,
+) -> Result<JoinClusterResponse, ClientError> {
     let response = client.join(request);
     tokio::pin!(response);
     let mut reminder = interval(Duration::from_secs(5));
@@ -65,7 +82,11 @@ async fn send_join(client: &Client, request: &JoinClusterRequest, progress: &mut
     }
 }
 
-async fn wait_for_rules(client: &Client, timeout: Duration, progress: &mut Progress) -> Result<u64, CommandFailure> {
+async fn wait_for_rules(
+    client: &Client,
+    timeout: Duration,
+    progress: &mut Progress,
+) -> Result<u64, CommandFailure> {
     let deadline = Instant::now() + timeout;
     loop {
         let stage = JoinProgress::from_status(&client.status().await?);
@@ -92,8 +113,13 @@ enum JoinProgress {
     /// It has the cluster's state, but not the entry that admits it.
     WaitingForOwnEntry,
     /// It has the configuration but has not applied it to the kernel.
-    WaitingForRules { have: u64, want: u64 },
-    Done { revision: u64 },
+    WaitingForRules {
+        have: u64,
+        want: u64,
+    },
+    Done {
+        revision: u64,
+    },
 }
 
 impl JoinProgress {
@@ -114,7 +140,9 @@ impl std::fmt::Display for JoinProgress {
         match self {
             JoinProgress::WaitingForLog => f.write_str("waiting for the Raft log"),
             JoinProgress::WaitingForOwnEntry => f.write_str("waiting for the member list"),
-            JoinProgress::WaitingForRules { have, want } => write!(f, "applying the configuration (revision {have} of {want})"),
+            JoinProgress::WaitingForRules { have, want } => {
+                write!(f, "applying the configuration (revision {have} of {want})")
+            }
             JoinProgress::Done { revision } => write!(f, "done at revision {revision}"),
         }
     }
@@ -130,7 +158,10 @@ mod tests {
         let mut status = sample::status();
         assert_eq!(JoinProgress::from_status(&status), JoinProgress::Done { revision: 7 });
         status.nodes[0].revision = 5;
-        assert_eq!(JoinProgress::from_status(&status), JoinProgress::WaitingForRules { have: 5, want: 7 });
+        assert_eq!(
+            JoinProgress::from_status(&status),
+            JoinProgress::WaitingForRules { have: 5, want: 7 }
+        );
         status.nodes.remove(0);
         assert_eq!(JoinProgress::from_status(&status), JoinProgress::WaitingForOwnEntry);
         status.cluster = None;

@@ -1,8 +1,12 @@
 //! `lvs-agent leave`: removes this node from its cluster.
 
 use super::{member_status, print_json};
+use crate::{
+    CommandFailure, Exit,
+    args::LeaveArgs,
+    terminal::{self, Progress},
+};
 use lvs_api::{Client, ClientError, LeaveRequest, UNCONFIRMED};
-use crate::{CommandFailure, Exit, args::LeaveArgs, terminal::{self, Progress}};
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
     let LeaveArgs { force, yes, json } = *args;

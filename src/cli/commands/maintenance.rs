@@ -3,10 +3,15 @@
 use super::{
     print_json,
     servers::{Drained, TIMEOUT, wait_until_drained},
-    switchover::{with_progress, held_by},
+    switchover::{held_by, with_progress},
 };
-use lvs_api::{Client, NodeMaintenanceResponse, NodeMaintenanceRequest, ServerOfService, Status};
-use crate::{CommandFailure, Exit, args::{MaintenanceArgs, MaintenanceSwitch}, render, terminal::{self, Progress}};
+use crate::{
+    CommandFailure, Exit,
+    args::{MaintenanceArgs, MaintenanceSwitch},
+    render,
+    terminal::{self, Progress},
+};
+use lvs_api::{Client, NodeMaintenanceRequest, NodeMaintenanceResponse, ServerOfService, Status};
 use lvs_model::{DurationText, NodeName, Role};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -40,21 +45,30 @@ pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit,
 
 fn summary(response: &NodeMaintenanceResponse) -> String {
     let NodeMaintenanceResponse { node, on, moves, servers, .. } = response;
-    let server = |ServerOfService { service, server }: &ServerOfService| format!("{service}/{server}");
+    let server =
+        |ServerOfService { service, server }: &ServerOfService| format!("{service}/{server}");
     let servers = servers.iter().map(server).collect::<Vec<_>>().join(", ");
     let end = match (on, servers.is_empty()) {
-        (true, true) => format!("{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`\n"),
+        (true, true) => format!(
+            "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`\n"
+        ),
         (true, false) => format!(
             "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`; drained {servers}\n"
         ),
         (false, true) => format!("{node} is back in service\n"),
-        (false, false) => format!("{node} is back in service; returning to rotation once healthy: {servers}\n"),
+        (false, false) => {
+            format!("{node} is back in service; returning to rotation once healthy: {servers}\n")
+        }
     };
     render::moves(moves) + &end
 }
 
 /// Waits until a director can hold a VIP group again. Returns immediately for other roles.
-async fn wait_until_ready(client: &Client, node: &NodeName, timeout: Duration) -> Result<(), CommandFailure> {
+async fn wait_until_ready(
+    client: &Client,
+    node: &NodeName,
+    timeout: Duration,
+) -> Result<(), CommandFailure> {
     let (started, mut progress) = (Instant::now(), Progress::begin());
     loop {
         // The worker may be restarting, so retry any error until the timeout.
@@ -63,7 +77,10 @@ async fn wait_until_ready(client: &Client, node: &NodeName, timeout: Duration) -
         }
         let message = format!("{node} cannot hold a VIP group yet: see `lvs-agent status`");
         if started.elapsed() >= timeout {
-            let line = format!("{node} is back in service, but after {}: {message}", DurationText(timeout));
+            let line = format!(
+                "{node} is back in service, but after {}: {message}",
+                DurationText(timeout)
+            );
             return Err(CommandFailure::new(Exit::NoQuorum, line));
         }
         progress.step(&message);
@@ -72,8 +89,13 @@ async fn wait_until_ready(client: &Client, node: &NodeName, timeout: Duration) -
 }
 
 fn is_ready(status: &Status, node: &NodeName) -> bool {
-    let is_director = status.nodes.iter().any(|known| known.name == *node && known.roles.has(Role::Director));
-    let can_hold = |could: &Option<Vec<NodeName>>| could.as_ref().is_none_or(|could| could.contains(node));
-    let can_hold_any = status.vips.iter().any(|vip| vip.holder.as_ref() == Some(node) || can_hold(&vip.could_hold));
+    let is_director =
+        status.nodes.iter().any(|known| known.name == *node && known.roles.has(Role::Director));
+    let can_hold =
+        |could: &Option<Vec<NodeName>>| could.as_ref().is_none_or(|could| could.contains(node));
+    let can_hold_any = status
+        .vips
+        .iter()
+        .any(|vip| vip.holder.as_ref() == Some(node) || can_hold(&vip.could_hold));
     !is_director || status.vips.is_empty() || can_hold_any
 }

@@ -41,7 +41,12 @@ use super::{
 };
 use lvs_api::{AdminError, Client, Status};
 use lvs_base::{errors::with_sources, text::Format};
-use lvs_model::config::{LoadError, agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET}, cluster::MAX_FILE_BYTES, decode_file, read_bytes, load_agent};
+use lvs_model::config::{
+    LoadError,
+    agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET},
+    cluster::MAX_FILE_BYTES,
+    decode_file, load_agent, read_bytes,
+};
 use std::{
     fs::File,
     io::{self, stdout},
@@ -64,9 +69,13 @@ pub fn run(args: &Args) -> ExitCode {
 
 async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
     match &args.command {
-        CliCommand::Run(_) | CliCommand::Worker(_) | CliCommand::ScriptRunner(_) | CliCommand::Health(_) => {
-            Err(CommandFailure::new(Exit::Failed, "internal error: this command is not handled here"))
-        }
+        CliCommand::Run(_)
+        | CliCommand::Worker(_)
+        | CliCommand::ScriptRunner(_)
+        | CliCommand::Health(_) => Err(CommandFailure::new(
+            Exit::Failed,
+            "internal error: this command is not handled here",
+        )),
         CliCommand::Plan(plan) if plan.offline => plan::offline(plan),
         CliCommand::Configure(opts) => configure::run(args, opts).await,
         CliCommand::RealserverScript(opts) => realserver_script(opts),
@@ -78,7 +87,9 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             require_local(args, "notify test")?;
             notify::test(args, opts).await
         }
-        CliCommand::Ipvs(command) if command.needs_agent() => ipvs::run(command, Some(&client(args)?)).await,
+        CliCommand::Ipvs(command) if command.needs_agent() => {
+            ipvs::run(command, Some(&client(args)?)).await
+        }
         CliCommand::Ipvs(command) => {
             require_local(args, "ipvs")?;
             ipvs::run(command, None).await
@@ -113,8 +124,12 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Node(command) => node::run(&client(args)?, command).await,
         CliCommand::Token(command) => token::run(&client(args)?, command).await,
         CliCommand::Identity(command) => identity::run(&client(args)?, command).await,
-        CliCommand::Keys(KeysCommand::Rotate(opts)) => rotate::run(&client(args)?, rotate::RotationSubject::Key, opts).await,
-        CliCommand::Ca(CaCommand::Rotate(opts)) => rotate::run(&client(args)?, rotate::RotationSubject::Authority, opts).await,
+        CliCommand::Keys(KeysCommand::Rotate(opts)) => {
+            rotate::run(&client(args)?, rotate::RotationSubject::Key, opts).await
+        }
+        CliCommand::Ca(CaCommand::Rotate(opts)) => {
+            rotate::run(&client(args)?, rotate::RotationSubject::Authority, opts).await
+        }
         CliCommand::Version(version) => version::run(client(args), version).await,
     }
 }
@@ -137,7 +152,9 @@ fn require_local(args: &Args, command: &str) -> Result<(), CommandFailure> {
     if args.remote.server.is_none() {
         return Ok(());
     }
-    let line = format!("`{command}` works only on the node itself: run it there, without --server and LVS_AGENT_SERVER");
+    let line = format!(
+        "`{command}` works only on the node itself: run it there, without --server and LVS_AGENT_SERVER"
+    );
     Err(CommandFailure::new(Exit::Invalid, line))
 }
 
@@ -150,7 +167,9 @@ fn realserver_script(opts: &RealserverScriptArgs) -> Result<Exit, CommandFailure
         tunnel: opts.tunnel,
         tunnel_port: opts.tunnel_port,
     };
-    terminal::print(&script(&wanted).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?)?;
+    terminal::print(
+        &script(&wanted).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?,
+    )?;
     Ok(Exit::Ok)
 }
 
@@ -161,7 +180,9 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
     }
     match load_agent(&args.config_path()) {
         Ok(config) => Ok(config.socket),
-        Err(LoadError::Missing { .. } | LoadError::Read { .. }) if args.config.is_none() => Ok(DEFAULT_SOCKET.into()),
+        Err(LoadError::Missing { .. } | LoadError::Read { .. }) if args.config.is_none() => {
+            Ok(DEFAULT_SOCKET.into())
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -171,10 +192,14 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
 fn local_client_lenient(args: &Args, command: &str) -> Result<(Client, PathBuf), CommandFailure> {
     let (socket, data_dir) = match load_agent(&args.config_path()) {
         Ok(config) => (config.socket, config.data_dir),
-        Err(LoadError::Read { .. }) if args.config.is_none() => (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into()),
+        Err(LoadError::Read { .. }) if args.config.is_none() => {
+            (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into())
+        }
         Err(error) if args.config.is_none() => {
             let lines = CommandFailure::from(error).lines.join("\n  ");
-            terminal::warn(&format!("warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and {DEFAULT_DATA_DIR}\n"));
+            terminal::warn(&format!(
+                "warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and {DEFAULT_DATA_DIR}\n"
+            ));
             (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into())
         }
         Err(error) => return Err(error.into()),
@@ -192,8 +217,13 @@ async fn member_status(client: &Client) -> Result<Status, CommandFailure> {
 fn require_member(status: Status) -> Result<Status, CommandFailure> {
     match (&status.cluster, &status.not_started) {
         (Some(_), _) => Ok(status),
-        (None, Some(reason)) => Err(CommandFailure::new(Exit::NotStarted, AdminError::NotStarted(reason.clone()).to_string())),
-        (None, None) => Err(CommandFailure::new(Exit::Refused, AdminError::NotInCluster.to_string())),
+        (None, Some(reason)) => Err(CommandFailure::new(
+            Exit::NotStarted,
+            AdminError::NotStarted(reason.clone()).to_string(),
+        )),
+        (None, None) => {
+            Err(CommandFailure::new(Exit::Refused, AdminError::NotInCluster.to_string()))
+        }
     }
 }
 
@@ -214,19 +244,27 @@ fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
     };
     match read {
         Ok(bytes) => Ok((name, bytes)),
-        Err(error) => Err(CommandFailure::new(Exit::Invalid, format!("cannot read {name}: {}", with_sources(&error)))),
+        Err(error) => Err(CommandFailure::new(
+            Exit::Invalid,
+            format!("cannot read {name}: {}", with_sources(&error)),
+        )),
     }
 }
 
 /// Prints `value` as JSON on one line.
 fn print_json(value: &impl serde::Serialize) -> Result<(), CommandFailure> {
-    let text = serde_json::to_string(value).map_err(|error| CommandFailure::new(Exit::Failed, error.to_string()))?;
+    let text = serde_json::to_string(value)
+        .map_err(|error| CommandFailure::new(Exit::Failed, error.to_string()))?;
     terminal::print(&format!("{text}\n"))
 }
 
 /// Prints a table, or a placeholder if it is empty.
 fn print_table(text: &str, placeholder: &str) -> Result<(), CommandFailure> {
-    if text.is_empty() { terminal::print(&format!("{placeholder}\n")) } else { terminal::print(text) }
+    if text.is_empty() {
+        terminal::print(&format!("{placeholder}\n"))
+    } else {
+        terminal::print(text)
+    }
 }
 
 /// Returns a palette that uses colours only if stdout supports them.

@@ -1,8 +1,12 @@
 //! `lvs-agent node`: lists and manages members.
 
 use super::{member_status, palette, print_json, print_table};
+use crate::{
+    CommandFailure, Exit,
+    args::{NodeCommand, NodeRemoveArgs},
+    render, terminal,
+};
 use lvs_api::Client;
-use crate::{CommandFailure, Exit, args::{NodeCommand, NodeRemoveArgs}, render, terminal};
 use lvs_model::NodeName;
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
@@ -12,7 +16,10 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_json(&status.nodes)?;
             } else {
-                print_table(&render::nodes(&status, palette()), "no members are known yet: this node has not received the Raft log")?;
+                print_table(
+                    &render::nodes(&status, palette()),
+                    "no members are known yet: this node has not received the Raft log",
+                )?;
                 terminal::print(&render::barred(&status))?;
             }
         }
@@ -32,7 +39,9 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_json(&serde_json::json!({ "name": name, "roles": roles }))?;
             } else {
-                terminal::print(&format!("{name} now has the roles {roles}; set the same `roles` in its agent.toml\n"))?;
+                terminal::print(&format!(
+                    "{name} now has the roles {roles}; set the same `roles` in its agent.toml\n"
+                ))?;
             }
         }
     }
@@ -49,25 +58,36 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
     names.dedup();
     // Report an unknown name before prompting or removing anything.
     if let Some(name) = names.iter().find(|name| member(name).is_none() && !external_ca) {
-        return Err(CommandFailure::new(Exit::Refused, format!("no node named {name}: see `lvs-agent node list`")));
+        return Err(CommandFailure::new(
+            Exit::Refused,
+            format!("no node named {name}: see `lvs-agent node list`"),
+        ));
     }
     if names.len() > 1 && names.contains(&&status.this) {
-        let line = format!("{} is this node: omit it here and use `lvs-agent leave` instead", status.this);
+        let line =
+            format!("{} is this node: omit it here and use `lvs-agent leave` instead", status.this);
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
-    let listed = |names: &[&NodeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+    let listed =
+        |names: &[&NodeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let rejoin_needs = if external_ca { "`lvs-agent node allow`" } else { "a join token" };
-    let question = format!("Remove {} from the cluster permanently? Rejoining requires {rejoin_needs}.", listed(&names));
+    let question = format!(
+        "Remove {} from the cluster permanently? Rejoining requires {rejoin_needs}.",
+        listed(&names)
+    );
     if !args.yes && !terminal::confirm(&question, "pass --yes to confirm the removal")? {
         return Err(CommandFailure::new(Exit::Failed, "no node was removed"));
     }
     for (done, name) in names.iter().enumerate() {
         client.remove_node(name).await.map_err(|error| {
             let mut failure = CommandFailure::from(error);
-            failure.lines.extend((names.len() > 1).then(|| format!("not removed: {}", listed(&names[done..]))));
+            failure.lines.extend(
+                (names.len() > 1).then(|| format!("not removed: {}", listed(&names[done..]))),
+            );
             failure
         })?;
-        let bar = format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
+        let bar =
+            format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
         let bar = if external_ca { bar } else { String::new() };
         if args.json {
             print_json(&serde_json::json!({ "removed": name }))?;

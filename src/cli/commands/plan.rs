@@ -1,9 +1,12 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
 use super::{cluster_file, palette, print_json};
-use lvs_api::{Client, PlanRequest};
 use crate::{CommandFailure, Exit, args::PlanArgs, render, terminal};
-use lvs_model::{config::{cluster, mysql_port}, state::{RuleSet, removals}};
+use lvs_api::{Client, PlanRequest};
+use lvs_model::{
+    config::{cluster, mysql_port},
+    state::{RuleSet, removals},
+};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
@@ -18,7 +21,10 @@ pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, Comman
     }
     if args.strict && !plan.warnings.is_empty() {
         let count = plan.warnings.len();
-        let line = format!("refused because of --strict: {count} warning{}", if count == 1 { "" } else { "s" });
+        let line = format!(
+            "refused because of --strict: {count} warning{}",
+            if count == 1 { "" } else { "s" }
+        );
         return Err(CommandFailure::new(Exit::Refused, line));
     }
     Ok(if args.exit_code && !plan.changes.is_empty() { Exit::Changes } else { Exit::Ok })

@@ -5,9 +5,16 @@ mod decide;
 mod service;
 
 use super::print_json;
+use crate::{
+    CommandFailure, Exit,
+    args::RestartArgs,
+    terminal::{self, Progress},
+};
+use decide::{
+    RestartSafety, check_compatible, check_guard_channel, not_ready, restart_safety,
+    rollback_advice,
+};
 use lvs_api::{Client, ClientError, Status, SwitchoverRequest, Version};
-use crate::{CommandFailure, Exit, args::RestartArgs, terminal::{self, Progress}};
-use decide::{RestartSafety, rollback_advice, check_compatible, not_ready, restart_safety, check_guard_channel};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -17,19 +24,34 @@ const CONNECTION_COPY_TIME: Duration = Duration::from_secs(1);
 /// HTTP status from an agent too old to have the route.
 const NOT_FOUND: u16 = 404;
 
-pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    client: &Client,
+    data_dir: &Path,
+    args: &RestartArgs,
+) -> Result<Exit, CommandFailure> {
     let (agent, before) = (client.version().await?, client.status().await?);
     let this = Version::current();
-    let mut restart = Restart { client, args, agent, before, progress: Progress::begin(), steps: Vec::new(), replaced: false };
+    let mut restart = Restart {
+        client,
+        args,
+        agent,
+        before,
+        progress: Progress::begin(),
+        steps: Vec::new(),
+        replaced: false,
+    };
     let by_systemd = service::manages_guard(data_dir).await;
     if restart.before.cluster.is_some() {
         if !args.force {
-            check_compatible(&this, &restart.agent, &restart.before).map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
+            check_compatible(&this, &restart.agent, &restart.before)
+                .map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
         }
         restart.wait_until_safe().await?;
         match check_guard_channel(&this, &restart.agent) {
             Ok(()) => restart.replace_worker().await?,
-            Err(reason) => restart.progress.step(&format!("cannot restart the worker separately: {reason}")),
+            Err(reason) => {
+                restart.progress.step(&format!("cannot restart the worker separately: {reason}"))
+            }
         }
     }
     match by_systemd {
@@ -41,7 +63,9 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) ->
             }
             restart.restart_guard().await?;
         }
-        Err(reason) if restart.replaced => restart.progress.step(&format!("not restarting the guard: {reason}")),
+        Err(reason) if restart.replaced => {
+            restart.progress.step(&format!("not restarting the guard: {reason}"))
+        }
         Err(reason) => {
             let line = format!(
                 "nothing was restarted, because systemd does not manage this agent ({reason}): restart it the way it was started"
@@ -85,7 +109,10 @@ impl Restart<'_> {
                     RestartSafety::Safe => break,
                     RestartSafety::NotYet(waits) => waits.join("; "),
                     RestartSafety::Never(reason) => {
-                        let line = format!("{}: {reason}; use --force to restart anyway", self.abort_summary());
+                        let line = format!(
+                            "{}: {reason}; use --force to restart anyway",
+                            self.abort_summary()
+                        );
                         return Err(CommandFailure::new(Exit::Refused, line));
                     }
                 },
@@ -108,7 +135,11 @@ impl Restart<'_> {
     }
 
     fn abort_summary(&self) -> &'static str {
-        if self.replaced { "the worker was restarted, but not the guard" } else { "nothing was restarted" }
+        if self.replaced {
+            "the worker was restarted, but not the guard"
+        } else {
+            "nothing was restarted"
+        }
     }
 
     async fn replace_worker(&mut self) -> Result<(), CommandFailure> {
@@ -123,9 +154,12 @@ impl Restart<'_> {
             Err(error) => return Err(error.into()),
         }
         self.replaced = true;
-        self.wait_until_back(started)
-            .await
-            .map_err(|last| CommandFailure::new(Exit::Failed, rollback_advice(&self.agent, &last, self.args.timeout)))?;
+        self.wait_until_back(started).await.map_err(|last| {
+            CommandFailure::new(
+                Exit::Failed,
+                rollback_advice(&self.agent, &last, self.args.timeout),
+            )
+        })?;
         self.record_step("worker restarted", started);
         let running = self.client.version().await?.version;
         let this = Version::current().version;
@@ -142,14 +176,21 @@ impl Restart<'_> {
     /// connections. If the move fails, the guard still releases the VIPs when it stops.
     async fn move_vips(&mut self) {
         let Ok(status) = self.client.status().await else { return };
-        let held = status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(&status.this)).count();
+        let held =
+            status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(&status.this)).count();
         if held == 0 || status.services.is_empty() {
             return;
         }
         self.progress.step("moving the VIPs to other directors");
-        match self.client.switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held).await {
+        match self
+            .client
+            .switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held)
+            .await
+        {
             Ok(_) => sleep(CONNECTION_COPY_TIME).await,
-            Err(error) => self.progress.step(&format!("the VIPs will move when the agent stops: {error}")),
+            Err(error) => {
+                self.progress.step(&format!("the VIPs will move when the agent stops: {error}"))
+            }
         }
     }
 
@@ -160,11 +201,15 @@ impl Restart<'_> {
         let started = Instant::now();
         self.progress.step("restarting the service; it hands its VIPs over first");
         let failed = |reason: String| {
-            let line = format!("the agent did not come back: {reason}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`");
+            let line = format!(
+                "the agent did not come back: {reason}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`"
+            );
             CommandFailure::new(Exit::Failed, line)
         };
         service::restart().await.map_err(failed)?;
-        self.wait_until_back(started).await.map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
+        self.wait_until_back(started)
+            .await
+            .map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
         self.record_step("guard and worker restarted", started);
         Ok(())
     }
@@ -228,5 +273,8 @@ impl Restart<'_> {
 
 /// Returns true for errors from an agent that is busy or between workers.
 fn is_transient(error: &ClientError) -> bool {
-    matches!(error, ClientError::NotReachable { .. } | ClientError::Timeout(_) | ClientError::Protocol(_))
+    matches!(
+        error,
+        ClientError::NotReachable { .. } | ClientError::Timeout(_) | ClientError::Protocol(_)
+    )
 }

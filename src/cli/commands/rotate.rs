@@ -1,8 +1,12 @@
 //! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
 use super::{member_status, print_json};
+use crate::{
+    CommandFailure, Exit,
+    args::RotateArgs,
+    terminal::{self, Progress},
+};
 use lvs_api::{Client, ClientError, IdentityStatus, status::SecurityStatus};
-use crate::{CommandFailure, Exit, args::RotateArgs, terminal::{self, Progress}};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -16,22 +20,36 @@ pub(super) enum RotationSubject {
     Authority,
 }
 
-pub(super) async fn run(client: &Client, subject: RotationSubject, args: &RotateArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    client: &Client,
+    subject: RotationSubject,
+    args: &RotateArgs,
+) -> Result<Exit, CommandFailure> {
     let before = security(client).await?;
-    let expiring = if subject == RotationSubject::Authority { client.identities().await.unwrap_or_default() } else { Vec::new() };
+    let expiring = if subject == RotationSubject::Authority {
+        client.identities().await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     match subject {
         RotationSubject::Key => client.rotate_keys().await?,
         RotationSubject::Authority => client.rotate_authority().await?,
     }
-    let after = if args.no_wait { None } else { Some(watch(client, subject, &before, args).await?) };
+    let after =
+        if args.no_wait { None } else { Some(watch(client, subject, &before, args).await?) };
     if args.json {
         print_json(&after.unwrap_or(security(client).await?))?;
         return Ok(Exit::Ok);
     }
     let name = subject.name();
     match after {
-        None => terminal::print(&format!("started rotating the {name}: `lvs-agent status` shows the progress\n"))?,
-        Some(after) => terminal::print(&format!("rotated the {name}: {} is in use\n", subject.current(&after)))?,
+        None => terminal::print(&format!(
+            "started rotating the {name}: `lvs-agent status` shows the progress\n"
+        ))?,
+        Some(after) => terminal::print(&format!(
+            "rotated the {name}: {} is in use\n",
+            subject.current(&after)
+        ))?,
     }
     print_expiring(&expiring)?;
     Ok(Exit::Ok)
@@ -73,21 +91,31 @@ async fn watch(
             }
             // The agent may be restarting or busy.
             Err(
-                error @ (ClientError::NotReachable { .. } | ClientError::ServerNotReachable { .. } | ClientError::Timeout(_)),
+                error @ (ClientError::NotReachable { .. }
+                | ClientError::ServerNotReachable { .. }
+                | ClientError::Timeout(_)),
             ) => error.to_string(),
             // A CA rotation invalidates a remote administrator's own certificate and trusted CA.
-            Err(error) => return Err(stopped_waiting(subject, &CommandFailure::from(error).lines.join("; "))),
+            Err(error) => {
+                return Err(stopped_waiting(subject, &CommandFailure::from(error).lines.join("; ")));
+            }
         };
         progress.step(&last);
         if Instant::now() >= deadline {
-            return Err(stopped_waiting(subject, &format!("not finished within {} s: {last}", args.timeout)));
+            return Err(stopped_waiting(
+                subject,
+                &format!("not finished within {} s: {last}", args.timeout),
+            ));
         }
         sleep(POLL).await;
     }
 }
 
 fn stopped_waiting(subject: RotationSubject, reason: &str) -> CommandFailure {
-    let line = format!("the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {reason}", subject.name());
+    let line = format!(
+        "the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {reason}",
+        subject.name()
+    );
     CommandFailure::new(Exit::NoQuorum, line)
 }
 
@@ -112,17 +140,22 @@ impl RotationSubject {
     fn others(self, security: &SecurityStatus) -> Vec<String> {
         match self {
             RotationSubject::Key => security.other_keys.iter().map(ToString::to_string).collect(),
-            RotationSubject::Authority => security.other_authorities.iter().map(ToString::to_string).collect(),
+            RotationSubject::Authority => {
+                security.other_authorities.iter().map(ToString::to_string).collect()
+            }
         }
     }
 
     /// Describes the progress, or returns `None` once the rotation is finished.
     fn stage(self, before: &SecurityStatus, now: &SecurityStatus) -> Option<String> {
-        let (previous, current, others) = (self.current(before), self.current(now), self.others(now));
+        let (previous, current, others) =
+            (self.current(before), self.current(now), self.others(now));
         let text = match (previous == current, others.is_empty()) {
             (true, true) => format!("waiting for the new {} to reach this node", self.name()),
             (true, false) => format!("distributing {} to all nodes", others.join(", ")),
-            (false, false) => format!("{current} is in use, {} is still accepted", others.join(", ")),
+            (false, false) => {
+                format!("{current} is in use, {} is still accepted", others.join(", "))
+            }
             (false, true) => return None,
         };
         Some(now.rotating.as_ref().map_or(text.clone(), |rotating| format!("{text} ({rotating})")))
@@ -143,7 +176,10 @@ mod tests {
         };
         let before = ring(1, &[]);
         let stage = |now| RotationSubject::Key.stage(&before, &now);
-        assert_eq!(stage(ring(1, &[])).unwrap(), "waiting for the new gossip key to reach this node");
+        assert_eq!(
+            stage(ring(1, &[])).unwrap(),
+            "waiting for the new gossip key to reach this node"
+        );
         assert_eq!(stage(ring(1, &[2])).unwrap(), "distributing k2 to all nodes");
         assert_eq!(stage(ring(2, &[1])).unwrap(), "k2 is in use, k1 is still accepted");
         assert_eq!(stage(ring(2, &[])), None);

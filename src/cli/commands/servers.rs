@@ -1,8 +1,16 @@
 //! `lvs-agent drain`, `disable`, `enable` and `weight`: overrides for real servers.
 
 use super::print_json;
-use lvs_api::{Client, MaintainedServer, MaintenanceResponse, MaintenanceList, MaintenanceRequest, ServerOfService};
-use crate::{CommandFailure, Exit, args::{DrainArgs, ServersArgs, WeightArgs}, render, terminal::{self, Progress}};
+use crate::{
+    CommandFailure, Exit,
+    args::{DrainArgs, ServersArgs, WeightArgs},
+    render,
+    terminal::{self, Progress},
+};
+use lvs_api::{
+    Client, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
+    ServerOfService,
+};
 use lvs_model::{DurationText, MaintenanceChange, Weight};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -21,8 +29,16 @@ pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, Com
         return Ok(Exit::Ok);
     }
     let label = args.of.real_server.to_string();
-    let drained = Drained { label: &label, servers: &response.servers, log_index: response.log_index };
-    wait_until_drained(client, drained, args.until_conns.unwrap_or(0), args.timeout.unwrap_or(TIMEOUT), args.of.json).await
+    let drained =
+        Drained { label: &label, servers: &response.servers, log_index: response.log_index };
+    wait_until_drained(
+        client,
+        drained,
+        args.until_conns.unwrap_or(0),
+        args.timeout.unwrap_or(TIMEOUT),
+        args.of.json,
+    )
+    .await
 }
 
 /// Servers that have just been drained.
@@ -52,8 +68,11 @@ pub(super) async fn wait_until_drained(
                 "the agent has just started and has not applied the drain yet".to_owned()
             }
             Ok(list) => {
-                let remaining = Remaining::from_list(&list, drained.servers).map_err(|reason| CommandFailure::new(Exit::Failed, reason))?;
-                if remaining.is_settled && remaining.connections.is_some_and(|count| count <= max_remaining) {
+                let remaining = Remaining::from_list(&list, drained.servers)
+                    .map_err(|reason| CommandFailure::new(Exit::Failed, reason))?;
+                if remaining.is_settled
+                    && remaining.connections.is_some_and(|count| count <= max_remaining)
+                {
                     if !is_json {
                         terminal::print(&format!("{}\n", remaining.summary))?;
                     }
@@ -67,7 +86,11 @@ pub(super) async fn wait_until_drained(
         progress.step(&left);
         let time_left = timeout.saturating_sub(started.elapsed());
         if time_left.is_zero() {
-            let line = format!("{} stays drained, but after {}: {left}", drained.label, DurationText(timeout));
+            let line = format!(
+                "{} stays drained, but after {}: {left}",
+                drained.label,
+                DurationText(timeout)
+            );
             return Err(CommandFailure::new(Exit::ConnectionsRemain, line));
         }
         sleep(POLL.max(polled_at.elapsed() * BACKOFF_FACTOR).min(time_left)).await;
@@ -92,9 +115,10 @@ pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, 
 
 pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, CommandFailure> {
     let (change_to, done) = match args.weight {
-        Some(weight) => {
-            (MaintenanceChange::Weight(Weight(weight)), format!("has weight {weight}, overriding the cluster file"))
-        }
+        Some(weight) => (
+            MaintenanceChange::Weight(Weight(weight)),
+            format!("has weight {weight}, overriding the cluster file"),
+        ),
         None => (MaintenanceChange::ResetWeight, "has its configured weight again".to_owned()),
     };
     let response = change(client, &args.of, change_to).await?;
@@ -102,14 +126,22 @@ pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, C
 }
 
 /// Makes the change and prints its warnings immediately, before any `--wait`.
-async fn change(client: &Client, args: &ServersArgs, change: MaintenanceChange) -> Result<MaintenanceResponse, CommandFailure> {
+async fn change(
+    client: &Client,
+    args: &ServersArgs,
+    change: MaintenanceChange,
+) -> Result<MaintenanceResponse, CommandFailure> {
     let server = args.selector().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let response = client.maintain(&MaintenanceRequest { server, change }).await?;
     terminal::warn(&render::consequences(&response.warnings));
     Ok(response)
 }
 
-fn report(args: &ServersArgs, response: &MaintenanceResponse, done: &str) -> Result<Exit, CommandFailure> {
+fn report(
+    args: &ServersArgs,
+    response: &MaintenanceResponse,
+    done: &str,
+) -> Result<Exit, CommandFailure> {
     report_each(args, response, |_| done)
 }
 
@@ -121,7 +153,10 @@ fn report_each<'a>(
     if args.json {
         print_json(response)?;
     } else {
-        let lines = response.servers.iter().map(|one| format!("{}/{} {}\n", one.service, one.server, done(one)));
+        let lines = response
+            .servers
+            .iter()
+            .map(|one| format!("{}/{} {}\n", one.service, one.server, done(one)));
         terminal::print(&lines.collect::<String>())?;
     }
     Ok(Exit::Ok)
@@ -143,14 +178,18 @@ impl Remaining {
     fn from_list(list: &MaintenanceList, servers: &[ServerOfService]) -> Result<Self, String> {
         let mut drained: Vec<&MaintainedServer> = Vec::new();
         for server in servers {
-            let found = list.servers.iter().find(|known| known.of == *server && known.maintenance.state.is_some());
+            let found = list
+                .servers
+                .iter()
+                .find(|known| known.of == *server && known.maintenance.state.is_some());
             let ServerOfService { service, server } = server;
             drained.push(found.ok_or_else(|| {
                 format!("{service}/{server} is no longer drained: it was enabled or removed from the configuration")
             })?);
         }
         // A server that was disabled in the meantime has no connections.
-        let connections: Option<u64> = drained.iter().map(|server| server.maintenance.connections).sum();
+        let connections: Option<u64> =
+            drained.iter().map(|server| server.maintenance.connections).sum();
         let is_settled = !drained.iter().any(|server| server.takes_new);
         let persistent: u64 = drained.iter().map(|server| server.persistent).sum();
         let mut summary = match connections {
@@ -180,10 +219,15 @@ mod tests {
 
     #[test]
     fn remaining_counts_only_reachable_directors() {
-        let of = ServerOfService { service: "http".parse().unwrap(), server: "r1".parse().unwrap() };
+        let of =
+            ServerOfService { service: "http".parse().unwrap(), server: "r1".parse().unwrap() };
         let server = |connections, takes_new| MaintainedServer {
             of: of.clone(),
-            maintenance: MaintenanceStatus { state: Some(Halt::Drained), connections, ..MaintenanceStatus::default() },
+            maintenance: MaintenanceStatus {
+                state: Some(Halt::Drained),
+                connections,
+                ..MaintenanceStatus::default()
+            },
             persistent: 0,
             takes_new,
         };
@@ -193,14 +237,22 @@ mod tests {
             log_index: 0,
             silent: vec!["d1: gone".to_owned()],
         };
-        let summary = |server| Remaining::from_list(&list(server), std::slice::from_ref(&of)).unwrap();
+        let summary =
+            |server| Remaining::from_list(&list(server), std::slice::from_ref(&of)).unwrap();
         let without = "; not counting unreachable d2";
         assert_eq!(
             summary(server(Some(1), false)),
-            Remaining { connections: Some(1), is_settled: true, summary: format!("1 connection remains{without}") }
+            Remaining {
+                connections: Some(1),
+                is_settled: true,
+                summary: format!("1 connection remains{without}")
+            }
         );
         assert!(!summary(server(Some(0), true)).is_settled);
-        assert_eq!(summary(server(None, false)).summary, format!("some directors did not respond: d1: gone{without}"));
+        assert_eq!(
+            summary(server(None, false)).summary,
+            format!("some directors did not respond: d1: gone{without}")
+        );
         let ended = Remaining::from_list(&MaintenanceList::default(), &[of]).unwrap_err();
         assert!(ended.starts_with("http/r1 is no longer drained"), "{ended}");
     }

@@ -1,8 +1,8 @@
 //! `lvs-agent status`: shows the cluster, once or continuously.
 
 use super::{palette, print_json};
-use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
 use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
+use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
 use lvs_model::{Halt, ServiceName};
 use std::{
     io::{IsTerminal, stdout},
@@ -22,13 +22,25 @@ pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, Comm
 }
 
 /// Fetches the status, and adds the connection counts of drained servers from the directors.
-pub(super) async fn status_with_connections(client: &Client, service: Option<&ServiceName>) -> Result<Status, ClientError> {
+pub(super) async fn status_with_connections(
+    client: &Client,
+    service: Option<&ServiceName>,
+) -> Result<Status, ClientError> {
     let mut status = client.status_of(service).await?;
-    let servers = status.services.iter_mut().flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
+    let servers = status
+        .services
+        .iter_mut()
+        .flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
     let mut drained: Vec<(ServerOfService, &mut MaintenanceStatus)> = servers
         .filter_map(|(service, server)| {
-            let maintenance = server.maintenance.as_mut().filter(|maintenance| maintenance.state == Some(Halt::Drained))?;
-            Some((ServerOfService { service: service.clone(), server: server.name.clone() }, maintenance))
+            let maintenance = server
+                .maintenance
+                .as_mut()
+                .filter(|maintenance| maintenance.state == Some(Halt::Drained))?;
+            Some((
+                ServerOfService { service: service.clone(), server: server.name.clone() },
+                maintenance,
+            ))
         })
         .collect();
     if drained.is_empty() {
@@ -62,7 +74,11 @@ fn render_text(status: &Status, args: &StatusArgs) -> String {
     }
 }
 
-async fn follow_json(client: &Client, args: &StatusArgs, interval: Duration) -> Result<Exit, CommandFailure> {
+async fn follow_json(
+    client: &Client,
+    args: &StatusArgs,
+    interval: Duration,
+) -> Result<Exit, CommandFailure> {
     loop {
         print_json(&status_with_connections(client, args.service.as_ref()).await?)?;
         sleep(interval).await;
@@ -70,7 +86,11 @@ async fn follow_json(client: &Client, args: &StatusArgs, interval: Duration) -> 
 }
 
 /// Keeps going while the agent is down, so that a restart can be watched.
-async fn follow(client: &Client, args: &StatusArgs, interval: Duration) -> Result<Exit, CommandFailure> {
+async fn follow(
+    client: &Client,
+    args: &StatusArgs,
+    interval: Duration,
+) -> Result<Exit, CommandFailure> {
     let in_place = stdout().is_terminal();
     if in_place {
         terminal::clear()?;

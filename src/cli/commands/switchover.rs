@@ -1,8 +1,13 @@
 //! `lvs-agent switchover`: moves VIP groups to another director.
 
 use super::print_json;
+use crate::{
+    CommandFailure, Exit,
+    args::SwitchoverArgs,
+    render,
+    terminal::{self, Progress},
+};
 use lvs_api::{Client, ClientError, SwitchoverRequest};
-use crate::{CommandFailure, Exit, args::SwitchoverArgs, render, terminal::{self, Progress}};
 use lvs_model::NodeName;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -17,12 +22,24 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const RETRYABLE: [u16; 2] = [409, 503];
 
 pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, CommandFailure> {
-    let request = SwitchoverRequest { group: args.group.clone(), to: args.to.clone(), force: args.force };
+    let request =
+        SwitchoverRequest { group: args.group.clone(), to: args.to.clone(), force: args.force };
     let groups = if args.group.is_some() { 1 } else { held_by(client, None).await? };
-    let (started, timeout, mut progress) = (Instant::now(), args.timeout.unwrap_or(TIMEOUT), Progress::begin());
+    let (started, timeout, mut progress) =
+        (Instant::now(), args.timeout.unwrap_or(TIMEOUT), Progress::begin());
     let response = loop {
-        match with_progress(client, None, groups, &mut progress, client.switch_over(&request, groups)).await {
-            Err(ClientError::Refused { code, body }) if args.wait && RETRYABLE.contains(&code) && started.elapsed() < timeout => {
+        match with_progress(
+            client,
+            None,
+            groups,
+            &mut progress,
+            client.switch_over(&request, groups),
+        )
+        .await
+        {
+            Err(ClientError::Refused { code, body })
+                if args.wait && RETRYABLE.contains(&code) && started.elapsed() < timeout =>
+            {
                 progress.step(&body.error);
                 sleep(POLL).await;
             }
@@ -38,7 +55,10 @@ pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, 
 }
 
 /// Returns the number of VIP groups active on `node`, or on the responding node.
-pub(super) async fn held_by(client: &Client, node: Option<&NodeName>) -> Result<usize, ClientError> {
+pub(super) async fn held_by(
+    client: &Client,
+    node: Option<&NodeName>,
+) -> Result<usize, ClientError> {
     let status = client.status().await?;
     let node = node.unwrap_or(&status.this);
     Ok(status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(node)).count())

@@ -20,7 +20,8 @@ pub(super) async fn run_checked(argv: &[&str], limit: Duration) -> Result<String
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let stderr = stderr.trim().lines().next().unwrap_or("no error message").trim_end_matches('.').to_owned();
+    let stderr =
+        stderr.trim().lines().next().unwrap_or("no error message").trim_end_matches('.').to_owned();
     Err(format!("`systemctl {}` failed: {stderr}", argv.join(" ")))
 }
 
@@ -31,7 +32,11 @@ pub(super) async fn run_checked(argv: &[&str], limit: Duration) -> Result<String
 pub(super) async fn run(argv: &[&str], limit: Duration) -> Result<Output, String> {
     let line = format!("`systemctl {}`", argv.join(" "));
     let mut command = Command::new("systemctl");
-    command.args(["--no-pager", "--no-ask-password"]).args(argv).kill_on_drop(true).stdin(Stdio::null());
+    command
+        .args(["--no-pager", "--no-ask-password"])
+        .args(argv)
+        .kill_on_drop(true)
+        .stdin(Stdio::null());
     match timeout(limit, command.output()).await {
         Ok(Ok(output)) => Ok(output),
         Ok(Err(error)) => Err(format!("cannot run {line}: {}", with_sources(&error))),

@@ -1,10 +1,13 @@
 //! Runs every command against a fake agent and checks its exit code.
 
 use super::*;
-use lvs_api::{AdminListener, SecurityAdmin, TokenRequest, fake::{Fake, SocketDir}};
-use lvs_transport::io::files;
-use lvs_model::{Role, Roles, state::Warning};
 use clap::{CommandFactory, Parser};
+use lvs_api::{
+    AdminListener, SecurityAdmin, TokenRequest,
+    fake::{Fake, SocketDir},
+};
+use lvs_model::{Role, Roles, state::Warning};
+use lvs_transport::io::files;
 use std::{io::IsTerminal, os::unix::fs::PermissionsExt, sync::Arc};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +16,10 @@ const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterf
 
 /// Runs a command line, without the program name, against the agent in `dir`.
 async fn exit(dir: &SocketDir, line: &str) -> Exit {
-    let argv = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([dir.socket().display().to_string()]);
+    let argv = ["lvs-agent", "--socket"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain([dir.socket().display().to_string()]);
     let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
     dispatch(&args).await.unwrap_or_else(|failure| failure.exit)
 }
@@ -37,7 +43,11 @@ async fn commands_exit_as_documented() {
     assert_eq!(exit(&dir, &format!("plan {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&dir, &format!("plan --offline {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&dir, &format!("check {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&dir, &format!("check {good}")).await, Exit::Invalid, "the file has no health checks");
+    assert_eq!(
+        exit(&dir, &format!("check {good}")).await,
+        Exit::Invalid,
+        "the file has no health checks"
+    );
     assert_eq!(exit(&dir, &format!("apply {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&dir, &format!("apply {good}.missing")).await, Exit::Invalid);
     assert_eq!(exit(&dir, &format!("apply --if-revision 9 {good}")).await, Exit::Refused);
@@ -46,8 +56,16 @@ async fn commands_exit_as_documented() {
     assert_eq!(fake.rules.lock().unwrap().0, 1);
     let exported = dir.socket().with_file_name("exported.toml").display().to_string();
     assert_eq!(exit(&dir, &format!("export --output {exported}")).await, Exit::Ok);
-    assert_eq!(std::fs::metadata(&exported).unwrap().permissions().mode() & 0o777, 0o600, "the file may contain keys");
-    assert_eq!(exit(&dir, &format!("plan --exit-code --json {exported}")).await, Exit::Ok, "an export has no changes");
+    assert_eq!(
+        std::fs::metadata(&exported).unwrap().permissions().mode() & 0o777,
+        0o600,
+        "the file may contain keys"
+    );
+    assert_eq!(
+        exit(&dir, &format!("plan --exit-code --json {exported}")).await,
+        Exit::Ok,
+        "an export has no changes"
+    );
     assert_eq!(exit(&dir, "init").await, Exit::Refused);
     assert_eq!(exit(&dir, "join").await, Exit::NoQuorum);
     assert_eq!(exit(&dir, "leave").await, Exit::NoQuorum);
@@ -72,8 +90,13 @@ async fn drain_wait_has_its_own_timeout_exit_code() {
     fake.connections.store(3, std::sync::atomic::Ordering::SeqCst);
     assert_eq!(exit(&dir, "drain r1").await, Exit::Ok, "without --wait it returns immediately");
     assert_eq!(exit(&dir, "drain r1 --wait --until-conns 3").await, Exit::Ok);
-    assert_eq!(exit(&dir, "drain r1 --wait --until-conns 2 --timeout 1s").await, Exit::ConnectionsRemain);
-    let is_drained = |fake: &Fake| fake.maintenance.lock().unwrap().values().all(|expected| expected.halt.is_some());
+    assert_eq!(
+        exit(&dir, "drain r1 --wait --until-conns 2 --timeout 1s").await,
+        Exit::ConnectionsRemain
+    );
+    let is_drained = |fake: &Fake| {
+        fake.maintenance.lock().unwrap().values().all(|expected| expected.halt.is_some())
+    };
     assert!(is_drained(&fake), "it stays drained");
     for line in ["disable 10.0.0.21", "undrain r1", "weight r1 5", "weight r1 --reset"] {
         assert_eq!(exit(&dir, line).await, Exit::Ok, "{line}");
@@ -86,13 +109,27 @@ async fn switchover_and_maintenance_exit_codes() {
     let (dir, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "switchover").await, Exit::Refused);
-    assert_eq!(exit(&dir, "switchover --wait --timeout 1s").await, Exit::Refused, "no director becomes available");
-    for line in ["switchover --to d2", "switchover web --to d1 --json", "maintenance on --wait", "maintenance on d2 --json"] {
+    assert_eq!(
+        exit(&dir, "switchover --wait --timeout 1s").await,
+        Exit::Refused,
+        "no director becomes available"
+    );
+    for line in [
+        "switchover --to d2",
+        "switchover web --to d1 --json",
+        "maintenance on --wait",
+        "maintenance on d2 --json",
+    ] {
         assert_eq!(exit(&dir, line).await, Exit::Ok, "{line}");
     }
     let in_maintenance = |fake: &Fake| -> Vec<String> {
         let status = fake.status.lock().unwrap();
-        status.nodes.iter().filter(|node| node.maintenance_since_unix_s.is_some()).map(|node| node.name.to_string()).collect()
+        status
+            .nodes
+            .iter()
+            .filter(|node| node.maintenance_since_unix_s.is_some())
+            .map(|node| node.name.to_string())
+            .collect()
     };
     assert_eq!(in_maintenance(&fake), ["d1", "d2"]);
     assert_eq!(exit(&dir, "maintenance off d1 --wait").await, Exit::Ok);
@@ -106,9 +143,17 @@ async fn warnings_fail_only_with_strict() {
     let file = dir.socket().with_file_name("web.toml");
     std::fs::write(&file, WEB).unwrap();
     let file = file.display();
-    assert_eq!(exit(&dir, &format!("plan --strict {file}")).await, Exit::Ok, "there are no warnings");
+    assert_eq!(
+        exit(&dir, &format!("plan --strict {file}")).await,
+        Exit::Ok,
+        "there are no warnings"
+    );
     let (vip, address) = ("web".parse().unwrap(), "10.0.0.100".parse().unwrap());
-    fake.warnings.lock().unwrap().push(Warning::VipIsAHostsAddress { vip, address, node: "r1".parse().unwrap() });
+    fake.warnings.lock().unwrap().push(Warning::VipIsAHostsAddress {
+        vip,
+        address,
+        node: "r1".parse().unwrap(),
+    });
     for (line, expected_exit) in [
         ("plan", Exit::Ok),
         ("plan --exit-code", Exit::Changes),
@@ -137,14 +182,18 @@ async fn ipvs_zero_targets_the_named_nodes() {
     assert_eq!(exit(&dir, "ipvs zero -t 10.0.0.100:80 --node d1").await, Exit::Ok);
     assert_eq!(exit(&dir, "ipvs zero -t 10.0.0.100:nosuch --node d1").await, Exit::Invalid);
     let failed = failure(&dir, "ipvs zero -f 8 --node d2").await;
-    assert_eq!((failed.exit, &failed.lines[..]), (Exit::Failed, &["cannot zero the counters on d2: no IPVS".to_owned()][..]));
+    assert_eq!(
+        (failed.exit, &failed.lines[..]),
+        (Exit::Failed, &["cannot zero the counters on d2: no IPVS".to_owned()][..])
+    );
 }
 
 #[tokio::test]
 async fn join_token_is_read_from_argument_or_file() {
     let (dir, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
     serve(&dir, &fake);
-    let request = TokenRequest { ttl_s: 60, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() };
+    let request =
+        TokenRequest { ttl_s: 60, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() };
     let secret = fake.create_token(request).await.unwrap().token;
     let token = secret.as_str();
     let file = dir.socket().with_file_name("token");
@@ -155,8 +204,16 @@ async fn join_token_is_read_from_argument_or_file() {
         assert_eq!(fake.joined_with.lock().unwrap().take().as_ref(), Some(&secret));
     }
     std::fs::write(&file, &token[..token.len() - 1]).unwrap();
-    for invalid in [format!("--token {token}x"), format!("--token-file {}", file.display()), "--token secret".to_owned()] {
-        assert_eq!(exit(&dir, &format!("join 10.0.0.11 {invalid}")).await, Exit::Invalid, "{invalid}");
+    for invalid in [
+        format!("--token {token}x"),
+        format!("--token-file {}", file.display()),
+        "--token secret".to_owned(),
+    ] {
+        assert_eq!(
+            exit(&dir, &format!("join 10.0.0.11 {invalid}")).await,
+            Exit::Invalid,
+            "{invalid}"
+        );
     }
     assert_eq!(exit(&dir, "join 10.0.0.11 --token-file /nowhere").await, Exit::Invalid);
     assert_eq!(*fake.joined_with.lock().unwrap(), None, "a malformed token is never sent");
@@ -166,7 +223,10 @@ async fn join_token_is_read_from_argument_or_file() {
 async fn security_commands_exit_as_documented() {
     let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     serve(&dir, &fake);
-    assert_eq!(exit(&dir, "token create --uses 3 --ttl 2d --roles director,real-server").await, Exit::Ok);
+    assert_eq!(
+        exit(&dir, "token create --uses 3 --ttl 2d --roles director,real-server").await,
+        Exit::Ok
+    );
     assert_eq!(exit(&dir, "token list").await, Exit::Ok);
     let id = fake.tokens().await.unwrap()[0].id;
     assert_eq!(exit(&dir, &format!("token revoke {id}")).await, Exit::Ok);
@@ -182,14 +242,18 @@ async fn security_commands_exit_as_documented() {
     assert_eq!(exit(&dir, "ca rotate --no-wait").await, Exit::Ok);
     assert_eq!(exit(&dir, "ca rotate").await, Exit::Refused, "a rotation is in progress");
     assert_eq!(exit(&dir, "init").await, Exit::Refused);
-    let (dir, fake) = (SocketDir::new("founder"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    let (dir, fake) =
+        (SocketDir::new("founder"), Arc::new(Fake { outside: true, ..Fake::default() }));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "init --json").await, Exit::Ok);
 }
 
 /// Runs a command that is expected to fail.
 async fn failure(dir: &SocketDir, line: &str) -> CommandFailure {
-    let argv = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([dir.socket().display().to_string()]);
+    let argv = ["lvs-agent", "--socket"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain([dir.socket().display().to_string()]);
     let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
     dispatch(&args).await.unwrap_err()
 }
@@ -208,32 +272,51 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn commands_outside_a_cluster_fail_alike() {
-    let (dir, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
+    let (dir, fake) =
+        (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
     serve(&dir, &fake);
     let file = dir.socket().with_file_name("web.toml");
     std::fs::write(&file, WEB).unwrap();
     let output = dir.socket().with_file_name("output");
     let lines = every_command(&file.display().to_string(), &output.display().to_string());
-    let has_line = |name: &str| lines.iter().any(|line| *line == name || line.starts_with(&format!("{name} ")));
+    let has_line = |name: &str| {
+        lines.iter().any(|line| *line == name || line.starts_with(&format!("{name} ")))
+    };
     let needs_agent = |command: &&clap::Command| {
         !command.is_hide_set()
-            && !["run", "configure", "check", "notify", "ipvs", "realserver-script", "recover", "health"]
-                .contains(&command.get_name())
+            && ![
+                "run",
+                "configure",
+                "check",
+                "notify",
+                "ipvs",
+                "realserver-script",
+                "recover",
+                "health",
+            ]
+            .contains(&command.get_name())
     };
     for command in Args::command().get_subcommands().filter(needs_agent) {
-        let inner: Vec<String> =
-            command.get_subcommands().map(|inner| format!("{} {}", command.get_name(), inner.get_name())).collect();
+        let inner: Vec<String> = command
+            .get_subcommands()
+            .map(|inner| format!("{} {}", command.get_name(), inner.get_name()))
+            .collect();
         let names = if inner.is_empty() { vec![command.get_name().to_owned()] } else { inner };
         names.iter().for_each(|name| assert!(has_line(name), "{name} is not tested"));
     }
     // Skip the commands that work outside a cluster.
-    for line in lines
-        .iter()
-        .filter(|line| !["init", "join", "withdraw", "restart", "status", "version"].contains(&line.split(' ').next().unwrap()))
-    {
+    for line in lines.iter().filter(|line| {
+        !["init", "join", "withdraw", "restart", "status", "version"]
+            .contains(&line.split(' ').next().unwrap())
+    }) {
         let failed = failure(&dir, line).await;
-        let expected = ["not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"];
-        assert_eq!((failed.exit, &failed.lines[..]), (Exit::Refused, &expected.map(str::to_owned)[..]), "{line}");
+        let expected =
+            ["not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"];
+        assert_eq!(
+            (failed.exit, &failed.lines[..]),
+            (Exit::Refused, &expected.map(str::to_owned)[..]),
+            "{line}"
+        );
     }
     assert!(!output.exists(), "a failed command leaves no file");
     assert_eq!(exit(&dir, "status").await, Exit::Ok, "status works outside a cluster");
@@ -252,12 +335,22 @@ async fn empty_file_needs_prune() {
     let (empty, good) = (file("empty.toml", "# nothing\n"), file("good.toml", WEB));
     for rules in 0..2 {
         // The file is refused whether or not the cluster has a configuration.
-        for line in
-            ["plan", "plan --json", "plan --exit-code", "plan --offline", "apply", "apply --json", "apply --if-revision 0"]
-        {
+        for line in [
+            "plan",
+            "plan --json",
+            "plan --exit-code",
+            "plan --offline",
+            "apply",
+            "apply --json",
+            "apply --if-revision 0",
+        ] {
             let failed = failure(&dir, &format!("{line} {empty}")).await;
             assert_eq!((failed.exit, failed.lines.len()), (Exit::Invalid, 2), "{line}");
-            assert!(failed.lines[1].starts_with(&format!("{empty}:1:1: the file has no [[vip]]")), "{line}: {:?}", failed.lines);
+            assert!(
+                failed.lines[1].starts_with(&format!("{empty}:1:1: the file has no [[vip]]")),
+                "{line}: {:?}",
+                failed.lines
+            );
             assert!(failed.lines[1].contains("--prune"), "{line}: {:?}", failed.lines);
         }
         assert_eq!(fake.rules.lock().unwrap().0, rules);
@@ -269,7 +362,10 @@ async fn empty_file_needs_prune() {
     assert!(fake.rules.lock().unwrap().1.vips.is_empty(), "everything was deleted");
     let exported = file("exported.toml", "");
     assert_eq!(exit(&dir, &format!("export --output {exported}")).await, Exit::Ok);
-    assert!(std::fs::read_to_string(&exported).unwrap().contains("--prune"), "an empty export mentions --prune");
+    assert!(
+        std::fs::read_to_string(&exported).unwrap().contains("--prune"),
+        "an empty export mentions --prune"
+    );
 }
 
 #[tokio::test]
@@ -286,7 +382,8 @@ async fn only_node_needs_yes_to_leave() {
         assert_eq!(failed.exit, Exit::Invalid);
         let expected = failed.lines.join(" ");
         assert!(
-            expected.contains("this is the only node; pass --yes to ") && expected.contains("no terminal to prompt on"),
+            expected.contains("this is the only node; pass --yes to ")
+                && expected.contains("no terminal to prompt on"),
             "{expected}"
         );
     }
@@ -307,30 +404,64 @@ async fn identity_file_is_enough_for_remote_use() {
     serve(&dir, &fake);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = listener.local_addr().unwrap();
-    tokio::spawn(lvs_api::serve_remote(listener, fake.credentials(), fake.clone(), fake.clone(), CancellationToken::new()));
+    tokio::spawn(lvs_api::serve_remote(
+        listener,
+        fake.credentials(),
+        fake.clone(),
+        fake.clone(),
+        CancellationToken::new(),
+    ));
     let file = |name: &str| dir.socket().with_file_name(name).display().to_string();
     let (ann, eve) = (file("ann.pem"), file("eve.pem"));
     assert_eq!(exit(&dir, &format!("identity create ann --admin --output {ann}")).await, Exit::Ok);
     assert_eq!(std::fs::metadata(&ann).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(exit(&dir, &format!("identity create ann --output {ann}")).await, Exit::Invalid, "nothing is overwritten");
+    assert_eq!(
+        exit(&dir, &format!("identity create ann --output {ann}")).await,
+        Exit::Invalid,
+        "nothing is overwritten"
+    );
     let remote = |line: &str| format!("--server {server} --cert {ann} {line}");
     assert_eq!(exit(&dir, &remote("status")).await, Exit::Ok);
-    assert_eq!(exit(&dir, &remote(&format!("identity create eve --read-only --json --output {eve}"))).await, Exit::Ok);
+    assert_eq!(
+        exit(&dir, &remote(&format!("identity create eve --read-only --json --output {eve}")))
+            .await,
+        Exit::Ok
+    );
     assert_eq!(exit(&dir, &remote("token create")).await, Exit::Ok);
     assert_eq!(exit(&dir, &remote("leave")).await, Exit::Invalid, "leave is local only");
     assert_eq!(exit(&dir, &remote("withdraw")).await, Exit::Invalid);
-    assert_eq!(exit(&dir, &format!("--server {server} status")).await, Exit::Invalid, "no certificate");
-    assert_eq!(exit(&dir, &format!("--server {server} --cert {ann} --ca {ann}.none status")).await, Exit::Invalid);
+    assert_eq!(
+        exit(&dir, &format!("--server {server} status")).await,
+        Exit::Invalid,
+        "no certificate"
+    );
+    assert_eq!(
+        exit(&dir, &format!("--server {server} --cert {ann} --ca {ann}.none status")).await,
+        Exit::Invalid
+    );
     assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} export")).await, Exit::Ok);
-    assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} keys rotate")).await, Exit::Refused);
-    assert_eq!(exit(&dir, &format!("--server localhost:{} --cert {eve} status", server.port())).await, Exit::Ok);
+    assert_eq!(
+        exit(&dir, &format!("--server {server} --cert {eve} keys rotate")).await,
+        Exit::Refused
+    );
+    assert_eq!(
+        exit(&dir, &format!("--server localhost:{} --cert {eve} status", server.port())).await,
+        Exit::Ok
+    );
     assert_eq!(exit(&dir, "identity revoke eve").await, Exit::Ok);
     assert_eq!(exit(&dir, &format!("--server {server} --cert {eve} status")).await, Exit::Refused);
     let other = Fake::default();
     let ca = file("other.pem");
     std::fs::write(&ca, files::identity_bundle(&[], other.authority.certificate(), &[])).unwrap();
-    assert_eq!(exit(&dir, &format!("--server {server} --cert {ann} --ca {ca} status")).await, Exit::Refused, "wrong ca");
-    assert_eq!(exit(&dir, &format!("--server 127.0.0.1:1 --cert {ann} status")).await, Exit::NotReachable);
+    assert_eq!(
+        exit(&dir, &format!("--server {server} --cert {ann} --ca {ca} status")).await,
+        Exit::Refused,
+        "wrong ca"
+    );
+    assert_eq!(
+        exit(&dir, &format!("--server 127.0.0.1:1 --cert {ann} status")).await,
+        Exit::NotReachable
+    );
 }
 
 #[tokio::test]
@@ -338,6 +469,9 @@ async fn failed_identity_create_leaves_no_file() {
     let dir = SocketDir::new("unmade");
     let file = dir.socket().parent().unwrap().with_file_name("nobody.pem");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-    assert_eq!(exit(&dir, &format!("identity create nobody --output {}", file.display())).await, Exit::NotReachable);
+    assert_eq!(
+        exit(&dir, &format!("identity create nobody --output {}", file.display())).await,
+        Exit::NotReachable
+    );
     assert!(!file.exists());
 }

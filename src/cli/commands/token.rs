@@ -1,8 +1,12 @@
 //! `lvs-agent token`: manages join tokens.
 
 use super::{palette, print_json, print_table};
+use crate::{
+    CommandFailure, Exit,
+    args::{TokenCommand, TokenCreateArgs},
+    render, terminal,
+};
 use lvs_api::{Client, Status, TokenRequest};
-use crate::{CommandFailure, Exit, args::{TokenCommand, TokenCreateArgs}, render, terminal};
 use lvs_model::Role;
 use std::net::SocketAddr;
 
@@ -34,7 +38,9 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
 
 async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFailure> {
     let TokenCreateArgs { ttl, uses, roles, json } = args;
-    let created = client.create_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() }).await?;
+    let created = client
+        .create_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() })
+        .await?;
     if *json {
         return print_json(&created);
     }

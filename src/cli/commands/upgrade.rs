@@ -1,14 +1,18 @@
 //! `lvs-agent upgrade`: shows or raises the compatibility level.
 
 use super::{palette, print_json};
-use lvs_api::{Client, ClientError, FinishResponse};
 use crate::{CommandFailure, Exit, args::UpgradeCommand, render, terminal};
+use lvs_api::{Client, ClientError, FinishResponse};
 
 pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exit, CommandFailure> {
     match command {
         UpgradeCommand::Status(args) => {
             let status = client.upgrade_status().await.map_err(too_old)?;
-            if args.json { print_json(&status)? } else { terminal::print(&render::upgrade(&status, palette()))? }
+            if args.json {
+                print_json(&status)?
+            } else {
+                terminal::print(&render::upgrade(&status, palette()))?
+            }
         }
         UpgradeCommand::Finish(args) => match client.finish_upgrade().await.map_err(too_old)? {
             response if args.json => print_json(&response)?,
@@ -17,7 +21,9 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exi
                     "upgrade finished: the cluster is at level {level}, and older versions can no longer run in it\n"
                 ))?;
             }
-            FinishResponse { level, changed: false } => terminal::print(&format!("the cluster is already at level {level}\n"))?,
+            FinishResponse { level, changed: false } => {
+                terminal::print(&format!("the cluster is already at level {level}\n"))?
+            }
         },
     }
     Ok(Exit::Ok)

@@ -1,8 +1,8 @@
 //! `lvs-agent verify`: checks the network setup of the nodes.
 
 use super::{palette, print_json};
-use lvs_api::Client;
 use crate::{CommandFailure, Exit, args::VerifyArgs, render, terminal};
+use lvs_api::Client;
 
 pub(super) async fn run(client: &Client, args: &VerifyArgs) -> Result<Exit, CommandFailure> {
     let verification = client.verify(args.node.clone()).await?;

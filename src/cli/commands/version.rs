@@ -1,11 +1,14 @@
 //! `lvs-agent version`: shows the versions of this binary and of the agent.
 
 use super::print_json;
-use lvs_api::{Client, Formats, Version};
 use crate::{CommandFailure, Exit, args::VersionArgs, terminal};
+use lvs_api::{Client, Formats, Version};
 
 /// Succeeds even without an agent, since this binary's version is always known.
-pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    client: Result<Client, CommandFailure>,
+    args: &VersionArgs,
+) -> Result<Exit, CommandFailure> {
     let this = Version::current();
     let agent = match client {
         Ok(client) => client.version().await.map_err(|error| error.to_string()),
@@ -26,10 +29,19 @@ pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionAr
         }))?;
     } else {
         let running = match agent {
-            Ok(agent) => format!("{} is running{}{}", agent.version, commit(&agent), format_differences(agent.formats.as_ref())),
+            Ok(agent) => format!(
+                "{} is running{}{}",
+                agent.version,
+                commit(&agent),
+                format_differences(agent.formats.as_ref())
+            ),
             Err(error_text) => error_text,
         };
-        terminal::print(&format!("lvs-agent {}{}\nagent: {running}\n", this.version, commit(&this)))?;
+        terminal::print(&format!(
+            "lvs-agent {}{}\nagent: {running}\n",
+            this.version,
+            commit(&this)
+        ))?;
     }
     Ok(Exit::Ok)
 }
@@ -41,7 +53,9 @@ fn commit(version: &Version) -> String {
 /// Describes how the agent's formats differ from this binary's.
 fn format_differences(agent: Option<&Formats>) -> String {
     match agent.map(Formats::unsupported) {
-        Some(format_differences) if !format_differences.is_empty() => format!(", which differs in {}", format_differences.join(", ")),
+        Some(format_differences) if !format_differences.is_empty() => {
+            format!(", which differs in {}", format_differences.join(", "))
+        }
         Some(_) | None => String::new(),
     }
 }
@@ -57,6 +71,10 @@ mod tests {
         assert_eq!(format_differences(None), "");
         assert_eq!(format_differences(Some(&Formats::current())), "");
         let other = Formats { snapshot: 0, ..Formats::current() };
-        assert!(format_differences(Some(&other)).starts_with(", which differs in snapshots ("), "{}", format_differences(Some(&other)));
+        assert!(
+            format_differences(Some(&other)).starts_with(", which differs in snapshots ("),
+            "{}",
+            format_differences(Some(&other))
+        );
     }
 }

@@ -2,11 +2,15 @@
 //! records in the data directory.
 
 use super::print_json;
+use crate::{
+    CommandFailure, Exit,
+    args::WithdrawArgs,
+    terminal::{self, Progress},
+};
 use lvs_api::{Client, ClientError, WithdrawResponse};
 use lvs_base::errors::with_sources;
-use crate::{CommandFailure, Exit, args::WithdrawArgs, terminal::{self, Progress}};
-use lvs_vip::guard::{self, DataDirLock, LockError};
 use lvs_dataplane::reconcile;
+use lvs_vip::guard::{self, DataDirLock, LockError};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +21,11 @@ const POLL: Duration = Duration::from_millis(250);
 /// HTTP status from an agent too old to have the route.
 const NOT_FOUND: u16 = 404;
 
-pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -> Result<Exit, CommandFailure> {
+pub(super) async fn run(
+    client: &Client,
+    data_dir: &Path,
+    args: &WithdrawArgs,
+) -> Result<Exit, CommandFailure> {
     let mut progress = Progress::begin();
     progress.step("taking this node out of service and reverting the agent's changes");
     let deadline = Instant::now() + WORKER_TIMEOUT;
@@ -30,13 +38,20 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -
         }
         match clean_up_locally(data_dir).await? {
             LocalCleanup::Done(changes) => break (None, changes),
-            LocalCleanup::GuardRuns(guard) if Instant::now() >= deadline => return Err(no_worker(&guard)),
-            LocalCleanup::GuardRuns(_) => progress.step("the guard is running; waiting for its worker"),
+            LocalCleanup::GuardRuns(guard) if Instant::now() >= deadline => {
+                return Err(no_worker(&guard));
+            }
+            LocalCleanup::GuardRuns(_) => {
+                progress.step("the guard is running; waiting for its worker")
+            }
         }
         sleep(POLL).await;
     };
     if args.json {
-        let (node, withdrawn) = (agent.as_ref().map(|agent| &agent.node), agent.as_ref().is_some_and(|agent| agent.withdrawn));
+        let (node, withdrawn) = (
+            agent.as_ref().map(|agent| &agent.node),
+            agent.as_ref().is_some_and(|agent| agent.withdrawn),
+        );
         let warnings = agent.as_ref().map(|agent| &agent.warnings[..]).unwrap_or_default();
         let running = agent.is_some();
         print_json(&serde_json::json!({
@@ -45,7 +60,10 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -
     } else {
         terminal::print(&format!("{}\n", summary(agent.as_ref(), changes)))?;
     }
-    agent.iter().flat_map(|agent| &agent.warnings).for_each(|line| terminal::warn(&format!("warning: {line}\n")));
+    agent
+        .iter()
+        .flat_map(|agent| &agent.warnings)
+        .for_each(|line| terminal::warn(&format!("warning: {line}\n")));
     Ok(Exit::Ok)
 }
 
@@ -55,8 +73,12 @@ fn summary(agent: Option<&WithdrawResponse>, changes: usize) -> String {
             "{node} is withdrawn and its kernel settings are restored. It is still a member; `systemctl restart lvs-agent` or a reboot returns it to service"
         ),
         (Some(_), 0) => "nothing to withdraw: this node is not in a cluster".to_owned(),
-        (Some(_), _) => "this node is not in a cluster; reverted leftover kernel changes".to_owned(),
-        (None, 0) => "nothing to withdraw: the agent is not running and left no kernel changes".to_owned(),
+        (Some(_), _) => {
+            "this node is not in a cluster; reverted leftover kernel changes".to_owned()
+        }
+        (None, 0) => {
+            "nothing to withdraw: the agent is not running and left no kernel changes".to_owned()
+        }
         (None, _) => "the agent is not running; reverted its leftover kernel changes".to_owned(),
     }
 }
@@ -71,7 +93,8 @@ enum LocalCleanup {
 
 /// Reverts the agent's changes while holding its lock, so that no agent starts meanwhile.
 async fn clean_up_locally(data_dir: &Path) -> Result<LocalCleanup, CommandFailure> {
-    let failed = |error: &dyn std::error::Error| CommandFailure::new(Exit::Failed, with_sources(error));
+    let failed =
+        |error: &dyn std::error::Error| CommandFailure::new(Exit::Failed, with_sources(error));
     if !data_dir.is_dir() {
         return Ok(LocalCleanup::Done(0));
     }
@@ -103,7 +126,8 @@ mod tests {
     use super::*;
 
     fn dir(test: &str) -> std::path::PathBuf {
-        let dir = std::env::temp_dir().join(format!("lvs-agent-withdraw-{test}-{}", std::process::id()));
+        let dir =
+            std::env::temp_dir().join(format!("lvs-agent-withdraw-{test}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         dir
     }
@@ -120,15 +144,26 @@ mod tests {
     async fn running_guard_blocks_local_cleanup() {
         let dir = dir("raced");
         let _guard = DataDirLock::take(&dir).unwrap();
-        let Ok(LocalCleanup::GuardRuns(guard)) = clean_up_locally(&dir).await else { panic!("raced") };
+        let Ok(LocalCleanup::GuardRuns(guard)) = clean_up_locally(&dir).await else {
+            panic!("raced")
+        };
         let summary = no_worker(&guard);
-        assert!(summary.exit == Exit::NotReachable && summary.lines[0].contains(&std::process::id().to_string()), "{summary:?}");
+        assert!(
+            summary.exit == Exit::NotReachable
+                && summary.lines[0].contains(&std::process::id().to_string()),
+            "{summary:?}"
+        );
         std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn summary_describes_each_outcome() {
-        let agent = |withdrawn| WithdrawResponse { node: "r1".parse().unwrap(), withdrawn, changes: 0, warnings: Vec::new() };
+        let agent = |withdrawn| WithdrawResponse {
+            node: "r1".parse().unwrap(),
+            withdrawn,
+            changes: 0,
+            warnings: Vec::new(),
+        };
         assert!(summary(Some(&agent(true)), 4).starts_with("r1 is withdrawn"));
         for nothing in [summary(Some(&agent(false)), 0), summary(None, 0)] {
             assert!(nothing.starts_with("nothing to withdraw"), "{nothing}");

@@ -11,12 +11,16 @@ mod table;
 mod transcript;
 mod variables;
 
-use lvs_base::text::{Format, characters::visible};
-use lvs_model::{config::cluster::{MAX_SERVERS, MAX_SERVICES}, IpvsSettings, ipvs::TIMEOUTS};
-use lvs_dataplane::kernel::{Family, ServiceKey};
 use blocks::Branch;
 use line::{Addition, Line};
 pub use line::{Resolver, named_service};
+use lvs_base::text::{Format, characters::visible};
+use lvs_dataplane::kernel::{Family, ServiceKey};
+use lvs_model::{
+    IpvsSettings,
+    config::cluster::{MAX_SERVERS, MAX_SERVICES},
+    ipvs::TIMEOUTS,
+};
 pub use rules::{ImportOptions, rules};
 use shell::Command;
 use std::{
@@ -51,9 +55,9 @@ const MAX_MESSAGE_CHARS: usize = 400;
 
 const LIVE_TABLE: &str = "a table from a running director lacks the servers that are down, or has them with weight 0: \
      compare the result with the configuration of keepalived or ldirectord";
-const TUNNEL_TYPE: &str = "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
-const CONFLICTING_SYNC: &str =
-    "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
+const TUNNEL_TYPE: &str =
+    "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
+const CONFLICTING_SYNC: &str = "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
 
 /// Parses `text`, using `file` as its name in messages. A script is not executed: the commands of
 /// its `start` action are read in order, and those other than ipvsadm are skipped.
@@ -61,7 +65,8 @@ const CONFLICTING_SYNC: &str =
 /// # Errors
 /// Every invalid rule with its position, or that the file has no rules.
 pub fn read(file: &str, text: &str, names: &Resolver<'_>) -> Result<Imported, Vec<String>> {
-    let transcript = Transcript::parse(text).map_err(|(line, reason)| vec![format!("{file}:{line}: {reason}")])?;
+    let transcript = Transcript::parse(text)
+        .map_err(|(line, reason)| vec![format!("{file}:{line}: {reason}")])?;
     let mut reader = Reader { file, ..Reader::default() };
     match shell::commands(&transcript.script, &mut |command| reader.handle(&command, names)) {
         Ok(()) => reader.merge_arms(),
@@ -74,16 +79,31 @@ pub fn read(file: &str, text: &str, names: &Resolver<'_>) -> Result<Imported, Ve
     if reader.problems.is_empty() && !reader.read.table.is_empty() {
         return Ok(reader.finish(&transcript));
     }
-    let is_supported = |format: &Format| matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script);
-    Err(match (Format::guess(text).map(|(_, format)| format).filter(|format| !is_supported(format)), transcript.commented_rule) {
-        (Some(Format::ClusterFile), _) => vec![format!("{file}: this is already a cluster file: pass it to `lvs-agent plan`")],
-        (Some(other), _) => vec![format!("{file}: this is {other}; use the output of `ipvsadm -Sn` on the active director")],
-        _ if !reader.problems.is_empty() => reader.problems,
-        (_, Some(line)) => {
-            vec![format!("{file}:{line}: no rules found: if the `#` here is root's prompt, remove it from each line")]
-        }
-        (_, None) => vec![format!("{file}: no rules found: use the output of `ipvsadm -Sn` on the active director")],
-    })
+    let is_supported = |format: &Format| {
+        matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script)
+    };
+    Err(
+        match (
+            Format::guess(text).map(|(_, format)| format).filter(|format| !is_supported(format)),
+            transcript.commented_rule,
+        ) {
+            (Some(Format::ClusterFile), _) => {
+                vec![format!("{file}: this is already a cluster file: pass it to `lvs-agent plan`")]
+            }
+            (Some(other), _) => vec![format!(
+                "{file}: this is {other}; use the output of `ipvsadm -Sn` on the active director"
+            )],
+            _ if !reader.problems.is_empty() => reader.problems,
+            (_, Some(line)) => {
+                vec![format!(
+                    "{file}:{line}: no rules found: if the `#` here is root's prompt, remove it from each line"
+                )]
+            }
+            (_, None) => vec![format!(
+                "{file}: no rules found: use the output of `ipvsadm -Sn` on the active director"
+            )],
+        },
+    )
 }
 
 #[derive(Default)]
@@ -124,18 +144,26 @@ impl Reader<'_> {
                 self.has_unordered_rules |= *branch == Branch::Maybe;
                 match branch {
                     Branch::Always | Branch::Maybe => self.add(*line, addition),
-                    Branch::Action(label) | Branch::Arm(label) => self.in_arms.push((*line, label.clone(), addition)),
+                    Branch::Action(label) | Branch::Arm(label) => {
+                        self.in_arms.push((*line, label.clone(), addition))
+                    }
                 }
             }
-            (_, Branch::Action(label)) if !program::hides_rule(words.iter().map(String::as_str)) => {
-                self.skip(*line, &format!("`{:.80}` belongs to `{label}`, not to `start`", words[0]));
+            (_, Branch::Action(label))
+                if !program::hides_rule(words.iter().map(String::as_str)) =>
+            {
+                self.skip(
+                    *line,
+                    &format!("`{:.80}` belongs to `{label}`, not to `start`", words[0]),
+                );
             }
             (Ok(Line::Remove(removal)), Branch::Always) if !self.has_unordered_rules => {
                 table::remove(&mut self.read.table, removal)
             }
-            (Ok(Line::Remove(_)), _) => {
-                self.skip(*line, "a removal whose effect depends on running the script; only its additions are used")
-            }
+            (Ok(Line::Remove(_)), _) => self.skip(
+                *line,
+                "a removal whose effect depends on running the script; only its additions are used",
+            ),
             (Ok(Line::Other(what)), _) => {
                 self.marked.extend(program::marked_address(words));
                 self.read.interfaces.extend(program::configured_address(words));
@@ -144,7 +172,10 @@ impl Reader<'_> {
             // As in ipvsadm, the last setting wins.
             (Ok(Line::Timeouts(timeouts)), _) => {
                 let set = TIMEOUTS.into_iter().zip(timeouts).filter(|(_, seconds)| *seconds != 0);
-                self.read.settings.all.extend(set.map(|(name, seconds)| (name.to_owned(), seconds.to_string())));
+                self.read
+                    .settings
+                    .all
+                    .extend(set.map(|(name, seconds)| (name.to_owned(), seconds.to_string())));
             }
             (Ok(Line::Synchronise(sync)), _) => {
                 if *self.read.settings.sync.get_or_insert_with(|| sync.clone()) != sync {
@@ -152,15 +183,21 @@ impl Reader<'_> {
                 }
             }
             (Err(reason), _) => {
-                self.lacks_service |= !words.iter().any(|word| word == "-r" || word.starts_with("--real-server"));
+                self.lacks_service |=
+                    !words.iter().any(|word| word == "-r" || word.starts_with("--real-server"));
                 self.add_error(*line, &reason);
             }
         }
-        if self.problems.len() < MAX_LISTED { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if self.problems.len() < MAX_LISTED {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     }
 
     fn add(&mut self, line: usize, addition: Addition) {
-        let is_orphan = matches!(&addition, Addition::Dest(key, ..) if !self.read.table.contains_key(key));
+        let is_orphan =
+            matches!(&addition, Addition::Dest(key, ..) if !self.read.table.contains_key(key));
         if !(is_orphan && self.lacks_service)
             && let Err(reason) = table::add(&mut self.read.table, addition)
         {
@@ -172,13 +209,17 @@ impl Reader<'_> {
     /// used.
     fn merge_arms(&mut self) {
         let in_arms = std::mem::take(&mut self.in_arms);
-        let chosen = in_arms.first().filter(|_| self.read.table.is_empty()).map(|(_, label, _)| label.clone());
+        let chosen = in_arms
+            .first()
+            .filter(|_| self.read.table.is_empty())
+            .map(|(_, label, _)| label.clone());
         for (line, label, addition) in in_arms {
             if chosen.as_ref() == Some(&label) {
                 self.add(line, addition);
             } else if !self.lacks_service && !table::has(&self.read.table, &addition) {
-                let reason =
-                    format!("this rule under `{label}` differs from the script's other rules: remove the ones that do not apply");
+                let reason = format!(
+                    "this rule under `{label}` differs from the script's other rules: remove the ones that do not apply"
+                );
                 self.add_error(line, &reason);
             }
         }
@@ -187,14 +228,18 @@ impl Reader<'_> {
     fn finish(mut self, transcript: &Transcript) -> Imported {
         let Imported { table, settings, .. } = &self.read;
         // Scripts also mark packets for other purposes.
-        let has_service =
-            |(mark, address): &(u32, IpAddr)| table.contains_key(&ServiceKey::Mark { mark: *mark, family: Family::of(address) });
+        let has_service = |(mark, address): &(u32, IpAddr)| {
+            table.contains_key(&ServiceKey::Mark { mark: *mark, family: Family::of(address) })
+        };
         // ipvsadm does not save settings, so a file that has any was written by hand.
         let is_live = self.has_bare_rules && *settings == IpvsSettings::default();
-        self.read.marked = self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
+        self.read.marked =
+            self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
         self.read.warnings.extend(is_live.then_some(LIVE_TABLE));
         self.read.warnings.extend(transcript.hides_tunnel_type.then_some(TUNNEL_TYPE));
-        self.read.skipped.extend((self.unlisted > 0).then(|| format!("{} more commands", self.unlisted)));
+        self.read
+            .skipped
+            .extend((self.unlisted > 0).then(|| format!("{} more commands", self.unlisted)));
         self.read
     }
 

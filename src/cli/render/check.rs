@@ -14,14 +14,14 @@ const MAX_INLINE_REASON: usize = 32;
 
 /// The result of one probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate) struct CheckResult {
-    pub(in crate) target: Target,
-    pub(in crate) address: SocketAddr,
-    pub(in crate) result: ProbeResult,
+pub(crate) struct CheckResult {
+    pub(crate) target: Target,
+    pub(crate) address: SocketAddr,
+    pub(crate) result: ProbeResult,
 }
 
 /// Returns the name of an outcome, as used in text and JSON output.
-pub(in crate) const fn outcome(grade: ProbeOutcome) -> &'static str {
+pub(crate) const fn outcome(grade: ProbeOutcome) -> &'static str {
     match grade {
         ProbeOutcome::Passed => "passed",
         ProbeOutcome::Failed => "failed",
@@ -31,9 +31,10 @@ pub(in crate) const fn outcome(grade: ProbeOutcome) -> &'static str {
 }
 
 /// Renders a table of results.
-pub(in crate) fn check_results(probes: &[CheckResult], palette: Palette) -> String {
+pub(crate) fn check_results(probes: &[CheckResult], palette: Palette) -> String {
     let rows = probes.iter().map(row).collect();
-    let lines = Grid { headers: vec!["SERVER", "ADDRESS", "RESULT", "TIME", "REASON"], rows }.lines(0, WIDTH, palette);
+    let lines = Grid { headers: vec!["SERVER", "ADDRESS", "RESULT", "TIME", "REASON"], rows }
+        .lines(0, WIDTH, palette);
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
@@ -43,8 +44,15 @@ fn row(CheckResult { target, address, result }: &CheckResult) -> Row {
         ProbeOutcome::Failed => Tone::Bad,
         ProbeOutcome::Skipped | ProbeOutcome::Unable => Tone::Warn,
     };
-    let (reason, ms) = (clean(&result.reason.to_string()), format!("{:.1} ms", result.took.as_secs_f64() * 1000.0));
-    let (short, notes) = if columns(&reason) > MAX_INLINE_REASON { (String::new(), vec![reason.into()]) } else { (reason, Vec::new()) };
+    let (reason, ms) = (
+        clean(&result.reason.to_string()),
+        format!("{:.1} ms", result.took.as_secs_f64() * 1000.0),
+    );
+    let (short, notes) = if columns(&reason) > MAX_INLINE_REASON {
+        (String::new(), vec![reason.into()])
+    } else {
+        (reason, Vec::new())
+    };
     let cells: Vec<Cell> = vec![
         target.to_string().into(),
         address.to_string().into(),
@@ -65,10 +73,18 @@ mod tests {
         let probe = |server: &str, grade, what: &str| CheckResult {
             target: Target { service: "http".parse().unwrap(), server: server.parse().unwrap() },
             address: "10.0.0.21:80".parse().unwrap(),
-            result: ProbeResult { outcome: grade, reason: what.into(), weight: None, took: Duration::from_micros(1300) },
+            result: ProbeResult {
+                outcome: grade,
+                reason: what.into(),
+                weight: None,
+                took: Duration::from_micros(1300),
+            },
         };
         let long = "timeout after 500 ms in connect, for one reason or another";
-        let shown = check_results(&[probe("r1", ProbeOutcome::Passed, "200"), probe("r2", ProbeOutcome::Failed, long)], Palette { colours: false });
+        let shown = check_results(
+            &[probe("r1", ProbeOutcome::Passed, "200"), probe("r2", ProbeOutcome::Failed, long)],
+            Palette { colours: false },
+        );
         assert_eq!(
             shown,
             format!(

@@ -1,8 +1,11 @@
 //! Renders the result of `configure`.
 
 use super::text::clean;
-use lvs_model::{config::{agent::DEFAULT_FILE, agent_file::short_address}, NodeName, Role, Roles};
 use lvs_dataplane::kernel::own_address::AddressSource;
+use lvs_model::{
+    NodeName, Role, Roles,
+    config::{agent::DEFAULT_FILE, agent_file::short_address},
+};
 use serde::Serialize;
 use std::{
     net::SocketAddr,
@@ -12,7 +15,7 @@ use std::{
 /// What `configure` did with the systemd service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(in crate) enum ServiceOutcome {
+pub(crate) enum ServiceOutcome {
     Started,
     /// Restarted to pick up the new file.
     Restarted,
@@ -30,58 +33,91 @@ pub(in crate) enum ServiceOutcome {
 
 /// The result of `configure`, which is also its JSON output.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate) struct Configured {
+pub(crate) struct Configured {
     /// The path of agent.toml.
-    pub(in crate) config: PathBuf,
-    pub(in crate) node: NodeName,
-    pub(in crate) roles: Roles,
-    pub(in crate) address: SocketAddr,
+    pub(crate) config: PathBuf,
+    pub(crate) node: NodeName,
+    pub(crate) roles: Roles,
+    pub(crate) address: SocketAddr,
     /// The interface that currently has the address, if any.
-    pub(in crate) interface: Option<String>,
+    pub(crate) interface: Option<String>,
     /// How the address was chosen.
-    pub(in crate) taken_from: AddressSource,
+    pub(crate) taken_from: AddressSource,
     /// False if the file was up to date, or for a dry run.
-    pub(in crate) written: bool,
+    pub(crate) written: bool,
     /// The backup of the previous file.
-    pub(in crate) backup: Option<PathBuf>,
-    pub(in crate) service: ServiceOutcome,
+    pub(crate) backup: Option<PathBuf>,
+    pub(crate) service: ServiceOutcome,
     /// The cluster that the node already belongs to.
-    pub(in crate) member_of: Option<String>,
-    pub(in crate) warnings: Vec<String>,
+    pub(crate) member_of: Option<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Renders the chosen node name, roles and address.
-pub(in crate) fn chosen_settings(done: &Configured) -> String {
+pub(crate) fn chosen_settings(done: &Configured) -> String {
     let from = match (done.taken_from, &done.interface) {
-        (AddressSource::DefaultRoute, Some(interface)) => format!("from the default route on {interface}"),
+        (AddressSource::DefaultRoute, Some(interface)) => {
+            format!("from the default route on {interface}")
+        }
         (AddressSource::Interface, Some(interface)) => format!("the first address of {interface}"),
-        (AddressSource::OnlyAddress, Some(interface)) => format!("this machine's only address, on {interface}"),
+        (AddressSource::OnlyAddress, Some(interface)) => {
+            format!("this machine's only address, on {interface}")
+        }
         (_, Some(interface)) => format!("as given, on {interface}"),
         (_, None) => "as given, not yet on any interface".to_owned(),
     };
-    format!("node {}: {}\naddress {}, {}\n", done.node, done.roles, short_address(done.address), clean(&from))
+    format!(
+        "node {}: {}\naddress {}, {}\n",
+        done.node,
+        done.roles,
+        short_address(done.address),
+        clean(&from)
+    )
 }
 
-pub(in crate) fn configured(done: &Configured) -> String {
+pub(crate) fn configured(done: &Configured) -> String {
     let path = done.config.display();
     let file = match (&done.backup, done.written) {
-        (Some(backup), true) => format!("wrote {path}; the previous file is {}\n", backup.display()),
+        (Some(backup), true) => {
+            format!("wrote {path}; the previous file is {}\n", backup.display())
+        }
         (_, true) => format!("wrote {path}\n"),
         (_, false) => format!("{path} already has these settings\n"),
     };
     let is_default = done.config == Path::new(DEFAULT_FILE);
-    let run = if is_default { "lvs-agent run".to_owned() } else { format!("lvs-agent --config {path} run") };
-    let start = if is_default { "`systemctl enable lvs-agent && systemctl restart lvs-agent`" } else { "it reads a different file" };
+    let run = if is_default {
+        "lvs-agent run".to_owned()
+    } else {
+        format!("lvs-agent --config {path} run")
+    };
+    let start = if is_default {
+        "`systemctl enable lvs-agent && systemctl restart lvs-agent`"
+    } else {
+        "it reads a different file"
+    };
     let (service, is_running) = match done.service {
-        ServiceOutcome::Started => ("lvs-agent.service is enabled and was started\n".to_owned(), true),
-        ServiceOutcome::Restarted => ("lvs-agent.service is enabled and was restarted\n".to_owned(), true),
-        ServiceOutcome::Running => ("lvs-agent.service is enabled and running\n".to_owned(), true),
-        ServiceOutcome::NotInstalled => {
-            (format!("lvs-agent.service is not installed: install the package, or run `{run}` from your own unit\n"), false)
+        ServiceOutcome::Started => {
+            ("lvs-agent.service is enabled and was started\n".to_owned(), true)
         }
-        ServiceOutcome::NoSystemd => (format!("systemd is not running: have your service manager run `{run}`\n"), false),
-        ServiceOutcome::OtherFile => (format!("lvs-agent.service reads a different file: run `{run}`\n"), false),
-        ServiceOutcome::LeftAlone => (format!("lvs-agent.service was not touched: {start}\n"), false),
+        ServiceOutcome::Restarted => {
+            ("lvs-agent.service is enabled and was restarted\n".to_owned(), true)
+        }
+        ServiceOutcome::Running => ("lvs-agent.service is enabled and running\n".to_owned(), true),
+        ServiceOutcome::NotInstalled => (
+            format!(
+                "lvs-agent.service is not installed: install the package, or run `{run}` from your own unit\n"
+            ),
+            false,
+        ),
+        ServiceOutcome::NoSystemd => {
+            (format!("systemd is not running: have your service manager run `{run}`\n"), false)
+        }
+        ServiceOutcome::OtherFile => {
+            (format!("lvs-agent.service reads a different file: run `{run}`\n"), false)
+        }
+        ServiceOutcome::LeftAlone => {
+            (format!("lvs-agent.service was not touched: {start}\n"), false)
+        }
     };
     format!("{}{file}{service}{}", chosen_settings(done), next_step(done, is_running))
 }
@@ -92,13 +128,15 @@ fn next_step(done: &Configured, is_running: bool) -> String {
     let join = "lvs-agent join SEED --token TOKEN";
     match (&done.member_of, done.roles.has(Role::Director)) {
         (Some(_), _) => String::new(),
-        (None, true) => format!("\n{when}:\n  lvs-agent init    # create a cluster\n  {join}    # or join one\n"),
+        (None, true) => format!(
+            "\n{when}:\n  lvs-agent init    # create a cluster\n  {join}    # or join one\n"
+        ),
         (None, false) => format!("\n{when}:\n  {join}\n"),
     }
 }
 
 /// Renders warnings, one per line.
-pub(in crate) fn warning_lines(warnings: &[String]) -> String {
+pub(crate) fn warning_lines(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
@@ -130,8 +168,15 @@ mod tests {
              lvs-agent.service is enabled and was started\n\n\
              Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token TOKEN    # or join one\n"
         );
-        let again = Configured { written: false, member_of: Some("0123".to_owned()), service: ServiceOutcome::Running, ..done() };
-        assert!(configured(&again).ends_with("agent.toml already has these settings\nlvs-agent.service is enabled and running\n"));
+        let again = Configured {
+            written: false,
+            member_of: Some("0123".to_owned()),
+            service: ServiceOutcome::Running,
+            ..done()
+        };
+        assert!(configured(&again).ends_with(
+            "agent.toml already has these settings\nlvs-agent.service is enabled and running\n"
+        ));
         let late = Configured {
             interface: None,
             taken_from: AddressSource::Given,
@@ -141,7 +186,10 @@ mod tests {
             ..done()
         };
         let text = configured(&late);
-        assert!(text.contains("address 10.0.0.11:7500, as given, not yet on any interface\n"), "{text}");
+        assert!(
+            text.contains("address 10.0.0.11:7500, as given, not yet on any interface\n"),
+            "{text}"
+        );
         assert!(
             text.ends_with("run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED --token TOKEN\n"),
             "{text}"
@@ -152,13 +200,17 @@ mod tests {
     #[test]
     fn names_in_json_are_stable() {
         let json = serde_json::to_value(done()).unwrap();
-        for (field, value) in
-            [("taken_from", "default-route"), ("service", "started"), ("address", "10.0.0.11:7400"), ("interface", "eth0")]
-        {
+        for (field, value) in [
+            ("taken_from", "default-route"),
+            ("service", "started"),
+            ("address", "10.0.0.11:7400"),
+            ("interface", "eth0"),
+        ] {
             assert_eq!(json[field], value);
         }
         assert_eq!(
-            serde_json::to_value([ServiceOutcome::NotInstalled, ServiceOutcome::NoSystemd]).unwrap(),
+            serde_json::to_value([ServiceOutcome::NotInstalled, ServiceOutcome::NoSystemd])
+                .unwrap(),
             serde_json::json!(["not-installed", "no-systemd"])
         );
     }

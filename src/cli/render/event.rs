@@ -9,11 +9,17 @@ use lvs_model::{Event, EventKind, NodeName};
 
 /// Renders one line: time, node, kind, subject, text and, if there are several, the nodes that saw
 /// it.
-pub(in crate) fn event(event: &Event, palette: Palette) -> String {
+pub(crate) fn event(event: &Event, palette: Palette) -> String {
     let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
     let tone = match kind {
-        EventKind::ConditionRaised | EventKind::ServerDown | EventKind::ServiceShort | EventKind::NodeSilent => Tone::Bad,
-        EventKind::ServerLeftOut | EventKind::VipReleased | EventKind::DriftPutBack | EventKind::NodeRemoved => Tone::Warn,
+        EventKind::ConditionRaised
+        | EventKind::ServerDown
+        | EventKind::ServiceShort
+        | EventKind::NodeSilent => Tone::Bad,
+        EventKind::ServerLeftOut
+        | EventKind::VipReleased
+        | EventKind::DriftPutBack
+        | EventKind::NodeRemoved => Tone::Warn,
         EventKind::ConditionCleared
         | EventKind::ServerUp
         | EventKind::ServerTakenIn
@@ -38,9 +44,10 @@ pub(in crate) fn event(event: &Event, palette: Palette) -> String {
 }
 
 /// Describes the nodes whose events are missing, and any truncation.
-pub(in crate) fn missing_events(history: &EventHistory) -> Vec<String> {
-    let unreachable =
-        history.unheard.iter().map(|unreachable| format!("events from {} are missing: {}", unreachable.node, clean(&unreachable.why)));
+pub(crate) fn missing_events(history: &EventHistory) -> Vec<String> {
+    let unreachable = history.unheard.iter().map(|unreachable| {
+        format!("events from {} are missing: {}", unreachable.node, clean(&unreachable.why))
+    });
     let partial = history.partial_before_unix_ms.map(|unix_ms| {
         format!("too many events: those before {} are incomplete, see --since", timestamp(unix_ms))
     });
@@ -56,18 +63,34 @@ mod tests {
     #[test]
     fn event_is_one_line_with_utc_time() {
         let (d1, plain) = (name("d1"), Palette { colours: false });
-        let down = Event::new("1".to_owned(), 1_797_724_800_007, &d1, EventKind::ServerDown, "http/r1", "is down: d1 refused");
-        let line = "2026-12-20T00:00:00.007Z d1     server-down       http/r1: is down: d1 refused\n";
+        let down = Event::new(
+            "1".to_owned(),
+            1_797_724_800_007,
+            &d1,
+            EventKind::ServerDown,
+            "http/r1",
+            "is down: d1 refused",
+        );
+        let line =
+            "2026-12-20T00:00:00.007Z d1     server-down       http/r1: is down: d1 refused\n";
         assert_eq!(event(&down, plain), line);
-        let mut silent = Event::new("1".to_owned(), 0, &d1, EventKind::NodeSilent, "r1", "is unreachable");
+        let mut silent =
+            Event::new("1".to_owned(), 0, &d1, EventKind::NodeSilent, "r1", "is unreachable");
         silent.seen_by.insert(name("d2"));
-        assert!(event(&silent, plain).ends_with("node-silent       r1: is unreachable (seen by d1, d2)\n"));
+        assert!(
+            event(&silent, plain)
+                .ends_with("node-silent       r1: is unreachable (seen by d1, d2)\n")
+        );
     }
 
     #[test]
     fn gaps_in_the_history_are_described() {
         let unreachable = vec![MissingNode { node: name("r1"), why: "no response".to_owned() }];
-        let history = EventHistory { unheard: unreachable, partial_before_unix_ms: Some(0), ..EventHistory::default() };
+        let history = EventHistory {
+            unheard: unreachable,
+            partial_before_unix_ms: Some(0),
+            ..EventHistory::default()
+        };
         let lines = missing_events(&history);
         assert_eq!(lines[0], "events from r1 are missing: no response");
         assert!(lines[1].contains("before 1970-01-01T00:00:00.000Z are incomplete"), "{lines:?}");

@@ -2,30 +2,47 @@
 
 use super::{
     Palette, WIDTH,
-    maintenance::{halted, slow_start, weight_override, weight},
+    maintenance::{halted, slow_start, weight, weight_override},
     text::{Tone, age, clean, for_duration, timestamp, wrap},
 };
-use lvs_api::status::{ObservationStatus, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus};
+use lvs_api::status::{
+    ObservationStatus, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus,
+};
 use lvs_model::Event;
 
 /// The column at which values start, after their labels.
 const COLUMN: usize = 12;
 
 /// Renders a server's state, the reason for it, each checker's vote and what it needs to return.
-pub(in crate) fn explanation(service: &ServiceStatus, server: &ServerStatus, palette: Palette) -> String {
+pub(crate) fn explanation(
+    service: &ServiceStatus,
+    server: &ServerStatus,
+    palette: Palette,
+) -> String {
     let maintenance = server.maintenance.as_ref();
     let weight = weight(server);
     let (tone, state) = match (maintenance.and_then(halted), server.state) {
         (Some(halted), _) => (Tone::Warn, halted),
-        (None, Rotation::In) if weight == 0 => (Tone::Warn, "in rotation with weight 0, so it gets no new connections".to_owned()),
+        (None, Rotation::In) if weight == 0 => {
+            (Tone::Warn, "in rotation with weight 0, so it gets no new connections".to_owned())
+        }
         (None, Rotation::In) => (Tone::Good, "in rotation".to_owned()),
         (None, Rotation::Out) => (Tone::Bad, "out of rotation".to_owned()),
     };
-    let mut out = format!("{}/{} at {}: {}\n", service.name, server.name, server.address, palette.paint(tone, &state));
+    let mut out = format!(
+        "{}/{} at {}: {}\n",
+        service.name,
+        server.name,
+        server.address,
+        palette.paint(tone, &state)
+    );
     let mut add = |label: &str, text: &str| out += &entry(label, text);
     add("reason", &clean(&server.why));
     let weight_text = weight_override(server).unwrap_or_else(|| server.weight.to_string());
-    add("weight", &[weight_text].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", "));
+    add(
+        "weight",
+        &[weight_text].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", "),
+    );
     add("health", &verdict(service, server));
     add("VIP", vip(server));
     if let Some(local) = &server.local {
@@ -51,10 +68,13 @@ pub(super) fn entry(label: &str, text: &str) -> String {
 
 /// Renders the recent events of a server or VIP group with their ages. `None` means that the
 /// history timed out.
-pub(in crate) fn changes(label: &str, events: Option<&[&Event]>, now_unix_ms: u64) -> String {
+pub(crate) fn changes(label: &str, events: Option<&[&Event]>, now_unix_ms: u64) -> String {
     let rendered = |(nth, event): (usize, &&Event)| {
         let (ago, at) = (age(now_unix_ms.saturating_sub(event.unix_ms)), timestamp(event.unix_ms));
-        entry(if nth == 0 { label } else { "" }, &format!("{ago} ago, {at}: {}", clean(&event.text)))
+        entry(
+            if nth == 0 { label } else { "" },
+            &format!("{ago} ago, {at}: {}", clean(&event.text)),
+        )
     };
     match events {
         None => entry(label, "unknown: the event history timed out, see `lvs-agent events`"),
@@ -64,7 +84,14 @@ pub(in crate) fn changes(label: &str, events: Option<&[&Event]>, now_unix_ms: u6
 }
 
 fn verdict(service: &ServiceStatus, server: &ServerStatus) -> String {
-    let check_text = || server.own_check.as_ref().or(service.check.as_ref()).map(|check| clean(check)).unwrap_or_default();
+    let check_text = || {
+        server
+            .own_check
+            .as_ref()
+            .or(service.check.as_ref())
+            .map(|check| clean(check))
+            .unwrap_or_default()
+    };
     let since = for_duration(server.verdict_age_ms);
     match server.verdict {
         VerdictStatus::Up => format!("up{since}; check: {}", check_text()),
@@ -108,7 +135,11 @@ fn is_up(vote: &VoteStatus) -> bool {
 
 /// Returns how long a majority of checkers has reported the server up, in milliseconds.
 fn up_for(votes: &[&VoteStatus], majority: usize) -> u64 {
-    let mut ages: Vec<u64> = votes.iter().filter(|vote| is_up(vote)).map(|vote| vote.age_ms.unwrap_or_default()).collect();
+    let mut ages: Vec<u64> = votes
+        .iter()
+        .filter(|vote| is_up(vote))
+        .map(|vote| vote.age_ms.unwrap_or_default())
+        .collect();
     ages.sort_unstable();
     ages.iter().rev().nth(majority - 1).copied().unwrap_or_default()
 }
@@ -116,15 +147,19 @@ fn up_for(votes: &[&VoteStatus], majority: usize) -> u64 {
 /// Describes what must happen before the server returns to rotation.
 fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
     let mut steps = Vec::new();
-    if let Some(halted) = server.maintenance.as_ref().filter(|overrides| overrides.state.is_some()) {
+    if let Some(halted) = server.maintenance.as_ref().filter(|overrides| overrides.state.is_some())
+    {
         steps.push(match &halted.node {
             Some(node) => format!("`lvs-agent maintenance off {node}`"),
             None => format!("`lvs-agent enable {}/{}`", service.name, server.name),
         });
     }
     if matches!(server.verdict, VerdictStatus::Down | VerdictStatus::Undecided) {
-        let (own, others): (Vec<_>, Vec<_>) =
-            server.votes.iter().filter(|vote| !vote.replaced && (vote.fresh || vote.own)).partition(|vote| vote.own);
+        let (own, others): (Vec<_>, Vec<_>) = server
+            .votes
+            .iter()
+            .filter(|vote| !vote.replaced && (vote.fresh || vote.own))
+            .partition(|vote| vote.own);
         let missing = own.iter().find(|vote| !is_up(vote));
         steps.extend(missing.map(|vote| format!("{} must report it up", vote.voter())));
         let (votes, up) = (others.len(), others.iter().filter(|vote| is_up(vote)).count());
@@ -158,14 +193,21 @@ fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_api::{MaintenanceStatus, status::{Status, sample}};
+    use lvs_api::{
+        MaintenanceStatus,
+        status::{Status, sample},
+    };
     use lvs_model::{EventKind, Halt};
 
     #[test]
     fn changes_show_age_time_and_text() {
-        let event = |at, kind, text| Event::new(String::new(), at, &"d1".parse().unwrap(), kind, "http/r1", text);
-        let (up, down) =
-            (event(90_000, EventKind::ServerUp, "is up: d2 200"), event(0, EventKind::ServerDown, "is down: d1 refused"));
+        let event = |at, kind, text| {
+            Event::new(String::new(), at, &"d1".parse().unwrap(), kind, "http/r1", text)
+        };
+        let (up, down) = (
+            event(90_000, EventKind::ServerUp, "is up: d2 200"),
+            event(0, EventKind::ServerDown, "is down: d1 refused"),
+        );
         let rendered = "  changed   5s ago, 1970-01-01T00:01:30.000Z: is up: d2 200\n            1m 35s ago, 1970-01-01T00:00:00.000Z: is down: d1 refused\n";
         assert_eq!(changes("changed", Some(&[&up, &down]), 95_000), rendered);
         assert!(changes("changed", Some(&[]), 0).starts_with("  changed   no recorded events"));
@@ -176,8 +218,11 @@ mod tests {
     fn a_server_is_explained_with_every_vote_and_with_what_it_takes() {
         let status = sample::status();
         let service = &status.services[0];
-        let rendered: Vec<String> =
-            service.servers.iter().map(|server| explanation(service, server, Palette { colours: false })).collect();
+        let rendered: Vec<String> = service
+            .servers
+            .iter()
+            .map(|server| explanation(service, server, Palette { colours: false }))
+            .collect();
         insta::assert_snapshot!(rendered.join("\n"));
     }
 
@@ -187,10 +232,24 @@ mod tests {
         let server = &mut status.services[0].servers[1];
         server.steady_ms = Some(30_000);
         let rendered = |status: &Status| {
-            let rendered = explanation(&status.services[0], &status.services[0].servers[1], Palette { colours: false });
-            rendered.split_whitespace().collect::<Vec<_>>().join(" ").split_once(" needs ").unwrap().1.to_owned()
+            let rendered = explanation(
+                &status.services[0],
+                &status.services[0].servers[1],
+                Palette { colours: false },
+            );
+            rendered
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+                .split_once(" needs ")
+                .unwrap()
+                .1
+                .to_owned()
         };
-        assert_eq!(rendered(&status), "it was flapping, so 2 of 3 checkers must report it up for 30s (currently 1)");
+        assert_eq!(
+            rendered(&status),
+            "it was flapping, so 2 of 3 checkers must report it up for 30s (currently 1)"
+        );
         let votes = &mut status.services[0].servers[1].votes;
         (votes[0].state, votes[0].age_ms) = (ObservationStatus::Up, Some(4000));
         assert_eq!(rendered(&status), "it was flapping, so it must stay up for up to 26s more");
@@ -202,17 +261,35 @@ mod tests {
         let mut rendered = |unable: &[usize]| {
             for vote in unable {
                 let vote = &mut status.services[0].servers[1].votes[*vote];
-                (vote.state, vote.reason, vote.replaced) = (ObservationStatus::Unable, "no route".to_owned(), true);
+                (vote.state, vote.reason, vote.replaced) =
+                    (ObservationStatus::Unable, "no route".to_owned(), true);
             }
-            let rendered = explanation(&status.services[0], &status.services[0].servers[1], Palette { colours: false });
-            rendered.split_whitespace().collect::<Vec<_>>().join(" ").split_once(" checkers ").unwrap().1.to_owned()
+            let rendered = explanation(
+                &status.services[0],
+                &status.services[0].servers[1],
+                Palette { colours: false },
+            );
+            rendered
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+                .split_once(" checkers ")
+                .unwrap()
+                .1
+                .to_owned()
         };
         let one = rendered(&[0]);
-        assert!(one.starts_with("d1: unable to run the check for 12s (not counted): no route d2: "), "{one}");
+        assert!(
+            one.starts_with("d1: unable to run the check for 12s (not counted): no route d2: "),
+            "{one}"
+        );
         assert!(one.ends_with(" needs 2 of 2 checkers must report it up (currently 1)"), "{one}");
         let all = rendered(&[1, 2]);
         assert!(all.starts_with("d1: unable to run the check for 12s: no route d2: "), "{all}");
-        assert!(all.ends_with(" needs at least one checker must be able to run the check"), "{all}");
+        assert!(
+            all.ends_with(" needs at least one checker must be able to run the check"),
+            "{all}"
+        );
     }
 
     #[test]
@@ -220,10 +297,20 @@ mod tests {
         let mut status = sample::status();
         let server = &mut status.services[0].servers[0];
         server.state = Rotation::Out;
-        server.maintenance =
-            Some(MaintenanceStatus { state: Some(Halt::Drained), connections: Some(3), ..MaintenanceStatus::default() });
-        let rendered = explanation(&status.services[0], &status.services[0].servers[0], Palette { colours: false });
-        assert!(rendered.starts_with("http/r1 at 10.0.0.21:80: drained, 3 connections\n"), "{rendered}");
+        server.maintenance = Some(MaintenanceStatus {
+            state: Some(Halt::Drained),
+            connections: Some(3),
+            ..MaintenanceStatus::default()
+        });
+        let rendered = explanation(
+            &status.services[0],
+            &status.services[0].servers[0],
+            Palette { colours: false },
+        );
+        assert!(
+            rendered.starts_with("http/r1 at 10.0.0.21:80: drained, 3 connections\n"),
+            "{rendered}"
+        );
         assert!(rendered.ends_with("  needs     `lvs-agent enable http/r1`\n"), "{rendered}");
         let shown = super::super::status(&status, false, Palette { colours: false });
         assert!(shown.lines().any(|line| line.trim() == "drained, 3 connections"), "{shown}");

@@ -7,16 +7,26 @@ use super::{
     switchover::connection_summary,
     text::{Tone, age, clean},
 };
-use lvs_api::{NextHolder, status::{VipMode, VipStatus}};
+use lvs_api::{
+    NextHolder,
+    status::{VipMode, VipStatus},
+};
 use lvs_model::NodeName;
 
 /// Renders a VIP group's active director, its standby directors, the connections that the `next`
 /// director has synced, and any `notes` from the status.
-pub(in crate) fn vip_explanation(vip: &VipStatus, next: Option<&NextHolder>, notes: &[&str], palette: Palette) -> String {
+pub(crate) fn vip_explanation(
+    vip: &VipStatus,
+    next: Option<&NextHolder>,
+    notes: &[&str],
+    palette: Palette,
+) -> String {
     let non_member = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
     let (tone, holder) = match (&vip.holder, non_member) {
         (Some(holder), _) => (Tone::Good, format!("active on {holder}")),
-        (None, Some(non_member)) => (Tone::Good, format!("active on {non_member}, which is not a cluster member")),
+        (None, Some(non_member)) => {
+            (Tone::Good, format!("active on {non_member}, which is not a cluster member"))
+        }
         (None, None) => (Tone::Bad, "no active director".to_owned()),
     };
     let mut out = format!("VIP group {}: {}\n", vip.name, palette.paint(tone, &holder));
@@ -29,14 +39,18 @@ pub(in crate) fn vip_explanation(vip: &VipStatus, next: Option<&NextHolder>, not
         add("routers", &virtual_router(vrrp));
     }
     let others = others(vip);
-    let lines = if others.is_empty() { vec!["there is no other director".to_owned()] } else { others };
+    let lines =
+        if others.is_empty() { vec!["there is no other director".to_owned()] } else { others };
     list(&mut add, "standby", &lines);
     if let Some(open) = next.and_then(|next| connection_summary(next.connections, &next.node)) {
         add("synced", &open);
     }
     if !vip.moved_off.is_empty() {
         let from: Vec<&str> = vip.moved_off.iter().map(NodeName::as_str).collect();
-        let text = format!("an operator moved it away from {}, so it will not return there automatically", from.join(", "));
+        let text = format!(
+            "an operator moved it away from {}, so it will not return there automatically",
+            from.join(", ")
+        );
         add("manual", &text);
     }
     let notes: Vec<String> = notes.iter().map(|note| clean(note)).collect();
@@ -54,24 +68,41 @@ fn why(vip: &VipStatus) -> String {
     match (&vip.why_unheld, vip.mode) {
         (Some(why), _) => clean(why),
         (None, VipMode::Lease) => format!("lease granted by a majority of the voters{epoch}"),
-        (None, VipMode::Fallback) => "fallback mode: held without a lease because there is no quorum".to_owned(),
+        (None, VipMode::Fallback) => {
+            "fallback mode: held without a lease because there is no quorum".to_owned()
+        }
         (None, VipMode::Vrrp) => "elected by VRRP priority".to_owned(),
     }
 }
 
 /// Describes each other director and whether it can take over.
 fn others(vip: &VipStatus) -> Vec<String> {
-    let candidates = vip.could_hold.iter().flatten().map(|node| match vip.less_fit.iter().find(|degraded| degraded.node == *node) {
-        Some(degraded) => format!("{node} can take over, but is degraded (fitness {} of 1000): {}", degraded.fitness, clean(&degraded.why)),
-        None => format!("{node} can take over"),
+    let candidates = vip.could_hold.iter().flatten().map(|node| {
+        match vip.less_fit.iter().find(|degraded| degraded.node == *node) {
+            Some(degraded) => format!(
+                "{node} can take over, but is degraded (fitness {} of 1000): {}",
+                degraded.fitness,
+                clean(&degraded.why)
+            ),
+            None => format!("{node} can take over"),
+        }
     });
-    candidates.chain(vip.cannot_hold.iter().map(|(node, why)| format!("{node} cannot take over: {}", clean(why)))).collect()
+    candidates
+        .chain(
+            vip.cannot_hold
+                .iter()
+                .map(|(node, why)| format!("{node} cannot take over: {}", clean(why))),
+        )
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_api::{MovedConnections, status::{VrrpRouterStatus, VrrpState, VrrpStatus, sample}};
+    use lvs_api::{
+        MovedConnections,
+        status::{VrrpRouterStatus, VrrpState, VrrpStatus, sample},
+    };
     use lvs_model::state::fixture::name;
 
     const PLAIN: Palette = Palette { colours: false };
@@ -83,7 +114,12 @@ mod tests {
         vip.moved_off = vec![name("d2")];
         let connections = MovedConnections { open: 820, known: Some(818), opening: 0 };
         let next = NextHolder { node: name("d2"), connections };
-        let rendered = vip_explanation(&vip, Some(&next), &["VIP group web is on d1, which it prefers less than d2"], PLAIN);
+        let rendered = vip_explanation(
+            &vip,
+            Some(&next),
+            &["VIP group web is on d1, which it prefers less than d2"],
+            PLAIN,
+        );
         let expected = "\
 VIP group web: active on d1
   reason    lease granted by a majority of the voters, epoch 4
@@ -101,9 +137,22 @@ VIP group web: active on d1
     fn non_member_master_is_shown_by_address() {
         let router = VrrpRouterStatus { node: name("d1"), state: VrrpState::Backup, priority: 100 };
         let other_master = Some([10, 0, 0, 9].into());
-        let vrrp = Some(VrrpStatus { vrid: 51, version: 3, sync: None, routers: vec![router], other_master });
+        let vrrp = Some(VrrpStatus {
+            vrid: 51,
+            version: 3,
+            sync: None,
+            routers: vec![router],
+            other_master,
+        });
         let held = sample::status().vips.remove(0);
-        let vip = VipStatus { mode: VipMode::Vrrp, holder: None, held_ms: None, epoch: None, vrrp, ..held };
+        let vip = VipStatus {
+            mode: VipMode::Vrrp,
+            holder: None,
+            held_ms: None,
+            epoch: None,
+            vrrp,
+            ..held
+        };
         let rendered = vip_explanation(&vip, None, &[], PLAIN);
         assert!(
             rendered.starts_with("VIP group web: active on 10.0.0.9, which is not a cluster member\n  reason    elected by VRRP"),

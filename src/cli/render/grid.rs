@@ -44,7 +44,8 @@ impl Grid {
     /// Renders the table, indented by `indent` and at most `width` columns wide.
     pub(super) fn lines(&self, indent: usize, width: usize, palette: Palette) -> Vec<String> {
         let widths = self.widths(width - indent);
-        let header: Vec<Cell> = self.headers.iter().map(|header| Cell::new(Tone::Faint, *header)).collect();
+        let header: Vec<Cell> =
+            self.headers.iter().map(|header| Cell::new(Tone::Faint, *header)).collect();
         let mut lines = vec![line(&header, &widths, indent, palette)];
         for row in &self.rows {
             lines.push(line(&row.cells, &widths, indent, palette));
@@ -58,7 +59,11 @@ impl Grid {
     fn widths(&self, available: usize) -> Vec<usize> {
         let mut widths: Vec<usize> = (0..self.headers.len())
             .map(|column| {
-                let cells = self.rows.iter().filter_map(|row| row.cells.get(column)).map(|cell| columns(&cell.text));
+                let cells = self
+                    .rows
+                    .iter()
+                    .filter_map(|row| row.cells.get(column))
+                    .map(|cell| columns(&cell.text));
                 cells.chain([columns(self.headers[column])]).max().unwrap_or_default()
             })
             .collect();
@@ -74,7 +79,12 @@ impl Grid {
 }
 
 /// Wraps a note with a hanging indent.
-pub(super) fn note_lines(note: &Cell, indent: usize, width: usize, palette: Palette) -> Vec<String> {
+pub(super) fn note_lines(
+    note: &Cell,
+    indent: usize,
+    width: usize,
+    palette: Palette,
+) -> Vec<String> {
     let pieces = wrap(&note.text, width - indent - 2);
     let indent_piece = |(number, piece): (usize, &String)| {
         let hanging = if number == 0 { 0 } else { 2 };

@@ -20,29 +20,45 @@ fn label(health: Health) -> (&'static str, Tone) {
 }
 
 /// Summarises the worst condition and the number of others, or the cluster's totals if healthy.
-pub(in crate) fn health_summary(status: &Status) -> String {
-    let mut problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
+pub(crate) fn health_summary(status: &Status) -> String {
+    let mut problems =
+        status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
     match (problems.next(), problems.count()) {
         (Some(worst), 0) => worst.message.clone(),
         (Some(worst), more) => format!("{} (and {more} more)", worst.message),
         (None, _) if status.health == Health::Unknown => {
-            format!("the agent of {} (version {}) does not report health: upgrade it", status.this, status.version)
+            format!(
+                "the agent of {} (version {}) does not report health: upgrade it",
+                status.this, status.version
+            )
         }
         (None, _) => {
             let PoolCounts { services, servers, servers_in } = status.counts;
-            let plural = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-            let (nodes, groups) = (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
-            format!("{nodes}, {groups}, {}, {servers_in} of {} in rotation", plural(services, "service"), plural(servers, "server"))
+            let plural = |count: usize, noun: &str| {
+                format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+            };
+            let (nodes, groups) =
+                (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
+            format!(
+                "{nodes}, {groups}, {}, {servers_in} of {} in rotation",
+                plural(services, "service"),
+                plural(servers, "server")
+            )
         }
     }
 }
 
 /// The output of a Nagios plugin: one line, with performance data after the only `|`.
-pub(in crate) fn plugin_line(health: Health, summary: &str, conditions: &[Condition]) -> String {
-    let count = |severity| conditions.iter().filter(|condition| condition.severity == severity).count();
+pub(crate) fn plugin_line(health: Health, summary: &str, conditions: &[Condition]) -> String {
+    let count =
+        |severity| conditions.iter().filter(|condition| condition.severity == severity).count();
     let data = match health {
         Health::Unknown => String::new(),
-        _ => format!(" | critical={} warning={}", count(Severity::Critical), count(Severity::Warning)),
+        _ => format!(
+            " | critical={} warning={}",
+            count(Severity::Critical),
+            count(Severity::Warning)
+        ),
     };
     format!("{}: {}{data}\n", label(health).0, clean(summary).replace('|', "/"))
 }
@@ -59,8 +75,14 @@ pub(super) fn problem_lines(status: &Status, palette: Palette) -> Vec<String> {
         return status.problems.iter().flat_map(|text| lines(Tone::Bad, text, palette)).collect();
     }
     let problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
-    let tone = |condition: &Condition| if condition.severity == Severity::Critical { Tone::Bad } else { Tone::Warn };
-    problems.flat_map(|problem| lines(tone(problem), &format!("{}: {problem}", problem.severity), palette)).collect()
+    let tone = |condition: &Condition| {
+        if condition.severity == Severity::Critical { Tone::Bad } else { Tone::Warn }
+    };
+    problems
+        .flat_map(|problem| {
+            lines(tone(problem), &format!("{}: {problem}", problem.severity), palette)
+        })
+        .collect()
 }
 
 /// The lines of the section NOTES. Standing advice is shown only on request.
@@ -69,7 +91,10 @@ pub(super) fn info_lines(status: &Status, with_advice: bool, palette: Palette) -
         return status.notes.iter().flat_map(|text| lines(Tone::Plain, text, palette)).collect();
     }
     let notes = status.conditions.iter().filter(|condition| condition.severity == Severity::Info);
-    notes.filter(|note| with_advice || !note.advice).flat_map(|note| lines(Tone::Plain, &note.to_string(), palette)).collect()
+    notes
+        .filter(|note| with_advice || !note.advice)
+        .flat_map(|note| lines(Tone::Plain, &note.to_string(), palette))
+        .collect()
 }
 
 fn lines(tone: Tone, text: &str, palette: Palette) -> Vec<String> {
@@ -85,12 +110,17 @@ mod tests {
     fn server_text_cannot_add_lines_or_performance_data() {
         let line = plugin_line(Health::Warning, "a\nb | c=1", &sample::status().conditions);
         assert_eq!((line.lines().count(), line.matches('|').count()), (1, 1));
-        assert!(line.starts_with("WARNING: a") && line.ends_with(" | critical=0 warning=1\n"), "{line}");
+        assert!(
+            line.starts_with("WARNING: a") && line.ends_with(" | critical=0 warning=1\n"),
+            "{line}"
+        );
     }
 
     #[test]
     fn advice_is_shown_on_request() {
-        let shown = |with_advice| info_lines(&sample::status(), with_advice, Palette { colours: false }).concat();
+        let shown = |with_advice| {
+            info_lines(&sample::status(), with_advice, Palette { colours: false }).concat()
+        };
         assert!(shown(false).is_empty() && shown(true).contains("quorum depends on real servers"));
     }
 }

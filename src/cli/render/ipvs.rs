@@ -1,7 +1,10 @@
 //! Renders IPVS tables in the formats of ipvsadm(8).
 
 use lvs_base::io::port_names::PortNames;
-use lvs_dataplane::kernel::{Dest, Family, Forward, ServiceKey, ServiceOptions, SyncDaemon, Connection, Counters, ListedDest, ListedService, Listing, Timeouts};
+use lvs_dataplane::kernel::{
+    Connection, Counters, Dest, Family, Forward, ListedDest, ListedService, Listing, ServiceKey,
+    ServiceOptions, SyncDaemon, Timeouts,
+};
 use lvs_model::{Protocol, Scheduler, Tunnel, TunnelChecksum};
 use std::{
     fmt::{self, Write},
@@ -44,7 +47,11 @@ pub struct Style {
 pub fn listing(listing: &Listing, style: &Style) -> String {
     build_string(|out| {
         let [_, major, minor, patch] = listing.version.to_be_bytes();
-        writeln!(out, "IP Virtual Server version {major}.{minor}.{patch} (size={})", listing.table_size)?;
+        writeln!(
+            out,
+            "IP Virtual Server version {major}.{minor}.{patch} (size={})",
+            listing.table_size
+        )?;
         out.push_str(title(style.columns));
         listing.services.iter().try_for_each(|service| listed_service(out, service, style))
     })
@@ -64,7 +71,11 @@ pub fn saved(listing: &Listing) -> String {
     build_string(|out| {
         for service in &listing.services {
             let name_text = rule_key(&service.key, &names);
-            writeln!(out, "-A {name_text} -s {}", rule_options(&service.options, service.key.family()))?;
+            writeln!(
+                out,
+                "-A {name_text} -s {}",
+                rule_options(&service.options, service.key.family())
+            )?;
             for dest in &service.dests {
                 let address_text = endpoint(dest.key.address, dest.key.port, None, &names);
                 writeln!(out, "-a {name_text} -r {address_text} {}", rule_dest(&dest.dest))?;
@@ -85,21 +96,28 @@ pub fn daemons(daemons: &[SyncDaemon]) -> String {
         let SyncDaemon { interface, id, max_bytes, group, ttl, .. } = daemon;
         let side = if daemon.is_master { "master" } else { "backup" };
         let (ip, port) = (group.ip(), group.port());
-        format!("{side} sync daemon (mcast={interface}, syncid={id}, maxlen={max_bytes}, group={ip}, port={port}, ttl={ttl})\n")
+        format!(
+            "{side} sync daemon (mcast={interface}, syncid={id}, maxlen={max_bytes}, group={ip}, port={port}, ttl={ttl})\n"
+        )
     };
     daemons.iter().map(line).collect()
 }
 
 /// The header of `ipvsadm -L -c`. `with_engines` adds the columns of `--persistent-conn`.
 pub fn connections_title(with_engines: bool) -> String {
-    let last = if with_engines { "destination        pe name          pe_data" } else { "destination" };
-    format!("IPVS connection entries\npro expire {:<11} {:<18} {:<18} {last}\n", "state", "source", "virtual")
+    let last =
+        if with_engines { "destination        pe name          pe_data" } else { "destination" };
+    format!(
+        "IPVS connection entries\npro expire {:<11} {:<18} {:<18} {last}\n",
+        "state", "source", "virtual"
+    )
 }
 
 /// One line of `ipvsadm -L -c`. `with_engines` adds the persistence engine's name and data.
 pub fn connection(connection: &Connection, names: &PortNames, with_engines: bool) -> String {
     let Connection { protocol, expires_s, state, ends, engine } = connection;
-    let known = Protocol::ALL.into_iter().find(|known| known.to_string().eq_ignore_ascii_case(protocol));
+    let known =
+        Protocol::ALL.into_iter().find(|known| known.to_string().eq_ignore_ascii_case(protocol));
     let [client, service, server] = ends.map(|end| endpoint(end.ip(), end.port(), known, names));
     let server = match engine {
         Some((name, read)) if with_engines => format!("{server:<16} {name:<18} {read}"),
@@ -141,45 +159,71 @@ fn title(columns: Columns) -> &'static str {
 fn listed_service(out: &mut String, service: &ListedService, style: &Style) -> fmt::Result {
     let name_text = match service.key {
         ServiceKey::Address { protocol, address, port } => {
-            let text =
-                format!("{:<4} {}", protocol.to_string().to_uppercase(), endpoint(address, port, Some(protocol), &style.names));
+            let text = format!(
+                "{:<4} {}",
+                protocol.to_string().to_uppercase(),
+                endpoint(address, port, Some(protocol), &style.names)
+            );
             cut(text, address, SERVICE_WIDTH)
         }
         ServiceKey::Mark { mark, family: Family::V4 } => format!("FWM  {mark}"),
         ServiceKey::Mark { mark, family: Family::V6 } => format!("FWM  {mark} IPv6"),
     };
     match style.columns {
-        Columns::Stats | Columns::Rate => write!(out, "{name_text:<33}{}", counters(&service.counters, style))?,
+        Columns::Stats | Columns::Rate => {
+            write!(out, "{name_text:<33}{}", counters(&service.counters, style))?
+        }
         _ => write!(out, "{name_text} {}", list_options(&service.options, service.key.family()))?,
     }
     out.push('\n');
     service.dests.iter().try_for_each(|dest| listed_dest(out, &service.key, dest, style))
 }
 
-fn listed_dest(out: &mut String, service: &ServiceKey, dest: &ListedDest, style: &Style) -> fmt::Result {
+fn listed_dest(
+    out: &mut String,
+    service: &ServiceKey,
+    dest: &ListedDest,
+    style: &Style,
+) -> fmt::Result {
     let ListedDest { active, inactive, persistent, dest: properties, .. } = dest;
-    let protocol = if let ServiceKey::Address { protocol, .. } = service { Some(*protocol) } else { None };
+    let protocol =
+        if let ServiceKey::Address { protocol, .. } = service { Some(*protocol) } else { None };
     let address_text = endpoint(dest.key.address, dest.key.port, protocol, &style.names);
     write!(out, "  -> {:<28}", cut(address_text, dest.key.address, DEST_WIDTH))?;
     let (weight, method) = (properties.weight, method(properties.forward));
     match style.columns {
         Columns::Plain => writeln!(out, " {method:<7} {weight:<6} {active:<10} {inactive:<10}"),
         Columns::Tunnels => {
-            writeln!(out, " {method:<7} {:<13} {weight:<6} {active:<10} {inactive:<10}", tunnel_info(properties.forward))
+            writeln!(
+                out,
+                " {method:<7} {:<13} {weight:<6} {active:<10} {inactive:<10}",
+                tunnel_info(properties.forward)
+            )
         }
         Columns::Stats | Columns::Rate => writeln!(out, "{}", counters(&dest.counters, style)),
         Columns::Thresholds => {
             let Dest { upper_threshold, lower_threshold, .. } = properties;
-            writeln!(out, " {upper_threshold:<10} {lower_threshold:<10} {active:<10} {inactive:<10}")
+            writeln!(
+                out,
+                " {upper_threshold:<10} {lower_threshold:<10} {active:<10} {inactive:<10}"
+            )
         }
-        Columns::Persistent => writeln!(out, " {weight:<9} {persistent:<11} {active:<10} {inactive:<10}"),
+        Columns::Persistent => {
+            writeln!(out, " {weight:<9} {persistent:<11} {active:<10} {inactive:<10}")
+        }
     }
 }
 
 fn counters(counters: &Counters, style: &Style) -> String {
     let c = counters;
     let numbers = match style.columns {
-        Columns::Rate => [c.connections_per_s, c.in_packets_per_s, c.out_packets_per_s, c.in_bytes_per_s, c.out_bytes_per_s],
+        Columns::Rate => [
+            c.connections_per_s,
+            c.in_packets_per_s,
+            c.out_packets_per_s,
+            c.in_bytes_per_s,
+            c.out_bytes_per_s,
+        ],
         _ => [c.connections, c.in_packets, c.out_packets, c.in_bytes, c.out_bytes],
     };
     numbers.map(|number| if style.exact { format!(" {number:>8}") } else { short(number) }).concat()
@@ -248,10 +292,12 @@ fn mask_of(options: &ServiceOptions, family: Family) -> Option<String> {
 }
 
 fn list_options(options: &ServiceOptions, family: Family) -> String {
-    let flags = Some(flags_of(options)).filter(|flags| !flags.is_empty()).map(|flags| format!("({flags})"));
+    let flags =
+        Some(flags_of(options)).filter(|flags| !flags.is_empty()).map(|flags| format!("({flags})"));
     let is_persistent = options.persistence(family).is_some();
     let persistent = is_persistent.then(|| format!("persistent {}", options.timeout_s));
-    let mask = mask_of(options, family).filter(|_| is_persistent).map(|mask| format!("mask {mask}"));
+    let mask =
+        mask_of(options, family).filter(|_| is_persistent).map(|mask| format!("mask {mask}"));
     let engine = options.persistence_engine.as_ref().map(|engine| format!("pe {engine}"));
     let one_packet = options.is_one_packet().then(|| "ops".to_owned());
     let parts = [Some(options.scheduler.clone()), flags, persistent, mask, engine, one_packet];
@@ -279,7 +325,9 @@ fn rule_options(options: &ServiceOptions, family: Family) -> String {
     let mask = mask_of(options, family).filter(|_| is_persistent).map(|mask| format!("-M {mask}"));
     let engine = options.persistence_engine.as_ref().map(|engine| format!("--pe {engine}"));
     let one_packet = options.is_one_packet().then(|| "-o".to_owned());
-    let flags = Some(flags_of(options)).filter(|flags| !flags.is_empty()).map(|flags| format!("-b {flags}"));
+    let flags = Some(flags_of(options))
+        .filter(|flags| !flags.is_empty())
+        .map(|flags| format!("-b {flags}"));
     let parts = [Some(options.scheduler.clone()), persistent, mask, engine, one_packet, flags];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
@@ -315,7 +363,10 @@ mod tests {
 
     #[test]
     fn persistence_engine_data_is_shown_on_request() {
-        let read: Connection = "UDP 0A00000A 13C4 0A000064 13C4 0A000015 13C4 UDP             299 sip a@b".parse().unwrap();
+        let read: Connection =
+            "UDP 0A00000A 13C4 0A000064 13C4 0A000015 13C4 UDP             299 sip a@b"
+                .parse()
+                .unwrap();
         let shown = |with_engines| connection(&read, &PortNames::default(), with_engines);
         let plain = "UDP 04:59  UDP         10.0.0.10:5060     10.0.0.100:5060    10.0.0.21:5060";
         assert_eq!(shown(false), format!("{plain}\n"));

@@ -11,16 +11,24 @@ use lvs_model::NodeName;
 const WIDTH: usize = 100;
 
 /// The level, a table of the nodes, and the next step.
-pub(in crate) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
+pub(crate) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
     let UpgradeStatus { level, max_level, nodes } = status;
-    let grid = Grid { headers: vec!["NODE", "STATE", "VERSION", "COMMIT", "MAX LEVEL"], rows: nodes.iter().map(row).collect() };
-    let mut lines = vec![format!("cluster level {level}; this node supports up to {max_level}"), String::new()];
+    let grid = Grid {
+        headers: vec!["NODE", "STATE", "VERSION", "COMMIT", "MAX LEVEL"],
+        rows: nodes.iter().map(row).collect(),
+    };
+    let mut lines =
+        vec![format!("cluster level {level}; this node supports up to {max_level}"), String::new()];
     lines.extend(grid.lines(0, WIDTH, palette));
     lines.push(String::new());
-    let blockers: Vec<String> = status.blockers().map(|line| format!("  {}", clean(line))).collect();
+    let blockers: Vec<String> =
+        status.blockers().map(|line| format!("  {}", clean(line))).collect();
     lines.push(match (level < max_level, blockers.is_empty()) {
         (false, _) => "no upgrade is waiting to be finished".to_owned(),
-        (true, true) => "ready for `lvs-agent upgrade finish`; until then, any node can be downgraded".to_owned(),
+        (true, true) => {
+            "ready for `lvs-agent upgrade finish`; until then, any node can be downgraded"
+                .to_owned()
+        }
         (true, false) => "`lvs-agent upgrade finish` is blocked:".to_owned(),
     });
     lines.into_iter().chain(blockers).map(|line| line + "\n").collect()
@@ -28,23 +36,34 @@ pub(in crate) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
 
 fn row(node: &NodeVersion) -> Row {
     let known = |text: Option<String>| Cell::from(text.map_or("-".to_owned(), |text| clean(&text)));
-    let state = if node.reachable { Cell::new(Tone::Good, "reachable") } else { Cell::new(Tone::Bad, "unreachable") };
+    let state = if node.reachable {
+        Cell::new(Tone::Good, "reachable")
+    } else {
+        Cell::new(Tone::Bad, "unreachable")
+    };
     let (version, commit) = (known(node.version.clone()), known(node.commit.clone()));
     let level = known(node.max_level.map(|level| level.to_string()));
-    Row { cells: vec![node.name.to_string().into(), state, version, commit, level], notes: Vec::new() }
+    Row {
+        cells: vec![node.name.to_string().into(), state, version, commit, level],
+        notes: Vec::new(),
+    }
 }
 
 /// Describes a backup in one line.
-pub(in crate) fn backup_summary(backup: &Backup) -> String {
+pub(crate) fn backup_summary(backup: &Backup) -> String {
     let Backup { made_by, made_unix_s, state, .. } = backup;
     let (cluster, made) = (clean(&state.cluster_id), date(*made_unix_s));
-    format!("the backup of cluster {cluster} at revision {}, created on {made_by} at {made}", state.revision)
+    format!(
+        "the backup of cluster {cluster} at revision {}, created on {made_by} at {made}",
+        state.revision
+    )
 }
 
 /// Renders the result of a recovery and the remaining steps.
-pub(in crate) fn recovered(response: &RecoverResponse, missing: &[NodeName]) -> String {
+pub(crate) fn recovered(response: &RecoverResponse, missing: &[NodeName]) -> String {
     let RecoverResponse { cluster_id, node, revision } = response;
-    let done = format!("recovered cluster {} on {node}, at revision {revision}\n", clean(cluster_id));
+    let done =
+        format!("recovered cluster {} on {node}, at revision {revision}\n", clean(cluster_id));
     if missing.is_empty() {
         return done;
     }

@@ -8,7 +8,8 @@ use lvs_model::Halt;
 /// service.
 pub(super) fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
     let state = maintenance.state?;
-    let since = maintenance.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
+    let since =
+        maintenance.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
     let connections = match (state, maintenance.connections) {
         (Halt::Disabled, _) => String::new(),
         (Halt::Drained, Some(1)) => ", 1 connection".to_owned(),
@@ -22,11 +23,19 @@ pub(super) fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
 /// server has its configured weight.
 pub(super) fn weight_override(server: &ServerStatus) -> Option<String> {
     let manual = server.maintenance.as_ref().and_then(|maintenance| {
-        let since = maintenance.weight_since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
+        let since = maintenance
+            .weight_since_unix_s
+            .map(|since| format!(" since {}", date(since)))
+            .unwrap_or_default();
         maintenance.weight.map(|weight| format!("{weight} set manually{since}"))
     });
-    let own = server.own_weight.filter(|own| *own == weight(server)).map(|own| format!("{own} set by its own agent"));
-    let text = own.or(manual).or_else(|| server.check_weight.map(|weight| format!("{weight} set by its health check")))?;
+    let own = server
+        .own_weight
+        .filter(|own| *own == weight(server))
+        .map(|own| format!("{own} set by its own agent"));
+    let text = own.or(manual).or_else(|| {
+        server.check_weight.map(|weight| format!("{weight} set by its health check"))
+    })?;
     Some(format!("{text}, {} in the cluster file", server.weight))
 }
 
@@ -43,7 +52,7 @@ pub(super) fn slow_start(server: &ServerStatus) -> Option<String> {
 }
 
 /// Renders warnings, one per line.
-pub(in crate) fn consequences(warnings: &[String]) -> String {
+pub(crate) fn consequences(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", super::text::clean(warning))).collect()
 }
 
@@ -63,14 +72,30 @@ mod tests {
         let disabled = MaintenanceStatus { state: Some(Halt::Disabled), ..drained.clone() };
         let text = [&drained, &disabled, &MaintenanceStatus::default()].map(halted);
         let since = "since 2026-11-18 11:06 UTC";
-        assert_eq!(text, [Some(format!("drained {since}, 3 connections")), Some(format!("disabled {since}")), None]);
+        assert_eq!(
+            text,
+            [
+                Some(format!("drained {since}, 3 connections")),
+                Some(format!("disabled {since}")),
+                None
+            ]
+        );
         let mut server = lvs_api::status::sample::status().services.remove(0).servers.remove(0);
         assert_eq!((weight_override(&server), weight(&server)), (None, 1));
         server.check_weight = Some(9);
-        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("9 set by its health check, 1 in the cluster file"), 9));
+        assert_eq!(
+            (weight_override(&server).as_deref(), weight(&server)),
+            (Some("9 set by its health check, 1 in the cluster file"), 9)
+        );
         server.maintenance = Some(drained);
-        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("5 set manually, 1 in the cluster file"), 5));
+        assert_eq!(
+            (weight_override(&server).as_deref(), weight(&server)),
+            (Some("5 set manually, 1 in the cluster file"), 5)
+        );
         server.own_weight = Some(0);
-        assert_eq!((weight_override(&server).as_deref(), weight(&server)), (Some("0 set by its own agent, 1 in the cluster file"), 0));
+        assert_eq!(
+            (weight_override(&server).as_deref(), weight(&server)),
+            (Some("0 set by its own agent, 1 in the cluster file"), 0)
+        );
     }
 }

@@ -13,28 +13,41 @@ use std::collections::BTreeSet;
 const MAX_CHECKER_COLUMNS: usize = 9;
 
 /// `status --matrix`
-pub(in crate) fn matrix(status: &Status, palette: Palette) -> String {
-    let all = status.services.iter().flat_map(|service| service.servers.iter().map(move |server| (&service.name, server)));
+pub(crate) fn matrix(status: &Status, palette: Palette) -> String {
+    let all = status
+        .services
+        .iter()
+        .flat_map(|service| service.servers.iter().map(move |server| (&service.name, server)));
     let servers: Vec<(&ServiceName, &ServerStatus)> =
         all.filter(|(_, server)| server.verdict != VerdictStatus::Unchecked).collect();
-    let observers: BTreeSet<&NodeName> =
-        servers.iter().flat_map(|(_, server)| server.votes.iter().map(|vote| &vote.observer)).collect();
+    let observers: BTreeSet<&NodeName> = servers
+        .iter()
+        .flat_map(|(_, server)| server.votes.iter().map(|vote| &vote.observer))
+        .collect();
     if observers.is_empty() {
         return "no server is being health-checked\n".to_owned();
     }
     let observers: Vec<&NodeName> = observers.into_iter().collect();
     let tables = observers.chunks(MAX_CHECKER_COLUMNS).map(|chunk| {
         let names = chunk.iter().map(|observer| Cell::new(Tone::Strong, observer.to_string()));
-        let head = Row { cells: [Cell::from(""), "".into()].into_iter().chain(names).collect(), notes: Vec::new() };
-        let rows = servers.iter().filter(|(_, server)| server.votes.iter().any(|vote| chunk.contains(&&vote.observer)));
+        let head = Row {
+            cells: [Cell::from(""), "".into()].into_iter().chain(names).collect(),
+            notes: Vec::new(),
+        };
+        let rows = servers
+            .iter()
+            .filter(|(_, server)| server.votes.iter().any(|vote| chunk.contains(&&vote.observer)));
         let rows = rows.map(|(service, server)| {
-            let found = chunk.iter().map(|observer| found(server.votes.iter().find(|vote| vote.observer == **observer)));
+            let found = chunk.iter().map(|observer| {
+                found(server.votes.iter().find(|vote| vote.observer == **observer))
+            });
             let cells = [Cell::from(format!("{service}/{}", server.name)), verdict(server.verdict)];
             Row { cells: cells.into_iter().chain(found).collect(), notes: Vec::new() }
         });
         let mut headers = vec!["SERVER", "HEALTH", "CHECKERS"];
         headers.resize(2 + chunk.len(), "");
-        let lines = Grid { headers, rows: std::iter::once(head).chain(rows).collect() }.lines(0, WIDTH, palette);
+        let lines = Grid { headers, rows: std::iter::once(head).chain(rows).collect() }
+            .lines(0, WIDTH, palette);
         lines.iter().map(|line| format!("{line}\n")).collect::<String>()
     });
     tables.collect::<Vec<_>>().join("\n")
@@ -69,6 +82,9 @@ mod tests {
     fn each_server_has_a_row_and_each_observer_a_column() {
         insta::assert_snapshot!(matrix(&sample::status(), Palette { colours: false }));
         let unchecked = Status { services: Vec::new(), ..sample::status() };
-        assert_eq!(matrix(&unchecked, Palette { colours: false }), "no server is being health-checked\n");
+        assert_eq!(
+            matrix(&unchecked, Palette { colours: false }),
+            "no server is being health-checked\n"
+        );
     }
 }

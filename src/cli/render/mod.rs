@@ -19,8 +19,10 @@ mod switchover;
 mod text;
 mod verify;
 
-pub(super) use check::{CheckResult, outcome, check_results};
-pub(super) use configure::{Configured, ServiceOutcome, chosen_settings, configured, warning_lines};
+pub(super) use check::{CheckResult, check_results, outcome};
+pub(super) use configure::{
+    Configured, ServiceOutcome, chosen_settings, configured, warning_lines,
+};
 pub(super) use event::{event, missing_events};
 pub(super) use explain::{changes, explanation};
 pub(super) use explain_vip::vip_explanation;

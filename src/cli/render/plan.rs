@@ -2,42 +2,57 @@
 
 use super::text::{Palette, Tone, clean};
 use lvs_api::{ApplyResponse, PlanResponse};
-use lvs_model::{config::cluster::SourceMap, state::{Difference, Warning}};
+use lvs_model::{
+    config::cluster::SourceMap,
+    state::{Difference, Warning},
+};
 
 /// Maximum number of changes printed as text.
 const SHOWN_CHANGES: usize = 1000;
 
 /// Renders a plan, one line per change.
-pub(in crate) fn plan(plan: &PlanResponse, palette: Palette) -> String {
+pub(crate) fn plan(plan: &PlanResponse, palette: Palette) -> String {
     if plan.changes.is_empty() {
         return format!("no changes: the cluster is at revision {}\n", plan.revision);
     }
     let count = plan.changes.len();
     let plural = if count == 1 { "" } else { "s" };
-    format!("{}{count} change{plural} to revision {}\n", lines(&plan.changes, palette), plan.revision)
+    format!(
+        "{}{count} change{plural} to revision {}\n",
+        lines(&plan.changes, palette),
+        plan.revision
+    )
 }
 
 /// Renders the changes that an apply made.
-pub(in crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
+pub(crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
     if !response.changed {
         return format!("no changes: the cluster is at revision {}\n", response.revision);
     }
-    format!("{}applied: the cluster is at revision {}\n", lines(&response.changes, palette), response.revision)
+    format!(
+        "{}applied: the cluster is at revision {}\n",
+        lines(&response.changes, palette),
+        response.revision
+    )
 }
 
 /// Renders warnings, one per line, each with its position in the file if known.
-pub(in crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
+pub(crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
     // Parsing a large file again is slow, so skip it if there are no warnings.
-    let places = if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(name, text) };
+    let places =
+        if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(name, text) };
     let line = |warning: &Warning| {
-        let place = places.position_of(warning).map(|place| format!("{}: ", clean(place))).unwrap_or_default();
+        let place = places
+            .position_of(warning)
+            .map(|place| format!("{}: ", clean(place)))
+            .unwrap_or_default();
         format!("{place}warning: {}\n", clean(&warning.to_string()))
     };
     warnings.iter().map(line).collect()
 }
 
 /// Renders notes only if there are changes, so that reapplying a file stays quiet.
-pub(in crate) fn notes(notes: &[String], changes: &[Difference]) -> String {
+pub(crate) fn notes(notes: &[String], changes: &[Difference]) -> String {
     let shown = if changes.is_empty() { &[] } else { notes };
     shown.iter().map(|note| format!("note: {}\n", clean(note))).collect()
 }
@@ -53,7 +68,10 @@ fn lines(changes: &[Difference], palette: Palette) -> String {
     };
     let mut text: String = changes.iter().take(SHOWN_CHANGES).map(line).collect();
     if changes.len() > SHOWN_CHANGES {
-        text += &format!("… and {} more changes: use `--json` to see all\n", changes.len() - SHOWN_CHANGES);
+        text += &format!(
+            "… and {} more changes: use `--json` to see all\n",
+            changes.len() - SHOWN_CHANGES
+        );
     }
     text
 }
@@ -73,7 +91,8 @@ mod tests {
 
     #[test]
     fn long_plan_is_truncated() {
-        let changes = vec![Difference::Remove { what: "server http/r1".to_owned() }; SHOWN_CHANGES + 7];
+        let changes =
+            vec![Difference::Remove { what: "server http/r1".to_owned() }; SHOWN_CHANGES + 7];
         let text = lines(&changes, Palette { colours: false });
         assert_eq!(text.lines().count(), SHOWN_CHANGES + 1);
         assert_eq!(text.lines().last(), Some("… and 7 more changes: use `--json` to see all"));

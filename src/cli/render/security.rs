@@ -5,16 +5,24 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, date, day, wrap},
 };
-use lvs_api::{IdentityStatus, InitResponse, Status, CreatedToken, TokenStatus, status::{ClusterStatus, NodeStatus}};
-use lvs_model::{config::value::DEFAULT_PORT, Access, Role, Roles};
+use lvs_api::{
+    CreatedToken, IdentityStatus, InitResponse, Status, TokenStatus,
+    status::{ClusterStatus, NodeStatus},
+};
+use lvs_model::{Access, Role, Roles, config::value::DEFAULT_PORT};
 use std::net::SocketAddr;
 
 /// Renders the result of `init`, with the `join` command for the other nodes.
-pub(in crate) fn cluster_created(created: &InitResponse) -> String {
+pub(crate) fn cluster_created(created: &InitResponse) -> String {
     let InitResponse { membership, seed, token } = created;
-    let head = format!("created cluster {} with {} as its first member\n", membership.cluster_id, membership.node);
+    let head = format!(
+        "created cluster {} with {} as its first member\n",
+        membership.cluster_id, membership.node
+    );
     match token {
-        Some(created) => format!("{head}\nNext, on every other node:\n{}", join_instructions(created, &[*seed])),
+        Some(created) => {
+            format!("{head}\nNext, on every other node:\n{}", join_instructions(created, &[*seed]))
+        }
         None => format!(
             "{head}\nNext, on every other node, with a certificate from your CA in its agent.toml:\n  lvs-agent join {}\n",
             seeds(&[*seed])
@@ -23,7 +31,7 @@ pub(in crate) fn cluster_created(created: &InitResponse) -> String {
 }
 
 /// Renders a new token with its `join` command.
-pub(in crate) fn token(created: &CreatedToken, members: &[SocketAddr]) -> String {
+pub(crate) fn token(created: &CreatedToken, members: &[SocketAddr]) -> String {
     let target = if created.status.uses_left == 1 { "the new node" } else { "each new node" };
     format!("Run this on {target}:\n{}", join_instructions(created, members))
 }
@@ -48,7 +56,9 @@ fn join_instructions(created: &CreatedToken, members: &[SocketAddr]) -> String {
 }
 
 fn seeds(members: &[SocketAddr]) -> String {
-    let short = |member: &SocketAddr| if member.port() == DEFAULT_PORT { member.ip().to_string() } else { member.to_string() };
+    let short = |member: &SocketAddr| {
+        if member.port() == DEFAULT_PORT { member.ip().to_string() } else { member.to_string() }
+    };
     match members {
         [] => "SEED".to_owned(),
         some => some.iter().map(short).collect::<Vec<_>>().join(","),
@@ -58,12 +68,15 @@ fn seeds(members: &[SocketAddr]) -> String {
 fn allowed(roles: &Roles) -> String {
     match Role::ALL.iter().all(|role| roles.has(*role)) {
         true => "with any role".to_owned(),
-        false => format!("as {}", roles.iter().map(|role| role.to_string()).collect::<Vec<_>>().join(" or ")),
+        false => format!(
+            "as {}",
+            roles.iter().map(|role| role.to_string()).collect::<Vec<_>>().join(" or ")
+        ),
     }
 }
 
 /// Renders a table of tokens, or nothing if there are none.
-pub(in crate) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
+pub(crate) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
     let cells = |token: &TokenStatus| -> Vec<Cell> {
         let TokenStatus { id, roles, uses_left, expires_unix_s, made_by } = token;
         vec![
@@ -74,11 +87,15 @@ pub(in crate) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
             made_by.to_string().into(),
         ]
     };
-    table(vec!["TOKEN", "ROLES", "USES LEFT", "EXPIRES", "CREATED ON"], tokens.iter().map(cells), palette)
+    table(
+        vec!["TOKEN", "ROLES", "USES LEFT", "EXPIRES", "CREATED ON"],
+        tokens.iter().map(cells),
+        palette,
+    )
 }
 
 /// Renders a table of remote identities, or nothing if there are none.
-pub(in crate) fn identities(identities: &[IdentityStatus], palette: Palette) -> String {
+pub(crate) fn identities(identities: &[IdentityStatus], palette: Palette) -> String {
     let cells = |identity: &IdentityStatus| -> Vec<Cell> {
         let IdentityStatus { name, access, certificate, expires_unix_s } = identity;
         let tone = if *access == Access::Admin { Tone::Warn } else { Tone::Plain };
@@ -89,11 +106,15 @@ pub(in crate) fn identities(identities: &[IdentityStatus], palette: Palette) -> 
             certificate.to_string().into(),
         ]
     };
-    table(vec!["IDENTITY", "ACCESS", "EXPIRES", "CERTIFICATE"], identities.iter().map(cells), palette)
+    table(
+        vec!["IDENTITY", "ACCESS", "EXPIRES", "CERTIFICATE"],
+        identities.iter().map(cells),
+        palette,
+    )
 }
 
 /// Renders a new identity with a usage example.
-pub(in crate) fn identity(identity: &IdentityStatus, file: &str) -> String {
+pub(crate) fn identity(identity: &IdentityStatus, file: &str) -> String {
     let IdentityStatus { name, access, certificate: _, expires_unix_s } = identity;
     let level = match access {
         Access::ReadOnly => "read-only access",
@@ -108,26 +129,35 @@ pub(in crate) fn identity(identity: &IdentityStatus, file: &str) -> String {
 }
 
 /// Renders a table of members with their Raft status, or nothing outside a cluster.
-pub(in crate) fn nodes(status: &Status, palette: Palette) -> String {
+pub(crate) fn nodes(status: &Status, palette: Palette) -> String {
     let Some(cluster) = &status.cluster else { return String::new() };
-    let headers = vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTER", "VERSION", "CERTIFICATE"];
-    let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster), notes: node_notes(node) });
+    let headers =
+        vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTER", "VERSION", "CERTIFICATE"];
+    let rows = status
+        .nodes
+        .iter()
+        .map(|node| Row { cells: node_cells(node, cluster), notes: node_notes(node) });
     render_grid(Grid { headers, rows: rows.collect() }, palette)
 }
 
 /// Renders the barred names as one paragraph, or nothing if there are none.
-pub(in crate) fn barred(status: &Status) -> String {
+pub(crate) fn barred(status: &Status) -> String {
     let names = status.cluster.iter().flat_map(|cluster| &cluster.security.barred);
     let names: Vec<String> = names.map(ToString::to_string).collect();
     if names.is_empty() {
         return String::new();
     }
-    let text = format!("removed and barred until `lvs-agent node allow NAME`: {}", names.join(", "));
+    let text =
+        format!("removed and barred until `lvs-agent node allow NAME`: {}", names.join(", "));
     wrap(&text, WIDTH).iter().map(|line| format!("{line}\n")).collect()
 }
 
 fn node_cells(node: &NodeStatus, cluster: &ClusterStatus) -> Vec<Cell> {
-    let state = if node.reachable { Cell::new(Tone::Good, "reachable") } else { Cell::new(Tone::Bad, "unreachable") };
+    let state = if node.reachable {
+        Cell::new(Tone::Good, "reachable")
+    } else {
+        Cell::new(Tone::Bad, "unreachable")
+    };
     let votes = match (cluster.leader.as_ref() == Some(&node.name), node.voter) {
         (true, _) => "leader",
         (false, true) => "yes",
@@ -150,7 +180,11 @@ fn node_notes(node: &NodeStatus) -> Vec<Cell> {
     if why.is_empty() { Vec::new() } else { vec![Cell::new(Tone::Faint, why)] }
 }
 
-fn table(headers: Vec<&'static str>, rows: impl Iterator<Item = Vec<Cell>>, palette: Palette) -> String {
+fn table(
+    headers: Vec<&'static str>,
+    rows: impl Iterator<Item = Vec<Cell>>,
+    palette: Palette,
+) -> String {
     let rows: Vec<Row> = rows.map(|cells| Row { cells, notes: Vec::new() }).collect();
     if rows.is_empty() { String::new() } else { render_grid(Grid { headers, rows }, palette) }
 }

@@ -4,10 +4,14 @@ use super::{
     WIDTH,
     grid::{Cell, Grid, Row, note_lines},
     health::{first_line, info_lines, problem_lines},
-    maintenance::{halted, slow_start, weight_override, weight},
+    maintenance::{halted, slow_start, weight, weight_override},
     text::{Palette, Tone, age, clean, columns, for_duration, wrap},
 };
-use lvs_api::status::{ClusterStatus, NodeStatus, ObservationStatus, Rotation, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus};
+use lvs_api::status::{
+    ClusterStatus, NodeStatus, ObservationStatus, PoolCounts, Rotation, SecurityStatus,
+    ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState,
+    VrrpStatus,
+};
 use lvs_model::{NodeName, describe_address};
 
 const INDENT: usize = 2;
@@ -21,13 +25,18 @@ const SHOWN_SERVERS: usize = 200;
 /// Maximum dissenting votes listed per server. The JSON output has all of them.
 const MAX_DISSENTING_VOTES: usize = 5;
 
-pub(in crate) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
+pub(crate) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
     let mut lines = vec![first_line(status, palette)];
     lines.extend(headline(status, palette));
     section(&mut lines, "NODES", nodes(status, palette), palette);
     section(&mut lines, "VIPS", vips(&status.vips, palette), palette);
     lines.extend(services(status, palette));
-    section(&mut lines, "UNMANAGED IPVS SERVICES (on this node)", texts(&status.foreign, Tone::Plain, palette), palette);
+    section(
+        &mut lines,
+        "UNMANAGED IPVS SERVICES (on this node)",
+        texts(&status.foreign, Tone::Plain, palette),
+        palette,
+    );
     section(&mut lines, "PROBLEMS", problem_lines(status, palette), palette);
     section(&mut lines, "NOTES", info_lines(status, with_advice, palette), palette);
     lines.push(String::new());
@@ -43,7 +52,10 @@ fn section(lines: &mut Vec<String>, title: &str, body: Vec<String>, palette: Pal
 }
 
 fn texts(texts: &[String], tone: Tone, palette: Palette) -> Vec<String> {
-    texts.iter().flat_map(|text| note_lines(&Cell::new(tone, clean(text)), INDENT, WIDTH, palette)).collect()
+    texts
+        .iter()
+        .flat_map(|text| note_lines(&Cell::new(tone, clean(text)), INDENT, WIDTH, palette))
+        .collect()
 }
 
 fn headline(status: &Status, palette: Palette) -> Vec<String> {
@@ -52,13 +64,21 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
         let heading = if status.not_started.is_some() { "NOT STARTED" } else { "no cluster" };
         return wrap(&format!("{heading}, {viewpoint}"), WIDTH);
     };
-    let ClusterStatus { id, revision, leader, term, voters: _, quorum, level: _, security } = cluster;
+    let ClusterStatus { id, revision, leader, term, voters: _, quorum, level: _, security } =
+        cluster;
     let leader = leader.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
-    let first = wrap(&format!("CLUSTER {}, revision {revision}, leader {leader}, term {term}", clean(id)), WIDTH);
-    let mut lines: Vec<String> = first.iter().map(|line| palette.paint(Tone::Strong, line)).collect();
+    let first = wrap(
+        &format!("CLUSTER {}, revision {revision}, leader {leader}, term {term}", clean(id)),
+        WIDTH,
+    );
+    let mut lines: Vec<String> =
+        first.iter().map(|line| palette.paint(Tone::Strong, line)).collect();
     lines.push(match quorum {
         true => palette.paint(Tone::Good, "quorum: yes"),
-        false => palette.paint(Tone::Bad, "NO QUORUM: configuration and health states are frozen; forwarding continues"),
+        false => palette.paint(
+            Tone::Bad,
+            "NO QUORUM: configuration and health states are frozen; forwarding continues",
+        ),
     });
     lines.extend(wrap(&format!("voters: {}", voters(cluster, &status.nodes)), WIDTH));
     lines.extend(keys(security).iter().flat_map(|line| wrap(line, WIDTH)));
@@ -67,13 +87,20 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
         lines.extend(text.iter().map(|line| palette.paint(Tone::Warn, line)));
     }
     lines.extend(wrap(&viewpoint, WIDTH));
-    lines.extend(status.no_fence.iter().flat_map(|why| wrap(&format!("kernel fence unavailable: {}", clean(why)), WIDTH)));
+    lines.extend(
+        status
+            .no_fence
+            .iter()
+            .flat_map(|why| wrap(&format!("kernel fence unavailable: {}", clean(why)), WIDTH)),
+    );
     lines
 }
 
 /// Lists the voters, each with the reason why it votes.
 fn voters(cluster: &ClusterStatus, nodes: &[NodeStatus]) -> String {
-    let why = |voter: &NodeName| nodes.iter().find(|node| node.name == *voter).map(|node| clean(&node.voter_why));
+    let why = |voter: &NodeName| {
+        nodes.iter().find(|node| node.name == *voter).map(|node| clean(&node.voter_why))
+    };
     let describe = |voter: &NodeName| match why(voter).filter(|why| !why.is_empty()) {
         Some(why) => format!("{voter} ({})", why.strip_prefix("votes: ").unwrap_or(&why)),
         None => voter.to_string(),
@@ -83,9 +110,11 @@ fn voters(cluster: &ClusterStatus, nodes: &[NodeStatus]) -> String {
 
 /// Describes the gossip key and CA in use, if any.
 fn keys(security: &SecurityStatus) -> Option<String> {
-    let SecurityStatus { authority, other_authorities, key, other_keys, rotating: _, barred: _ } = security;
+    let SecurityStatus { authority, other_authorities, key, other_keys, rotating: _, barred: _ } =
+        security;
     let key = key.as_ref()?;
-    let others = |others: String| if others.is_empty() { others } else { format!(" (also {others})") };
+    let others =
+        |others: String| if others.is_empty() { others } else { format!(" (also {others})") };
     let authority = match authority {
         Some(ca) => format!("CA {ca}{}", others(joined(other_authorities))),
         None => "external CA".to_owned(),
@@ -100,7 +129,11 @@ fn joined<T: ToString>(items: &[T]) -> String {
 fn nodes(status: &Status, palette: Palette) -> Vec<String> {
     let Some(cluster) = &status.cluster else { return Vec::new() };
     let zones = status.nodes.iter().any(|node| node.zone.is_some());
-    let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster, zones), notes: Vec::new() }).collect();
+    let rows = status
+        .nodes
+        .iter()
+        .map(|node| Row { cells: node_cells(node, cluster, zones), notes: Vec::new() })
+        .collect();
     let mut headers = vec!["NODE", "ROLES", "ADDRESS", "STATE", "RAFT", "CONFIG", "VERSION"];
     if zones {
         headers.insert(ZONE_COLUMN, "ZONE");
@@ -110,7 +143,9 @@ fn nodes(status: &Status, palette: Palette) -> Vec<String> {
 
 fn node_cells(node: &NodeStatus, cluster: &ClusterStatus, zones: bool) -> Vec<Cell> {
     let state = match (node.reachable, node.withdrawn) {
-        (true, false) if node.maintenance_since_unix_s.is_some() => Cell::new(Tone::Warn, "maintenance"),
+        (true, false) if node.maintenance_since_unix_s.is_some() => {
+            Cell::new(Tone::Warn, "maintenance")
+        }
         (true, false) => Cell::new(Tone::Good, "reachable"),
         (true, true) => Cell::new(Tone::Warn, "withdrawn"),
         (false, _) => Cell::new(Tone::Bad, "unreachable"),
@@ -131,7 +166,10 @@ fn node_cells(node: &NodeStatus, cluster: &ClusterStatus, zones: bool) -> Vec<Ce
         node.version.as_deref().map_or_else(|| "?".to_owned(), clean).into(),
     ];
     if zones {
-        cells.insert(ZONE_COLUMN, node.zone.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string).into());
+        cells.insert(
+            ZONE_COLUMN,
+            node.zone.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string).into(),
+        );
     }
     cells
 }
@@ -140,8 +178,10 @@ fn vips(vips: &[VipStatus], palette: Palette) -> Vec<String> {
     if vips.is_empty() {
         return Vec::new();
     }
-    let rows = vips.iter().map(|vip| Row { cells: vip_cells(vip), notes: vip_notes(vip) }).collect();
-    Grid { headers: vec!["VIP", "ACTIVE", "EPOCH", "HELD FOR", "INTERFACE", "ADDRESSES"], rows }.lines(INDENT, WIDTH, palette)
+    let rows =
+        vips.iter().map(|vip| Row { cells: vip_cells(vip), notes: vip_notes(vip) }).collect();
+    Grid { headers: vec!["VIP", "ACTIVE", "EPOCH", "HELD FOR", "INTERFACE", "ADDRESSES"], rows }
+        .lines(INDENT, WIDTH, palette)
 }
 
 fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
@@ -151,7 +191,8 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
         (None, Some(other)) => Cell::new(Tone::Good, other.to_string()),
         (None, None) => Cell::new(Tone::Bad, "none"),
     };
-    let number = |number: Option<u64>, show: fn(u64) -> String| number.map_or_else(|| "-".to_owned(), show);
+    let number =
+        |number: Option<u64>, show: fn(u64) -> String| number.map_or_else(|| "-".to_owned(), show);
     // Some groups have no interface and no addresses.
     let shown = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     vec![
@@ -160,7 +201,13 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
         number(vip.epoch, |epoch| epoch.to_string()).into(),
         number(vip.held_ms, age).into(),
         shown(clean(&vip.interface)).into(),
-        shown(joined(&vip.addresses.iter().map(|address| clean(&describe_address(address, &vip.elsewhere))).collect::<Vec<_>>())).into(),
+        shown(joined(
+            &vip.addresses
+                .iter()
+                .map(|address| clean(&describe_address(address, &vip.elsewhere)))
+                .collect::<Vec<_>>(),
+        ))
+        .into(),
     ]
 }
 
@@ -173,19 +220,33 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
         notes.push(Cell::new(Tone::Bad, "fallback mode: held without quorum"));
     }
     if vip.holders.len() > 1 {
-        notes.push(Cell::new(Tone::Bad, format!("several nodes claim to be active: {}", joined(&vip.holders))));
+        notes.push(Cell::new(
+            Tone::Bad,
+            format!("several nodes claim to be active: {}", joined(&vip.holders)),
+        ));
     }
     notes.extend(vip.vrrp.as_ref().map(|vrrp| Cell::new(Tone::Faint, virtual_router(vrrp))));
     notes.extend(vip.less_fit.iter().map(|degraded| {
-        Cell::new(Tone::Warn, format!("{} is degraded (fitness {} of 1000): {}", degraded.node, degraded.fitness, clean(&degraded.why)))
+        Cell::new(
+            Tone::Warn,
+            format!(
+                "{} is degraded (fitness {} of 1000): {}",
+                degraded.node,
+                degraded.fitness,
+                clean(&degraded.why)
+            ),
+        )
     }));
     if !vip.in_place.is_empty() {
         notes.push(Cell::new(Tone::Faint, format!("configured on {}", joined(&vip.in_place))));
     }
     let missing = vip.missing.iter();
-    notes.extend(
-        missing.map(|missing| Cell::new(Tone::Warn, format!("not configured on {}: {}", missing.node, clean(&missing.why)))),
-    );
+    notes.extend(missing.map(|missing| {
+        Cell::new(
+            Tone::Warn,
+            format!("not configured on {}: {}", missing.node, clean(&missing.why)),
+        )
+    }));
     notes
 }
 
@@ -196,8 +257,9 @@ pub(super) fn virtual_router(vrrp: &VrrpStatus) -> String {
         VrrpState::Master => "MASTER",
         VrrpState::Backup => "BACKUP",
     };
-    let routers =
-        routers.iter().map(|router| format!("{} {} with priority {}", router.node, state(router.state), router.priority));
+    let routers = routers.iter().map(|router| {
+        format!("{} {} with priority {}", router.node, state(router.state), router.priority)
+    });
     let other = other_master.map(|address| format!("{address} MASTER (not a cluster member)"));
     let all: Vec<String> = other.into_iter().chain(routers).collect();
     let all = if all.is_empty() { "no participants".to_owned() } else { all.join(", ") };
@@ -213,7 +275,9 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
     let shows_all = !is_large || status.services.len() == 1;
     let is_out = |server: &ServerStatus| server.state == Rotation::Out;
     let (mut lines, mut shown, mut others) = (Vec::new(), 0, 0);
-    for service in status.services.iter().filter(|service| shows_all || service.servers.iter().any(is_out)) {
+    for service in
+        status.services.iter().filter(|service| shows_all || service.servers.iter().any(is_out))
+    {
         if is_large && shown > 0 && shown + service.servers.len() > SHOWN_SERVERS {
             others += 1;
             continue;
@@ -223,25 +287,38 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
         lines.extend(service_lines(service, status, palette));
     }
     if is_large {
-        let more = if others > 0 { format!("; {others} more have servers out") } else { String::new() };
-        let text = format!("{services} services, {servers_in} of {servers} servers in rotation{more} (see `status --service NAME`)");
+        let more =
+            if others > 0 { format!("; {others} more have servers out") } else { String::new() };
+        let text = format!(
+            "{services} services, {servers_in} of {servers} servers in rotation{more} (see `status --service NAME`)"
+        );
         section(&mut lines, "SERVICES", texts(&[text], Tone::Plain, palette), palette);
     }
     lines
 }
 
 fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> Vec<String> {
-    let ServiceStatus { name, vip, listens, scheduler, persistence, forward, check, servers, .. } = service;
+    let ServiceStatus {
+        name, vip, listens, scheduler, persistence, forward, check, servers, ..
+    } = service;
     let group = status.vips.iter().find(|group| group.name == *vip);
-    let addresses = group.map_or_else(String::new, |group| format!(" ({})", joined(&group.addresses)));
-    let details: Vec<String> =
-        [scheduler.to_string()].into_iter().chain(persistence.clone()).chain(forward.clone()).collect();
-    let heading = format!("SERVICE {name}: {listens} on {vip}{addresses}, {}", clean(&details.join(", ")));
-    let mut lines: Vec<String> = wrap(&heading, WIDTH).iter().map(|line| palette.paint(Tone::Strong, line)).collect();
+    let addresses =
+        group.map_or_else(String::new, |group| format!(" ({})", joined(&group.addresses)));
+    let details: Vec<String> = [scheduler.to_string()]
+        .into_iter()
+        .chain(persistence.clone())
+        .chain(forward.clone())
+        .collect();
+    let heading =
+        format!("SERVICE {name}: {listens} on {vip}{addresses}, {}", clean(&details.join(", ")));
+    let mut lines: Vec<String> =
+        wrap(&heading, WIDTH).iter().map(|line| palette.paint(Tone::Strong, line)).collect();
     let some_have_own = servers.iter().any(|server| server.own_check.is_some());
     let check = match check {
         Some(check) => format!("check {}", clean(check)),
-        None if some_have_own => "no service-wide check: servers without their own are assumed healthy".to_owned(),
+        None if some_have_own => {
+            "no service-wide check: servers without their own are assumed healthy".to_owned()
+        }
         None => "no health check: all servers are assumed healthy".to_owned(),
     };
     lines.extend(note_lines(&Cell::new(Tone::Faint, check), INDENT, WIDTH, palette));
@@ -250,8 +327,10 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
     if inline && (service.check.is_some() || some_have_own) {
         headers.push("VOTES");
     }
-    let rows =
-        servers.iter().map(|server| Row { cells: server_cells(server, inline), notes: server_notes(server, inline, status) });
+    let rows = servers.iter().map(|server| Row {
+        cells: server_cells(server, inline),
+        notes: server_notes(server, inline, status),
+    });
     lines.extend(Grid { headers, rows: rows.collect() }.lines(INDENT, WIDTH, palette));
     lines
 }
@@ -289,7 +368,14 @@ fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
 }
 
 fn votes(server: &ServerStatus) -> String {
-    let describe = |vote: &VoteStatus| format!("{} {}{}", vote.voter(), observation_name(vote.state), if vote.fresh { "" } else { " (stale)" });
+    let describe = |vote: &VoteStatus| {
+        format!(
+            "{} {}{}",
+            vote.voter(),
+            observation_name(vote.state),
+            if vote.fresh { "" } else { " (stale)" }
+        )
+    };
     server.votes.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
@@ -309,22 +395,37 @@ fn server_notes(server: &ServerStatus, inline: bool, status: &Status) -> Vec<Cel
     if !inline && !server.votes.is_empty() {
         notes.push(format!("votes: {}", votes(server)).into());
     }
-    notes.extend(server.own_check.as_ref().map(|check| Cell::new(Tone::Faint, format!("check {}", clean(check)))));
+    notes.extend(
+        server
+            .own_check
+            .as_ref()
+            .map(|check| Cell::new(Tone::Faint, format!("check {}", clean(check)))),
+    );
     let skip = server.maintenance.as_ref();
     notes.extend(skip.and_then(halted).map(|halted| Cell::new(Tone::Warn, halted)));
-    notes.extend(weight_override(server).map(|weight| Cell::new(Tone::Warn, format!("weight {weight}"))));
+    notes.extend(
+        weight_override(server).map(|weight| Cell::new(Tone::Warn, format!("weight {weight}"))),
+    );
     notes.extend(slow_start(server).map(|part| Cell::new(Tone::Plain, part)));
     let is_halted = skip.is_some_and(|skip| skip.state.is_some());
     if (server.state == Rotation::Out && !is_halted) || server.verdict == VerdictStatus::Down {
         notes.push(Cell::new(
             Tone::Warn,
-            format!("{}: {}", if server.state == Rotation::Out { "out" } else { "in" }, clean(&server.why)),
+            format!(
+                "{}: {}",
+                if server.state == Rotation::Out { "out" } else { "in" },
+                clean(&server.why)
+            ),
         ));
     }
-    let differing =
-        server.local.as_ref().filter(|local| local.state == ObservationStatus::Down && server.verdict != VerdictStatus::Down);
+    let differing = server.local.as_ref().filter(|local| {
+        local.state == ObservationStatus::Down && server.verdict != VerdictStatus::Down
+    });
     if let Some(local) = differing {
-        notes.push(Cell::new(Tone::Warn, format!("{} cannot reach it: {}", status.this, clean(&local.reason))));
+        notes.push(Cell::new(
+            Tone::Warn,
+            format!("{} cannot reach it: {}", status.this, clean(&local.reason)),
+        ));
     }
     // Skip this node's vote, which would repeat the previous note.
     notes.extend(dissent(server, differing.map(|_| &status.this)));
@@ -336,24 +437,40 @@ fn dissent(server: &ServerStatus, skip: Option<&NodeName>) -> Vec<Cell> {
         .votes
         .iter()
         .filter(|vote| {
-            matches!(vote.state, ObservationStatus::Down | ObservationStatus::Suspect | ObservationStatus::Unable)
-                && Some(&vote.observer) != skip
+            matches!(
+                vote.state,
+                ObservationStatus::Down | ObservationStatus::Suspect | ObservationStatus::Unable
+            ) && Some(&vote.observer) != skip
         })
         .collect();
     // The server's row already has the reason, unless the checkers disagree.
-    let is_unanimous = dissenting.iter().all(|vote| vote.state == ObservationStatus::Down && vote.reason == dissenting[0].reason);
+    let is_unanimous = dissenting
+        .iter()
+        .all(|vote| vote.state == ObservationStatus::Down && vote.reason == dissenting[0].reason);
     if server.verdict == VerdictStatus::Down && is_unanimous {
         return Vec::new();
     }
     let describe_vote = |vote: &&VoteStatus| {
         let since = for_duration(vote.age_ms);
-        let state_text = if vote.state == ObservationStatus::Unable { "cannot run the check" } else { &format!("reports {}", observation_name(vote.state)) };
-        let without = if vote.replaced && server.has_deciding_observers() { "; not counted" } else { "" };
-        Cell::new(Tone::Faint, format!("{} {state_text}{since}: {}{without}", vote.voter(), clean(&vote.reason)))
+        let state_text = if vote.state == ObservationStatus::Unable {
+            "cannot run the check"
+        } else {
+            &format!("reports {}", observation_name(vote.state))
+        };
+        let without =
+            if vote.replaced && server.has_deciding_observers() { "; not counted" } else { "" };
+        Cell::new(
+            Tone::Faint,
+            format!("{} {state_text}{since}: {}{without}", vote.voter(), clean(&vote.reason)),
+        )
     };
-    let mut notes: Vec<Cell> = dissenting.iter().take(MAX_DISSENTING_VOTES).map(describe_vote).collect();
+    let mut notes: Vec<Cell> =
+        dissenting.iter().take(MAX_DISSENTING_VOTES).map(describe_vote).collect();
     if dissenting.len() > MAX_DISSENTING_VOTES {
-        notes.push(Cell::new(Tone::Faint, format!("… and {} more", dissenting.len() - MAX_DISSENTING_VOTES)));
+        notes.push(Cell::new(
+            Tone::Faint,
+            format!("… and {} more", dissenting.len() - MAX_DISSENTING_VOTES),
+        ));
     }
     notes
 }

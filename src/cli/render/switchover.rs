@@ -4,23 +4,32 @@ use lvs_api::{MovedConnections, MovedGroup};
 use lvs_model::NodeName;
 
 /// Renders one line per moved group.
-pub(in crate) fn moves(moves: &[MovedGroup]) -> String {
+pub(crate) fn moves(moves: &[MovedGroup]) -> String {
     moves.iter().map(moved).collect()
 }
 
-fn moved(MovedGroup { group, from, to, router, outage_us, confirmed_by, connections }: &MovedGroup) -> String {
+fn moved(
+    MovedGroup { group, from, to, router, outage_us, confirmed_by, connections }: &MovedGroup,
+) -> String {
     if to.as_ref() == Some(from) {
         return format!("{group} is already on {from}\n");
     }
     let outage = outage_us.map_or_else(
         || format!("ARP gap unknown ({from} saw no announcement)"),
-        |micros| format!("ARP gap {}.{} ms, measured on {from}", micros / 1000, micros % 1000 / 100),
+        |micros| {
+            format!("ARP gap {}.{} ms, measured on {from}", micros / 1000, micros % 1000 / 100)
+        },
     );
     let confirmed = match to.as_ref().filter(|to| !confirmed_by.contains(to)) {
         Some(to) => format!("{to} has not confirmed yet: see `lvs-agent status`"),
-        None => format!("confirmed by {}", confirmed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")),
+        None => format!(
+            "confirmed by {}",
+            confirmed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
+        ),
     };
-    let connection_summary = connections.zip(to.as_ref()).and_then(|(connections, to)| connection_summary(connections, to));
+    let connection_summary = connections
+        .zip(to.as_ref())
+        .and_then(|(connections, to)| connection_summary(connections, to));
     let connection_summary = connection_summary.map(|text| text + "; ").unwrap_or_default();
     let to = match (to, router) {
         (Some(to), _) => to.to_string(),
@@ -32,13 +41,16 @@ fn moved(MovedGroup { group, from, to, router, outage_us, confirmed_by, connecti
 
 /// Renders `818 of 820 open connections synced to d2, and 3 still in handshake`, or `None` if there
 /// are no connections.
-pub(super) fn connection_summary(MovedConnections { open, known, opening }: MovedConnections, to: &NodeName) -> Option<String> {
+pub(super) fn connection_summary(
+    MovedConnections { open, known, opening }: MovedConnections,
+    to: &NodeName,
+) -> Option<String> {
     let opened = match known {
         _ if open == 0 => None,
         Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
-        None => {
-            Some(format!("{open} open connections: a planned move keeps them, a failover resets them unless [ipvs.sync] is set"))
-        }
+        None => Some(format!(
+            "{open} open connections: a planned move keeps them, a failover resets them unless [ipvs.sync] is set"
+        )),
     };
     let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
     let text = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
@@ -63,8 +75,12 @@ mod tests {
         };
         let unseen = MovedGroup { outage_us: None, confirmed_by: Vec::new(), ..seen.clone() };
         let unmoved = MovedGroup { from: "d2".parse().unwrap(), ..unseen.clone() };
-        let to_non_member =
-            MovedGroup { to: None, router: Some([10, 0, 0, 9].into()), confirmed_by: vec![seen.from.clone()], ..seen.clone() };
+        let to_non_member = MovedGroup {
+            to: None,
+            router: Some([10, 0, 0, 9].into()),
+            confirmed_by: vec![seen.from.clone()],
+            ..seen.clone()
+        };
         assert_eq!(
             moves(&[seen, unseen, unmoved, to_non_member]),
             "moved web from d1 to d2: ARP gap 2.4 ms, measured on d1; confirmed by d1 and d2\n\
@@ -76,12 +92,21 @@ mod tests {
 
     #[test]
     fn connection_counts_are_described() {
-        let text = |open, known, opening| connection_summary(MovedConnections { open, known, opening }, &"d2".parse().unwrap());
+        let text = |open, known, opening| {
+            connection_summary(MovedConnections { open, known, opening }, &"d2".parse().unwrap())
+        };
         assert_eq!(
             text(820, Some(818), 3).as_deref(),
             Some("818 of 820 open connections synced to d2, and 3 still in handshake")
         );
-        assert!(text(820, None, 0).unwrap().starts_with("820 open connections: a planned move keeps them, a failover"));
-        assert_eq!([text(0, None, 0), text(0, Some(0), 2)], [None, Some("2 still in handshake".to_owned())]);
+        assert!(
+            text(820, None, 0)
+                .unwrap()
+                .starts_with("820 open connections: a planned move keeps them, a failover")
+        );
+        assert_eq!(
+            [text(0, None, 0), text(0, Some(0), 2)],
+            [None, Some("2 still in handshake".to_owned())]
+        );
     }
 }

@@ -20,8 +20,8 @@ pub(super) enum Tone {
 
 /// Whether tones are shown as colours.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate) struct Palette {
-    pub(in crate) colours: bool,
+pub(crate) struct Palette {
+    pub(crate) colours: bool,
 }
 
 impl Palette {
@@ -35,7 +35,11 @@ impl Palette {
             Tone::Bad => "31",
             Tone::Faint => "2",
         };
-        if self.colours && !text.trim().is_empty() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+        if self.colours && !text.trim().is_empty() {
+            format!("\x1b[{code}m{text}\x1b[0m")
+        } else {
+            text.to_owned()
+        }
     }
 }
 
@@ -56,7 +60,8 @@ pub(super) fn clip(text: &str, width: usize) -> String {
         return text.to_owned();
     }
     // Whole prefixes are measured, since a character can change the width of the one before it.
-    let end = text.char_indices().map(|(at, _)| at).take_while(|at| columns(&text[..*at]) < width).last();
+    let end =
+        text.char_indices().map(|(at, _)| at).take_while(|at| columns(&text[..*at]) < width).last();
     format!("{}…", &text[..end.unwrap_or(0)])
 }
 
@@ -132,7 +137,8 @@ mod tests {
 
     #[test]
     fn ages_have_two_units() {
-        let shown: Vec<String> = [0, 999, 59_999, 60_000, 133_000, 3_600_000, 90_000_000].into_iter().map(age).collect();
+        let shown: Vec<String> =
+            [0, 999, 59_999, 60_000, 133_000, 3_600_000, 90_000_000].into_iter().map(age).collect();
         assert_eq!(shown, ["0ms", "999ms", "59s", "1m 0s", "2m 13s", "1h 0m", "1d 1h"]);
     }
 

@@ -8,7 +8,7 @@ use lvs_api::verification::{Problem, Verification};
 use std::fmt::Write;
 
 /// Renders each problem with its machine, its fix and the nodes that found it.
-pub(in crate) fn verification(found: &Verification, palette: Palette) -> String {
+pub(crate) fn verification(found: &Verification, palette: Palette) -> String {
     let mut out = String::new();
     let join = |names: &mut dyn Iterator<Item = String>| names.collect::<Vec<_>>().join(", ");
     for Problem { finding, seen_by } in &found.problems {
@@ -17,7 +17,8 @@ pub(in crate) fn verification(found: &Verification, palette: Palette) -> String 
         let _ = writeln!(out, "{on}: {}", clean(&finding.what));
         let _ = writeln!(out, "  fix: {}", clean(&finding.fix));
         if seen_by.iter().any(|node| node.as_str() != finding.on) {
-            let _ = writeln!(out, "  seen by {}", join(&mut seen_by.iter().map(ToString::to_string)));
+            let _ =
+                writeln!(out, "  seen by {}", join(&mut seen_by.iter().map(ToString::to_string)));
         }
     }
     for (node, left_out) in &found.left_out {
@@ -26,34 +27,50 @@ pub(in crate) fn verification(found: &Verification, palette: Palette) -> String 
     for (service, why) in &found.unprobed {
         let _ = writeln!(out, "service {service} was not probed through its VIP: {}", clean(why));
     }
-    let (checks, nodes) = (found.looked.values().sum::<usize>(), join(&mut found.looked.keys().map(ToString::to_string)));
+    let (checks, nodes) = (
+        found.looked.values().sum::<usize>(),
+        join(&mut found.looked.keys().map(ToString::to_string)),
+    );
     let result = match found.problems.len() {
         0 => palette.paint(Tone::Good, "no problems"),
         1 => "1 problem".to_owned(),
         many => format!("{many} problems"),
     };
-    let _ = writeln!(out, "{result}: {checks} checks by {}", if nodes.is_empty() { "no node" } else { &nodes });
+    let _ = writeln!(
+        out,
+        "{result}: {checks} checks by {}",
+        if nodes.is_empty() { "no node" } else { &nodes }
+    );
     out
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::name;
     use lvs_api::verification::Finding;
+    use lvs_model::state::fixture::name;
 
     #[test]
     fn problem_shows_fix_and_reporting_nodes() {
-        let finding = Finding { on: "r1".to_owned(), what: "it is silent".to_owned(), fix: "wake it".to_owned() };
+        let finding = Finding {
+            on: "r1".to_owned(),
+            what: "it is silent".to_owned(),
+            fix: "wake it".to_owned(),
+        };
         let problems = vec![Problem { finding, seen_by: [name("d1"), name("d2")].into() }];
         let looked = [(name("d1"), 4), (name("d2"), 5)].into();
         let unprobed = [(name("dns"), "it is off".to_owned())].into();
         let plain = Palette { colours: false };
-        let rendered = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed }, plain);
+        let rendered = verification(
+            &Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed },
+            plain,
+        );
         let left_out = "d1 skipped 3 real servers: too many for one run\nservice dns was not probed through its VIP: it is off";
         assert_eq!(
             rendered,
-            format!("r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n")
+            format!(
+                "r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n"
+            )
         );
         let healthy = Verification { looked: [(name("d1"), 4)].into(), ..Verification::default() };
         assert_eq!(verification(&healthy, plain), "no problems: 4 checks by d1\n");

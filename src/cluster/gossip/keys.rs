@@ -24,13 +24,17 @@
 //! | `sig` | `COUNTER SIGNATURE`; written last on every change |
 
 mod conditions;
-mod up_bitmap;
 mod neighbours;
 mod notes;
+mod up_bitmap;
 mod vip_probes;
 
 use super::view::{NodeInfo, NodeState, NodeView};
-use lvs_model::{Fitness, Holding, Degraded, NodeNetwork, VipName, Weight, state::Target, verdict::{HealthState, Observation}};
+use lvs_model::{
+    Degraded, Fitness, Holding, NodeNetwork, VipName, Weight,
+    state::Target,
+    verdict::{HealthState, Observation},
+};
 use std::collections::BTreeMap;
 
 /// chitchat never splits a value, so one above 65 kB would block all later keys of its node.
@@ -49,23 +53,44 @@ pub const SIGNATURE: &str = "sig";
 /// Encodes a node state. Also returns the keys that were dropped because their values are too long.
 pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
     let facts = serde_json::to_string(&word.info).expect("node info is serialisable");
-    let mut all = BTreeMap::from([("facts".to_owned(), facts), ("rev".to_owned(), word.revision.to_string())]);
+    let mut all = BTreeMap::from([
+        ("facts".to_owned(), facts),
+        ("rev".to_owned(), word.revision.to_string()),
+    ]);
     all.extend(word.informed.then(|| (INFORMED.to_owned(), String::new())));
-    all.extend(word.observations.iter().map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))));
-    all.extend(word.observations.iter().filter_map(|(target, seen)| Some((format!("why/{target}"), notes::value(seen)?))));
+    all.extend(
+        word.observations
+            .iter()
+            .map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))),
+    );
+    all.extend(
+        word.observations
+            .iter()
+            .filter_map(|(target, seen)| Some((format!("why/{target}"), notes::value(seen)?))),
+    );
     all.extend(up_bitmap::entries(&word.up_bitmap));
-    all.extend(word.in_place.iter().map(|(vip, state)| (format!("place/{vip}"), place_text(state))));
+    all.extend(
+        word.in_place.iter().map(|(vip, state)| (format!("place/{vip}"), place_text(state))),
+    );
     let why = |vip| word.hold_blockers.get(vip).map(String::as_str);
-    all.extend(word.holding.iter().map(|(vip, holding)| (format!("hold/{vip}"), hold_text(*holding, why(vip)))));
+    all.extend(
+        word.holding
+            .iter()
+            .map(|(vip, holding)| (format!("hold/{vip}"), hold_text(*holding, why(vip)))),
+    );
     all.extend(word.degraded.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))));
     all.extend(word.moved_off.iter().map(|vip| (format!("off/{vip}"), String::new())));
     all.extend(word.network.as_ref().map(|network| ("net".to_owned(), network_text(network))));
-    let sysctls = word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
-    all.extend(sysctls.map(|names| ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))));
+    let sysctls =
+        word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
+    all.extend(sysctls.map(|names| {
+        ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))
+    }));
     all.extend(neighbours::entries(&word.neighbours));
     all.extend(vip_probes::entries(&word.vip_probes));
     all.extend(conditions::entries(&word.conditions));
-    let too_long: Vec<String> = all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
+    let too_long: Vec<String> =
+        all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
     all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
     (all, too_long)
 }
@@ -81,9 +106,11 @@ pub struct ParsedState {
 
 /// Parses a node's entries.
 pub fn read<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> ParsedState {
-    let mut parsed = ParsedState { view: NodeView { live: true, ..NodeView::default() }, junk: None };
+    let mut parsed =
+        ParsedState { view: NodeView { live: true, ..NodeView::default() }, junk: None };
     for (key, value) in entries.take(MAX_KEYS) {
-        let is_valid = value.len() <= MAX_VALUE_BYTES && read_entry(&mut parsed.view, key, value).is_some();
+        let is_valid =
+            value.len() <= MAX_VALUE_BYTES && read_entry(&mut parsed.view, key, value).is_some();
         if !is_valid && parsed.junk.is_none() {
             parsed.junk = Some(key.chars().take(MAX_REASON_CHARS).collect());
         }
@@ -126,11 +153,19 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
             view.moved_off.insert(vip.parse::<VipName>().ok()?);
         }
         ["net"] => {
-            view.network = Some(serde_json::from_str::<NodeNetwork>(value).ok().filter(NodeNetwork::is_valid_gossip)?);
+            view.network = Some(
+                serde_json::from_str::<NodeNetwork>(value)
+                    .ok()
+                    .filter(NodeNetwork::is_valid_gossip)?,
+            );
         }
         // Sorts after `net`, so the network is already set.
-        ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
-        [kind @ ("lan" | "arp" | "stale"), of] => neighbours::read_entry(&mut view.neighbours, kind, of, value)?,
+        ["vs"] => {
+            view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect()
+        }
+        [kind @ ("lan" | "arp" | "stale"), of] => {
+            neighbours::read_entry(&mut view.neighbours, kind, of, value)?
+        }
         ["probe", kind, name] => vip_probes::read_entry(&mut view.vip_probes, kind, name, value)?,
         ["cond", _] => conditions::read_entry(&mut view.conditions, value)?,
         // A key from a newer version.
@@ -174,7 +209,13 @@ fn read_observation(text: &str) -> Option<Observation> {
     };
     let fingerprint = u32::from_str_radix(fields.next()?, 16).ok()?;
     let since_unix_ms = fields.next()?.parse().ok()?;
-    Some(Observation { state: seen, reason: one_line(fields.next()?).into(), weight, since_unix_ms, fingerprint })
+    Some(Observation {
+        state: seen,
+        reason: one_line(fields.next()?).into(),
+        weight,
+        since_unix_ms,
+        fingerprint,
+    })
 }
 
 fn place_text(state: &Result<(), String>) -> String {
@@ -196,10 +237,14 @@ fn hold_text(holding: Holding, why: Option<&str>) -> String {
     match (holding, why) {
         (Holding::Held { epoch, since_unix_ms }, _) => format!("held {epoch} {since_unix_ms}"),
         (Holding::Fallback { since_unix_ms }, _) => format!("fallback {since_unix_ms}"),
-        (Holding::Master { since_unix_ms, priority, .. }, _) => format!("master {priority} {since_unix_ms}"),
+        (Holding::Master { since_unix_ms, priority, .. }, _) => {
+            format!("master {priority} {since_unix_ms}")
+        }
         // An obstacle is reported only for a virtual router that is down.
         (Holding::Backup { priority, master: None }, _) => format!("backup {priority}"),
-        (Holding::Backup { priority, master: Some(master) }, _) => format!("backup {priority} {master}"),
+        (Holding::Backup { priority, master: Some(master) }, _) => {
+            format!("backup {priority} {master}")
+        }
         (Holding::NotHeld, None) => "not-held".to_owned(),
         (Holding::NotHeld, Some(why)) => format!("not-held {}", one_line(why)),
     }
@@ -209,10 +254,19 @@ fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
     match text.split_once(' ') {
         None if text == "not-held" => Some((Holding::NotHeld, None)),
         Some(("not-held", why)) => Some((Holding::NotHeld, Some(one_line(why)))),
-        Some(("fallback", since)) => Some((Holding::Fallback { since_unix_ms: since.parse().ok()? }, None)),
+        Some(("fallback", since)) => {
+            Some((Holding::Fallback { since_unix_ms: since.parse().ok()? }, None))
+        }
         Some(("master", rest)) => {
             let (priority, since) = rest.split_once(' ')?;
-            Some((Holding::Master { since_unix_ms: since.parse().ok()?, priority: priority.parse().ok()?, rivals: 0 }, None))
+            Some((
+                Holding::Master {
+                    since_unix_ms: since.parse().ok()?,
+                    priority: priority.parse().ok()?,
+                    rivals: 0,
+                },
+                None,
+            ))
         }
         Some(("backup", rest)) => {
             let (priority, master) = match rest.split_once(' ') {
@@ -223,7 +277,10 @@ fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
         }
         Some(("held", rest)) => {
             let (epoch, since) = rest.split_once(' ')?;
-            Some((Holding::Held { epoch: epoch.parse().ok()?, since_unix_ms: since.parse().ok()? }, None))
+            Some((
+                Holding::Held { epoch: epoch.parse().ok()?, since_unix_ms: since.parse().ok()? },
+                None,
+            ))
         }
         None | Some(_) => None,
     }

@@ -6,8 +6,8 @@ use super::{
     signature::{self, Origin},
     view::NodeView,
 };
-use lvs_transport::node_key::NodeKey;
 use chitchat::Chitchat;
+use lvs_transport::node_key::NodeKey;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -33,14 +33,25 @@ impl LocalState {
 
     /// Signs and publishes `entries` in one step, so that others either get the whole state or can
     /// tell that it is incomplete.
-    pub fn publish(&mut self, chitchat: &mut Chitchat, key: &NodeKey, origin: Origin<'_>, entries: BTreeMap<String, String>) {
+    pub fn publish(
+        &mut self,
+        chitchat: &mut Chitchat,
+        key: &NodeKey,
+        origin: Origin<'_>,
+        entries: BTreeMap<String, String>,
+    ) {
         self.counter += 1;
         self.entries = entries;
         self.view = keys::read(pairs(&self.entries)).view;
         let signature = signature::sign(key, origin, self.counter, pairs(&self.entries));
         let own = chitchat.self_node_state();
         let wanted = |key: &str| key == SIGNATURE || self.entries.contains_key(key);
-        let vanished: Vec<String> = own.key_values().map(|(key, _)| key).filter(|key| !wanted(key)).map(str::to_owned).collect();
+        let vanished: Vec<String> = own
+            .key_values()
+            .map(|(key, _)| key)
+            .filter(|key| !wanted(key))
+            .map(str::to_owned)
+            .collect();
         for key in vanished {
             own.delete(&key);
         }

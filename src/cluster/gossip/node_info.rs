@@ -16,7 +16,8 @@ pub struct NodeInfo {
     pub kernel: Vec<String>,
     /// Lets a rotation see when all nodes have followed. Empty from agents that do not report it.
     #[serde(default)]
-    #[serde(rename = "holds")] pub key_inventory: KeyInventory,
+    #[serde(rename = "holds")]
+    pub key_inventory: KeyInventory,
     /// An administrator has taken it out of service until its agent is restarted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub withdrawn: bool,

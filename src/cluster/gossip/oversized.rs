@@ -42,17 +42,24 @@ mod tests {
 
     #[test]
     fn only_persistent_oversize_is_reported() {
-        let (mut oversized, found): (Oversized, BTreeSet<NodeName>) = (Oversized::default(), ["d1".parse().unwrap()].into());
+        let (mut oversized, found): (Oversized, BTreeSet<NodeName>) =
+            (Oversized::default(), ["d1".parse().unwrap()].into());
         let changes = |oversized: &mut Oversized, polls: &[bool]| {
             let none = BTreeSet::new();
-            polls.iter().map(|is_found| oversized.poll(if *is_found { &found } else { &none })).collect::<Vec<_>>()
+            polls
+                .iter()
+                .map(|is_found| oversized.poll(if *is_found { &found } else { &none }))
+                .collect::<Vec<_>>()
         };
         assert_eq!(changes(&mut oversized, &[true, true, true, true]), [false; 4]);
         assert_eq!(changes(&mut oversized, &[true, true]), [true, false]);
         assert!(oversized.nodes().eq(&found));
         // The state fits on every second poll.
         assert_eq!(changes(&mut oversized, &[false, true, false, true, false, true]), [false; 6]);
-        assert_eq!(changes(&mut oversized, &[false; 20]).into_iter().filter(|is_new| *is_new).count(), 1);
+        assert_eq!(
+            changes(&mut oversized, &[false; 20]).into_iter().filter(|is_new| *is_new).count(),
+            1
+        );
         assert_eq!(oversized.nodes().count(), 0);
     }
 }

@@ -9,8 +9,8 @@
 //!   other keep exchanging heartbeats.
 
 use super::wire::Message;
-use lvs_base::clock::BootInstant;
 use chitchat::ChitchatId;
+use lvs_base::clock::BootInstant;
 use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
@@ -53,7 +53,8 @@ impl Pacer {
         let known = known(&message);
         let (has_delta, peer) = (!message.delta.is_empty(), self.peers.entry(to).or_default());
         if message.is_syn() {
-            let recently_synced = |(at, then)| now.saturating_since(at) < self.quiet_period && then == known;
+            let recently_synced =
+                |(at, then)| now.saturating_since(at) < self.quiet_period && then == known;
             peer.syn_digest = known;
             peer.skipped = !peer.skipped && peer.in_sync.is_some_and(recently_synced);
             return !peer.skipped;
@@ -120,7 +121,10 @@ mod tests {
         let mut pace = Pacer::new(INTERVAL);
         for turn in 0..10 {
             assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(turn * 100)));
-            assert_eq!(pace.is_needed(addr(2), &syn("blue", &known(3, 11)), at(turn * 100 + 30)), turn % 2 == 1);
+            assert_eq!(
+                pace.is_needed(addr(2), &syn("blue", &known(3, 11)), at(turn * 100 + 30)),
+                turn % 2 == 1
+            );
         }
     }
 

@@ -13,8 +13,8 @@
 
 use super::{invalid::Invalid, validation::Sender};
 use lvs_base::clock::BootInstant;
-use lvs_transport::datagram::MAX_BODY_BYTES;
 use lvs_model::NodeId;
+use lvs_transport::datagram::MAX_BODY_BYTES;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Longer messages do not use datagrams, because each part adds a chance of loss.
@@ -38,7 +38,9 @@ pub fn split(number: u32, message: &[u8]) -> Option<impl Iterator<Item = Vec<u8>
     let count = message.len().div_ceil(PART_BYTES);
     let count_field = u8::try_from(count).ok().filter(|_| (2..=MAX_PARTS).contains(&count))?;
     let parts = (0_u8..).zip(message.chunks(PART_BYTES));
-    Some(parts.map(move |(index, part)| [&MARK, &number.to_be_bytes()[..], &[index, count_field], part].concat()))
+    Some(parts.map(move |(index, part)| {
+        [&MARK, &number.to_be_bytes()[..], &[index, count_field], part].concat()
+    }))
 }
 
 /// True if a datagram body is a part of a longer message.
@@ -71,16 +73,21 @@ impl Reassembler {
         let [m0, m1, n0, n1, n2, n3, index, count] = *head;
         let (index, count) = (usize::from(index), usize::from(count));
         let is_last = index + 1 == count;
-        let fits = if is_last { (1..=PART_BYTES).contains(&part.len()) } else { part.len() == PART_BYTES };
+        let fits =
+            if is_last { (1..=PART_BYTES).contains(&part.len()) } else { part.len() == PART_BYTES };
         if [m0, m1] != MARK || !(2..=MAX_PARTS).contains(&count) || index >= count || !fits {
             return Err(Invalid::Part);
         }
-        self.pending.retain(|_, partial| sender.now.saturating_since(partial.since) < REASSEMBLY_TIMEOUT);
+        self.pending
+            .retain(|_, partial| sender.now.saturating_since(partial.since) < REASSEMBLY_TIMEOUT);
         let key = (sender.node, sender.session, u32::from_be_bytes([n0, n1, n2, n3]));
         if !self.pending.contains_key(&key) {
             self.evict_for(sender.node);
         }
-        let partial = self.pending.entry(key).or_insert_with(|| PartialMessage { since: sender.now, parts: vec![None; count] });
+        let partial = self
+            .pending
+            .entry(key)
+            .or_insert_with(|| PartialMessage { since: sender.now, parts: vec![None; count] });
         if partial.parts.len() != count {
             return Err(Invalid::Part);
         }
@@ -88,7 +95,10 @@ impl Reassembler {
         if partial.parts.iter().any(Option::is_none) {
             return Ok(None);
         }
-        let whole = self.pending.remove(&key).map(|partial| partial.parts.into_iter().flatten().collect::<Vec<_>>().concat());
+        let whole = self
+            .pending
+            .remove(&key)
+            .map(|partial| partial.parts.into_iter().flatten().collect::<Vec<_>>().concat());
         Ok(whole)
     }
 
@@ -108,7 +118,11 @@ impl Reassembler {
     }
 
     fn drop_oldest(&mut self, among: impl Fn(&Key) -> bool) {
-        let oldest = self.pending.iter().filter(|(key, _)| among(key)).min_by_key(|(_, partial)| partial.since);
+        let oldest = self
+            .pending
+            .iter()
+            .filter(|(key, _)| among(key))
+            .min_by_key(|(_, partial)| partial.since);
         if let Some(key) = oldest.map(|(key, _)| *key) {
             self.pending.remove(&key);
         }

@@ -1,7 +1,7 @@
 //! This node's identity and timing in gossip.
 
-use lvs_transport::node_key::NodeKey;
 use lvs_model::{NodeId, NodeName};
+use lvs_transport::node_key::NodeKey;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 #[derive(Clone, Debug)]

@@ -4,9 +4,9 @@
 //! all entries in order. The entry [`SIGNATURE`] carries the counter and the signature.
 
 use super::keys::{MAX_KEYS, SIGNATURE};
-use lvs_transport::node_key::{NodeKey, Purpose, Signature, verify};
-use lvs_model::{NodeId, PublicKey};
 use data_encoding::BASE64_NOPAD;
+use lvs_model::{NodeId, PublicKey};
+use lvs_transport::node_key::{NodeKey, Purpose, Signature, verify};
 use ring::digest::{Context, SHA256};
 
 /// The author of a node state.
@@ -19,14 +19,23 @@ pub struct Origin<'a> {
 }
 
 /// Computes the value of the [`SIGNATURE`] entry.
-pub fn sign<'a>(key: &NodeKey, origin: Origin<'_>, counter: u64, entries: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+pub fn sign<'a>(
+    key: &NodeKey,
+    origin: Origin<'_>,
+    counter: u64,
+    entries: impl Iterator<Item = (&'a str, &'a str)>,
+) -> String {
     let signature = key.sign(Purpose::NodeState, &signed_bytes(origin, counter, entries));
     format!("{counter} {}", BASE64_NOPAD.encode(&signature.0))
 }
 
 /// Verifies a node state and returns its counter. `entries` must be complete, in order, and include
 /// the signature.
-pub fn verify_state<'a>(key: &PublicKey, origin: Origin<'_>, entries: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Option<u64> {
+pub fn verify_state<'a>(
+    key: &PublicKey,
+    origin: Origin<'_>,
+    entries: impl Iterator<Item = (&'a str, &'a str)> + Clone,
+) -> Option<u64> {
     let (_, text) = entries.clone().find(|(key, _)| *key == SIGNATURE)?;
     let (counter, signature) = text.split_once(' ')?;
     let counter = counter.parse().ok()?;
@@ -34,10 +43,15 @@ pub fn verify_state<'a>(key: &PublicKey, origin: Origin<'_>, entries: impl Itera
     if entries.clone().nth(MAX_KEYS).is_some() {
         return None;
     }
-    verify(key, Purpose::NodeState, &signed_bytes(origin, counter, entries), &signature).then_some(counter)
+    verify(key, Purpose::NodeState, &signed_bytes(origin, counter, entries), &signature)
+        .then_some(counter)
 }
 
-fn signed_bytes<'a>(origin: Origin<'_>, counter: u64, entries: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
+fn signed_bytes<'a>(
+    origin: Origin<'_>,
+    counter: u64,
+    entries: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Vec<u8> {
     let mut digest = Context::new(&SHA256);
     let mut add = |text: &str| {
         // The length prefix keeps the boundaries between strings unambiguous.
@@ -105,6 +119,9 @@ mod tests {
     fn entry_boundaries_are_signed() {
         let key = NodeKey::generate();
         let signature = sign(&key, ORIGIN, 1, [("ab", "c")].into_iter());
-        assert_eq!(verify_state(&key.public(), ORIGIN, [("a", "bc"), (SIGNATURE, &signature)].into_iter()), None);
+        assert_eq!(
+            verify_state(&key.public(), ORIGIN, [("a", "bc"), (SIGNATURE, &signature)].into_iter()),
+            None
+        );
     }
 }

@@ -7,19 +7,25 @@ use super::{
     io::transport::GossipTransport,
     keys,
     local_state::LocalState,
-    signature::Origin,
-    verified_states::{StateChange, VerifiedStates},
     oversized::Oversized,
     peer_key::PeerKey,
     settings::GossipSettings,
+    signature::Origin,
     tuning::{config, incarnation_retention, own_id},
     validation::Validator,
-    view::{ClusterView, Incarnation, ViewBuilder, NodeState, NodeView},
+    verified_states::{StateChange, VerifiedStates},
+    view::{ClusterView, Incarnation, NodeState, NodeView, ViewBuilder},
 };
-use lvs_base::{debounce::debounce_interval, clock::{BootClock, Clock}};
-use lvs_transport::{datagram::{Kind, DatagramCipher}, bulk_message::BulkQueues};
-use lvs_model::{NodeName, Role, state::security::PeerKeys, verdict::TargetIndexes};
 use chitchat::{Chitchat, ChitchatHandle, ChitchatId, spawn_chitchat};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    debounce::debounce_interval,
+};
+use lvs_model::{NodeName, Role, state::security::PeerKeys, verdict::TargetIndexes};
+use lvs_transport::{
+    bulk_message::BulkQueues,
+    datagram::{DatagramCipher, Kind},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -50,7 +56,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
 #[derive(Debug, thiserror::Error)]
 pub enum GossipError {
     /// The socket could not be bound.
-    #[error("gossip cannot start on {listen} (UDP): check that no other agent is running and that this machine has the address")]
+    #[error(
+        "gossip cannot start on {listen} (UDP): check that no other agent is running and that this machine has the address"
+    )]
     Start {
         listen: SocketAddr,
         #[source]
@@ -83,7 +91,8 @@ pub async fn run(
     gossip.target_indexes = target_indexes.borrow_and_update().clone();
     let key_events = Arc::new(Notify::new());
     let told = key_events.clone();
-    let _subscription = gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, told.clone())).await;
+    let _subscription =
+        gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, told.clone())).await;
     // Fires after a round in which a node appeared, disappeared or changed. Also covers deletions,
     // which raise no events.
     let mut rounds = gossip.handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
@@ -192,13 +201,29 @@ impl Gossip {
         let GossipSettings { cluster_id, id, generation, key, .. } = &settings;
         let cipher = DatagramCipher::new(Kind::Gossip, cluster_id, *id, *generation, key.clone());
         cipher.update(&peer_keys.keyring, &peer_keys.members);
-        let mut validation = Validator::new(own_id(&settings), settings.cluster_id.clone(), incarnation_retention(&settings));
+        let mut validation = Validator::new(
+            own_id(&settings),
+            settings.cluster_id.clone(),
+            incarnation_retention(&settings),
+        );
         validation.update(&peer_keys);
-        let transport = GossipTransport::new(cipher.clone(), validation, settings.interval).with_bulk_queues(*generation, bulk_queues);
-        let handle = spawn_chitchat(config(&settings), Vec::new(), &transport)
-            .await
-            .map_err(|error| GossipError::Start { listen: settings.listen, source: error.into() })?;
-        let (view_builder, states, target_indexes, oversized, local, last_view_inputs, peers, told, seed_contacts) = Default::default();
+        let transport = GossipTransport::new(cipher.clone(), validation, settings.interval)
+            .with_bulk_queues(*generation, bulk_queues);
+        let handle =
+            spawn_chitchat(config(&settings), Vec::new(), &transport).await.map_err(|error| {
+                GossipError::Start { listen: settings.listen, source: error.into() }
+            })?;
+        let (
+            view_builder,
+            states,
+            target_indexes,
+            oversized,
+            local,
+            last_view_inputs,
+            peers,
+            told,
+            seed_contacts,
+        ) = Default::default();
         Ok(Self {
             settings,
             peer_keys,
@@ -224,7 +249,10 @@ impl Gossip {
         self.transport.validator().update(&peer_keys);
         let before = std::mem::replace(&mut self.peer_keys, peer_keys);
         let (now, me) = (&self.peer_keys, &self.settings.node);
-        let stays = |node: &NodeName| match (PeerKey::by_name(node.as_str(), &before), PeerKey::by_name(node.as_str(), now)) {
+        let stays = |node: &NodeName| match (
+            PeerKey::by_name(node.as_str(), &before),
+            PeerKey::by_name(node.as_str(), now),
+        ) {
             (Some(before), Some(now)) => before.is_same_node(&now),
             (None, _) | (_, None) => false,
         };
@@ -236,7 +264,11 @@ impl Gossip {
     async fn publish(&mut self, node_state: &NodeState) {
         let (entries, too_long) = keys::entries(node_state);
         for key in too_long {
-            tracing::warn!(key, limit_bytes = keys::MAX_VALUE_BYTES, "value is too long to be gossiped");
+            tracing::warn!(
+                key,
+                limit_bytes = keys::MAX_VALUE_BYTES,
+                "value is too long to be gossiped"
+            );
         }
         if entries != *self.local.entries() {
             self.publish_entries(entries).await;
@@ -247,7 +279,12 @@ impl Gossip {
     async fn publish_entries(&mut self, entries: BTreeMap<String, String>) {
         let GossipSettings { cluster_id, id, generation, key, .. } = &self.settings;
         let shared = self.handle.chitchat();
-        self.local.publish(&mut *shared.lock().await, key, Origin { cluster_id, node: *id, generation: *generation }, entries);
+        self.local.publish(
+            &mut *shared.lock().await,
+            key,
+            Origin { cluster_id, node: *id, generation: *generation },
+            entries,
+        );
         self.last_view_inputs = None;
         self.sync_counters().await;
     }
@@ -263,8 +300,9 @@ impl Gossip {
     /// Contacts the next seed that is a member but not live.
     fn contact_seed(&mut self, seeds: &BTreeSet<SocketAddr>) {
         let members = self.peer_keys.members.values().map(|(addr, _)| *addr);
-        let unreachable =
-            members.filter(|addr| seeds.contains(addr) && *addr != self.settings.listen && !self.peers.contains_key(addr));
+        let unreachable = members.filter(|addr| {
+            seeds.contains(addr) && *addr != self.settings.listen && !self.peers.contains_key(addr)
+        });
         let unreachable: Vec<SocketAddr> = unreachable.collect();
         if unreachable.is_empty() {
             return;
@@ -280,10 +318,14 @@ impl Gossip {
         if !changed && self.last_view_inputs.as_ref() == Some(&known) {
             return;
         }
-        self.peers = known.iter().filter(|(_, live)| **live).filter_map(|(id, _)| self.peer(id)).collect();
+        self.peers =
+            known.iter().filter(|(_, live)| **live).filter_map(|(id, _)| self.peer(id)).collect();
         let (node, generation) = (self.settings.node.clone(), self.settings.generation);
         let (states, target_indexes) = (&self.states, &self.target_indexes);
-        let read = |view: &NodeView| NodeView { target_index: target_indexes.get(view.up_bitmap.index_id).cloned(), ..view.clone() };
+        let read = |view: &NodeView| NodeView {
+            target_index: target_indexes.get(view.up_bitmap.index_id).cloned(),
+            ..view.clone()
+        };
         let own = Incarnation { node, generation, view: read(self.local.view()) };
         let others = known.iter().filter_map(|(id, live)| {
             let mut view = read(states.verified(id)?);
@@ -318,8 +360,11 @@ impl Gossip {
         let states = chitchat.node_states();
         self.states.retain(|id| states.contains_key(id));
         let (mut known, mut changed) = (BTreeMap::new(), false);
-        for (id, state) in states.iter().filter(|(id, _)| *id.node_id != *self.settings.node.as_str()) {
-            let key_events = self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
+        for (id, state) in
+            states.iter().filter(|(id, _)| *id.node_id != *self.settings.node.as_str())
+        {
+            let key_events =
+                self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
             changed |= key_events != StateChange::Unchanged;
             if let StateChange::First(Some(key)) = key_events {
                 tracing::warn!(node = %id.node_id, key, "unknown gossip key, possibly from a newer version");
@@ -361,7 +406,8 @@ impl Gossip {
 /// round-robin within each group.
 fn push_targets(peers: &BTreeMap<SocketAddr, bool>, turn: usize) -> Vec<SocketAddr> {
     let rotated = |director: bool| {
-        let group: Vec<SocketAddr> = peers.iter().filter(|(_, is)| **is == director).map(|(addr, _)| *addr).collect();
+        let group: Vec<SocketAddr> =
+            peers.iter().filter(|(_, is)| **is == director).map(|(addr, _)| *addr).collect();
         let start = if group.is_empty() { 0 } else { turn % group.len() };
         group.clone().into_iter().cycle().skip(start).take(group.len())
     };

@@ -26,7 +26,8 @@ pub(super) fn own_id(settings: &GossipSettings) -> ChitchatId {
 
 /// Upper bound on how long chitchat keeps an incarnation after its last heartbeat.
 pub(super) fn incarnation_retention(settings: &GossipSettings) -> Duration {
-    DEAD_INCARNATION_KEPT + settings.interval * (MAX_HEARTBEAT_GAP * PHI.ceil() as u32 + MAX_HEARTBEAT_GAP)
+    DEAD_INCARNATION_KEPT
+        + settings.interval * (MAX_HEARTBEAT_GAP * PHI.ceil() as u32 + MAX_HEARTBEAT_GAP)
 }
 
 pub(super) fn config(settings: &GossipSettings) -> ChitchatConfig {

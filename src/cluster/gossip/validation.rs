@@ -18,23 +18,26 @@ mod member;
 mod sender;
 
 use super::{
-    peer_key::PeerKey,
     invalid::Invalid,
+    peer_key::PeerKey,
     wire::{DigestEntry, Message, NodeDelta},
 };
-use lvs_base::clock::BootInstant;
-use lvs_model::{NodeId, state::{MAX_MEMBERS, security::PeerKeys}};
 use chitchat::{Chitchat, ChitchatId, ChitchatMessage};
+use lvs_base::clock::BootInstant;
+use lvs_model::{
+    NodeId,
+    state::{MAX_MEMBERS, security::PeerKeys},
+};
 use member::{Claim, Member, Usage};
 use sender::UNCLAIMED_LIMIT;
 
 pub use member::KEY_BYTES;
+pub use sender::Sender;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     time::Duration,
 };
-pub use sender::Sender;
 
 /// Digest budget that the members share equally. The digest is sent whole, and deltas need the rest
 /// of chitchat's longest message.
@@ -49,7 +52,8 @@ const DIGEST_ENTRY_BYTES: usize = 53;
 /// Incarnations guaranteed per member: the current one and its predecessor.
 const MIN_INCARNATIONS: usize = 2;
 // This node's own incarnation is included.
-const _: () = assert!(MAX_MEMBERS * MIN_INCARNATIONS * (DIGEST_ENTRY_BYTES + 63) <= MAX_DIGEST_BYTES);
+const _: () =
+    assert!(MAX_MEMBERS * MIN_INCARNATIONS * (DIGEST_ENTRY_BYTES + 63) <= MAX_DIGEST_BYTES);
 /// Budget for all node states. It grows up to the next constant for large configurations.
 const TOTAL_STATE_BYTES: usize = 128 << 20;
 const MAX_TOTAL_STATE_BYTES: usize = 1 << 30;
@@ -91,7 +95,17 @@ impl Validator {
     /// `me` is chitchat's own ID. `kept` is how long it keeps an incarnation without updates.
     pub fn new(me: ChitchatId, cluster_id: String, kept: Duration) -> Self {
         let (own, own_usage, overtaken, members, entries, departed) = Default::default();
-        Self { me, cluster_id, retention: kept, own, own_usage, overtaken, members, entries, departed }
+        Self {
+            me,
+            cluster_id,
+            retention: kept,
+            own,
+            own_usage,
+            overtaken,
+            members,
+            entries,
+            departed,
+        }
     }
 
     /// Applies a new member list.
@@ -100,12 +114,15 @@ impl Validator {
         let mut before = std::mem::take(&mut self.members);
         for name in peer_keys.names.keys().map(|name| name.as_str()) {
             if let Some(peer) = PeerKey::by_name(name, peer_keys) {
-                let member = before.remove(name).map_or_else(|| Member::new(peer), |member| member.with_identity(peer));
+                let member = before
+                    .remove(name)
+                    .map_or_else(|| Member::new(peer), |member| member.with_identity(peer));
                 self.members.insert(name.to_owned(), member);
             }
         }
-        let incarnations =
-            before.iter().flat_map(|(name, member)| member.incarnations.values().map(|last| (DIGEST_ENTRY_BYTES + name.len(), *last)));
+        let incarnations = before.iter().flat_map(|(name, member)| {
+            member.incarnations.values().map(|last| (DIGEST_ENTRY_BYTES + name.len(), *last))
+        });
         self.departed.extend(incarnations);
     }
 
@@ -151,7 +168,8 @@ impl Validator {
     /// configuration, because each director observes every checked server.
     pub fn state_budget(&self) -> usize {
         let members = self.members.len().max(1);
-        let all = (members * self.entries * ENTRY_BYTES).clamp(TOTAL_STATE_BYTES, MAX_TOTAL_STATE_BYTES);
+        let all =
+            (members * self.entries * ENTRY_BYTES).clamp(TOTAL_STATE_BYTES, MAX_TOTAL_STATE_BYTES);
         MAX_STATE_BYTES.min(all / members)
     }
 
@@ -190,8 +208,13 @@ impl Validator {
 
     /// Validates a digest entry. Returns whether to keep it, and any violation. A rejected entry
     /// for a known incarnation is kept with its heartbeat zeroed.
-    fn check_digest_entry(&mut self, sender: Sender, entry: &mut DigestEntry) -> (bool, Option<Invalid>) {
-        let (id, incarnations, kept) = (&entry.id, self.max_incarnations(&entry.id), self.retention);
+    fn check_digest_entry(
+        &mut self,
+        sender: Sender,
+        entry: &mut DigestEntry,
+    ) -> (bool, Option<Invalid>) {
+        let (id, incarnations, kept) =
+            (&entry.id, self.max_incarnations(&entry.id), self.retention);
         let fits = self.knows(id) || self.has_room_for(id, sender.now);
         if id.node_id == self.me.node_id {
             // chitchat ignores its own heartbeat in a digest and only compares versions.
@@ -201,7 +224,11 @@ impl Validator {
             }
             return (*id == self.me, None);
         }
-        let Some(member) = self.members.get_mut(&*id.node_id).filter(|member| member.is_at(id.gossip_advertise_addr)) else {
+        let Some(member) = self
+            .members
+            .get_mut(&*id.node_id)
+            .filter(|member| member.is_at(id.gossip_advertise_addr))
+        else {
             return (false, None);
         };
         let first_hand = member.is(sender.node);
@@ -217,10 +244,18 @@ impl Validator {
         let known = member.incarnations.contains_key(&id.generation_id);
         let violation = match member.may_mention(sender, id) {
             false => None,
-            true if !first_hand && entry.heartbeat > member.heartbeat_limit(id, sender.now) => Some(Invalid::Ahead),
+            true if !first_hand && entry.heartbeat > member.heartbeat_limit(id, sender.now) => {
+                Some(Invalid::Ahead)
+            }
             // Half the slots are reserved for the node itself, so that invented incarnations cannot
             // block its next start.
-            true if !known && (!fits || member.incarnations.len() >= if first_hand { incarnations } else { incarnations / 2 }) => Some(Invalid::TooManyIncarnations),
+            true if !known
+                && (!fits
+                    || member.incarnations.len()
+                        >= if first_hand { incarnations } else { incarnations / 2 }) =>
+            {
+                Some(Invalid::TooManyIncarnations)
+            }
             true => {
                 member.incarnations.insert(id.generation_id, sender.now);
                 return (true, None);
@@ -237,12 +272,18 @@ impl Validator {
         if id.node_id == self.me.node_id {
             return match *id == self.me {
                 false => Ok(false),
-                true if delta.max_version > self.own.0.saturating_add(MAX_OWN_LEAD) => Err(Invalid::Ahead),
+                true if delta.max_version > self.own.0.saturating_add(MAX_OWN_LEAD) => {
+                    Err(Invalid::Ahead)
+                }
                 true if delta.last_gc_version > self.own.0 => Err(Invalid::GcAhead),
                 true => self.own_usage.add(delta, state_budget),
             };
         }
-        let Some(member) = self.members.get_mut(&*id.node_id).filter(|member| member.is_at(id.gossip_advertise_addr)) else {
+        let Some(member) = self
+            .members
+            .get_mut(&*id.node_id)
+            .filter(|member| member.is_at(id.gossip_advertise_addr))
+        else {
             return Ok(false);
         };
         if !member.may_mention(sender, id) || !member.incarnations.contains_key(&id.generation_id) {
@@ -267,11 +308,14 @@ impl Validator {
     }
 
     fn max_incarnations(&self, id: &ChitchatId) -> usize {
-        (DIGEST_BYTES / self.members.len().max(1) / (DIGEST_ENTRY_BYTES + id.node_id.len())).max(MIN_INCARNATIONS)
+        (DIGEST_BYTES / self.members.len().max(1) / (DIGEST_ENTRY_BYTES + id.node_id.len()))
+            .max(MIN_INCARNATIONS)
     }
 
     fn knows(&self, id: &ChitchatId) -> bool {
-        self.members.get(&*id.node_id).is_some_and(|member| member.incarnations.contains_key(&id.generation_id))
+        self.members
+            .get(&*id.node_id)
+            .is_some_and(|member| member.incarnations.contains_key(&id.generation_id))
     }
 
     /// True if another incarnation fits in the digest.
@@ -279,9 +323,12 @@ impl Validator {
         let kept = self.retention;
         self.departed.retain(|(_, last)| now.saturating_since(*last) < kept);
         let departed: usize = self.departed.iter().map(|(bytes, _)| bytes).sum();
-        let held = self.members.iter().map(|(name, member)| member.incarnation_count(now, kept) * (DIGEST_ENTRY_BYTES + name.len()));
+        let held = self.members.iter().map(|(name, member)| {
+            member.incarnation_count(now, kept) * (DIGEST_ENTRY_BYTES + name.len())
+        });
         let own = DIGEST_ENTRY_BYTES + self.me.node_id.len();
-        own + departed + held.sum::<usize>() + DIGEST_ENTRY_BYTES + id.node_id.len() <= MAX_DIGEST_BYTES
+        own + departed + held.sum::<usize>() + DIGEST_ENTRY_BYTES + id.node_id.len()
+            <= MAX_DIGEST_BYTES
     }
 }
 
@@ -290,7 +337,12 @@ impl Validator {
 pub fn clear_node_state(chitchat: &mut Chitchat, id: &ChitchatId) {
     let gc_version = chitchat.node_state(id).map(|state| state.last_gc_version());
     if let Some(gc_version) = gc_version {
-        chitchat.reset_node_state_if_update(id, std::iter::empty(), 0, gc_version.saturating_add(1));
+        chitchat.reset_node_state_if_update(
+            id,
+            std::iter::empty(),
+            0,
+            gc_version.saturating_add(1),
+        );
     }
 }
 

@@ -5,12 +5,12 @@
 
 use super::{
     keys::{self, SIGNATURE},
-    signature::{self, Origin},
     peer_key::PeerKey,
+    signature::{self, Origin},
     view::NodeView,
 };
-use lvs_model::state::security::PeerKeys;
 use chitchat::{ChitchatId, NodeState};
+use lvs_model::state::security::PeerKeys;
 use std::collections::HashMap;
 
 /// Consecutive calls of [`VerifiedStates::overdue`] before an incomplete state is reported, and again
@@ -48,13 +48,32 @@ pub enum StateChange {
 
 impl VerifiedStates {
     /// Verifies and parses an incarnation's state if it has changed. Non-members are ignored.
-    pub fn poll(&mut self, cluster_id: &str, peer_keys: &PeerKeys, id: &ChitchatId, state: &NodeState) -> StateChange {
+    pub fn poll(
+        &mut self,
+        cluster_id: &str,
+        peer_keys: &PeerKeys,
+        id: &ChitchatId,
+        state: &NodeState,
+    ) -> StateChange {
         let Some(peer) = PeerKey::by_name(&id.node_id, peer_keys) else {
             self.incarnations.remove(id);
             return StateChange::Unchanged;
         };
-        if self.incarnations.get(id).is_none_or(|incarnation| !incarnation.signer.is_same_node(&peer)) {
-            self.incarnations.insert(id.clone(), Incarnation { signer: peer, versions: None, verified: None, complete: false, overdue: 0 });
+        if self
+            .incarnations
+            .get(id)
+            .is_none_or(|incarnation| !incarnation.signer.is_same_node(&peer))
+        {
+            self.incarnations.insert(
+                id.clone(),
+                Incarnation {
+                    signer: peer,
+                    versions: None,
+                    verified: None,
+                    complete: false,
+                    overdue: 0,
+                },
+            );
         }
         let versions = Some((state.last_gc_version(), state.max_version()));
         let origin = Origin { cluster_id, node: peer.id, generation: id.generation_id };
@@ -84,7 +103,9 @@ impl VerifiedStates {
         for (id, incarnation) in &mut self.incarnations {
             let broken = !incarnation.complete && live(id);
             incarnation.overdue = if broken { incarnation.overdue.saturating_add(1) } else { 0 };
-            if incarnation.overdue % OVERDUE_AFTER == 0 && (incarnation.overdue / OVERDUE_AFTER).is_power_of_two() {
+            if incarnation.overdue % OVERDUE_AFTER == 0
+                && (incarnation.overdue / OVERDUE_AFTER).is_power_of_two()
+            {
                 found.push(id.clone());
             }
         }
@@ -97,18 +118,29 @@ impl Incarnation {
         self.complete = false;
         // A node signs last and changes arrive in order, so the state is incomplete unless the
         // signature is the latest change.
-        if state.get_versioned(SIGNATURE).is_none_or(|signature| signature.version != state.max_version()) {
+        if state
+            .get_versioned(SIGNATURE)
+            .is_none_or(|signature| signature.version != state.max_version())
+        {
             return StateChange::Unchanged;
         }
         let entries: Vec<(&str, &str)> = state.key_values().take(keys::MAX_KEYS + 1).collect();
-        let Some(counter) = signature::verify_state(&self.signer.key, origin, entries.iter().copied()) else { return StateChange::Unchanged };
+        let Some(counter) =
+            signature::verify_state(&self.signer.key, origin, entries.iter().copied())
+        else {
+            return StateChange::Unchanged;
+        };
         let last = self.verified.as_ref().map(|(counter, _)| *counter);
         if last.is_some_and(|last| counter < last) {
             return StateChange::Unchanged;
         }
         self.complete = true;
         let mut parsed = keys::read(entries.into_iter());
-        if let Some((_, previous)) = self.verified.as_ref().filter(|(_, previous)| previous.observations == parsed.view.observations) {
+        if let Some((_, previous)) = self
+            .verified
+            .as_ref()
+            .filter(|(_, previous)| previous.observations == parsed.view.observations)
+        {
             parsed.view.observations = previous.observations.clone();
         }
         self.verified = Some((counter, parsed.view));

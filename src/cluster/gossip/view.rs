@@ -1,8 +1,14 @@
 //! The state that this node publishes, and its view of all nodes.
 
-pub use super::node_info::{NodeInfo, KeyInventory};
-use lvs_model::{shared::Shared, Condition, Holding, DegradedGroups, NeighbourReport, NodeName, NodeNetwork, HoldBlockers, VipName, VipProbeReport, state::Target, verdict::{UpBitmap, TargetIndex, Observation, ObserverReport, ObserverReports}};
+pub use super::node_info::{KeyInventory, NodeInfo};
 use lvs_base::clock::BootInstant;
+use lvs_model::{
+    Condition, DegradedGroups, HoldBlockers, Holding, NeighbourReport, NodeName, NodeNetwork,
+    VipName, VipProbeReport,
+    shared::Shared,
+    state::Target,
+    verdict::{Observation, ObserverReport, ObserverReports, TargetIndex, UpBitmap},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -97,12 +103,19 @@ impl ClusterView {
     }
 
     /// Live nodes other than `me`.
-    pub fn others<'a>(&'a self, me: &'a NodeName) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
+    pub fn others<'a>(
+        &'a self,
+        me: &'a NodeName,
+    ) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
         self.nodes.iter().filter(move |(node, heard)| *node != me && heard.live)
     }
 
     /// Live nodes other than `me` that hold the VIP group.
-    pub fn other_holders<'a>(&'a self, me: &'a NodeName, vip: &'a VipName) -> impl Iterator<Item = &'a NodeName> {
+    pub fn other_holders<'a>(
+        &'a self,
+        me: &'a NodeName,
+        vip: &'a VipName,
+    ) -> impl Iterator<Item = &'a NodeName> {
         self.others(me).map(|(node, _)| node).filter(move |node| self.holds(node, vip))
     }
 
@@ -112,7 +125,11 @@ impl ClusterView {
 
     /// Nodes that were once reachable and no longer are.
     pub fn unreachable(&self) -> BTreeSet<NodeName> {
-        self.nodes.iter().filter(|(_, view)| !view.live && view.info.is_some()).map(|(name, _)| name.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, view)| !view.live && view.info.is_some())
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// Reachable nodes, including this one.
@@ -157,10 +174,18 @@ impl ViewBuilder {
     /// Among a node's incarnations a live one wins, even if the clock was set back before it
     /// started; then the latest. One that has published nothing ranks last, because a restart does
     /// not retract the previous state.
-    pub fn view(&mut self, heard: impl Iterator<Item = Incarnation>, now: BootInstant) -> ClusterView {
+    pub fn view(
+        &mut self,
+        heard: impl Iterator<Item = Incarnation>,
+        now: BootInstant,
+    ) -> ClusterView {
         let mut best: BTreeMap<NodeName, Incarnation> = BTreeMap::new();
         for incarnation in heard {
-            if self.started.get(&incarnation.node).is_some_and(|latest| incarnation.generation < *latest) {
+            if self
+                .started
+                .get(&incarnation.node)
+                .is_some_and(|latest| incarnation.generation < *latest)
+            {
                 continue;
             }
             let rank = |Incarnation { generation, view, .. }: &Incarnation| {
@@ -201,7 +226,11 @@ impl ViewBuilder {
         for (node, view) in &mut self.nodes {
             if !view.live {
                 self.unreachable_since.entry(node.clone()).or_insert(now);
-            } else if self.unreachable_since.remove(node).is_some_and(|since| now - since >= LONG_GAP) {
+            } else if self
+                .unreachable_since
+                .remove(node)
+                .is_some_and(|since| now - since >= LONG_GAP)
+            {
                 view.returns += 1;
             }
         }
@@ -209,8 +238,13 @@ impl ViewBuilder {
 
     fn evict(&mut self) {
         let excess = self.nodes.len().saturating_sub(MAX_REMEMBERED);
-        let silent: Vec<NodeName> =
-            self.nodes.iter().filter(|(_, view)| !view.live).map(|(n, _)| n.clone()).take(excess).collect();
+        let silent: Vec<NodeName> = self
+            .nodes
+            .iter()
+            .filter(|(_, view)| !view.live)
+            .map(|(n, _)| n.clone())
+            .take(excess)
+            .collect();
         for node in silent {
             self.nodes.remove(&node);
             self.started.remove(&node);
@@ -253,7 +287,9 @@ mod tests {
     fn summary(view: &ClusterView) -> Vec<String> {
         view.nodes
             .iter()
-            .map(|(name, view)| format!("{name} {} {}", if view.live { "live" } else { "silent" }, view.revision))
+            .map(|(name, view)| {
+                format!("{name} {} {}", if view.live { "live" } else { "silent" }, view.revision)
+            })
             .collect()
     }
 
@@ -267,25 +303,43 @@ mod tests {
             // The clock was set back before the second start.
             (vec![heard("a", 9, false, 10), heard("a", 2, true, 20)], "a live 20"),
         ] {
-            assert_eq!(summary(&ViewBuilder::default().view(incarnations.into_iter(), START)), [expected]);
+            assert_eq!(
+                summary(&ViewBuilder::default().view(incarnations.into_iter(), START)),
+                [expected]
+            );
         }
     }
 
     #[test]
     fn stale_incarnation_is_ignored() {
         let mut builder = ViewBuilder::default();
-        assert_eq!(summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
-        assert_eq!(summary(&builder.view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)), ["a silent 20"]);
+        assert_eq!(
+            summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)),
+            ["a live 20"]
+        );
+        assert_eq!(
+            summary(
+                &builder
+                    .view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)
+            ),
+            ["a silent 20"]
+        );
         // A different node with the same name may start at any number.
         builder.retain(|_| false);
-        assert_eq!(summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
+        assert_eq!(
+            summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)),
+            ["a live 10"]
+        );
     }
 
     #[test]
     fn last_state_outlives_chitchat() {
         let mut builder = ViewBuilder::default();
         builder.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
-        assert_eq!(summary(&builder.view([heard("b", 1, true, 6)].into_iter(), START)), ["a silent 10", "b live 6"]);
+        assert_eq!(
+            summary(&builder.view([heard("b", 1, true, 6)].into_iter(), START)),
+            ["a silent 10", "b live 6"]
+        );
     }
 
     #[test]
@@ -297,11 +351,20 @@ mod tests {
         };
         let mut builder = ViewBuilder::default();
         assert_eq!(summary(&builder.view([unpublished(1)].into_iter(), START)), ["a live 0"]);
-        assert_eq!(summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
-        assert_eq!(summary(&builder.view([heard("a", 1, false, 10), unpublished(2)].into_iter(), START)), ["a silent 10"]);
+        assert_eq!(
+            summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)),
+            ["a live 10"]
+        );
+        assert_eq!(
+            summary(&builder.view([heard("a", 1, false, 10), unpublished(2)].into_iter(), START)),
+            ["a silent 10"]
+        );
         // chitchat has forgotten the old one by now.
         assert_eq!(summary(&builder.view([unpublished(2)].into_iter(), START)), ["a silent 10"]);
-        assert_eq!(summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
+        assert_eq!(
+            summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)),
+            ["a live 20"]
+        );
     }
 
     #[test]
@@ -316,13 +379,26 @@ mod tests {
     fn only_a_long_gap_counts_as_a_return() {
         let (mut builder, a) = (ViewBuilder::default(), "a".parse::<NodeName>().unwrap());
         let mut returns = |live, generation, after_ms| {
-            let view = builder.view([heard("a", generation, live, 1)].into_iter(), START + Duration::from_millis(after_ms));
+            let view = builder.view(
+                [heard("a", generation, live, 1)].into_iter(),
+                START + Duration::from_millis(after_ms),
+            );
             view.nodes[&a].returns
         };
         assert_eq!([returns(true, 1, 0), returns(true, 1, 9000)], [0, 0], "never unreachable");
-        assert_eq!([returns(false, 1, 10_000), returns(false, 1, 12_900), returns(true, 1, 12_999)], [0, 0, 0]);
-        assert_eq!([returns(false, 1, 20_000), returns(true, 1, 23_000), returns(true, 1, 30_000)], [0, 1, 1]);
-        assert_eq!([returns(false, 1, 40_000), returns(true, 2, 50_000)], [1, 2], "the count survives a restart");
+        assert_eq!(
+            [returns(false, 1, 10_000), returns(false, 1, 12_900), returns(true, 1, 12_999)],
+            [0, 0, 0]
+        );
+        assert_eq!(
+            [returns(false, 1, 20_000), returns(true, 1, 23_000), returns(true, 1, 30_000)],
+            [0, 1, 1]
+        );
+        assert_eq!(
+            [returns(false, 1, 40_000), returns(true, 2, 50_000)],
+            [1, 2],
+            "the count survives a restart"
+        );
     }
 
     #[test]
@@ -330,7 +406,12 @@ mod tests {
         let mut builder = ViewBuilder::default();
         let mut returns = |nodes: &[&str], after_ms| -> Vec<usize> {
             let heard = nodes.iter().map(|node| heard(node, 1, true, 1));
-            builder.view(heard, START + Duration::from_millis(after_ms)).nodes.values().map(|node| node.returns).collect()
+            builder
+                .view(heard, START + Duration::from_millis(after_ms))
+                .nodes
+                .values()
+                .map(|node| node.returns)
+                .collect()
         };
         assert_eq!(returns(&["a"], 0), [0]);
         assert_eq!(returns(&["a", "b"], 2999), [0, 0]);

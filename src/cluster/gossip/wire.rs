@@ -8,7 +8,7 @@
 
 pub mod craft;
 
-use super::{keys::MAX_VALUE_BYTES, invalid::Invalid};
+use super::{invalid::Invalid, keys::MAX_VALUE_BYTES};
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
 use std::collections::BTreeSet;
 
@@ -87,7 +87,8 @@ impl Message {
         if get::<[u8; 3]>(bytes)? != PREFIX {
             return Err(Invalid::Malformed);
         }
-        let mut message = Self { kind: get(bytes)?, cluster_id: None, digest: Vec::new(), delta: Vec::new() };
+        let mut message =
+            Self { kind: get(bytes)?, cluster_id: None, digest: Vec::new(), delta: Vec::new() };
         match message.kind {
             SYN => {
                 message.digest = digest(bytes)?;
@@ -131,7 +132,9 @@ impl Message {
             u16::try_from(self.digest.len()).map_err(|_| Invalid::Malformed)?.serialize(&mut bytes);
             for DigestEntry { id, heartbeat, last_gc_version, max_version } in &self.digest {
                 id.serialize(&mut bytes);
-                [heartbeat, last_gc_version, max_version].into_iter().for_each(|number| number.serialize(&mut bytes));
+                [heartbeat, last_gc_version, max_version]
+                    .into_iter()
+                    .for_each(|number| number.serialize(&mut bytes));
             }
         }
         if let Some(cluster_id) = &self.cluster_id {
@@ -148,7 +151,9 @@ impl Message {
         for node_delta in &self.delta {
             items.push(NODE);
             node_delta.id.serialize(&mut items);
-            [node_delta.last_gc_version, node_delta.from_version].into_iter().for_each(|number| number.serialize(&mut items));
+            [node_delta.last_gc_version, node_delta.from_version]
+                .into_iter()
+                .for_each(|number| number.serialize(&mut items));
             items.extend_from_slice(&node_delta.changes);
         }
         for block in items.chunks(BLOCK_BYTES) {
@@ -183,7 +188,8 @@ fn digest(bytes: &mut &[u8]) -> Result<Vec<DigestEntry>, Invalid> {
         if !seen.insert(id.clone()) {
             return Err(Invalid::DuplicateNode);
         }
-        let [heartbeat, last_gc_version, max_version] = [number(bytes)?, number(bytes)?, number(bytes)?];
+        let [heartbeat, last_gc_version, max_version] =
+            [number(bytes)?, number(bytes)?, number(bytes)?];
         entries.push(DigestEntry { id, heartbeat, last_gc_version, max_version });
     }
     Ok(entries)
@@ -196,7 +202,8 @@ fn decompress(bytes: &mut &[u8]) -> Result<Vec<u8>, Invalid> {
             END => return Ok(items),
             COMPRESSED => {
                 let packed = take(bytes)?;
-                let length = zstd::bulk::decompress_to_buffer(packed, &mut block[..]).map_err(|_| Invalid::Compression)?;
+                let length = zstd::bulk::decompress_to_buffer(packed, &mut block[..])
+                    .map_err(|_| Invalid::Compression)?;
                 items.extend_from_slice(&block[..length]);
             }
             PLAIN => match take(bytes)? {
@@ -222,7 +229,15 @@ fn node_deltas(mut items: &[u8]) -> Result<Vec<NodeDelta>, Invalid> {
                 }
                 let [last_gc_version, from_version] = [number(items)?, number(items)?];
                 let (max_version, count, changes, closed) = Default::default();
-                node_deltas.push(NodeDelta { id, last_gc_version, from_version, max_version, count, changes, closed });
+                node_deltas.push(NodeDelta {
+                    id,
+                    last_gc_version,
+                    from_version,
+                    max_version,
+                    count,
+                    changes,
+                    closed,
+                });
             }
             KEY_VALUE => {
                 let (key, value) = (take(items)?, take(items)?);
@@ -234,13 +249,19 @@ fn node_deltas(mut items: &[u8]) -> Result<Vec<NodeDelta>, Invalid> {
                 if !STATUSES.contains(&get(items)?) {
                     return Err(Invalid::Malformed);
                 }
-                let node_delta = node_deltas.last_mut().filter(|node_delta| !node_delta.closed).ok_or(Invalid::OutOfOrder)?;
+                let node_delta = node_deltas
+                    .last_mut()
+                    .filter(|node_delta| !node_delta.closed)
+                    .ok_or(Invalid::OutOfOrder)?;
                 node_delta.add(version, &item_start[..item_start.len() - items.len()])?;
             }
             SET_MAX_VERSION => {
                 let version = number(items)?;
                 // Valid only as the sole item of a node's delta.
-                let node_delta = node_deltas.last_mut().filter(|node_delta| node_delta.count == 0).ok_or(Invalid::OutOfOrder)?;
+                let node_delta = node_deltas
+                    .last_mut()
+                    .filter(|node_delta| node_delta.count == 0)
+                    .ok_or(Invalid::OutOfOrder)?;
                 node_delta.add(version, &item_start[..item_start.len() - items.len()])?;
                 node_delta.closed = true;
             }

@@ -2,13 +2,21 @@
 
 use super::{
     clone_check::{CloneError, refuse_running_clone, remember_address},
-    join_settings::{gossip_seeds, join_settings},
     join::{JoinSettings, join},
+    join_settings::{gossip_seeds, join_settings},
     locate::Locator,
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles};
-use lvs_model::{config::AgentConfig, NodeRecord, state::{Command, Joining}};
 use crate::raft::RaftNode;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    repeats::LogThrottles,
+};
+use lvs_model::{
+    NodeRecord,
+    config::AgentConfig,
+    state::{Command, Joining},
+};
 use std::{
     collections::BTreeSet,
     future::pending,
@@ -36,7 +44,11 @@ const OLD_ADDRESS_WATCH: Duration = Duration::from_secs(3600);
 ///
 /// # Errors
 /// This machine is a clone. The worker exits, and its successor does not start a member.
-pub async fn run(config: Arc<AgentConfig>, raft: RaftNode, shutdown: CancellationToken) -> Result<(), CloneError> {
+pub async fn run(
+    config: Arc<AgentConfig>,
+    raft: RaftNode,
+    shutdown: CancellationToken,
+) -> Result<(), CloneError> {
     let task = AddressUpdate { config, raft, displaced: Notify::new() };
     // All waits are cancel-safe: an unfinished request is repeated at the next start.
     shutdown.run_until_cancelled(task.run()).await.unwrap_or(Ok(()))
@@ -55,7 +67,8 @@ impl AddressUpdate {
         if self.raft.view().wait_for(|view| view.loaded).await.is_err() {
             return pending().await;
         }
-        let former = self.record().map(|record| record.addr).filter(|addr| *addr != self.config.address);
+        let former =
+            self.record().map(|record| record.addr).filter(|addr| *addr != self.config.address);
         if let Some(former) = former {
             refuse_running_clone(&self.config, &self.raft, former).await?;
         }
@@ -107,13 +120,17 @@ impl AddressUpdate {
 
     async fn register(&self) {
         let (config, mut state, id) = (&self.config, self.raft.state(), self.raft.id());
-        let differs = |record: &NodeRecord| record.zone != config.zone || record.addr != config.address;
+        let differs =
+            |record: &NodeRecord| record.zone != config.zone || record.addr != config.address;
         let (mut log_throttle, mut failures) = (LogThrottles::default(), 0_u32);
         loop {
             if self.record().is_none_or(|record| !differs(&record)) {
                 failures = 0;
                 if let Err(error) = remember_address(config) {
-                    tracing::warn!(error = with_sources(&error), "cannot record this node's address");
+                    tracing::warn!(
+                        error = with_sources(&error),
+                        "cannot record this node's address"
+                    );
                 }
                 // Both arms are cancel-safe.
                 tokio::select! {
@@ -124,11 +141,15 @@ impl AddressUpdate {
             if log_throttle.due(&(), "telling", BootClock.now()).is_some() {
                 tracing::info!(node = %config.node, address = %config.address, zone = ?config.zone, "registering the new address or zone from agent.toml");
             }
-            let addr = self.parking_address().filter(|_| failures % 3 == 2).unwrap_or(config.address);
-            let result = timeout(ATTEMPT_TIMEOUT, self.register_address(addr)).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+            let addr =
+                self.parking_address().filter(|_| failures % 3 == 2).unwrap_or(config.address);
+            let result = timeout(ATTEMPT_TIMEOUT, self.register_address(addr))
+                .await
+                .unwrap_or_else(|_| Err("timed out".to_owned()));
             failures = if result.is_ok() { 0 } else { failures.wrapping_add(1) };
-            if let Some((why, times)) = result.err().and_then(|why| log_throttle.due(&(), &why, BootClock.now()).map(|times| (why, times)))
-            {
+            if let Some((why, times)) = result.err().and_then(|why| {
+                log_throttle.due(&(), &why, BootClock.now()).map(|times| (why, times))
+            }) {
                 tracing::warn!(why, times, "the new address or zone is not registered yet");
             }
             sleep(RETRY).await;
@@ -139,11 +160,17 @@ impl AddressUpdate {
     /// moving to a reserved one (RFC 2544, RFC 6666).
     fn parking_address(&self) -> Option<SocketAddr> {
         let (own, id) = (self.config.address, self.raft.id());
-        self.raft.state().borrow().node_at(own.ip()).filter(|owner| owner.id != id && !own.ip().is_loopback())?;
+        self.raft
+            .state()
+            .borrow()
+            .node_at(own.ip())
+            .filter(|owner| owner.id != id && !own.ip().is_loopback())?;
         let [.., high, low] = id.0.to_be_bytes();
         let ip = match own.ip() {
             IpAddr::V4(_) => Ipv4Addr::new(198, 19, high, low).into(),
-            IpAddr::V6(_) => Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, u16::from_be_bytes([high, low])).into(),
+            IpAddr::V6(_) => {
+                Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, u16::from_be_bytes([high, low])).into()
+            }
         };
         Some(SocketAddr::new(ip, own.port()))
     }
@@ -151,14 +178,17 @@ impl AddressUpdate {
     /// Proposes the change if a leader is reachable, and otherwise asks any member to forward it.
     async fn register_address(&self, addr: SocketAddr) -> Result<(), String> {
         let Self { config, raft, .. } = self;
-        let NodeRecord { name, roles, key, .. } = self.record().ok_or("this node is no longer a member")?;
+        let NodeRecord { name, roles, key, .. } =
+            self.record().ok_or("this node is no longer a member")?;
         let state = raft.state().borrow().clone();
         if state.nodes.len() > 1 && !raft.view().borrow().quorum {
             // Try the likeliest addresses first: after a renumbering, the registered ones are dead.
             let likely = raft.directory().moved().into_values().chain(config.seeds.iter().copied());
             let mut seen = BTreeSet::from([config.address]);
-            let seeds: Vec<SocketAddr> =
-                likely.chain(gossip_seeds(&state, &name, &[])).filter(|addr| seen.insert(*addr)).collect();
+            let seeds: Vec<SocketAddr> = likely
+                .chain(gossip_seeds(&state, &name, &[]))
+                .filter(|addr| seen.insert(*addr))
+                .collect();
             // Keep the roles that the cluster granted, whatever agent.toml requests.
             let settings = JoinSettings { roles, addr, ..join_settings(config, None)? };
             let mut view = raft.view();
@@ -170,7 +200,18 @@ impl AddressUpdate {
             }
         }
         let roles = self.record().ok_or("this node is no longer a member")?.roles;
-        let joining = Joining { name, roles, addr, zone: config.zone.clone(), key, keeps_id: true, token: None };
-        raft.propose(Command::NodeJoined(joining), ATTEMPT_TIMEOUT).await.map(drop).map_err(|error| with_sources(&error))
+        let joining = Joining {
+            name,
+            roles,
+            addr,
+            zone: config.zone.clone(),
+            key,
+            keeps_id: true,
+            token: None,
+        };
+        raft.propose(Command::NodeJoined(joining), ATTEMPT_TIMEOUT)
+            .await
+            .map(drop)
+            .map_err(|error| with_sources(&error))
     }
 }

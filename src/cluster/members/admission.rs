@@ -1,9 +1,12 @@
 //! The leader's decision on a join request, as a pure function of the state.
 
 use super::request::{JoinRefusal, JoinRequest, VerifiedJoin, comma_separated};
-use lvs_transport::certificate::{Certificate, Subject};
-use lvs_model::{NodeId, NodeRecord, Roles, state::{ClusterState, Command, CommandRefusal, Joining, SecurityRefusal, security::TokenUse}};
 use crate::rpc::is_plausible;
+use lvs_model::{
+    NodeId, NodeRecord, Roles,
+    state::{ClusterState, Command, CommandRefusal, Joining, SecurityRefusal, security::TokenUse},
+};
+use lvs_transport::certificate::{Certificate, Subject};
 
 /// Maximum age of a signed request, including clock skew. It bounds how long a forwarding member
 /// could replay it.
@@ -82,7 +85,9 @@ fn check_request(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<()
     if !is_plausible(request.addr) {
         return Err(JoinRefusal::Address(request.addr));
     }
-    if let Some((theirs, _)) = request.known.as_ref().filter(|(theirs, _)| *theirs != state.cluster_id) {
+    if let Some((theirs, _)) =
+        request.known.as_ref().filter(|(theirs, _)| *theirs != state.cluster_id)
+    {
         let theirs = theirs.chars().take(64).collect();
         return Err(JoinRefusal::OtherCluster { theirs, ours: state.cluster_id.clone() });
     }
@@ -106,7 +111,11 @@ fn check_request(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<()
 
 /// Finds the member whose log the node has. It must have that member's key too; a log without the
 /// key is a copy.
-fn returning<'a>(same_name: Option<&'a NodeRecord>, request: &JoinRequest, id: NodeId) -> Result<&'a NodeRecord, JoinRefusal> {
+fn returning<'a>(
+    same_name: Option<&'a NodeRecord>,
+    request: &JoinRequest,
+    id: NodeId,
+) -> Result<&'a NodeRecord, JoinRefusal> {
     let record = same_name.filter(|record| record.id == id).ok_or(JoinRefusal::Forgotten { id })?;
     if record.key == request.key { Ok(record) } else { Err(JoinRefusal::OtherKey { id }) }
 }
@@ -141,11 +150,13 @@ fn check_roles(record: &NodeRecord, request: &JoinRequest) -> Result<(), JoinRef
 }
 
 fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<TokenUse, JoinRefusal> {
-    let refused = |refusal: SecurityRefusal| JoinRefusal::Refused(CommandRefusal::Security(refusal));
+    let refused =
+        |refusal: SecurityRefusal| JoinRefusal::Refused(CommandRefusal::Security(refusal));
     let no_token = || JoinRefusal::NoToken { roles: comma_separated(&request.roles) };
     let id = asked.join.token().ok_or_else(no_token)?;
     let security = &asked.state.security;
-    let token = security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
+    let token =
+        security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
     // Verify first, so that only the token's holder learns whether it is still valid.
     if !asked.join.is_signed_by(&token.key) {
         return Err(JoinRefusal::ForgedToken(id));
@@ -155,8 +166,12 @@ fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<Toke
     Ok(token)
 }
 
-fn check_certificate(certificate: Option<&Certificate>, request: &JoinRequest) -> Result<(), JoinRefusal> {
-    let subject = certificate.map(|certificate| &certificate.subject).ok_or(JoinRefusal::NoCertificate)?;
+fn check_certificate(
+    certificate: Option<&Certificate>,
+    request: &JoinRequest,
+) -> Result<(), JoinRefusal> {
+    let subject =
+        certificate.map(|certificate| &certificate.subject).ok_or(JoinRefusal::NoCertificate)?;
     let (has, fits) = match subject {
         Subject::Node { name, roles, .. } => {
             let covers = request.roles.iter().all(|role| roles.has(role));

@@ -2,14 +2,20 @@
 
 use super::{
     admission::{Admission, AdmissionInput, decide},
+    member::ClusterMember,
     recent_admissions::RecentAdmissions,
     request::{JoinAccepted, JoinRefusal, SignedJoin, VerifiedJoin},
-    member::ClusterMember,
+};
+use crate::{
+    raft::{NotLeading, Proposed},
+    rpc::CallError,
 };
 use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{
+    NodeId, NodeRecord,
+    state::{ClusterState, Command},
+};
 use lvs_transport::certificate::Certificate;
-use lvs_model::{NodeId, NodeRecord, state::{ClusterState, Command}};
-use crate::{rpc::CallError, raft::{NotLeading, Proposed}};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -49,11 +55,15 @@ impl ClusterMember {
             let refusal = match self.admit_here(join, certificate).await {
                 Ok(accepted) => return Ok(accepted),
                 Err(NotAdmitted::Refused(refusal)) => refusal,
-                Err(NotAdmitted::NotLeader(None)) => JoinRefusal::NoQuorum("no leader is known".to_owned()),
-                Err(NotAdmitted::NotLeader(Some(leader))) => match self.forward_to_leader(leader, join.signed()).await {
-                    Ok(accepted) => return Ok(accepted),
-                    Err(refusal) => refusal,
-                },
+                Err(NotAdmitted::NotLeader(None)) => {
+                    JoinRefusal::NoQuorum("no leader is known".to_owned())
+                }
+                Err(NotAdmitted::NotLeader(Some(leader))) => {
+                    match self.forward_to_leader(leader, join.signed()).await {
+                        Ok(accepted) => return Ok(accepted),
+                        Err(refusal) => refusal,
+                    }
+                }
             };
             let is_final = !matches!(refusal, JoinRefusal::NoQuorum(_));
             if is_final || Instant::now() + self.raft().timing().election_max >= until {
@@ -64,14 +74,23 @@ impl ClusterMember {
     }
 
     /// Like [`Self::admit`], for a forwarded request, which is not forwarded again.
-    pub(super) async fn admit_forwarded(&self, signed: SignedJoin) -> Result<JoinAccepted, JoinRefusal> {
+    pub(super) async fn admit_forwarded(
+        &self,
+        signed: SignedJoin,
+    ) -> Result<JoinAccepted, JoinRefusal> {
         self.admit_here(&signed.verify()?, None).await.map_err(|error| match error {
             NotAdmitted::Refused(refusal) => refusal,
-            NotAdmitted::NotLeader(_) => JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft().id())),
+            NotAdmitted::NotLeader(_) => {
+                JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft().id()))
+            }
         })
     }
 
-    async fn forward_to_leader(&self, leader: NodeId, signed: &SignedJoin) -> Result<JoinAccepted, JoinRefusal> {
+    async fn forward_to_leader(
+        &self,
+        leader: NodeId,
+        signed: &SignedJoin,
+    ) -> Result<JoinAccepted, JoinRefusal> {
         let no_quorum = |why: String| Err(JoinRefusal::NoQuorum(why));
         let Some(addr) = self.raft().address_of(leader) else {
             return no_quorum(format!("leader {leader} has no known address"));
@@ -88,7 +107,11 @@ impl ClusterMember {
         }
     }
 
-    async fn admit_here(&self, join: &VerifiedJoin, certificate: Option<&Certificate>) -> Result<JoinAccepted, NotAdmitted> {
+    async fn admit_here(
+        &self,
+        join: &VerifiedJoin,
+        certificate: Option<&Certificate>,
+    ) -> Result<JoinAccepted, NotAdmitted> {
         let request = join.request();
         // One request at a time, so that the second of two nodes with the same name sees the first.
         let mut recent_admissions = self.recent_admissions().lock().await;
@@ -117,11 +140,19 @@ impl ClusterMember {
         let is_reachable = |node: &NodeRecord| live.borrow().contains(&node.name);
         let is_awaited = |node: &NodeRecord| recent_admissions.contains(&node.name, &liveness, now);
         let now_unix_s = BootClock.unix_now().as_secs();
-        decide(&AdmissionInput { state: &state, join, certificate, is_reachable: &is_reachable, is_awaited: &is_awaited, now_unix_s })
+        decide(&AdmissionInput {
+            state: &state,
+            join,
+            certificate,
+            is_reachable: &is_reachable,
+            is_awaited: &is_awaited,
+            now_unix_s,
+        })
     }
 
     async fn commit_join(&self, change: Command) -> Result<NodeId, NotAdmitted> {
-        let no_quorum = |why: &str| Err(NotAdmitted::Refused(JoinRefusal::NoQuorum(why.to_owned())));
+        let no_quorum =
+            |why: &str| Err(NotAdmitted::Refused(JoinRefusal::NoQuorum(why.to_owned())));
         match self.raft().propose_here(change, self.raft().name()).await {
             Proposed::Done(applied) => match applied.result {
                 Ok(Some(id)) => Ok(id),

@@ -8,9 +8,13 @@
 //!
 //! The state is a Raft snapshot, which records its level, so every later release can read it.
 
-use lvs_transport::authority::Authority;
-use lvs_model::{codec::{self, CodecError}, NodeName, state::ClusterState};
 use crate::raft::{AppliedState, LogPosition, decode_state};
+use lvs_model::{
+    NodeName,
+    codec::{self, CodecError},
+    state::ClusterState,
+};
+use lvs_transport::authority::Authority;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -48,7 +52,9 @@ struct Stored {
 /// Errors reading a backup. Each message is worded to follow the file name.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("is not a backup: `lvs-agent backup FILE` writes one, and a cluster file is for `lvs-agent apply`")]
+    #[error(
+        "is not a backup: `lvs-agent backup FILE` writes one, and a cluster file is for `lvs-agent apply`"
+    )]
     NotABackup,
     #[error("does not match its checksum: it is incomplete or was changed, so use another copy")]
     Checksum,
@@ -87,10 +93,13 @@ impl Backup {
         let rest = bytes.strip_prefix(MAGIC).ok_or(BackupError::NotABackup)?;
         let rest = match rest.strip_prefix(FORMAT) {
             Some(rest) => rest,
-            None if matches!(rest, [b'2'..=b'9', b'\n', ..]) => return Err(BackupError::Newer("another format".to_owned())),
+            None if matches!(rest, [b'2'..=b'9', b'\n', ..]) => {
+                return Err(BackupError::Newer("another format".to_owned()));
+            }
             None => return Err(BackupError::Checksum),
         };
-        let (checksum, body) = rest.split_at_checked(SHA256_OUTPUT_LEN).ok_or(BackupError::Checksum)?;
+        let (checksum, body) =
+            rest.split_at_checked(SHA256_OUTPUT_LEN).ok_or(BackupError::Checksum)?;
         if checksum != digest(&SHA256, body).as_ref() {
             return Err(BackupError::Checksum);
         }
@@ -98,8 +107,11 @@ impl Backup {
         let Stored { made_by, made_unix_s, position, snapshot, authority_keys } =
             codec::decode(body, MAX_BACKUP_BYTES).map_err(|error| newer(&error))?;
         let state = decode_state(&snapshot).map_err(|error| newer(&error))?.deduplicated();
-        let with_key = |certificate: &Vec<u8>| authority_keys.iter().find_map(|key| Authority::from_parts(certificate, key).ok());
-        let authorities = state.security.authorities.trusted.values().filter_map(with_key).collect();
+        let with_key = |certificate: &Vec<u8>| {
+            authority_keys.iter().find_map(|key| Authority::from_parts(certificate, key).ok())
+        };
+        let authorities =
+            state.security.authorities.trusted.values().filter_map(with_key).collect();
         Ok(Self { made_by, made_unix_s, position, state, authorities })
     }
 }
@@ -111,8 +123,13 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     fn backup() -> (ClusterState, Vec<u8>) {
-        let (mut state, authority) = (cluster(), Authority::generate("c", Duration::from_secs(1_800_000_000)));
-        state.security.authorities.trusted.insert(authority.fingerprint(), authority.certificate().to_vec());
+        let (mut state, authority) =
+            (cluster(), Authority::generate("c", Duration::from_secs(1_800_000_000)));
+        state
+            .security
+            .authorities
+            .trusted
+            .insert(authority.fingerprint(), authority.certificate().to_vec());
         let mut applied = AppliedState::default();
         applied.state = Arc::new(state.clone());
         (state, Backup::encode(&applied, &[authority], &name("d1"), 7).unwrap().to_vec())
@@ -122,7 +139,10 @@ mod tests {
     fn state_and_ca_keys_round_trip() {
         let (state, bytes) = backup();
         let read = Backup::decode(&bytes).unwrap();
-        assert_eq!((read.state, read.authorities.len(), read.made_by, read.made_unix_s), (state, 1, name("d1"), 7));
+        assert_eq!(
+            (read.state, read.authorities.len(), read.made_by, read.made_unix_s),
+            (state, 1, name("d1"), 7)
+        );
     }
 
     #[test]
@@ -131,7 +151,10 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x10;
-            assert!(Backup::decode(&changed).is_err() && Backup::decode(&bytes[..at]).is_err(), "byte {at}");
+            assert!(
+                Backup::decode(&changed).is_err() && Backup::decode(&bytes[..at]).is_err(),
+                "byte {at}"
+            );
         }
         assert!(matches!(Backup::decode(b"[[vip]]\n"), Err(BackupError::NotABackup)));
         assert!(matches!(Backup::decode(&bytes[..bytes.len() - 1]), Err(BackupError::Checksum)));

@@ -6,15 +6,20 @@
 //! use this one path.
 
 use super::{
-    message::{FetchAuthorityKey, CertifyRequest},
-    request::CertifyRefusal,
     member::ClusterMember,
+    message::{CertifyRequest, FetchAuthorityKey},
+    request::CertifyRefusal,
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::{authority::{self, Authority, NodeSubject}, certificate::Certificate, io::files, tls::{self, Credentials, Trust}};
-use lvs_model::{Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, state::ClusterState};
 use crate::rpc::{BootstrapPeer, CallError, Peers};
 use futures_util::future::join_all;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, state::ClusterState};
+use lvs_transport::{
+    authority::{self, Authority, NodeSubject},
+    certificate::Certificate,
+    io::files,
+    tls::{self, Credentials, Trust},
+};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -40,10 +45,7 @@ pub enum CertifyError {
     #[error("no director fulfilled the request: {0}")]
     AllFailed(String),
     #[error("{director} signs with CA {authority}, which this node does not trust")]
-    Untrusted {
-        director: NodeName,
-        authority: Fingerprint,
-    },
+    Untrusted { director: NodeName, authority: Fingerprint },
 }
 
 /// A certificate chain (DER, leaf first) and its parsed leaf.
@@ -78,16 +80,26 @@ impl ClusterMember {
     ///
     /// # Errors
     /// No director can sign now. The caller retries.
-    pub async fn request_certificate(&self, csr: Vec<u8>, adopted: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, CertifyError> {
+    pub async fn request_certificate(
+        &self,
+        csr: Vec<u8>,
+        adopted: &[Vec<u8>],
+    ) -> Result<Vec<Vec<u8>>, CertifyError> {
         if adopted.is_empty()
             && let Ok(chain) = self.certify(&csr).await
         {
             return Ok(chain);
         }
         let state = self.raft().published().borrow().state.clone();
-        let trusted: Vec<Vec<u8>> = state.security.authorities.trusted.values().chain(adopted).cloned().collect();
-        let trusted = if trusted.is_empty() { files::trusted(self.data_dir()).unwrap_or_default() } else { trusted };
-        let result = ask_directors(&self.other_directors(&state), trusted.clone(), csr.clone()).await;
+        let trusted: Vec<Vec<u8>> =
+            state.security.authorities.trusted.values().chain(adopted).cloned().collect();
+        let trusted = if trusted.is_empty() {
+            files::trusted(self.data_dir()).unwrap_or_default()
+        } else {
+            trusted
+        };
+        let result =
+            ask_directors(&self.other_directors(&state), trusted.clone(), csr.clone()).await;
         match result {
             Ok((chain, _)) => Ok(chain),
             Err(error) => self.ask_unknown_directors(&state, trusted, csr).await.ok_or(error),
@@ -97,14 +109,28 @@ impl ClusterMember {
     /// After a recovery, the only director may be unknown to this node, and a node with an expired
     /// certificate cannot receive a newer state. That director is either at a former director's
     /// address or among the unknown callers.
-    async fn ask_unknown_directors(&self, state: &ClusterState, trusted: Vec<Vec<u8>>, csr: Vec<u8>) -> Option<Vec<Vec<u8>>> {
+    async fn ask_unknown_directors(
+        &self,
+        state: &ClusterState,
+        trusted: Vec<Vec<u8>>,
+        csr: Vec<u8>,
+    ) -> Option<Vec<Vec<u8>>> {
         let key = authority::requested_key(&csr).ok()?;
-        let peers = Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted.clone())).ok()?);
-        let (me, directory, request) = (self.raft().id(), self.raft().directory(), CertifyRequest { csr });
+        let peers = Peers::for_non_member(
+            Credentials::new(None, Trust::Authorities(trusted.clone())).ok()?,
+        );
+        let (me, directory, request) =
+            (self.raft().id(), self.raft().directory(), CertifyRequest { csr });
         let former = self.other_directors(state).into_iter().map(|director| director.addr);
         let addresses = directory.unknown_callers(me).into_iter().chain(former);
-        let responses = join_all(addresses.map(|addr| peers.call(None, addr, &request, DIRECTOR_TIMEOUT))).await;
-        responses.into_iter().flatten().flatten().find(|chain| verify_issued(chain, key, &trusted).is_ok())
+        let responses =
+            join_all(addresses.map(|addr| peers.call(None, addr, &request, DIRECTOR_TIMEOUT)))
+                .await;
+        responses
+            .into_iter()
+            .flatten()
+            .flatten()
+            .find(|chain| verify_issued(chain, key, &trusted).is_ok())
     }
 
     /// Fetches a CA's private key (PKCS#8) from another director, and checks it against the trusted
@@ -112,14 +138,26 @@ impl ClusterMember {
     ///
     /// # Errors
     /// No reachable director has it, or this node is not a director.
-    pub async fn fetch_authority(&self, fingerprint: Fingerprint) -> Result<Zeroizing<Vec<u8>>, CertifyError> {
+    pub async fn fetch_authority(
+        &self,
+        fingerprint: Fingerprint,
+    ) -> Result<Zeroizing<Vec<u8>>, CertifyError> {
         let state = self.raft().published().borrow().state.clone();
-        let certificate = state.security.authorities.trusted.get(&fingerprint).ok_or(CertifyError::NoAuthority)?;
+        let certificate = state
+            .security
+            .authorities
+            .trusted
+            .get(&fingerprint)
+            .ok_or(CertifyError::NoAuthority)?;
         let directors = self.other_directors(&state);
         let mut tried = Vec::new();
         for director in &directors {
             let request = FetchAuthorityKey(fingerprint);
-            let response = self.raft().peers().call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT).await;
+            let response = self
+                .raft()
+                .peers()
+                .call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT)
+                .await;
             let why = match response {
                 Ok(key) => match Authority::from_parts(certificate, &key) {
                     Ok(_) => return Ok(key),
@@ -147,16 +185,26 @@ impl ClusterMember {
         if csr.len() > MAX_CSR_BYTES {
             return Err(CertifyRefusal::Request("the certificate request is too long".to_owned()));
         }
-        let key = authority::requested_key(csr).map_err(|error| CertifyRefusal::Request(error.to_string()))?;
+        let key = authority::requested_key(csr)
+            .map_err(|error| CertifyRefusal::Request(error.to_string()))?;
         let authority = self.issuing_authority()?;
         let mut published = self.raft().published();
-        let is_known = timeout(ADMISSION_TIMEOUT, published.wait_for(|now| now.state.nodes.values().any(|node| node.key == key)));
+        let is_known = timeout(
+            ADMISSION_TIMEOUT,
+            published.wait_for(|now| now.state.nodes.values().any(|node| node.key == key)),
+        );
         let state: Arc<ClusterState> = match is_known.await {
             Ok(Ok(published)) => published.state.clone(),
             _ => return Err(CertifyRefusal::NoMember),
         };
-        let node = state.nodes.values().find(|node| node.key == key).ok_or(CertifyRefusal::NoMember)?;
-        let subject = NodeSubject { cluster_id: self.raft().cluster_id(), name: &node.name, id: node.id, roles: &node.roles };
+        let node =
+            state.nodes.values().find(|node| node.key == key).ok_or(CertifyRefusal::NoMember)?;
+        let subject = NodeSubject {
+            cluster_id: self.raft().cluster_id(),
+            name: &node.name,
+            id: node.id,
+            roles: &node.roles,
+        };
         let signed = authority.sign_node(csr, &subject, BootClock.unix_now());
         let certificate = signed.map_err(|error| CertifyRefusal::Request(error.to_string()))?;
         tracing::info!(node = %node.name, id = %node.id, certificate = %certificate.fingerprint, until_unix_s = certificate.not_after_unix_s, "certificate signed");
@@ -182,14 +230,23 @@ impl ClusterMember {
     }
 
     fn no_key_refusal(&self, state: &ClusterState) -> CertifyRefusal {
-        CertifyRefusal::NotHere { directors: self.other_directors(state).into_iter().take(5).map(|at| at.name).collect() }
+        CertifyRefusal::NotHere {
+            directors: self.other_directors(state).into_iter().take(5).map(|at| at.name).collect(),
+        }
     }
 
     /// A CA's private key, for another director.
-    pub(super) fn authority_key(&self, fingerprint: &Fingerprint) -> Result<Zeroizing<Vec<u8>>, String> {
+    pub(super) fn authority_key(
+        &self,
+        fingerprint: &Fingerprint,
+    ) -> Result<Zeroizing<Vec<u8>>, String> {
         let state = self.raft().published().borrow().state.clone();
-        let certificate =
-            state.security.authorities.trusted.get(fingerprint).ok_or_else(|| format!("CA {fingerprint} is not trusted"))?;
+        let certificate = state
+            .security
+            .authorities
+            .trusted
+            .get(fingerprint)
+            .ok_or_else(|| format!("CA {fingerprint} is not trusted"))?;
         match files::authority(self.data_dir(), certificate) {
             Ok(Some(authority)) => Ok(authority.pkcs8()),
             Ok(None) => Err(format!("this node does not have the key of CA {fingerprint}")),
@@ -208,26 +265,30 @@ pub(super) async fn ask_directors(
     if directors.is_empty() {
         return Err(CertifyError::NoDirector);
     }
-    let key = authority::requested_key(&csr).map_err(|error| CertifyError::Tls(error.to_string()))?;
-    let credentials =
-        Credentials::new(None, Trust::Authorities(trusted.clone())).map_err(|error| CertifyError::Tls(error.to_string()))?;
+    let key =
+        authority::requested_key(&csr).map_err(|error| CertifyError::Tls(error.to_string()))?;
+    let credentials = Credentials::new(None, Trust::Authorities(trusted.clone()))
+        .map_err(|error| CertifyError::Tls(error.to_string()))?;
     let peers = Peers::for_non_member(credentials);
     let request = CertifyRequest { csr };
     let (mut tried, mut untrusted) = (Vec::new(), None);
     for director in directors {
-        let why = match peers.call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT).await {
-            Ok(Ok(chain)) => match verify_issued(&chain, key, &trusted) {
-                Ok(certificate) => return Ok((chain, certificate)),
-                Err(why) => {
-                    let untrusted_issuer = untrusted_issuer(&chain, &trusted);
-                    untrusted = untrusted.or(untrusted_issuer.map(|authority| (director.name.clone(), authority)));
-                    why
-                }
-            },
-            Ok(Err(refusal)) => refusal.to_string(),
-            Err(CallError::Failed { reason: why, .. }) => why,
-            Err(error) => error.to_string(),
-        };
+        let why =
+            match peers.call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT).await {
+                Ok(Ok(chain)) => match verify_issued(&chain, key, &trusted) {
+                    Ok(certificate) => return Ok((chain, certificate)),
+                    Err(why) => {
+                        let untrusted_issuer = untrusted_issuer(&chain, &trusted);
+                        untrusted = untrusted
+                            .or(untrusted_issuer
+                                .map(|authority| (director.name.clone(), authority)));
+                        why
+                    }
+                },
+                Ok(Err(refusal)) => refusal.to_string(),
+                Err(CallError::Failed { reason: why, .. }) => why,
+                Err(error) => error.to_string(),
+            };
         tried.push(format!("{}: {why}", director.name));
     }
     match untrusted {
@@ -237,19 +298,33 @@ pub(super) async fn ask_directors(
 }
 
 /// Returns the chain's leaf if it is for `key`, signed by a trusted CA, and currently valid.
-pub(super) fn verify_issued(chain: &[Vec<u8>], key: PublicKey, trusted: &[Vec<u8>]) -> Result<Certificate, String> {
+pub(super) fn verify_issued(
+    chain: &[Vec<u8>],
+    key: PublicKey,
+    trusted: &[Vec<u8>],
+) -> Result<Certificate, String> {
     let leaf = chain.first().and_then(|der| Certificate::parse(der).ok());
-    let leaf = leaf.filter(|leaf| leaf.key == Some(key)).ok_or("the response is not a certificate for this node's key")?;
+    let leaf = leaf
+        .filter(|leaf| leaf.key == Some(key))
+        .ok_or("the response is not a certificate for this node's key")?;
     // A director with a wrong clock issues certificates that are not valid now.
-    tls::verify(chain, trusted, BootClock.unix_now().as_secs()).map_err(|why| format!("the issued certificate is unusable: {why}"))?;
+    tls::verify(chain, trusted, BootClock.unix_now().as_secs())
+        .map_err(|why| format!("the issued certificate is unusable: {why}"))?;
     Ok(leaf)
 }
 
 /// The chain's issuer, if it is not trusted.
 fn untrusted_issuer(chain: &[Vec<u8>], trusted: &[Vec<u8>]) -> Option<Fingerprint> {
-    chain.get(1).filter(|ca| !trusted.contains(ca)).map(|ca| lvs_transport::fingerprint::fingerprint(ca))
+    chain
+        .get(1)
+        .filter(|ca| !trusted.contains(ca))
+        .map(|ca| lvs_transport::fingerprint::fingerprint(ca))
 }
 
 fn all_failed(tried: Vec<String>) -> CertifyError {
-    if tried.is_empty() { CertifyError::NoDirector } else { CertifyError::AllFailed(tried.join("; ")) }
+    if tried.is_empty() {
+        CertifyError::NoDirector
+    } else {
+        CertifyError::AllFailed(tried.join("; "))
+    }
 }

@@ -4,10 +4,10 @@
 //! one. A detected clone writes a marker file, so it stays out while the original reboots.
 
 use super::message::Locate;
+use crate::{raft::RaftNode, rpc::Peers};
 use lvs_base::io::durable::{self, FileIoError};
-use lvs_model::{config::AgentConfig, NodeName};
+use lvs_model::{NodeName, config::AgentConfig};
 use lvs_transport::{certificate::Subject, io::files, tls::Credentials};
-use crate::{rpc::Peers, raft::RaftNode};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -25,32 +25,41 @@ pub enum CloneError {
         data_dir.display(),
         data_dir.join(files::CLONE_MARKER).display()
     )]
-    Cloned {
-        name: NodeName,
-        original: SocketAddr,
-        data_dir: PathBuf,
-    },
+    Cloned { name: NodeName, original: SocketAddr, data_dir: PathBuf },
     #[error(transparent)]
     File(#[from] FileIoError),
 }
 
 /// Fails if this machine is a clone. Must run before Raft starts, because the clone of a sole voter
 /// would elect itself.
-pub async fn refuse_clone(config: &AgentConfig, credentials: &Credentials) -> Result<(), CloneError> {
+pub async fn refuse_clone(
+    config: &AgentConfig,
+    credentials: &Credentials,
+) -> Result<(), CloneError> {
     if let Some(original) = read_address(&config.data_dir.join(files::CLONE_MARKER))? {
         return Err(cloned(config, original));
     }
     let last = read_address(&config.data_dir.join(files::ADDRESS))?;
     let Some(former) = last.filter(|former| *former != config.address) else { return Ok(()) };
     match Peers::for_non_member(credentials.clone()).certificate_at(former, PROBE_TIMEOUT).await {
-        Ok(found) if matches!(&found.subject, Subject::Node { name, .. } if *name == config.node) => Err(mark_as_clone(config, former)),
+        Ok(found) if matches!(&found.subject, Subject::Node { name, .. } if *name == config.node) => {
+            Err(mark_as_clone(config, former))
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
 /// The same check for a running member, which may reach itself through its old address.
-pub(super) async fn refuse_running_clone(config: &AgentConfig, raft: &RaftNode, former: SocketAddr) -> Result<(), CloneError> {
-    match raft.peers().call_at(Some(raft.id()), former, &Locate { addr: config.address }, PROBE_TIMEOUT).await {
+pub(super) async fn refuse_running_clone(
+    config: &AgentConfig,
+    raft: &RaftNode,
+    former: SocketAddr,
+) -> Result<(), CloneError> {
+    match raft
+        .peers()
+        .call_at(Some(raft.id()), former, &Locate { addr: config.address }, PROBE_TIMEOUT)
+        .await
+    {
         Ok((response, _)) if response.addr != config.address => Err(mark_as_clone(config, former)),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -59,11 +68,16 @@ pub(super) async fn refuse_running_clone(config: &AgentConfig, raft: &RaftNode, 
 /// Records that this node is registered at its configured address.
 pub(super) fn remember_address(config: &AgentConfig) -> Result<(), FileIoError> {
     let path = config.data_dir.join(files::ADDRESS);
-    if read_address(&path)? == Some(config.address) { Ok(()) } else { write_address(&path, config.address) }
+    if read_address(&path)? == Some(config.address) {
+        Ok(())
+    } else {
+        write_address(&path, config.address)
+    }
 }
 
 fn mark_as_clone(config: &AgentConfig, original: SocketAddr) -> CloneError {
-    write_address(&config.data_dir.join(files::CLONE_MARKER), original).map_or_else(Into::into, |()| cloned(config, original))
+    write_address(&config.data_dir.join(files::CLONE_MARKER), original)
+        .map_or_else(Into::into, |()| cloned(config, original))
 }
 
 fn cloned(config: &AgentConfig, original: SocketAddr) -> CloneError {
@@ -71,7 +85,8 @@ fn cloned(config: &AgentConfig, original: SocketAddr) -> CloneError {
 }
 
 fn read_address(path: &Path) -> Result<Option<SocketAddr>, FileIoError> {
-    Ok(durable::read(path, MAX_FILE_BYTES)?.and_then(|bytes| String::from_utf8(bytes).ok()?.trim().parse().ok()))
+    Ok(durable::read(path, MAX_FILE_BYTES)?
+        .and_then(|bytes| String::from_utf8(bytes).ok()?.trim().parse().ok()))
 }
 
 fn write_address(path: &Path, addr: SocketAddr) -> Result<(), FileIoError> {

@@ -3,8 +3,8 @@
 //! was removed or is no longer trusted.
 
 use super::member::ClusterMember;
-use lvs_model::NodeId;
 use crate::rpc::{CallError, GreetingPurpose};
+use lvs_model::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -41,7 +41,9 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
         voters.clone_from(&view.voters);
         // A removed node that still appears to be a voter keeps polling until the others confirm
         // its demotion.
-        if node.peers().removed().borrow().is_some() || (view.refused.is_some() && !view.voters.contains(&node.id())) {
+        if node.peers().removed().borrow().is_some()
+            || (view.refused.is_some() && !view.voters.contains(&node.id()))
+        {
             return shutdown.cancelled().await;
         }
         leaderless = if view.quorum { 0 } else { leaderless + 1 };
@@ -76,7 +78,12 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
 
 /// Only voters keep their connections to each other, because in an outage every node contacts every
 /// other.
-fn greeting(voters: &BTreeSet<NodeId>, me: NodeId, other: NodeId, is_lost: bool) -> GreetingPurpose {
+fn greeting(
+    voters: &BTreeSet<NodeId>,
+    me: NodeId,
+    other: NodeId,
+    is_lost: bool,
+) -> GreetingPurpose {
     match (voters.contains(&me) && voters.contains(&other), is_lost) {
         (true, false) => GreetingPurpose::Warm,
         (true, true) => GreetingPurpose::Reconnect,
@@ -91,10 +98,14 @@ struct TrustReports(BTreeMap<NodeId, Option<String>>);
 impl TrustReports {
     fn record(&mut self, id: NodeId, greeted: &Result<(), CallError>) {
         match greeted {
-            Ok(()) | Err(CallError::Refused { .. } | CallError::WrongNode { .. }) => drop(self.0.insert(id, None)),
-            Err(error @ (CallError::Tls { .. } | CallError::Broken { .. } | CallError::BadResponse { .. })) => {
-                drop(self.0.insert(id, Some(error.to_string())))
+            Ok(()) | Err(CallError::Refused { .. } | CallError::WrongNode { .. }) => {
+                drop(self.0.insert(id, None))
             }
+            Err(
+                error @ (CallError::Tls { .. }
+                | CallError::Broken { .. }
+                | CallError::BadResponse { .. }),
+            ) => drop(self.0.insert(id, Some(error.to_string()))),
             Err(
                 CallError::Connect { .. }
                 | CallError::Closed { .. }
@@ -109,9 +120,13 @@ impl TrustReports {
     /// Returns one TLS error if every reached member failed, and they are more than half of all
     /// members.
     fn untrusted_reason(&self, members: &[(NodeId, SocketAddr)]) -> Option<String> {
-        let results: Vec<&Option<String>> = members.iter().filter_map(|(id, _)| self.0.get(id)).collect();
+        let results: Vec<&Option<String>> =
+            members.iter().filter_map(|(id, _)| self.0.get(id)).collect();
         let errors: Option<Vec<&String>> = results.iter().map(|error| error.as_ref()).collect();
-        errors.filter(|errors| errors.len() * 2 > members.len())?.first().map(|error| (*error).clone())
+        errors
+            .filter(|errors| errors.len() * 2 > members.len())?
+            .first()
+            .map(|error| (*error).clone())
     }
 }
 
@@ -123,7 +138,8 @@ fn next_batch(members: Vec<(NodeId, SocketAddr)>, turn: usize) -> Vec<(NodeId, S
 fn others(member: &ClusterMember) -> Vec<(NodeId, SocketAddr)> {
     let node = member.raft();
     let state = node.published().borrow().state.clone();
-    let peer_addrs = member.identity().bootstrap_peers.iter().map(|peer_addrs| (peer_addrs.id, peer_addrs.addr));
+    let peer_addrs =
+        member.identity().bootstrap_peers.iter().map(|peer_addrs| (peer_addrs.id, peer_addrs.addr));
     let members: Vec<_> = if state.nodes.is_empty() {
         peer_addrs.collect()
     } else {
@@ -157,7 +173,11 @@ mod tests {
         assert_eq!(trust.untrusted_reason(&members), None, "no results yet");
         trust.record(NodeId(1), &distrust());
         trust.record(NodeId(2), &unreachable());
-        assert_eq!(trust.untrusted_reason(&members), None, "one of three may be a different machine");
+        assert_eq!(
+            trust.untrusted_reason(&members),
+            None,
+            "one of three may be a different machine"
+        );
         trust.record(NodeId(3), &distrust());
         assert!(trust.untrusted_reason(&members).unwrap().contains("another ca"));
         trust.record(NodeId(2), &Ok(()));

@@ -1,7 +1,10 @@
 //! The leader removes real servers that have been unreachable for `remove_servers_after`.
 
-use lvs_model::{NodeName, Role, state::{ClusterState, Command}};
 use crate::raft::RaftNode;
+use lvs_model::{
+    NodeName, Role,
+    state::{ClusterState, Command},
+};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +25,8 @@ async fn expire(raft: &RaftNode) {
         let now = state.borrow().clone();
         for name in expired(&now, &raft.unreachable_for()) {
             if raft.is_leader_with_quorum() && raft.unreachable_for().contains_key(&name) {
-                let outcome = raft.propose_here(Command::ServerExpired(name.clone()), raft.name()).await;
+                let outcome =
+                    raft.propose_here(Command::ServerExpired(name.clone()), raft.name()).await;
                 tracing::info!(node = %name, ?outcome, "removing a real server that has been unreachable too long");
             }
         }
@@ -32,8 +36,12 @@ async fn expire(raft: &RaftNode) {
 /// Directors and witnesses never expire.
 fn expired(state: &ClusterState, unreachable_for: &BTreeMap<NodeName, Duration>) -> Vec<NodeName> {
     let Some(limit) = state.rules.remove_servers_after else { return Vec::new() };
-    let servers = state.nodes.values().filter(|node| node.roles.iter().all(|role| role == Role::RealServer));
-    servers.map(|node| node.name.clone()).filter(|name| unreachable_for.get(name).is_some_and(|unreachable| *unreachable >= limit)).collect()
+    let servers =
+        state.nodes.values().filter(|node| node.roles.iter().all(|role| role == Role::RealServer));
+    servers
+        .map(|node| node.name.clone())
+        .filter(|name| unreachable_for.get(name).is_some_and(|unreachable| *unreachable >= limit))
+        .collect()
 }
 
 #[cfg(test)]
@@ -44,7 +52,11 @@ mod tests {
     #[test]
     fn only_real_servers_expire_after_the_limit() {
         let (mut state, minutes) = (cluster(), |n: u64| Duration::from_secs(60 * n));
-        let unreachable = BTreeMap::from([(name("d1"), minutes(99)), (name("r1"), minutes(10)), (name("r2"), minutes(9))]);
+        let unreachable = BTreeMap::from([
+            (name("d1"), minutes(99)),
+            (name("r1"), minutes(10)),
+            (name("r2"), minutes(9)),
+        ]);
         assert_eq!(expired(&state, &unreachable), []);
         state.rules.remove_servers_after = Some(minutes(10));
         assert_eq!(expired(&state, &unreachable), [name("r1")]);

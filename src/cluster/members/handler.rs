@@ -1,14 +1,17 @@
 //! A member's RPC handler: serves join, certificate and CA key requests, and routes all others.
 
 use super::{
-    message::{FetchAuthorityKey, CertifyRequest, Locate},
-    request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
     member::ClusterMember,
+    message::{CertifyRequest, FetchAuthorityKey, Locate},
+    request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
 };
-use lvs_transport::certificate::Certificate;
-use lvs_model::NodeId;
-use crate::rpc::{RpcResponse, RpcHandler, ClientIdentity, Caller, PeerStatus, RpcRequest, Method, VotingPeer, receive_bulk_message};
+use crate::rpc::{
+    Caller, ClientIdentity, Method, PeerStatus, RpcHandler, RpcRequest, RpcResponse, VotingPeer,
+    receive_bulk_message,
+};
 use futures_util::{FutureExt, future::BoxFuture};
+use lvs_model::NodeId;
+use lvs_transport::certificate::Certificate;
 use std::time::Duration;
 
 impl RpcHandler for ClusterMember {
@@ -19,8 +22,12 @@ impl RpcHandler for ClusterMember {
     fn handle<'a>(&'a self, caller: &'a Caller, request: RpcRequest) -> BoxFuture<'a, RpcResponse> {
         async move {
             let result = match &caller.identity {
-                ClientIdentity::NonMember { certificate } => self.handle_non_member(caller, certificate.as_ref(), &request).await,
-                ClientIdentity::Member { id, certificate } => self.handle_member(*id, certificate, &request).await,
+                ClientIdentity::NonMember { certificate } => {
+                    self.handle_non_member(caller, certificate.as_ref(), &request).await
+                }
+                ClientIdentity::Member { id, certificate } => {
+                    self.handle_member(*id, certificate, &request).await
+                }
             };
             result.unwrap_or_else(|reply| reply)
         }
@@ -38,7 +45,9 @@ impl ClusterMember {
         match request.method {
             Method::Join => {
                 let signed = request.decode()?;
-                Ok(RpcResponse::encode::<SignedJoin>(&admit(self, caller, certificate, signed).await))
+                Ok(RpcResponse::encode::<SignedJoin>(
+                    &admit(self, caller, certificate, signed).await,
+                ))
             }
             Method::Certify => {
                 let CertifyRequest { csr } = request.decode()?;
@@ -54,7 +63,9 @@ impl ClusterMember {
             | Method::State
             | Method::Locate
             | Method::Handover
-            | Method::ZeroCounters => Err(RpcResponse::Failed("only members may make this request".to_owned())),
+            | Method::ZeroCounters => {
+                Err(RpcResponse::Failed("only members may make this request".to_owned()))
+            }
         }
     }
 
@@ -81,9 +92,13 @@ impl ClusterMember {
             }
             Method::AuthorityKey => {
                 let key_request: FetchAuthorityKey = request.decode()?;
-                Ok(RpcResponse::from_result::<FetchAuthorityKey>(self.export_authority_key(&status, &key_request)))
+                Ok(RpcResponse::from_result::<FetchAuthorityKey>(
+                    self.export_authority_key(&status, &key_request),
+                ))
             }
-            Method::Locate => Ok(RpcResponse::encode::<Locate>(&self.handle_locate(id, request.decode()?))),
+            Method::Locate => {
+                Ok(RpcResponse::encode::<Locate>(&self.handle_locate(id, request.decode()?)))
+            }
             Method::BulkMessage => receive_bulk_message(self.bulk_inbox(), id, request),
             Method::Machine => Ok(self.request_inbox().submit(request.clone()).await),
             Method::SwitchOver | Method::ZeroCounters | Method::Handover
@@ -91,8 +106,12 @@ impl ClusterMember {
             {
                 Ok(self.request_inbox().submit(request.clone()).await)
             }
-            Method::SwitchOver | Method::Handover => Err(RpcResponse::Failed("only directors may move VIPs".to_owned())),
-            Method::ZeroCounters => Err(RpcResponse::Failed("only directors may reset counters".to_owned())),
+            Method::SwitchOver | Method::Handover => {
+                Err(RpcResponse::Failed("only directors may move VIPs".to_owned()))
+            }
+            Method::ZeroCounters => {
+                Err(RpcResponse::Failed("only directors may reset counters".to_owned()))
+            }
             Method::Raft | Method::Propose | Method::Voters | Method::State => {
                 Err(RpcResponse::Failed("this node's raft does not handle this request".to_owned()))
             }
@@ -133,7 +152,11 @@ async fn admit(
     admitted
 }
 
-async fn certify(member: &ClusterMember, caller: &Caller, csr: &[u8]) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
+async fn certify(
+    member: &ClusterMember,
+    caller: &Caller,
+    csr: &[u8],
+) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
     // Exempt members from the rate limit: one with an untrusted certificate fails every connection,
     // and needs this request to recover.
     let is_member_address = member.raft().directory().is_member_address(caller.from.ip());

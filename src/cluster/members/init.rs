@@ -2,10 +2,23 @@
 //! voter.
 
 use super::io::identity::{IdentityError, NodeIdentity};
+use crate::raft::{
+    BootstrapError, Founder, StoreError, bootstrap as found_log, create_log, discard_log,
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::{authority::{self, Authority, AuthorityError, NodeSubject}, io::files::{self, FileError}, node_key::NodeKey, token::JoinToken};
-use lvs_model::{Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName, state::{Command, Joining, SecurityChange, security::{Founding, Token}}};
-use crate::raft::{BootstrapError, Founder, StoreError, create_log, discard_log, bootstrap as found_log};
+use lvs_model::{
+    Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName,
+    state::{
+        Command, Joining, SecurityChange,
+        security::{Founding, Token},
+    },
+};
+use lvs_transport::{
+    authority::{self, Authority, AuthorityError, NodeSubject},
+    io::files::{self, FileError},
+    node_key::NodeKey,
+    token::JoinToken,
+};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::{
     fs, io,
@@ -50,20 +63,13 @@ pub struct FoundedCluster {
 pub enum InitError {
     /// The node already belongs to a cluster.
     #[error("this node is {id} of cluster {cluster_id} already: move {} away to create another cluster", data_dir.display())]
-    Member {
-        data_dir: PathBuf,
-        cluster_id: String,
-        id: NodeId,
-    },
+    Member { data_dir: PathBuf, cluster_id: String, id: NodeId },
     /// The founder must be a director, or no member would have the CA key.
     #[error(
         "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \"director\" to `roles` in agent.toml, restart the agent and try again",
         quoted(roles)
     )]
-    NoDirector {
-        name: NodeName,
-        roles: Roles,
-    },
+    NoDirector { name: NodeName, roles: Roles },
     #[error("cannot create the data directory {}", data_dir.display())]
     DataDir {
         data_dir: PathBuf,
@@ -101,11 +107,18 @@ pub async fn init(settings: InitSettings) -> Result<FoundedCluster, InitError> {
     if !settings.roles.has(Role::Director) {
         return Err(InitError::NoDirector { name: settings.name, roles: settings.roles });
     }
-    create_data_dir(&data_dir).map_err(|source| InitError::DataDir { data_dir: data_dir.clone(), source })?;
+    create_data_dir(&data_dir)
+        .map_err(|source| InitError::DataDir { data_dir: data_dir.clone(), source })?;
     let cluster_id = format!("{:016x}", rand::random::<u64>());
     create_log(&data_dir, &cluster_id, FOUNDER_ID)?;
     let InitSettings { name, timing, .. } = &settings;
-    let identity = NodeIdentity { cluster_id, node_id: FOUNDER_ID, name: name.clone(), timing: *timing, bootstrap_peers: Vec::new() };
+    let identity = NodeIdentity {
+        cluster_id,
+        node_id: FOUNDER_ID,
+        name: name.clone(),
+        timing: *timing,
+        bootstrap_peers: Vec::new(),
+    };
     let founded = write_initial_state(&settings, &identity).await;
     if founded.is_err() {
         // Safe to discard: the log is new and no other node knows of it.
@@ -120,21 +133,36 @@ pub(super) fn create_data_dir(data_dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir)
 }
 
-async fn write_initial_state(settings: &InitSettings, identity: &NodeIdentity) -> Result<Option<(JoinToken, Token)>, InitError> {
+async fn write_initial_state(
+    settings: &InitSettings,
+    identity: &NodeIdentity,
+) -> Result<Option<(JoinToken, Token)>, InitError> {
     let data_dir = &settings.data_dir;
     let key = files::node_key(data_dir)?;
-    let authority = (!settings.external).then(|| create_authority(settings, identity, &key)).transpose()?;
+    let authority =
+        (!settings.external).then(|| create_authority(settings, identity, &key)).transpose()?;
     let token = authority.as_ref().map(|authority| first_token(settings, authority));
     let entries = first_entries(settings, identity, &key, authority.as_ref(), token.as_ref());
     let NodeIdentity { cluster_id, name, timing, .. } = identity;
-    let founder = Founder { data_dir, cluster_id, me: FOUNDER_ID, name, addr: settings.addr, timing: *timing };
+    let founder = Founder {
+        data_dir,
+        cluster_id,
+        me: FOUNDER_ID,
+        name,
+        addr: settings.addr,
+        timing: *timing,
+    };
     found_log(&founder, entries).await?;
     identity.save(data_dir)?;
     Ok(token)
 }
 
 /// Generates and stores the CA and this node's certificate.
-fn create_authority(settings: &InitSettings, identity: &NodeIdentity, key: &NodeKey) -> Result<Authority, InitError> {
+fn create_authority(
+    settings: &InitSettings,
+    identity: &NodeIdentity,
+    key: &NodeKey,
+) -> Result<Authority, InitError> {
     let now = BootClock.unix_now();
     let authority = Authority::generate(&identity.cluster_id, now);
     let InitSettings { data_dir, name, roles, .. } = settings;
@@ -169,14 +197,24 @@ fn first_entries(
 ) -> Vec<Command> {
     let InitSettings { name, roles, addr, zone, .. } = settings.clone();
     let founding = Founding {
-        authority: authority.map(|authority| (authority.fingerprint(), authority.certificate().to_vec())),
+        authority: authority
+            .map(|authority| (authority.fingerprint(), authority.certificate().to_vec())),
         key: gossip_key(),
     };
-    let init = Command::Init { cluster_id: identity.cluster_id.clone(), timing: identity.timing, founding };
-    let joining = Joining { name, roles, addr, zone, key: key.public(), keeps_id: false, token: None };
+    let init = Command::Init {
+        cluster_id: identity.cluster_id.clone(),
+        timing: identity.timing,
+        founding,
+    };
+    let joining =
+        Joining { name, roles, addr, zone, key: key.public(), keeps_id: false, token: None };
     let made = |(token, record): &(JoinToken, Token)| {
         let at_unix_s = BootClock.unix_now().as_secs();
-        Command::Security(SecurityChange::TokenMade { id: token.id(), token: record.clone(), at_unix_s })
+        Command::Security(SecurityChange::TokenMade {
+            id: token.id(),
+            token: record.clone(),
+            at_unix_s,
+        })
     };
     let level = (settings.level > Level::FIRST).then_some(Command::RaiseLevel(settings.level));
     [init, Command::NodeJoined(joining)].into_iter().chain(token.map(made)).chain(level).collect()

@@ -7,10 +7,21 @@ use super::{
     io::identity::{IdentityError, NodeIdentity},
     request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin},
 };
+use crate::{
+    raft::{StoreError, create_log, discard_log},
+    rpc::{BootstrapPeer, CallError, HelloRefusal, Peers},
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::{authority::{self, AuthorityError, NodeSubject}, certificate::Subject, fingerprint::fingerprint, io::files::{self, FileError}, node_key::NodeKey, tls::{Credentials, TlsError, Trust}, token::JoinToken};
 use lvs_model::{Fingerprint, NodeName, NodeRecord, Roles, TimingProfile, ZoneName};
-use crate::{rpc::{BootstrapPeer, CallError, HelloRefusal, Peers}, raft::{StoreError, create_log, discard_log}};
+use lvs_transport::{
+    authority::{self, AuthorityError, NodeSubject},
+    certificate::Subject,
+    fingerprint::fingerprint,
+    io::files::{self, FileError},
+    node_key::NodeKey,
+    tls::{Credentials, TlsError, Trust},
+    token::JoinToken,
+};
 use std::{collections::VecDeque, fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
 
 /// Timeout per seed. Longer than the seed's own wait for a leader.
@@ -68,27 +79,16 @@ pub enum JoinError {
         tried: Vec<(SocketAddr, String)>,
     },
     #[error("{seed} is incompatible with this node: {refusal}")]
-    WrongVersion {
-        seed: SocketAddr,
-        refusal: HelloRefusal,
-    },
+    WrongVersion { seed: SocketAddr, refusal: HelloRefusal },
     #[error("{seed} refused to admit this node: {refusal}")]
-    Refused {
-        seed: SocketAddr,
-        refusal: JoinRefusal,
-    },
+    Refused { seed: SocketAddr, refusal: JoinRefusal },
     #[error("this node was admitted, but has no certificate yet: {why}; {}", certificate_hint(why))]
-    NoCertificate {
-        why: CertifyError,
-    },
+    NoCertificate { why: CertifyError },
     /// The certificate contradicts the seed's response, so one of them is false.
     #[error(
         "the response of {seed} contradicts the certificate that a director signed: {what}; use another seed, and investigate {seed}"
     )]
-    Contradiction {
-        seed: SocketAddr,
-        what: String,
-    },
+    Contradiction { seed: SocketAddr, what: String },
     #[error("cannot create the data directory {}: check `data_dir` in agent.toml and its permissions", data_dir.display())]
     DataDir {
         data_dir: PathBuf,
@@ -119,7 +119,9 @@ fn certificate_hint(why: &CertifyError) -> &'static str {
         CertifyError::NoDirector => {
             "if this node was the cluster's only director, run `lvs-agent recover --from FILE` here with a backup, or copy node.key, trusted.crt and ca-*.key from its old disk into the data directory and run `lvs-agent join SEED` again; without the CA key, no certificates can be issued for this cluster"
         }
-        CertifyError::NoAuthority | CertifyError::Tls(_) | CertifyError::AllFailed(_) => "run the same `lvs-agent join` again",
+        CertifyError::NoAuthority | CertifyError::Tls(_) | CertifyError::AllFailed(_) => {
+            "run the same `lvs-agent join` again"
+        }
     }
 }
 
@@ -157,17 +159,31 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
     }
     let data_dir = settings.data_dir.as_path();
     let before = NodeIdentity::load(data_dir)?;
-    create_data_dir(data_dir).map_err(|source| JoinError::DataDir { data_dir: data_dir.to_owned(), source })?;
+    create_data_dir(data_dir)
+        .map_err(|source| JoinError::DataDir { data_dir: data_dir.to_owned(), source })?;
     let key = files::node_key(data_dir)?;
-    let attempt = JoinAttempt { settings: &settings, before: before.as_ref(), key: &key, trusted: files::trusted(data_dir)? };
+    let attempt = JoinAttempt {
+        settings: &settings,
+        before: before.as_ref(),
+        key: &key,
+        trusted: files::trusted(data_dir)?,
+    };
     let (seed, accepted) = attempt.try_seeds(seeds).await?;
     if settings.external.is_none() && before.is_none() {
         attempt.obtain_certificate(seed, &accepted).await?;
     }
     let peers = accepted.nodes.iter().filter(|node| node.id != accepted.id);
-    let bootstrap_peers = peers.map(|node| BootstrapPeer { id: node.id, name: node.name.clone(), addr: node.addr }).collect();
+    let bootstrap_peers = peers
+        .map(|node| BootstrapPeer { id: node.id, name: node.name.clone(), addr: node.addr })
+        .collect();
     let JoinAccepted { cluster_id, id, timing, .. } = accepted;
-    let identity = NodeIdentity { cluster_id, node_id: id, name: settings.name.clone(), timing, bootstrap_peers };
+    let identity = NodeIdentity {
+        cluster_id,
+        node_id: id,
+        name: settings.name.clone(),
+        timing,
+        bootstrap_peers,
+    };
     if before.as_ref().is_none_or(|before| before.node_id != id) {
         if before.is_none() {
             // A log without an identity is left over from a failed join.
@@ -188,10 +204,18 @@ struct JoinAttempt<'a> {
 
 impl JoinAttempt<'_> {
     /// Obtains the first certificate, from a CA that the token pins or that was already trusted.
-    async fn obtain_certificate(&self, seed: SocketAddr, accepted: &JoinAccepted) -> Result<(), JoinError> {
+    async fn obtain_certificate(
+        &self,
+        seed: SocketAddr,
+        accepted: &JoinAccepted,
+    ) -> Result<(), JoinError> {
         let data_dir = &self.settings.data_dir;
-        let trusted: Vec<Vec<u8>> =
-            accepted.authorities.iter().filter(|der| self.is_trusted(&fingerprint(der))).cloned().collect();
+        let trusted: Vec<Vec<u8>> = accepted
+            .authorities
+            .iter()
+            .filter(|der| self.is_trusted(&fingerprint(der)))
+            .cloned()
+            .collect();
         let signed = match self.sign_locally(accepted, &trusted)? {
             Some(signed) => Ok(signed),
             None => {
@@ -207,7 +231,10 @@ impl JoinAttempt<'_> {
             Subject::Identity { .. } => (None, &self.settings.name, None),
         };
         if claimed != certified {
-            return Err(JoinError::Contradiction { seed, what: format!("{claimed:?} or {certified:?}") });
+            return Err(JoinError::Contradiction {
+                seed,
+                what: format!("{claimed:?} or {certified:?}"),
+            });
         }
         files::save_certificate(data_dir, &chain)?;
         files::save_trusted(data_dir, &trusted)?;
@@ -215,14 +242,26 @@ impl JoinAttempt<'_> {
     }
 
     /// A returning director with a CA key signs for itself, since it may be the only director.
-    fn sign_locally(&self, accepted: &JoinAccepted, trusted: &[Vec<u8>]) -> Result<Option<SignedChain>, JoinError> {
+    fn sign_locally(
+        &self,
+        accepted: &JoinAccepted,
+        trusted: &[Vec<u8>],
+    ) -> Result<Option<SignedChain>, JoinError> {
         let record = accepted.directors().find(|node| node.id == accepted.id);
-        let Some(record) = record.filter(|record| record.key == self.key.public()) else { return Ok(None) };
+        let Some(record) = record.filter(|record| record.key == self.key.public()) else {
+            return Ok(None);
+        };
         for certificate in trusted {
-            let Some(authority) = files::authority(&self.settings.data_dir, certificate)? else { continue };
+            let Some(authority) = files::authority(&self.settings.data_dir, certificate)? else {
+                continue;
+            };
             let NodeRecord { name, id, roles, .. } = record;
             let subject = NodeSubject { cluster_id: &accepted.cluster_id, name, id: *id, roles };
-            let leaf = authority.sign_node(&authority::request(self.key), &subject, BootClock.unix_now())?;
+            let leaf = authority.sign_node(
+                &authority::request(self.key),
+                &subject,
+                BootClock.unix_now(),
+            )?;
             return Ok(Some((vec![leaf.der.clone(), certificate.clone()], leaf)));
         }
         Ok(None)
@@ -236,12 +275,18 @@ impl JoinAttempt<'_> {
         }
     }
 
-    async fn try_seeds(&self, seeds: &[SocketAddr]) -> Result<(SocketAddr, JoinAccepted), JoinError> {
+    async fn try_seeds(
+        &self,
+        seeds: &[SocketAddr],
+    ) -> Result<(SocketAddr, JoinAccepted), JoinError> {
         let peers = Peers::for_non_member(self.credentials()?);
         let mut seeds: VecDeque<SocketAddr> = seeds.iter().copied().collect();
-        let (mut tried, mut redirects, mut untrusted, mut any_responded) = (Vec::new(), 0, 0, false);
+        let (mut tried, mut redirects, mut untrusted, mut any_responded) =
+            (Vec::new(), 0, 0, false);
         while let Some(seed) = seeds.pop_front() {
-            let response = peers.call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT).await;
+            let response = peers
+                .call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT)
+                .await;
             let why = match response {
                 Ok(Ok(accepted)) => return Ok((seed, accepted)),
                 Ok(Err(JoinRefusal::AskLeader(leader))) if redirects < MAX_REDIRECTS => {
@@ -256,7 +301,10 @@ impl JoinAttempt<'_> {
                 }
                 Ok(Err(refusal)) => return Err(JoinError::Refused { seed, refusal }),
                 Err(CallError::Failed { reason: why, .. }) => why,
-                Err(CallError::Refused { refusal: refusal @ HelloRefusal::WrongVersion { .. }, .. }) => {
+                Err(CallError::Refused {
+                    refusal: refusal @ HelloRefusal::WrongVersion { .. },
+                    ..
+                }) => {
                     return Err(JoinError::WrongVersion { seed, refusal });
                 }
                 Err(error) => {
@@ -269,7 +317,11 @@ impl JoinAttempt<'_> {
         if untrusted == tried.len() && self.settings.external.is_none() {
             return Err(JoinError::Untrusted { with_token: self.settings.token.is_some(), tried });
         }
-        Err(if any_responded { JoinError::Unavailable { tried } } else { JoinError::Unreachable { tried } })
+        Err(if any_responded {
+            JoinError::Unavailable { tried }
+        } else {
+            JoinError::Unreachable { tried }
+        })
     }
 
     /// Trusts the token's CA, or else the stored ones.
@@ -285,7 +337,8 @@ impl JoinAttempt<'_> {
 
     /// Builds the signed request, bound to the CA that the seed presented.
     fn request(&self, presented: &[Fingerprint]) -> SignedJoin {
-        let JoinSettings { name, roles, addr, zone, version, timing, token, external, .. } = self.settings;
+        let JoinSettings { name, roles, addr, zone, version, timing, token, external, .. } =
+            self.settings;
         let request = JoinRequest {
             name: name.clone(),
             roles: roles.clone(),

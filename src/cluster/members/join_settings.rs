@@ -2,7 +2,7 @@
 
 use super::{join::JoinSettings, renewal_task};
 use lvs_base::build_info;
-use lvs_model::{config::AgentConfig, NodeName, state::ClusterState};
+use lvs_model::{NodeName, config::AgentConfig, state::ClusterState};
 use lvs_transport::{tls::Credentials, token::JoinToken};
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -15,7 +15,10 @@ pub fn external_credentials(config: &AgentConfig) -> Result<Option<Credentials>,
     credentials.transpose()
 }
 
-pub fn join_settings(config: &AgentConfig, token: Option<JoinToken>) -> Result<JoinSettings, String> {
+pub fn join_settings(
+    config: &AgentConfig,
+    token: Option<JoinToken>,
+) -> Result<JoinSettings, String> {
     Ok(JoinSettings {
         data_dir: config.data_dir.clone(),
         name: config.node.clone(),
@@ -30,7 +33,11 @@ pub fn join_settings(config: &AgentConfig, token: Option<JoinToken>) -> Result<J
 }
 
 /// The configured seeds plus all other members.
-pub fn gossip_seeds(state: &ClusterState, me: &NodeName, configured: &[SocketAddr]) -> BTreeSet<SocketAddr> {
+pub fn gossip_seeds(
+    state: &ClusterState,
+    me: &NodeName,
+    configured: &[SocketAddr],
+) -> BTreeSet<SocketAddr> {
     let members = state.nodes.values().filter(|node| node.name != *me).map(|node| node.addr);
     configured.iter().copied().chain(members).collect()
 }
@@ -38,12 +45,18 @@ pub fn gossip_seeds(state: &ClusterState, me: &NodeName, configured: &[SocketAdd
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::{Command, fixture::{cluster, host, name}};
+    use lvs_model::state::{
+        Command,
+        fixture::{cluster, host, name},
+    };
 
     #[test]
     fn seeds_include_configured_and_other_members() {
         let seeds = |state: &ClusterState, configured: &[SocketAddr]| {
-            gossip_seeds(state, &name("d1"), configured).iter().map(ToString::to_string).collect::<Vec<_>>()
+            gossip_seeds(state, &name("d1"), configured)
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
         };
         let elsewhere: SocketAddr = (host(50), 7420).into();
         let known: SocketAddr = (host(12), 7420).into();

@@ -1,15 +1,20 @@
 //! Collects the key inventories of reachable members.
 
 use crate::gossip::{self, ClusterView};
-use lvs_model::{NodeName, state::{ClusterState, rotation::KeyInventory}};
+use lvs_model::{
+    NodeName,
+    state::{ClusterState, rotation::KeyInventory},
+};
 use std::collections::BTreeMap;
 
 /// The keys and CAs that each reachable member reports. A member that has not reported yet has
 /// none.
 pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, KeyInventory> {
-    let live = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
+    let live =
+        view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     live.map(|(name, node)| {
-        let reported = node.info.as_ref().map(|facts| facts.key_inventory.clone()).unwrap_or_default();
+        let reported =
+            node.info.as_ref().map(|facts| facts.key_inventory.clone()).unwrap_or_default();
         let gossip::KeyInventory { keys, authorities, issuer, signs, .. } = reported;
         (name.clone(), KeyInventory { keys, authorities, issuer, signs })
     })

@@ -3,12 +3,15 @@
 //! A member is trusted only about its own address. Addresses that it relays are just hints to call.
 
 use super::{
-    message::{Locate, LocateResponse},
     member::ClusterMember,
+    message::{Locate, LocateResponse},
 };
-use lvs_model::{config::AgentConfig, NodeId};
-use crate::{rpc::{PeerStatus, is_plausible}, raft::RaftNode};
+use crate::{
+    raft::RaftNode,
+    rpc::{PeerStatus, is_plausible},
+};
 use futures_util::future::join_all;
+use lvs_model::{NodeId, config::AgentConfig};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,7 +24,8 @@ impl ClusterMember {
         let raft = self.raft();
         accept_address(raft, from, addr);
         let view = raft.view().borrow().clone();
-        let moved_voters = raft.directory().moved().into_iter().filter(|(id, _)| view.voters.contains(id));
+        let moved_voters =
+            raft.directory().moved().into_iter().filter(|(id, _)| view.voters.contains(id));
         LocateResponse {
             node: raft.id(),
             addr: self.addr(),
@@ -57,29 +61,56 @@ pub(super) struct Locator {
 impl Locator {
     /// Exchanges addresses with some members. Returns true if a member with a quorum has this node
     /// registered at another address.
-    pub(super) async fn round(&mut self, config: &AgentConfig, raft: &RaftNode, has_moved: bool) -> bool {
+    pub(super) async fn round(
+        &mut self,
+        config: &AgentConfig,
+        raft: &RaftNode,
+        has_moved: bool,
+    ) -> bool {
         let request = Locate { addr: config.address };
         let targets = self.targets(config, raft, if has_moved { PER_ROUND } else { 2 });
-        let calls = targets.into_iter().map(|addr| raft.peers().call_at(None, addr, &request, CALL_TIMEOUT));
+        let calls = targets
+            .into_iter()
+            .map(|addr| raft.peers().call_at(None, addr, &request, CALL_TIMEOUT));
         let mut is_displaced = false;
         for (response, certificate) in join_all(calls).await.into_iter().flatten() {
-            if matches!(raft.directory().status(&certificate, response.node), Ok(PeerStatus::Member { .. })) {
+            if matches!(
+                raft.directory().status(&certificate, response.node),
+                Ok(PeerStatus::Member { .. })
+            ) {
                 accept_address(raft, response.node, response.addr);
-                self.hints.extend(response.moved_voters.into_iter().filter(|addr| is_plausible(*addr)).take(PER_ROUND));
-                is_displaced |= response.recorded.is_some_and(|recorded| recorded != config.address);
+                self.hints.extend(
+                    response
+                        .moved_voters
+                        .into_iter()
+                        .filter(|addr| is_plausible(*addr))
+                        .take(PER_ROUND),
+                );
+                is_displaced |=
+                    response.recorded.is_some_and(|recorded| recorded != config.address);
             }
         }
         is_displaced
     }
 
     /// The hints, plus seeds, voters and directors in rotation.
-    fn targets(&mut self, config: &AgentConfig, raft: &RaftNode, count: usize) -> BTreeSet<SocketAddr> {
+    fn targets(
+        &mut self,
+        config: &AgentConfig,
+        raft: &RaftNode,
+        count: usize,
+    ) -> BTreeSet<SocketAddr> {
         let (state, voters) = (raft.state().borrow().clone(), raft.view().borrow().voters.clone());
         let members = voters.into_iter().chain(state.directors().map(|node| node.id));
-        let known = members.filter_map(|id| raft.directory().address_of(id)).chain(config.seeds.iter().copied());
+        let known = members
+            .filter_map(|id| raft.directory().address_of(id))
+            .chain(config.seeds.iter().copied());
         let known: BTreeSet<SocketAddr> = known.filter(|addr| *addr != config.address).collect();
         self.turn = (self.turn + count) % known.len().max(1);
-        let hints = std::mem::take(&mut self.hints).into_iter().filter(|addr| *addr != config.address).take(PER_ROUND);
+        let hints = std::mem::take(&mut self.hints)
+            .into_iter()
+            .filter(|addr| *addr != config.address)
+            .take(PER_ROUND);
         known.iter().copied().cycle().skip(self.turn).take(count).chain(hints).collect()
     }
 }

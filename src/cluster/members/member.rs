@@ -1,8 +1,8 @@
 //! A running cluster member: its Raft and the services that it offers to other members.
 
 use super::{io::identity::NodeIdentity, recent_admissions::RecentAdmissions};
+use crate::{raft::RaftNode, rpc::RequestInbox};
 use lvs_transport::bulk_message::BulkInbox;
-use crate::{rpc::RequestInbox, raft::RaftNode};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},

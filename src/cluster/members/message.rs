@@ -1,8 +1,8 @@
 //! RPC types for joining, certificates, CA keys and address discovery.
 
 use super::request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin};
+use crate::rpc::{Method, Rpc};
 use lvs_model::{Fingerprint, NodeId};
-use crate::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use zeroize::Zeroizing;

@@ -1,8 +1,8 @@
 //! Nodes that this leader admitted recently, which count as live until gossip sees them.
 
+use crate::raft::Liveness;
 use lvs_base::clock::BootInstant;
 use lvs_model::NodeName;
-use crate::raft::Liveness;
 use std::{collections::BTreeMap, time::Duration};
 
 /// For this long, another node that claims the name is rejected.
@@ -35,7 +35,8 @@ mod tests {
     fn admission_counts_until_failure_or_timeout() {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let name: NodeName = "a".parse().unwrap();
-        let (mut recent_admissions, mut liveness) = (RecentAdmissions::default(), Liveness::default());
+        let (mut recent_admissions, mut liveness) =
+            (RecentAdmissions::default(), Liveness::default());
         let observe = |liveness: &mut Liveness, live: bool, seconds| {
             let live = if live { BTreeSet::from([name.clone()]) } else { BTreeSet::new() };
             liveness.update([name.clone()].iter(), &live, at(seconds));

@@ -8,11 +8,23 @@ use super::{
     join_settings::external_credentials,
     recovery_plan::{Recoverer, RecoveryPlan, RecoveryRefusal, plan},
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_model::{config::AgentConfig, codec::CodecError, NodeName, state::{ClusterState, Joining}};
-use lvs_transport::{authority::{self, Authority, AuthorityError, NodeSubject}, io::files::{self, FileError}, tls::{Credentials, Trust}};
-use crate::{rpc::Peers, raft::{AppliedState, LogPosition, Replacement, StoreError}};
+use crate::{
+    raft::{AppliedState, LogPosition, Replacement, StoreError},
+    rpc::Peers,
+};
 use futures_util::future::join_all;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{
+    NodeName,
+    codec::CodecError,
+    config::AgentConfig,
+    state::{ClusterState, Joining},
+};
+use lvs_transport::{
+    authority::{self, Authority, AuthorityError, NodeSubject},
+    io::files::{self, FileError},
+    tls::{Credentials, Trust},
+};
 use std::{io, net::SocketAddr, time::Duration};
 
 /// Timeout for probing each director listed in the backup.
@@ -25,14 +37,13 @@ pub enum RecoverError {
     #[error(
         "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if it has no quorum, then `lvs-agent join` here with a token"
     )]
-    DirectorAlive {
-        name: NodeName,
-        addr: SocketAddr,
-    },
+    DirectorAlive { name: NodeName, addr: SocketAddr },
     /// agent.toml and the cluster disagree about who issues certificates, or `[tls]` is unusable.
     #[error("{0}")]
     Tls(String),
-    #[error("neither this node nor the backup has the key of the cluster's CA: use a backup that was made on another director")]
+    #[error(
+        "neither this node nor the backup has the key of the cluster's CA: use a backup that was made on another director"
+    )]
     NoAuthorityKey,
     #[error("cannot create the data directory")]
     DataDir(#[source] io::Error),
@@ -68,8 +79,18 @@ impl Recovery {
         let key = files::node_key(dir)?.public();
         let replica = replica.filter(|replica| !replica.state.cluster_id.is_empty());
         let node = Recoverer {
-            joining: Joining { name, roles, addr: config.address, zone, key, keeps_id: false, token: None },
-            member: identity.as_ref().map(|identity| (identity.cluster_id.as_str(), identity.node_id)),
+            joining: Joining {
+                name,
+                roles,
+                addr: config.address,
+                zone,
+                key,
+                keeps_id: false,
+                token: None,
+            },
+            member: identity
+                .as_ref()
+                .map(|identity| (identity.cluster_id.as_str(), identity.node_id)),
             replica: replica.map(|replica| (&*replica.state, LogPosition::from_applied(replica))),
         };
         let plan = plan(node, backup.as_ref(), BootClock.unix_now())?;
@@ -108,14 +129,22 @@ impl Recovery {
         self.authorities.iter().try_for_each(|authority| files::save_authority(dir, authority))?;
         if let Some(issuer) = self.issuer() {
             let roles = &state.nodes[&config.node].roles;
-            let subject = NodeSubject { cluster_id: &state.cluster_id, name: &config.node, id: *me, roles };
-            let certificate = issuer.sign_node(&authority::request(&files::node_key(dir)?), &subject, now)?;
+            let subject =
+                NodeSubject { cluster_id: &state.cluster_id, name: &config.node, id: *me, roles };
+            let certificate =
+                issuer.sign_node(&authority::request(&files::node_key(dir)?), &subject, now)?;
             files::save_trusted(dir, &trusted(state))?;
             files::save_certificate(dir, &[certificate.der, issuer.certificate().to_vec()])?;
         }
         log.install(dir, &state.cluster_id, *me)?;
         let (cluster_id, name) = (state.cluster_id.clone(), config.node.clone());
-        let identity = NodeIdentity { cluster_id, node_id: *me, name, timing: state.timing, bootstrap_peers: Vec::new() };
+        let identity = NodeIdentity {
+            cluster_id,
+            node_id: *me,
+            name,
+            timing: state.timing,
+            bootstrap_peers: Vec::new(),
+        };
         identity.save(dir)?;
         tracing::warn!(
             cluster = identity.cluster_id,
@@ -133,23 +162,33 @@ fn trusted(state: &ClusterState) -> Vec<Vec<u8>> {
 /// Credentials that recognise the cluster's nodes.
 fn credentials(config: &AgentConfig, state: &ClusterState) -> Result<Credentials, RecoverError> {
     let mismatch = |text: &str| Err(RecoverError::Tls(text.to_owned()));
-    match (external_credentials(config).map_err(RecoverError::Tls)?, state.security.uses_external_ca()) {
+    match (
+        external_credentials(config).map_err(RecoverError::Tls)?,
+        state.security.uses_external_ca(),
+    ) {
         (Some(credentials), true) => Ok(credentials),
-        (None, false) => {
-            Credentials::new(None, Trust::Authorities(trusted(state))).map_err(|error| RecoverError::Tls(error.to_string()))
-        }
-        (None, true) => mismatch("the cluster uses an external CA: add [tls] to agent.toml and restart the agent"),
-        (Some(_), false) => mismatch("the cluster uses its built-in CA: remove [tls] from agent.toml and restart the agent"),
+        (None, false) => Credentials::new(None, Trust::Authorities(trusted(state)))
+            .map_err(|error| RecoverError::Tls(error.to_string())),
+        (None, true) => mismatch(
+            "the cluster uses an external CA: add [tls] to agent.toml and restart the agent",
+        ),
+        (Some(_), false) => mismatch(
+            "the cluster uses its built-in CA: remove [tls] from agent.toml and restart the agent",
+        ),
     }
 }
 
 /// A running director has a newer state than any backup, and may hold the VIPs.
-async fn refuse_if_alive(state: &ClusterState, config: &AgentConfig, credentials: Credentials) -> Result<(), RecoverError> {
+async fn refuse_if_alive(
+    state: &ClusterState,
+    config: &AgentConfig,
+    credentials: Credentials,
+) -> Result<(), RecoverError> {
     let peers = &Peers::for_non_member(credentials);
-    let probes = state
-        .directors()
-        .filter(|node| node.addr != config.address)
-        .map(|node| async move { peers.certificate_at(node.addr, PROBE_TIMEOUT).await.ok().map(|_| node) });
+    let probes =
+        state.directors().filter(|node| node.addr != config.address).map(|node| async move {
+            peers.certificate_at(node.addr, PROBE_TIMEOUT).await.ok().map(|_| node)
+        });
     match join_all(probes).await.into_iter().flatten().next() {
         Some(node) => Err(RecoverError::DirectorAlive { name: node.name.clone(), addr: node.addr }),
         None => Ok(()),

@@ -4,8 +4,11 @@
 //! any lagging follower, so it cannot continue as a second cluster.
 
 use super::backup::Backup;
-use lvs_model::{NodeId, NodeName, NodeRecord, Role, state::{ClusterState, Command, CommandRefusal, Joining}};
 use crate::raft::LogPosition;
+use lvs_model::{
+    NodeId, NodeName, NodeRecord, Role,
+    state::{ClusterState, Command, CommandRefusal, Joining},
+};
 use std::time::Duration;
 
 /// Node IDs to skip, because the lost leader may have assigned some that are unknown here.
@@ -16,15 +19,14 @@ pub enum RecoveryRefusal {
     /// There is neither a local replica nor a backup.
     #[error("this node has no usable copy of the cluster's state: pass a backup with --from FILE")]
     NoState,
-    #[error("{0} is not a director: run this on a director, or with --from FILE on a machine whose agent.toml has that role")]
+    #[error(
+        "{0} is not a director: run this on a director, or with --from FILE on a machine whose agent.toml has that role"
+    )]
     NoDirector(NodeName),
     #[error(
         "the backup belongs to cluster {theirs}, but this node is in {ours}: run `lvs-agent leave --force` here first, or use another backup"
     )]
-    OtherCluster {
-        theirs: String,
-        ours: String,
-    },
+    OtherCluster { theirs: String, ours: String },
     /// With an external CA, survivors would reject a name that they do not know.
     #[error(
         "with an external CA, this node must take the name of a lost member: set `node` in agent.toml and install a certificate for that name"
@@ -57,19 +59,31 @@ pub struct RecoveryPlan {
 }
 
 /// Combines the local replica and a backup, and makes the node a director in the result.
-pub fn plan(node: Recoverer<'_>, backup: Option<&Backup>, unix_now: Duration) -> Result<RecoveryPlan, RecoveryRefusal> {
+pub fn plan(
+    node: Recoverer<'_>,
+    backup: Option<&Backup>,
+    unix_now: Duration,
+) -> Result<RecoveryPlan, RecoveryRefusal> {
     let Recoverer { mut joining, member, replica } = node;
     let (mut state, position) = match (replica, backup) {
         (None, None) => return Err(RecoveryRefusal::NoState),
         (Some((own, position)), None) => {
-            joining.roles = own.nodes.get(&joining.name).map_or(joining.roles, |record| record.roles.clone());
+            joining.roles =
+                own.nodes.get(&joining.name).map_or(joining.roles, |record| record.roles.clone());
             (own.clone(), position)
         }
-        (Some((own, position)), Some(backup)) if position >= backup.position => (with_rules_of(&backup.state, own), position),
+        (Some((own, position)), Some(backup)) if position >= backup.position => {
+            (with_rules_of(&backup.state, own), position)
+        }
         (_, Some(backup)) => (backup.state.clone(), backup.position),
     };
-    if let Some(((ours, _), backup)) = member.zip(backup).filter(|((ours, _), backup)| *ours != backup.state.cluster_id) {
-        return Err(RecoveryRefusal::OtherCluster { theirs: backup.state.cluster_id.clone(), ours: ours.to_owned() });
+    if let Some(((ours, _), backup)) =
+        member.zip(backup).filter(|((ours, _), backup)| *ours != backup.state.cluster_id)
+    {
+        return Err(RecoveryRefusal::OtherCluster {
+            theirs: backup.state.cluster_id.clone(),
+            ours: ours.to_owned(),
+        });
     }
     if !joining.roles.has(Role::Director) {
         return Err(RecoveryRefusal::NoDirector(joining.name));
@@ -82,11 +96,17 @@ pub fn plan(node: Recoverer<'_>, backup: Option<&Backup>, unix_now: Duration) ->
             state.next_node = state.next_node.max(id.0).saturating_add(SKIPPED_IDS);
             state.nodes.insert(name.clone(), NodeRecord { id, name, roles, addr, zone, key });
         }
-        None if state.security.uses_external_ca() && !state.nodes.contains_key(&name) => return Err(RecoveryRefusal::UnknownName),
+        None if state.security.uses_external_ca() && !state.nodes.contains_key(&name) => {
+            return Err(RecoveryRefusal::UnknownName);
+        }
         // Survivors accept an unknown director only if its ID is above all that they know.
         None => state.next_node = LogPosition::beyond(state.next_node, unix_now),
     }
-    let joined = state.apply(&Command::NodeJoined(Joining { keeps_id: member.is_some(), token: None, ..joining }))?;
+    let joined = state.apply(&Command::NodeJoined(Joining {
+        keeps_id: member.is_some(),
+        token: None,
+        ..joining
+    }))?;
     let me = joined.expect("a join assigns an ID");
     state.nodes_in_maintenance.retain(|name, _| state.nodes.contains_key(name));
     Ok(RecoveryPlan { state, me, position })
@@ -111,7 +131,10 @@ fn with_rules_of(backup: &ClusterState, own: &ClusterState) -> ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{MaintenanceChange, PublicKey, state::fixture::{cluster, joining, name}};
+    use lvs_model::{
+        MaintenanceChange, PublicKey,
+        state::fixture::{cluster, joining, name},
+    };
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -120,7 +143,13 @@ mod tests {
     }
 
     fn backup(state: &ClusterState) -> Backup {
-        Backup { made_by: name("d1"), made_unix_s: 1, position: at(10), state: state.clone(), authorities: Vec::new() }
+        Backup {
+            made_by: name("d1"),
+            made_unix_s: 1,
+            position: at(10),
+            state: state.clone(),
+            authorities: Vec::new(),
+        }
     }
 
     fn member<'a>(state: &'a ClusterState, node: &str) -> Recoverer<'a> {
@@ -143,17 +172,27 @@ mod tests {
         let joining = Joining { key: PublicKey([9; 32]), ..joining("d1", 77, Role::Director) };
         let new = Recoverer { joining, member: None, replica: None };
         let first = plan(new.clone(), Some(&backup(&state)), NOW).unwrap();
-        assert!(first.me.0 > state.next_node + SKIPPED_IDS && first.state.nodes.keys().eq(state.nodes.keys()));
+        assert!(
+            first.me.0 > state.next_node + SKIPPED_IDS
+                && first.state.nodes.keys().eq(state.nodes.keys())
+        );
         assert!(first.state.security.keyring.stale, "the lost machine knew the gossip key");
         let second = plan(new, Some(&backup(&state)), NOW + Duration::from_secs(60)).unwrap();
-        assert!(second.me.0 > first.state.next_node, "a second recovery from the same file reuses no ID");
+        assert!(
+            second.me.0 > first.state.next_node,
+            "a second recovery from the same file reuses no ID"
+        );
     }
 
     #[test]
     fn older_backup_restores_overrides_but_not_members() {
         let (mut then, mut now) = (cluster(), cluster());
-        then.apply(&Command::Maintenance { of: "r1".parse().unwrap(), change: MaintenanceChange::Disable, at_unix_s: 1 })
-            .unwrap();
+        then.apply(&Command::Maintenance {
+            of: "r1".parse().unwrap(),
+            change: MaintenanceChange::Disable,
+            at_unix_s: 1,
+        })
+        .unwrap();
         now.apply(&Command::NodeJoined(joining("late", 88, Role::RealServer))).unwrap();
         let plan = plan(member(&now, "d1"), Some(&backup(&then)), NOW).unwrap();
         assert!(!then.maintenance.is_empty());
@@ -163,9 +202,15 @@ mod tests {
     #[test]
     fn wrong_node_or_backup_is_refused() {
         let state = cluster();
-        assert!(matches!(plan(member(&state, "r1"), None, NOW), Err(RecoveryRefusal::NoDirector(_))));
+        assert!(matches!(
+            plan(member(&state, "r1"), None, NOW),
+            Err(RecoveryRefusal::NoDirector(_))
+        ));
         let other = backup(&ClusterState { cluster_id: "other".to_owned(), ..cluster() });
-        assert!(matches!(plan(member(&state, "d1"), Some(&other), NOW), Err(RecoveryRefusal::OtherCluster { .. })));
+        assert!(matches!(
+            plan(member(&state, "d1"), Some(&other), NOW),
+            Err(RecoveryRefusal::OtherCluster { .. })
+        ));
         let damaged = Recoverer { replica: None, ..member(&state, "d1") };
         assert!(matches!(plan(damaged, None, NOW), Err(RecoveryRefusal::NoState)));
     }

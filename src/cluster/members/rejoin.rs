@@ -2,10 +2,19 @@
 //! the new CA, and the member's registered key authenticates it to a director. It keeps its data,
 //! and no leader is needed, since it may be the missing vote.
 
-use super::{certify::verify_issued, message::CertifyRequest, request::CertifyRefusal, member::ClusterMember};
-use lvs_transport::{authority, certificate::{Certificate, Subject}, fingerprint::fingerprint, io::files::{self, FileError}, tls::{Credentials, TlsError, Trust}, token::JoinToken};
-use lvs_model::{NodeId, NodeName, PublicKey, Role};
+use super::{
+    certify::verify_issued, member::ClusterMember, message::CertifyRequest, request::CertifyRefusal,
+};
 use crate::rpc::{CallError, Peers};
+use lvs_model::{NodeId, NodeName, PublicKey, Role};
+use lvs_transport::{
+    authority,
+    certificate::{Certificate, Subject},
+    fingerprint::fingerprint,
+    io::files::{self, FileError},
+    tls::{Credentials, TlsError, Trust},
+    token::JoinToken,
+};
 use std::{
     collections::{BTreeSet, VecDeque},
     io::ErrorKind,
@@ -27,20 +36,19 @@ pub enum RejoinError {
     #[error(
         "this node is in cluster {ours}, but the token's cluster has no member with this node's key: if that is another cluster, run `lvs-agent leave` here; if it is the same one and has removed this node or was recreated, run `lvs-agent leave --force`; then repeat the `lvs-agent join`"
     )]
-    NoMember {
-        ours: String,
-    },
+    NoMember { ours: String },
     /// The token belongs to another cluster.
     #[error(
         "the token is for cluster {theirs}, but this node is in {ours}: to switch, first run `lvs-agent leave` here, or `lvs-agent leave --force` if {ours} no longer exists"
     )]
-    OtherCluster {
-        theirs: String,
-        ours: String,
-    },
-    #[error("the cluster's CA was replaced after the token was created: create another with `lvs-agent token create` on a director")]
+    OtherCluster { theirs: String, ours: String },
+    #[error(
+        "the cluster's CA was replaced after the token was created: create another with `lvs-agent token create` on a director"
+    )]
     OldToken,
-    #[error("no director signed a certificate for this node: {0}; use a director as SEED, and create the token on it")]
+    #[error(
+        "no director signed a certificate for this node: {0}; use a director as SEED, and create the token on it"
+    )]
     AllFailed(String),
     #[error(transparent)]
     Keys(#[from] FileError),
@@ -60,7 +68,11 @@ enum RejoinOutcome {
 impl ClusterMember {
     /// Obtains a certificate from any director of the token's cluster, starting with `seeds`.
     /// Returns it followed by the token's CA (DER). Writes nothing.
-    pub async fn rejoin(&self, seeds: &[SocketAddr], token: &JoinToken) -> Result<Vec<Vec<u8>>, RejoinError> {
+    pub async fn rejoin(
+        &self,
+        seeds: &[SocketAddr],
+        token: &JoinToken,
+    ) -> Result<Vec<Vec<u8>>, RejoinError> {
         let key = files::node_key(self.data_dir())?;
         let peers = Peers::for_non_member(Credentials::new(None, Trust::Pinned(token.pin()))?);
         let csr = authority::request(&key);
@@ -79,7 +91,9 @@ impl ClusterMember {
                 RejoinOutcome::Wait(pause) => format!("rate limited for {} s", pause.as_secs()),
                 RejoinOutcome::Redirect(names) => {
                     asked.insert(addr);
-                    queue.extend(self.addresses_of(&names).into_iter().filter(|at| asked.insert(*at)));
+                    queue.extend(
+                        self.addresses_of(&names).into_iter().filter(|at| asked.insert(*at)),
+                    );
                     "it is not a director with the CA key".to_owned()
                 }
                 RejoinOutcome::NoMember => {
@@ -92,17 +106,28 @@ impl ClusterMember {
             tried.push(format!("{addr}: {why}"));
         }
         let ours = self.raft().cluster_id().to_owned();
-        Err(if is_no_member { RejoinError::NoMember { ours } } else { RejoinError::AllFailed(tried.join("; ")) })
+        Err(if is_no_member {
+            RejoinError::NoMember { ours }
+        } else {
+            RejoinError::AllFailed(tried.join("; "))
+        })
     }
 
     /// A seed may be any member, and may lie, so accept only a certificate signed by the token's
     /// CA.
-    fn check(&self, chain: Vec<Vec<u8>>, key: PublicKey, token: &JoinToken) -> Result<Vec<Vec<u8>>, RejoinError> {
-        let pinned: Vec<Vec<u8>> = chain.iter().skip(1).filter(|der| token.is_for(&fingerprint(der))).cloned().collect();
+    fn check(
+        &self,
+        chain: Vec<Vec<u8>>,
+        key: PublicKey,
+        token: &JoinToken,
+    ) -> Result<Vec<Vec<u8>>, RejoinError> {
+        let pinned: Vec<Vec<u8>> =
+            chain.iter().skip(1).filter(|der| token.is_for(&fingerprint(der))).cloned().collect();
         if pinned.is_empty() {
             return Err(RejoinError::OldToken);
         }
-        let leaf: Certificate = verify_issued(&chain, key, &pinned).map_err(RejoinError::AllFailed)?;
+        let leaf: Certificate =
+            verify_issued(&chain, key, &pinned).map_err(RejoinError::AllFailed)?;
         let ours = self.raft().cluster_id().to_owned();
         if let Some(theirs) = leaf.cluster_id.filter(|theirs| *theirs != ours) {
             return Err(RejoinError::OtherCluster { theirs, ours });
@@ -118,8 +143,15 @@ impl ClusterMember {
     /// The last known addresses of these directors, or of all directors if `names` is empty.
     fn addresses_of(&self, names: &[NodeName]) -> Vec<SocketAddr> {
         let state = self.raft().published().borrow().state.clone();
-        let peer_addrs = self.identity().bootstrap_peers.iter().map(|peer_addrs| (peer_addrs.id, &peer_addrs.name, peer_addrs.addr));
-        let directors = state.nodes.values().filter(|node| node.roles.has(Role::Director) || names.contains(&node.name));
+        let peer_addrs = self
+            .identity()
+            .bootstrap_peers
+            .iter()
+            .map(|peer_addrs| (peer_addrs.id, &peer_addrs.name, peer_addrs.addr));
+        let directors = state
+            .nodes
+            .values()
+            .filter(|node| node.roles.has(Role::Director) || names.contains(&node.name));
         let known = directors.map(|node| (node.id, &node.name, node.addr)).chain(peer_addrs);
         let wanted = |(id, name, _): &(NodeId, &NodeName, SocketAddr)| {
             *id != self.raft().id() && (names.is_empty() || names.contains(name))
@@ -133,16 +165,21 @@ async fn request_from(peers: &Peers, addr: SocketAddr, csr: &[u8]) -> RejoinOutc
         Ok(Ok(chain)) => RejoinOutcome::Chain(chain),
         Ok(Err(CertifyRefusal::NotHere { directors })) => RejoinOutcome::Redirect(directors),
         Ok(Err(CertifyRefusal::NoMember)) => RejoinOutcome::NoMember,
-        Ok(Err(CertifyRefusal::TooOften { wait_s })) => RejoinOutcome::Wait(Duration::from_secs(wait_s)),
+        Ok(Err(CertifyRefusal::TooOften { wait_s })) => {
+            RejoinOutcome::Wait(Duration::from_secs(wait_s))
+        }
         Ok(Err(refusal)) => RejoinOutcome::Failed(refusal.to_string()),
         Err(CallError::Failed { reason: why, .. }) => RejoinOutcome::Failed(why),
         // A reset before TLS means that this address is rate limited.
-        Err(CallError::Tls { source, .. }) if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
+        Err(CallError::Tls { source, .. })
+            if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) =>
+        {
             RejoinOutcome::Wait(RATE_LIMIT_DELAY)
         }
-        Err(error @ CallError::Tls { .. }) => {
-            RejoinOutcome::Failed(format!("{}, so the token belongs to another cluster or predates its CA", error.reason()))
-        }
+        Err(error @ CallError::Tls { .. }) => RejoinOutcome::Failed(format!(
+            "{}, so the token belongs to another cluster or predates its CA",
+            error.reason()
+        )),
         Err(error) => RejoinOutcome::Failed(error.reason()),
     }
 }

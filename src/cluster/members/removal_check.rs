@@ -15,7 +15,9 @@ pub struct RemovalCheck<'a> {
 
 impl RemovalCheck<'_> {
     fn is_reachable(&self, id: NodeId) -> bool {
-        self.state.node_by_id(id).is_some_and(|node| self.view.nodes.get(&node.name).is_some_and(|reachable| reachable.live))
+        self.state.node_by_id(id).is_some_and(|node| {
+            self.view.nodes.get(&node.name).is_some_and(|reachable| reachable.live)
+        })
     }
 
     /// Checks that the remaining voters can revoke the node's vote, which happens after it has
@@ -30,8 +32,17 @@ impl RemovalCheck<'_> {
         let others: Vec<NodeId> = self.voters.iter().copied().filter(|id| *id != gone).collect();
         let (wanted, there) = match others.len() {
             // A sole voter passes its vote to any other member.
-            0 => (1, self.state.nodes.values().filter(|node| node.id != gone && self.is_reachable(node.id)).count()),
-            others_vote => (others_vote / 2 + 1, others.iter().filter(|id| self.is_reachable(**id)).count()),
+            0 => (
+                1,
+                self.state
+                    .nodes
+                    .values()
+                    .filter(|node| node.id != gone && self.is_reachable(node.id))
+                    .count(),
+            ),
+            others_vote => {
+                (others_vote / 2 + 1, others.iter().filter(|id| self.is_reachable(**id)).count())
+            }
         };
         if there >= wanted {
             return Ok(());
@@ -44,7 +55,9 @@ impl RemovalCheck<'_> {
     /// The reachable directors that have this CA's private key.
     pub fn signers(&self, ca: Fingerprint) -> BTreeSet<&NodeName> {
         let live = self.view.nodes.iter().filter(|(_, node)| node.live);
-        let signs = live.filter(|(_, node)| node.info.as_ref().is_some_and(|facts| facts.key_inventory.signs.contains(&ca)));
+        let signs = live.filter(|(_, node)| {
+            node.info.as_ref().is_some_and(|facts| facts.key_inventory.signs.contains(&ca))
+        });
         signs.map(|(name, _)| name).filter(|name| self.state.is_director(name)).collect()
     }
 
@@ -64,7 +77,9 @@ impl RemovalCheck<'_> {
             "make another node a director too (`lvs-agent node set-roles NAME --roles` with its current roles plus director, or join a new one), or remove the other nodes first"
         };
         if !others.clone().any(|name| self.state.is_director(name)) {
-            return Err(format!("{gone} is the only director, and the cluster cannot work without one: {todo}"));
+            return Err(format!(
+                "{gone} is the only director, and the cluster cannot work without one: {todo}"
+            ));
         }
         let Some(issuing) = self.state.security.authorities.issuing else { return Ok(()) };
         let signers = self.signers(issuing);
@@ -84,15 +99,23 @@ impl RemovalCheck<'_> {
             let (vips, services) = (rules.vips.len(), rules.services.len());
             let rules = match vips + services {
                 0 => String::new(),
-                _ => format!("its configuration ({vips} in [[vip]], {services} in [[service]]; save it with `lvs-agent export`), "),
+                _ => format!(
+                    "its configuration ({vips} in [[vip]], {services} in [[service]]; save it with `lvs-agent export`), "
+                ),
             };
-            let ca = if security.uses_external_ca() { "" } else { ", its CA key, its tokens and remote identities" };
+            let ca = if security.uses_external_ca() {
+                ""
+            } else {
+                ", its CA key, its tokens and remote identities"
+            };
             return Some(format!(
                 "{gone} is the only node of cluster {cluster_id}, which ends with it: {rules}its log{ca} will be lost permanently"
             ));
         }
-        let others: Vec<&NodeName> = nodes.keys().filter(|name| *name != gone && self.state.is_director(name)).collect();
-        let is_reachable = |name: &&NodeName| nodes.get(*name).is_some_and(|node| self.is_reachable(node.id));
+        let others: Vec<&NodeName> =
+            nodes.keys().filter(|name| *name != gone && self.state.is_director(name)).collect();
+        let is_reachable =
+            |name: &&NodeName| nodes.get(*name).is_some_and(|node| self.is_reachable(node.id));
         if !self.state.is_director(gone) || others.iter().any(is_reachable) {
             return None;
         }
@@ -115,30 +138,46 @@ impl RemovalCheck<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::{NodeInfo, KeyInventory, NodeView};
-    use lvs_model::state::{Command, SecurityChange, fixture::{cluster, name}};
+    use crate::gossip::{KeyInventory, NodeInfo, NodeView};
+    use lvs_model::state::{
+        Command, SecurityChange,
+        fixture::{cluster, name},
+    };
 
     const CA: Fingerprint = Fingerprint([1; 32]);
     const NEXT: Fingerprint = Fingerprint([2; 32]);
 
     /// A view in which the first list of nodes is reachable and the second has CA keys.
-    fn view(state: &ClusterState, reachable: &[&str], signs: &[(&str, Fingerprint)]) -> ClusterView {
-        let nodes = state.nodes.values().filter(|node| reachable.contains(&node.name.as_str())).map(|node| {
-            let has = signs.iter().filter(|(node_name, _)| *node_name == node.name.as_str()).map(|(_, ca)| *ca);
-            let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
-            let facts = NodeInfo {
-                roles: node.roles.clone(),
-                addr: node.addr,
-                version: String::new(),
-                kernel: Vec::new(),
-                key_inventory: holds,
-                withdrawn: false,
-                lacks_scripts: false,
-                build: Default::default(),
-                replica: Default::default(),
-            };
-            (node.name.clone(), NodeView { live: true, info: Some(facts), ..NodeView::default() })
-        });
+    fn view(
+        state: &ClusterState,
+        reachable: &[&str],
+        signs: &[(&str, Fingerprint)],
+    ) -> ClusterView {
+        let nodes =
+            state.nodes.values().filter(|node| reachable.contains(&node.name.as_str())).map(
+                |node| {
+                    let has = signs
+                        .iter()
+                        .filter(|(node_name, _)| *node_name == node.name.as_str())
+                        .map(|(_, ca)| *ca);
+                    let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
+                    let facts = NodeInfo {
+                        roles: node.roles.clone(),
+                        addr: node.addr,
+                        version: String::new(),
+                        kernel: Vec::new(),
+                        key_inventory: holds,
+                        withdrawn: false,
+                        lacks_scripts: false,
+                        build: Default::default(),
+                        replica: Default::default(),
+                    };
+                    (
+                        node.name.clone(),
+                        NodeView { live: true, info: Some(facts), ..NodeView::default() },
+                    )
+                },
+            );
         ClusterView { nodes: nodes.collect() }
     }
 
@@ -153,11 +192,16 @@ mod tests {
         let (state, three) = (cluster(), voters(&[1, 2, 3]));
         let check = |reachable: &[&str], gone: u64| {
             let view = view(&state, reachable, &[]);
-            RemovalCheck { state: &state, view: &view, voters: &three }.check_quorum_without(NodeId(gone))
+            RemovalCheck { state: &state, view: &view, voters: &three }
+                .check_quorum_without(NodeId(gone))
         };
         assert_eq!(check(&ALL, 1), Ok(()));
         assert_eq!(check(&["d1", "d2"], 4), Ok(()), "it does not vote");
-        assert!(check(&["d1", "d2"], 1).unwrap_err().starts_with("without that node only 1 of the 2 voters"));
+        assert!(
+            check(&["d1", "d2"], 1)
+                .unwrap_err()
+                .starts_with("without that node only 1 of the 2 voters")
+        );
     }
 
     #[test]
@@ -166,9 +210,14 @@ mod tests {
         ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
         let check = |reachable: &[&str]| {
             let view = view(&state, reachable, &[]);
-            RemovalCheck { state: &state, view: &view, voters: &one }.check_quorum_without(NodeId(1))
+            RemovalCheck { state: &state, view: &view, voters: &one }
+                .check_quorum_without(NodeId(1))
         };
-        assert_eq!(check(&["d1", "d2"]), Ok(()), "the founder of a two-node cluster can be removed");
+        assert_eq!(
+            check(&["d1", "d2"]),
+            Ok(()),
+            "the founder of a two-node cluster can be removed"
+        );
         assert!(check(&["d1"]).is_err());
     }
 
@@ -179,17 +228,31 @@ mod tests {
         let check = |state: &ClusterState, reachable: &[&str], signs: &[&str], gone: &str| {
             let signs: Vec<_> = signs.iter().map(|node_name| (*node_name, CA)).collect();
             let (view, voters) = (view(state, reachable, &signs), voters(&[1, 2, 3]));
-            RemovalCheck { state, view: &view, voters: &voters }.check_directors_without(&name(gone))
+            RemovalCheck { state, view: &view, voters: &voters }
+                .check_directors_without(&name(gone))
         };
         assert_eq!(check(&state, &ALL, &["d1", "d2"], "d1"), Ok(()));
         assert_eq!(check(&state, &ALL, &["d1"], "d2"), Ok(()));
         assert_eq!(check(&state, &ALL, &["d1"], "r1"), Ok(()));
         assert!(check(&state, &ALL, &["d1"], "d1").unwrap_err().contains("only d1 has the CA key"));
-        assert!(check(&state, &["d1", "r1", "r2"], &["d1", "d2"], "d1").is_err(), "d2 is unreachable");
-        assert_eq!(check(&state, &["d1"], &["d1"], "d2"), Ok(()), "a dead node's key is already lost");
-        assert_eq!(check(&state, &ALL, &[], "d1"), Ok(()), "no director has the key, so nothing is lost");
+        assert!(
+            check(&state, &["d1", "r1", "r2"], &["d1", "d2"], "d1").is_err(),
+            "d2 is unreachable"
+        );
+        assert_eq!(
+            check(&state, &["d1"], &["d1"], "d2"),
+            Ok(()),
+            "a dead node's key is already lost"
+        );
+        assert_eq!(
+            check(&state, &ALL, &[], "d1"),
+            Ok(()),
+            "no director has the key, so nothing is lost"
+        );
         state.apply(&Command::NodeLeft(name("d2"))).unwrap();
-        assert!(check(&state, &ALL, &["d1"], "d1").unwrap_err().contains("d1 is the only director"));
+        assert!(
+            check(&state, &ALL, &["d1"], "d1").unwrap_err().contains("d1 is the only director")
+        );
         ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
         assert_eq!(check(&state, &ALL, &["d1"], "d1"), Ok(()), "it is alone");
     }
@@ -205,13 +268,22 @@ mod tests {
         assert_eq!(check(&state, &["d1", "r1", "r2"], "r1"), None, "it is not a director");
         let last = check(&state, &["d1", "r1", "r2"], "d1").unwrap();
         assert!(last.starts_with("d1 is the last reachable director: until d2 is back"), "{last}");
-        ["d2", "r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
+        ["d2", "r1", "r2"]
+            .iter()
+            .for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
         let alone = check(&state, &["d1"], "d1").unwrap();
         assert!(
-            alone.starts_with(&format!("d1 is the only node of cluster {}, which ends with it", state.cluster_id)),
+            alone.starts_with(&format!(
+                "d1 is the only node of cluster {}, which ends with it",
+                state.cluster_id
+            )),
             "{alone}"
         );
-        assert!(alone.contains("save it with `lvs-agent export`") && alone.ends_with("will be lost permanently"), "{alone}");
+        assert!(
+            alone.contains("save it with `lvs-agent export`")
+                && alone.ends_with("will be lost permanently"),
+            "{alone}"
+        );
     }
 
     #[test]
@@ -226,7 +298,15 @@ mod tests {
         let added = SecurityChange::AuthorityAdded { fingerprint: NEXT, der: vec![2] };
         state.apply(&Command::Security(added)).unwrap();
         assert_eq!(check(&state, &[("d1", NEXT)], false), None);
-        assert_eq!(check(&state, &[("d1", CA)], true), None, "this node has the key but has not reported it yet");
-        assert_eq!(check(&state, &[("d1", CA), ("d2", NEXT)], false), Some(NEXT), "d2 is unreachable");
+        assert_eq!(
+            check(&state, &[("d1", CA)], true),
+            None,
+            "this node has the key but has not reported it yet"
+        );
+        assert_eq!(
+            check(&state, &[("d1", CA), ("d2", NEXT)], false),
+            Some(NEXT),
+            "d2 is unreachable"
+        );
     }
 }

@@ -1,8 +1,11 @@
 //! Decides when this node needs a new certificate, and which CA keys a director needs.
 
 use crate::gossip::KeyInventory;
+use lvs_model::{
+    Fingerprint, KeyId, NodeName, NodeRecord, Role, Roles,
+    state::{ClusterState, security::Authorities},
+};
 use lvs_transport::certificate::{Certificate, Subject};
-use lvs_model::{Fingerprint, KeyId, NodeName, NodeRecord, Role, Roles, state::{ClusterState, security::Authorities}};
 use std::{collections::BTreeSet, time::Duration};
 
 /// This node's current certificate.
@@ -40,7 +43,11 @@ pub fn renewal_reason(
 ) -> Option<RenewalReason> {
     let issuing = authorities.issuing?;
     let Some(OwnCertificate { leaf, issuer }) = own else { return Some(RenewalReason::Missing) };
-    let expected = Subject::Node { name: record.name.clone(), roles: record.roles.clone(), id: Some(record.id) };
+    let expected = Subject::Node {
+        name: record.name.clone(),
+        roles: record.roles.clone(),
+        id: Some(record.id),
+    };
     if !adopted.contains(issuer) {
         if *issuer != issuing {
             return Some(RenewalReason::Issuer);
@@ -68,7 +75,8 @@ pub fn still_adopted(
     issuer: Option<Fingerprint>,
     authorities: &Authorities,
 ) -> BTreeSet<Fingerprint> {
-    let unknown: BTreeSet<Fingerprint> = adopted.iter().copied().filter(|ca| !authorities.trusted.contains_key(ca)).collect();
+    let unknown: BTreeSet<Fingerprint> =
+        adopted.iter().copied().filter(|ca| !authorities.trusted.contains_key(ca)).collect();
     if issuer.is_none_or(|issuer| unknown.contains(&issuer)) { unknown } else { BTreeSet::new() }
 }
 
@@ -90,7 +98,11 @@ pub fn key_inventory(
 }
 
 /// Checks that an external certificate names this node and covers these roles.
-pub fn check_subject(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Result<(), String> {
+pub fn check_subject(
+    leaf: &Certificate,
+    node: &NodeName,
+    roles: Option<&Roles>,
+) -> Result<(), String> {
     let Subject::Node { name, roles: certified, .. } = &leaf.subject else {
         return Err(
             "this certificate belongs to a remote identity: issue one for this node, see `[tls]` in docs/security.md".to_owned()
@@ -119,8 +131,11 @@ pub fn check_subject(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>)
 /// True if a part of the state that renewal depends on has changed. The rest changes with every
 /// verdict.
 pub fn inputs_changed(before: &ClusterState, after: &ClusterState) -> bool {
-    let keys = |state: &ClusterState| state.security.keyring.keys.keys().copied().collect::<Vec<_>>();
-    before.security.authorities != after.security.authorities || before.nodes != after.nodes || keys(before) != keys(after)
+    let keys =
+        |state: &ClusterState| state.security.keyring.keys.keys().copied().collect::<Vec<_>>();
+    before.security.authorities != after.security.authorities
+        || before.nodes != after.nodes
+        || keys(before) != keys(after)
 }
 
 /// Exponential backoff.
@@ -157,7 +172,10 @@ pub fn wanted_authorities(record: &NodeRecord, authorities: &Authorities) -> BTr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{NodeId, PublicKey, state::{Command, Verdict, fixture}};
+    use lvs_model::{
+        NodeId, PublicKey,
+        state::{Command, Verdict, fixture},
+    };
 
     const OLD: Fingerprint = Fingerprint([1; 32]);
     const NEW: Fingerprint = Fingerprint([2; 32]);
@@ -191,7 +209,12 @@ mod tests {
         Authorities { issuing, ..Authorities::default() }
     }
 
-    fn reason(own: Option<&OwnCertificate>, role: Role, authorities: &Authorities, unix_s: u64) -> Option<RenewalReason> {
+    fn reason(
+        own: Option<&OwnCertificate>,
+        role: Role,
+        authorities: &Authorities,
+        unix_s: u64,
+    ) -> Option<RenewalReason> {
         renewal_reason(own, &record(role), authorities, &BTreeSet::new(), unix_s)
     }
 
@@ -213,8 +236,14 @@ mod tests {
     #[test]
     fn new_ca_or_roles_trigger_renewal() {
         let own = own(Role::Director, OLD);
-        assert_eq!(reason(Some(&own), Role::Director, &authorities(Some(NEW)), 1000), Some(RenewalReason::Issuer));
-        assert_eq!(reason(Some(&own), Role::RealServer, &authorities(Some(OLD)), 1000), Some(RenewalReason::Subject));
+        assert_eq!(
+            reason(Some(&own), Role::Director, &authorities(Some(NEW)), 1000),
+            Some(RenewalReason::Issuer)
+        );
+        assert_eq!(
+            reason(Some(&own), Role::RealServer, &authorities(Some(OLD)), 1000),
+            Some(RenewalReason::Subject)
+        );
     }
 
     #[test]
@@ -231,13 +260,24 @@ mod tests {
         };
         adopted = still_adopted(&adopted, Some(NEW), &state);
         assert_eq!(adopted, [NEW].into());
-        assert_eq!(need(&state, &adopted, Role::RealServer, 1000), None, "a lagging state is ignored");
+        assert_eq!(
+            need(&state, &adopted, Role::RealServer, 1000),
+            None,
+            "a lagging state is ignored"
+        );
         assert_eq!(need(&state, &adopted, Role::Director, 1200), Some(RenewalReason::Expiring));
         state.trusted.insert(NEW, vec![2]);
         assert_eq!(still_adopted(&adopted, Some(NEW), &state), BTreeSet::new(), "it has caught up");
         state.trusted.remove(&NEW);
-        assert_eq!(still_adopted(&adopted, Some(OLD), &state), BTreeSet::new(), "this node has moved to a known CA");
-        assert_eq!(need(&state, &BTreeSet::new(), Role::Director, 1000), Some(RenewalReason::Issuer));
+        assert_eq!(
+            still_adopted(&adopted, Some(OLD), &state),
+            BTreeSet::new(),
+            "this node has moved to a known CA"
+        );
+        assert_eq!(
+            need(&state, &BTreeSet::new(), Role::Director, 1000),
+            Some(RenewalReason::Issuer)
+        );
     }
 
     #[test]
@@ -245,24 +285,50 @@ mod tests {
         let expected = key_inventory(None, [KeyId(1)].into(), [OLD].into(), BTreeSet::new());
         assert_eq!((expected.issuer, expected.certificate_expires_unix_s), (Some(NO_ISSUER), None));
         assert_eq!((expected.keys, expected.authorities), ([KeyId(1)].into(), [OLD].into()));
-        assert_eq!(key_inventory(Some(&own(Role::Director, OLD)), BTreeSet::new(), BTreeSet::new(), [OLD].into()).issuer, Some(OLD));
+        assert_eq!(
+            key_inventory(
+                Some(&own(Role::Director, OLD)),
+                BTreeSet::new(),
+                BTreeSet::new(),
+                [OLD].into()
+            )
+            .issuer,
+            Some(OLD)
+        );
     }
 
     #[test]
     fn certificate_must_match_name_and_roles() {
         let leaf = own(Role::Director, OLD).leaf;
-        let check_subject = |node: &str, roles: &[Role]| check_subject(&leaf, &node.parse().unwrap(), Roles::new(roles.iter().copied()).as_ref());
+        let check_subject = |node: &str, roles: &[Role]| {
+            check_subject(&leaf, &node.parse().unwrap(), Roles::new(roles.iter().copied()).as_ref())
+        };
         assert_eq!(check_subject("n", &[Role::Director]), Ok(()));
         assert_eq!(check_subject("n", &[]), Ok(()), "no roles are required");
-        assert!(check_subject("m", &[]).unwrap_err().contains("has CN n, but in agent.toml this node is m"));
-        assert!(check_subject("n", &[Role::Director, Role::Witness]).unwrap_err().ends_with("also has OU lvs-witness"));
+        assert!(
+            check_subject("m", &[])
+                .unwrap_err()
+                .contains("has CN n, but in agent.toml this node is m")
+        );
+        assert!(
+            check_subject("n", &[Role::Director, Role::Witness])
+                .unwrap_err()
+                .ends_with("also has OU lvs-witness")
+        );
     }
 
     #[test]
     fn only_keys_cas_and_members_trigger_renewal() {
         let before = fixture::cluster();
         let mut after = before.clone();
-        after.apply(&Command::Verdicts(vec![fixture::verdict_change("http", "r1", Verdict::Up, "up")])).unwrap();
+        after
+            .apply(&Command::Verdicts(vec![fixture::verdict_change(
+                "http",
+                "r1",
+                Verdict::Up,
+                "up",
+            )]))
+            .unwrap();
         assert!(before != after && !inputs_changed(&before, &after));
         after.apply(&Command::NodeLeft(fixture::name("r2"))).unwrap();
         assert!(inputs_changed(&before, &after));

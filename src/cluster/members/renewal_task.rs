@@ -5,13 +5,27 @@
 //! rotations wait for it.
 
 use super::{
-    renewal::{self, OwnCertificate, Backoff},
     member::ClusterMember,
+    renewal::{self, Backoff, OwnCertificate},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles, tasks::send_if_changed};
-use lvs_model::{config::{AgentConfig, agent::TlsConfig}, Fingerprint, NodeRecord, Roles, state::ClusterState};
 use crate::gossip::KeyInventory;
-use lvs_transport::{authority::{self, Authority}, certificate::Certificate, io::files, tls::{self, Credentials, TlsIdentity, Trust}};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    repeats::LogThrottles,
+    tasks::send_if_changed,
+};
+use lvs_model::{
+    Fingerprint, NodeRecord, Roles,
+    config::{AgentConfig, agent::TlsConfig},
+    state::ClusterState,
+};
+use lvs_transport::{
+    authority::{self, Authority},
+    certificate::Certificate,
+    io::files,
+    tls::{self, Credentials, TlsIdentity, Trust},
+};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, Notify, watch},
@@ -39,8 +53,13 @@ pub fn load(config: &AgentConfig) -> Result<Credentials, String> {
 ///
 /// # Errors
 /// One line with the file, what it contains and what is expected.
-pub fn load_external(config: &AgentConfig, tls: &TlsConfig, roles: Option<&Roles>) -> Result<(Option<TlsIdentity>, Trust), String> {
-    let (chain, key) = files::external(&tls.certificate, &tls.key).map_err(|error| with_sources(&error))?;
+pub fn load_external(
+    config: &AgentConfig,
+    tls: &TlsConfig,
+    roles: Option<&Roles>,
+) -> Result<(Option<TlsIdentity>, Trust), String> {
+    let (chain, key) =
+        files::external(&tls.certificate, &tls.key).map_err(|error| with_sources(&error))?;
     let authorities = files::external_authorities(&tls.ca).map_err(|error| with_sources(&error))?;
     let file = tls.certificate.display();
     let leaf = leaf(&chain)?;
@@ -56,7 +75,8 @@ fn load_built_in(config: &AgentConfig) -> Result<(Option<TlsIdentity>, Trust), S
     let dir = &config.data_dir;
     let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
     let chain = files::certificate(dir).map_err(|error| with_sources(&error))?;
-    let presented = chain.map(|chain| TlsIdentity { chain, key: Zeroizing::new(key.pkcs8().to_vec()) });
+    let presented =
+        chain.map(|chain| TlsIdentity { chain, key: Zeroizing::new(key.pkcs8().to_vec()) });
     let trusted = files::trusted(dir).map_err(|error| with_sources(&error))?;
     Ok((presented, Trust::Authorities(trusted)))
 }
@@ -88,7 +108,8 @@ impl Renewal {
 
     async fn renew_loop(&mut self) {
         let mut state = self.member.raft().state();
-        let (mut pause, mut before, mut failing) = (Backoff::default(), Vec::new(), LogThrottles::default());
+        let (mut pause, mut before, mut failing) =
+            (Backoff::default(), Vec::new(), LogThrottles::default());
         loop {
             let known = state.borrow().clone();
             let errors = self.poll().await;
@@ -97,7 +118,8 @@ impl Renewal {
                     tracing::warn!(why, times, "a certificate renewal step failed, retrying");
                 }
             }
-            let lasting: Vec<String> = errors.iter().filter(|why| before.contains(*why)).cloned().collect();
+            let lasting: Vec<String> =
+                errors.iter().filter(|why| before.contains(*why)).cloned().collect();
             send_if_changed(&self.renewal_errors, lasting);
             let delay = if errors.is_empty() { POLL_INTERVAL } else { pause.next_delay() };
             before = errors;
@@ -143,16 +165,32 @@ impl Renewal {
     }
 
     /// Rereads the files of an external CA. Invalid ones are not used.
-    fn reload_external(&self, state: &ClusterState, record: &NodeRecord, tls: &TlsConfig) -> Result<(), String> {
-        let taken = load_external(&self.config, tls, Some(&record.roles)).and_then(|(presented, trust)| {
-            let until = presented.as_ref().map(|own| leaf(&own.chain)).transpose()?.map(|leaf| leaf.not_after_unix_s);
-            self.credentials.replace(presented, trust).map_err(|error| error.to_string())?;
-            Ok(until)
-        });
-        let certificate_expires_unix_s = *taken.as_ref().unwrap_or(&self.key_inventory.borrow().certificate_expires_unix_s);
+    fn reload_external(
+        &self,
+        state: &ClusterState,
+        record: &NodeRecord,
+        tls: &TlsConfig,
+    ) -> Result<(), String> {
+        let taken =
+            load_external(&self.config, tls, Some(&record.roles)).and_then(|(presented, trust)| {
+                let until = presented
+                    .as_ref()
+                    .map(|own| leaf(&own.chain))
+                    .transpose()?
+                    .map(|leaf| leaf.not_after_unix_s);
+                self.credentials.replace(presented, trust).map_err(|error| error.to_string())?;
+                Ok(until)
+            });
+        let certificate_expires_unix_s =
+            *taken.as_ref().unwrap_or(&self.key_inventory.borrow().certificate_expires_unix_s);
         let keys = state.security.keyring.keys.keys().copied().collect();
         let authorities = state.security.authorities.trusted.keys().copied().collect();
-        self.publish(KeyInventory { keys, authorities, certificate_expires_unix_s, ..KeyInventory::default() });
+        self.publish(KeyInventory {
+            keys,
+            authorities,
+            certificate_expires_unix_s,
+            ..KeyInventory::default()
+        });
         taken.map(|_| ()).map_err(|why| format!("{why} (the previous certificate stays in use)"))
     }
 
@@ -162,9 +200,16 @@ impl Renewal {
         let dir = &self.config.data_dir;
         let authorities = &state.security.authorities;
         let taken = files::adopted_authorities(dir).map_err(|error| with_sources(&error))?;
-        let still = renewal::still_adopted(&fingerprints(&taken), self.own_certificate()?.map(|own| own.issuer), authorities);
-        let adopted: Vec<Vec<u8>> =
-            taken.iter().filter(|der| still.contains(&lvs_transport::fingerprint::fingerprint(der))).cloned().collect();
+        let still = renewal::still_adopted(
+            &fingerprints(&taken),
+            self.own_certificate()?.map(|own| own.issuer),
+            authorities,
+        );
+        let adopted: Vec<Vec<u8>> = taken
+            .iter()
+            .filter(|der| still.contains(&lvs_transport::fingerprint::fingerprint(der)))
+            .cloned()
+            .collect();
         if adopted.len() < taken.len() {
             files::save_adopted_authorities(dir, &adopted).map_err(|error| with_sources(&error))?;
             tracing::info!("the cluster state now contains the CA from the join token");
@@ -187,10 +232,14 @@ impl Renewal {
         let wanted = renewal::wanted_authorities(record, &state.security.authorities);
         let mut errors = Vec::new();
         for fingerprint in &wanted {
-            let Some(certificate) = state.security.authorities.trusted.get(fingerprint) else { continue };
+            let Some(certificate) = state.security.authorities.trusted.get(fingerprint) else {
+                continue;
+            };
             match files::authority(dir, certificate) {
                 Ok(Some(_)) => {}
-                Ok(None) => errors.extend(self.fetch_authority(*fingerprint, certificate).await.err()),
+                Ok(None) => {
+                    errors.extend(self.fetch_authority(*fingerprint, certificate).await.err())
+                }
                 Err(error) => errors.push(with_sources(&error)),
             }
         }
@@ -199,22 +248,39 @@ impl Renewal {
         errors
     }
 
-    async fn fetch_authority(&self, fingerprint: Fingerprint, certificate: &[u8]) -> Result<(), String> {
+    async fn fetch_authority(
+        &self,
+        fingerprint: Fingerprint,
+        certificate: &[u8],
+    ) -> Result<(), String> {
         let key = self.member.fetch_authority(fingerprint).await.map_err(|error| {
             format!(
                 "cannot fetch the key of CA {fingerprint}: {error}; if no director has it any more, run `lvs-agent ca rotate` on one"
             )
         })?;
-        let authority = Authority::from_parts(certificate, &key).map_err(|error| error.to_string())?;
-        files::save_authority(&self.config.data_dir, &authority).map_err(|error| with_sources(&error))?;
+        let authority =
+            Authority::from_parts(certificate, &key).map_err(|error| error.to_string())?;
+        files::save_authority(&self.config.data_dir, &authority)
+            .map_err(|error| with_sources(&error))?;
         tracing::info!(ca = %fingerprint, "this director can sign certificates");
         Ok(())
     }
 
-    async fn ensure_certificate(&self, state: &ClusterState, record: &NodeRecord, adopted: &[Vec<u8>]) -> Result<OwnCertificate, String> {
+    async fn ensure_certificate(
+        &self,
+        state: &ClusterState,
+        record: &NodeRecord,
+        adopted: &[Vec<u8>],
+    ) -> Result<OwnCertificate, String> {
         let own = self.own_certificate()?;
         let unix_s = BootClock.unix_now().as_secs();
-        let need = renewal::renewal_reason(own.as_ref(), record, &state.security.authorities, &fingerprints(adopted), unix_s);
+        let need = renewal::renewal_reason(
+            own.as_ref(),
+            record,
+            &state.security.authorities,
+            &fingerprints(adopted),
+            unix_s,
+        );
         match (need, own) {
             (Some(need), _) => self.renew(need, adopted).await,
             (None, Some(own)) => Ok(own),
@@ -225,11 +291,16 @@ impl Renewal {
         }
     }
 
-    async fn renew(&self, need: renewal::RenewalReason, adopted: &[Vec<u8>]) -> Result<OwnCertificate, String> {
+    async fn renew(
+        &self,
+        need: renewal::RenewalReason,
+        adopted: &[Vec<u8>],
+    ) -> Result<OwnCertificate, String> {
         let dir = &self.config.data_dir;
         let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
         let result = self.member.request_certificate(authority::request(&key), adopted).await;
-        let chain = result.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
+        let chain =
+            result.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
         let own = parse_own_certificate(&chain)?;
         files::save_certificate(dir, &chain).map_err(|error| with_sources(&error))?;
         self.reload_credentials()?;
@@ -238,7 +309,8 @@ impl Renewal {
     }
 
     fn own_certificate(&self) -> Result<Option<OwnCertificate>, String> {
-        let chain = files::certificate(&self.config.data_dir).map_err(|error| with_sources(&error))?;
+        let chain =
+            files::certificate(&self.config.data_dir).map_err(|error| with_sources(&error))?;
         chain.map(|chain| parse_own_certificate(&chain)).transpose()
     }
 
@@ -249,11 +321,20 @@ impl Renewal {
 
     fn build_inventory(&self, state: &ClusterState, own: Option<&OwnCertificate>) -> KeyInventory {
         let dir = &self.config.data_dir;
-        let has_key = |certificate: &Vec<u8>| matches!(files::authority(dir, certificate), Ok(Some(_)));
+        let has_key =
+            |certificate: &Vec<u8>| matches!(files::authority(dir, certificate), Ok(Some(_)));
         let authorities = state.security.authorities.trusted.iter();
-        let signs = authorities.filter(|(_, certificate)| has_key(certificate)).map(|(ca, _)| *ca).collect();
+        let signs = authorities
+            .filter(|(_, certificate)| has_key(certificate))
+            .map(|(ca, _)| *ca)
+            .collect();
         let trusted = fingerprints(&files::trusted(dir).unwrap_or_default());
-        renewal::key_inventory(own, state.security.keyring.keys.keys().copied().collect(), trusted, signs)
+        renewal::key_inventory(
+            own,
+            state.security.keyring.keys.keys().copied().collect(),
+            trusted,
+            signs,
+        )
     }
 
     fn publish(&self, key_inventory: KeyInventory) {
@@ -272,7 +353,10 @@ fn leaf(chain: &[Vec<u8>]) -> Result<Certificate, String> {
 
 fn parse_own_certificate(chain: &[Vec<u8>]) -> Result<OwnCertificate, String> {
     let issuer = chain.get(1).ok_or("the certificate chain lacks its CA")?;
-    Ok(OwnCertificate { leaf: leaf(chain)?, issuer: lvs_transport::fingerprint::fingerprint(issuer) })
+    Ok(OwnCertificate {
+        leaf: leaf(chain)?,
+        issuer: lvs_transport::fingerprint::fingerprint(issuer),
+    })
 }
 
 #[cfg(test)]

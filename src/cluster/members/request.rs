@@ -1,7 +1,15 @@
 //! The join request, its signatures and its responses.
 
-use lvs_model::{codec::{self, CodecError}, Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, Role, Roles, TimingProfile, TokenId, ZoneName, state::CommandRefusal};
-use lvs_transport::{node_key::{NodeKey, Purpose, Signature, verify}, token::JoinToken};
+use lvs_model::{
+    Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, Role, Roles, TimingProfile, TokenId,
+    ZoneName,
+    codec::{self, CodecError},
+    state::CommandRefusal,
+};
+use lvs_transport::{
+    node_key::{NodeKey, Purpose, Signature, verify},
+    token::JoinToken,
+};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
@@ -47,7 +55,11 @@ pub struct SignedJoin {
 
 impl SignedJoin {
     /// Signs a request. Fails if it is too long.
-    pub fn sign(request: &JoinRequest, key: &NodeKey, token: Option<&JoinToken>) -> Result<Self, CodecError> {
+    pub fn sign(
+        request: &JoinRequest,
+        key: &NodeKey,
+        token: Option<&JoinToken>,
+    ) -> Result<Self, CodecError> {
         let request = codec::encode(request, MAX_JOIN_REQUEST_BYTES)?;
         let by_node = key.sign(Purpose::Join, &request);
         let by_token = token.map(|token| (token.id(), token.sign(&request)));
@@ -59,8 +71,8 @@ impl SignedJoin {
     /// # Errors
     /// [`JoinRefusal::Unreadable`], [`JoinRefusal::Forged`].
     pub fn verify(self) -> Result<VerifiedJoin, JoinRefusal> {
-        let request: JoinRequest =
-            codec::decode(&self.request, MAX_JOIN_REQUEST_BYTES).map_err(|error| JoinRefusal::Unreadable(error.to_string()))?;
+        let request: JoinRequest = codec::decode(&self.request, MAX_JOIN_REQUEST_BYTES)
+            .map_err(|error| JoinRefusal::Unreadable(error.to_string()))?;
         if !verify(&request.key, Purpose::Join, &self.request, &self.by_node) {
             return Err(JoinRefusal::Forged);
         }
@@ -96,7 +108,10 @@ impl VerifiedJoin {
     /// True if the request is signed with this token key.
     pub fn is_signed_by(&self, token: &PublicKey) -> bool {
         let signed = &self.signed;
-        signed.by_token.as_ref().is_some_and(|(_, signature)| verify(token, Purpose::Token, &signed.request, signature))
+        signed
+            .by_token
+            .as_ref()
+            .is_some_and(|(_, signature)| verify(token, Purpose::Token, &signed.request, signature))
     }
 }
 
@@ -122,20 +137,18 @@ impl JoinAccepted {
 /// The reason for rejecting a join request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    #[error("the cluster's timing profile is `{cluster}`, but this node's is `{asked}`: set `timing = \"{cluster}\"` in agent.toml")]
-    Timing {
-        cluster: TimingProfile,
-        asked: TimingProfile,
-    },
+    #[error(
+        "the cluster's timing profile is `{cluster}`, but this node's is `{asked}`: set `timing = \"{cluster}\"` in agent.toml"
+    )]
+    Timing { cluster: TimingProfile, asked: TimingProfile },
     /// A live member has the name.
     #[error(
         "the name {name} belongs to the node at {addr}, which is still reachable or was just admitted: give this node another name; or, to replace that node, stop that one and wait until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node remove {name}` on a director"
     )]
-    NameTaken {
-        name: NodeName,
-        addr: SocketAddr,
-    },
-    #[error("this node has data from cluster {theirs}, but the seed belongs to {ours}: run `lvs-agent leave` here, then join again")]
+    NameTaken { name: NodeName, addr: SocketAddr },
+    #[error(
+        "this node has data from cluster {theirs}, but the seed belongs to {ours}: run `lvs-agent leave` here, then join again"
+    )]
     OtherCluster {
         /// The joining node's cluster.
         theirs: String,
@@ -146,22 +159,17 @@ pub enum JoinRefusal {
     #[error(
         "{id} is no longer a member; it left or was replaced: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
     )]
-    Forgotten {
-        id: NodeId,
-    },
+    Forgotten { id: NodeId },
     /// The node has a member's data but not its key.
     #[error(
         "{id} is registered with a different key than this node's node.key: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
     )]
-    OtherKey {
-        id: NodeId,
-    },
+    OtherKey { id: NodeId },
     /// Another member has the node's key.
-    #[error("{name} at {addr} has the same node.key, so this data directory is a copy: remove it and join again")]
-    KeyTaken {
-        name: NodeName,
-        addr: SocketAddr,
-    },
+    #[error(
+        "{name} at {addr} has the same node.key, so this data directory is a copy: remove it and join again"
+    )]
+    KeyTaken { name: NodeName, addr: SocketAddr },
     /// A returning member requests more roles than it has.
     #[error(
         "{name} has the roles {has} in this cluster, not {asked}: run `lvs-agent node set-roles {name} --roles {asked}` on a director"
@@ -215,15 +223,17 @@ pub enum JoinRefusal {
     /// The certificate must be presented to the leader directly.
     #[error("the request must go to the leader at {0}: run `lvs-agent join {0}`")]
     AskLeader(SocketAddr),
-    #[error("{0} is not a usable node address: set `address` in agent.toml to where other nodes can reach this one")]
+    #[error(
+        "{0} is not a usable node address: set `address` in agent.toml to where other nodes can reach this one"
+    )]
     Address(SocketAddr),
-    #[error("the request cannot be decoded ({0}): install the same lvs-agent version on both nodes")]
+    #[error(
+        "the request cannot be decoded ({0}): install the same lvs-agent version on both nodes"
+    )]
     Unreadable(String),
     /// Rate limited.
     #[error("too many requests from this address were refused: wait {wait_s} s and try again")]
-    TooOften {
-        wait_s: u64,
-    },
+    TooOften { wait_s: u64 },
     /// The state machine rejects the change.
     #[error("{0}")]
     Refused(CommandRefusal),
@@ -237,7 +247,10 @@ impl JoinRefusal {
     /// True if the refusal is not the node's fault, so the request may be retried and does not
     /// count against the rate limit.
     pub fn is_transient(&self) -> bool {
-        matches!(self, JoinRefusal::NoQuorum(_) | JoinRefusal::AskLeader(_) | JoinRefusal::TooOften { .. })
+        matches!(
+            self,
+            JoinRefusal::NoQuorum(_) | JoinRefusal::AskLeader(_) | JoinRefusal::TooOften { .. }
+        )
     }
 }
 
@@ -268,9 +281,7 @@ pub enum CertifyRefusal {
     Request(String),
     /// Rate limited.
     #[error("too many requests from this address were refused: wait {wait_s} s and try again")]
-    TooOften {
-        wait_s: u64,
-    },
+    TooOften { wait_s: u64 },
 }
 
 struct Names<'a>(&'a [NodeName]);

@@ -2,9 +2,21 @@
 //! knows the gossip key has left.
 
 use super::key_inventory::key_inventory;
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
-use crate::{gossip::ClusterView, raft::{RaftNode, RaftView}};
-use lvs_model::{Fingerprint, KeyId, NodeName, Secret, state::{ClusterState, Command, Security, SecurityChange, rotation::{self, RotationStep}}};
+use crate::{
+    gossip::ClusterView,
+    raft::{RaftNode, RaftView},
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    repeats::LogThrottles,
+};
+use lvs_model::{
+    Fingerprint, KeyId, NodeName, Secret,
+    state::{
+        ClusterState, Command, Security, SecurityChange,
+        rotation::{self, RotationStep},
+    },
+};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -47,7 +59,12 @@ fn age<T>(seen: Option<&(T, BootInstant)>, now: BootInstant) -> Duration {
 }
 
 /// Advances rotations while this node leads with a quorum.
-pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<ClusterView>>, shutdown: CancellationToken) {
+pub async fn run(
+    node: NodeName,
+    raft: RaftNode,
+    mut view: watch::Receiver<Arc<ClusterView>>,
+    shutdown: CancellationToken,
+) {
     let mut state = raft.state();
     let mut raft_view = raft.view();
     let mut tick = interval(POLL_INTERVAL);
@@ -70,7 +87,8 @@ pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<C
         let now = BootClock.now();
         let known = state.borrow_and_update().clone();
         ages.update(&known.security, now);
-        let next_step = next_step(&node, &known, &raft_view.borrow(), &view.borrow_and_update(), &ages, now);
+        let next_step =
+            next_step(&node, &known, &raft_view.borrow(), &view.borrow_and_update(), &ages, now);
         let Some(next_step) = next_step else { continue };
         tokio::select! {
             // A cancelled proposal may still be committed; the next leader sees it.
@@ -100,7 +118,12 @@ fn next_step(
     })
 }
 
-async fn propose_step(raft: &RaftNode, before: &ClusterState, next_step: RotationStep, failing: &mut LogThrottles<()>) {
+async fn propose_step(
+    raft: &RaftNode,
+    before: &ClusterState,
+    next_step: RotationStep,
+    failing: &mut LogThrottles<()>,
+) {
     let Some(change) = change(next_step, &before.security) else {
         tracing::error!("cannot get random bytes for a new gossip key");
         return sleep(RETRY_DELAY).await;
@@ -118,7 +141,10 @@ async fn propose_step(raft: &RaftNode, before: &ClusterState, next_step: Rotatio
 /// Returns `None` if the system RNG fails.
 fn change(next_step: RotationStep, security: &Security) -> Option<SecurityChange> {
     Some(match next_step {
-        RotationStep::AddKey => SecurityChange::KeyAdded { key: new_key()?, departures: Some(security.keyring.departures) },
+        RotationStep::AddKey => SecurityChange::KeyAdded {
+            key: new_key()?,
+            departures: Some(security.keyring.departures),
+        },
         RotationStep::PromoteKey(id) => SecurityChange::KeyPromoted(id),
         RotationStep::DropKey(id) => SecurityChange::KeyDropped(id),
         RotationStep::PromoteAuthority(ca) => SecurityChange::AuthorityPromoted(ca),

@@ -48,8 +48,12 @@ impl StoredMemberships {
     /// The effective membership. The snapshot takes precedence for the indexes that it covers,
     /// where the log may hold an uncommitted entry.
     pub fn effective(&self) -> &StoredMembership {
-        let after_snapshot = self.snapshot_end.as_ref().map_or(0, |end| end.index.saturating_add(1));
-        self.in_log.range(after_snapshot..).next_back().map_or(&self.in_snapshot, |(_, membership)| membership)
+        let after_snapshot =
+            self.snapshot_end.as_ref().map_or(0, |end| end.index.saturating_add(1));
+        self.in_log
+            .range(after_snapshot..)
+            .next_back()
+            .map_or(&self.in_snapshot, |(_, membership)| membership)
     }
 }
 
@@ -85,7 +89,11 @@ mod tests {
         let mut memberships = StoredMemberships::default();
         memberships.append(5, stored(5, &[1, 9]));
         memberships.snapshot(Some(id(10)), stored(7, &[1, 2, 3]));
-        assert_eq!(memberships.effective(), &stored(7, &[1, 2, 3]), "the snapshot overrides entries that it covers");
+        assert_eq!(
+            memberships.effective(),
+            &stored(7, &[1, 2, 3]),
+            "the snapshot overrides entries that it covers"
+        );
         memberships.append(11, stored(11, &[1, 2]));
         assert_eq!(memberships.effective(), &stored(11, &[1, 2]));
         memberships.truncate_from(11);

@@ -10,10 +10,7 @@ pub enum RaftStartError {
     Store(#[from] StoreError),
     /// openraft rejected the stored state.
     #[error("cannot resume from the Raft log in {}: {why}", data_dir.display())]
-    Raft {
-        data_dir: PathBuf,
-        why: String,
-    },
+    Raft { data_dir: PathBuf, why: String },
 }
 
 /// A fatal Raft error. The worker logs it and exits, and the guard restarts the worker.

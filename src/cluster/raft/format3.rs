@@ -4,7 +4,17 @@
 //! Only types whose encoding has since changed are copied here, and they must not be modified.
 //! Conversions are deterministic, so all nodes get the same entry at the same index.
 
-use lvs_model::{Check, CheckKind, ForwardMethod, Listener, NodeName, NodeRecord, OnQuorumLoss, Ports, Preference, Protocol, RealServer, Roles, Scheduler, SchedulerFlags, ScriptName, ServerName, Service, ServiceName, StatusRange, Thresholds, TimingProfile, VipGroup, VipName, VipRouting, Weight, WhenDown, check::http::HttpRequest, state::{ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange, security::Founding, Security}};
+use lvs_model::{
+    Check, CheckKind, ForwardMethod, Listener, NodeName, NodeRecord, OnQuorumLoss, Ports,
+    Preference, Protocol, RealServer, Roles, Scheduler, SchedulerFlags, ScriptName, ServerName,
+    Service, ServiceName, StatusRange, Thresholds, TimingProfile, VipGroup, VipName, VipRouting,
+    Weight, WhenDown,
+    check::http::HttpRequest,
+    state::{
+        ClusterState, Command, Joining, RuleSet, Security, SecurityChange, Target, Verdict,
+        VerdictChange, security::Founding,
+    },
+};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,10 +41,17 @@ pub enum OldCommand {
 impl From<OldCommand> for Command {
     fn from(old: OldCommand) -> Self {
         match old {
-            OldCommand::Init { cluster_id, timing, founding } => Self::Init { cluster_id, timing, founding },
-            OldCommand::Apply { base_revision, rules } => Self::Apply { base_revision, rules: RuleSet::from(rules).into() },
+            OldCommand::Init { cluster_id, timing, founding } => {
+                Self::Init { cluster_id, timing, founding }
+            }
+            OldCommand::Apply { base_revision, rules } => {
+                Self::Apply { base_revision, rules: RuleSet::from(rules).into() }
+            }
             OldCommand::Verdicts(changes) => Self::Verdicts(
-                changes.into_iter().map(|(target, to, why)| VerdictChange { target, to, why: why.into() }).collect(),
+                changes
+                    .into_iter()
+                    .map(|(target, to, why)| VerdictChange { target, to, why: why.into() })
+                    .collect(),
             ),
             OldCommand::NodeJoined(joining) => Self::NodeJoined(joining),
             OldCommand::NodeRoles { name, roles } => Self::NodeRoles { name, roles },
@@ -60,7 +77,11 @@ pub struct OldState {
 
 impl From<OldState> for ClusterState {
     fn from(old: OldState) -> Self {
-        let verdicts: BTreeMap<_, _> = old.verdicts.into_iter().map(|(target, (to, why))| (target, (to, why.into()))).collect();
+        let verdicts: BTreeMap<_, _> = old
+            .verdicts
+            .into_iter()
+            .map(|(target, (to, why))| (target, (to, why.into())))
+            .collect();
         Self {
             cluster_id: old.cluster_id,
             timing: old.timing,
@@ -86,7 +107,11 @@ impl From<OldRules> for RuleSet {
     fn from(old: OldRules) -> Self {
         Self {
             vips: old.vips.into_iter().map(|(name, group)| (name, group.into())).collect(),
-            services: old.services.into_iter().map(|(name, service)| (name, Service::from(service).into())).collect(),
+            services: old
+                .services
+                .into_iter()
+                .map(|(name, service)| (name, Service::from(service).into()))
+                .collect(),
             ..Self::default()
         }
     }
@@ -142,7 +167,11 @@ impl From<OldService> for Service {
             check: old.check.map(Check::from),
             further_checks: Vec::new(),
             when_down: WhenDown::default(),
-            servers: old.servers.into_iter().map(|(name, server)| (name, server.convert(old.port))).collect(),
+            servers: old
+                .servers
+                .into_iter()
+                .map(|(name, server)| (name, server.convert(old.port)))
+                .collect(),
         }
     }
 }

@@ -3,17 +3,17 @@
 
 use super::{
     io::state_machine::is_readable,
-    message::{FetchState, Propose, Proposed, RaftResponse, RaftRequest, Voters, GetVoters},
+    message::{FetchState, GetVoters, Propose, Proposed, RaftRequest, RaftResponse, Voters},
+    node::RaftNode,
     permissions::may_propose,
     replacement::RECOVERY_TERMS,
-    node::RaftNode,
-    types::{TypeConfig, Vote},
     sender_trust::{RaftSender, is_director},
+    types::{TypeConfig, Vote},
 };
+use crate::rpc::{HelloRefusal, Method, PeerStatus, RpcRequest, RpcResponse, VotingPeer};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::certificate::Certificate;
 use lvs_model::{NodeId, NodeRecord, state::Command};
-use crate::rpc::{RpcResponse, HelloRefusal, PeerStatus, RpcRequest, Method, VotingPeer};
+use lvs_transport::certificate::Certificate;
 use openraft::{
     async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, AppendEntriesResponse},
@@ -53,16 +53,24 @@ impl RaftNode {
         Some(result.unwrap_or_else(|reply| reply))
     }
 
-    async fn handle_member_request(&self, status: &PeerStatus, frame: &RpcRequest) -> Result<RpcResponse, RpcResponse> {
+    async fn handle_member_request(
+        &self,
+        status: &PeerStatus,
+        frame: &RpcRequest,
+    ) -> Result<RpcResponse, RpcResponse> {
         if frame.method == Method::Voters {
             let GetVoters = frame.decode()?;
             return Ok(RpcResponse::encode::<GetVoters>(&voters(self)));
         }
         if frame.method == Method::State {
-            return Ok(RpcResponse::from_result::<FetchState>(self.handle_fetch_state(frame.decode()?).await));
+            return Ok(RpcResponse::from_result::<FetchState>(
+                self.handle_fetch_state(frame.decode()?).await,
+            ));
         }
         let Propose(packed) = frame.decode()?;
-        let change = packed.command().map_err(|error| RpcResponse::Failed(format!("invalid change: {error}")))?;
+        let change = packed
+            .command()
+            .map_err(|error| RpcResponse::Failed(format!("invalid change: {error}")))?;
         Ok(RpcResponse::encode::<Propose>(&propose(self, status, change).await))
     }
 
@@ -95,8 +103,13 @@ impl RaftNode {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let voter =
-            |id| membership.get_node(&id).map(|node| VotingPeer { id: NodeId(id), name: node.name.clone(), addr: node.addr });
+        let voter = |id| {
+            membership.get_node(&id).map(|node| VotingPeer {
+                id: NodeId(id),
+                name: node.name.clone(),
+                addr: node.addr,
+            })
+        };
         membership.voter_ids().filter_map(voter).collect()
     }
 
@@ -124,7 +137,11 @@ fn raft_refusal(
     }
     let status = match status {
         Ok(status) => status,
-        Err(HelloRefusal::Removed { .. }) if node.still_votes(id) && is_current_leader(node, id, request) => return None,
+        Err(HelloRefusal::Removed { .. })
+            if node.still_votes(id) && is_current_leader(node, id, request) =>
+        {
+            return None;
+        }
         Err(refusal) => return Some(node.refusal_response(id, refusal.clone())),
     };
     let sender = RaftSender {
@@ -171,9 +188,14 @@ fn leader_vote(request: &RaftRequest) -> Option<Vote> {
 /// The known voters, and directors that can also be asked.
 fn voters(node: &RaftNode) -> Voters {
     let state = node.published().borrow().state.clone();
-    let directors = state.directors().take(MAX_DIRECTORS_LISTED).map(|record| (record.id, record.addr)).collect();
+    let directors = state
+        .directors()
+        .take(MAX_DIRECTORS_LISTED)
+        .map(|record| (record.id, record.addr))
+        .collect();
     let metrics = node.raft().metrics();
-    let voters = metrics.borrow_watched().membership_config.membership().voter_ids().map(NodeId).collect();
+    let voters =
+        metrics.borrow_watched().membership_config.membership().voter_ids().map(NodeId).collect();
     Voters { voters, directors }
 }
 
@@ -191,7 +213,8 @@ async fn propose(node: &RaftNode, status: &PeerStatus, change: Command) -> Propo
 
 fn forbidden(node: &RaftNode, peer: &NodeRecord) -> String {
     let state = node.published().borrow().state.clone();
-    let directors: Vec<String> = state.directors().map(|node| node.name.to_string()).take(5).collect();
+    let directors: Vec<String> =
+        state.directors().map(|node| node.name.to_string()).take(5).collect();
     format!("{} may not change this: run this on a director ({})", peer.name, directors.join(", "))
 }
 
@@ -199,7 +222,10 @@ async fn dispatch_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftResp
     let raft = node.raft();
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     if node.is_conflict(&request) {
-        return Err(format!("{} has committed entries that the leader lacks: check whether a disk was restored", node.id()));
+        return Err(format!(
+            "{} has committed entries that the leader lacks: check whether a disk was restored",
+            node.id()
+        ));
     }
     match request {
         RaftRequest::Append { request, is_backed } => {
@@ -209,26 +235,38 @@ async fn dispatch_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftResp
             }
             Ok(RaftResponse::Append(response))
         }
-        RaftRequest::Vote(request) => raft.vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e)),
-        RaftRequest::PreVote(request) => raft.pre_vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e)),
+        RaftRequest::Vote(request) => {
+            raft.vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e))
+        }
+        RaftRequest::PreVote(request) => {
+            raft.pre_vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e))
+        }
         RaftRequest::Snapshot { vote, is_backed, meta, data } => {
             if !is_readable(&data) {
                 return Err("the snapshot cannot be decoded: check that both nodes run compatible versions of lvs-agent".to_owned());
             }
             node.leader_contact().record(is_backed);
             let snapshot = Snapshot { meta, snapshot: data };
-            raft.install_full_snapshot(vote, snapshot).await.map(RaftResponse::Snapshot).map_err(|e| failed(&e))
+            raft.install_full_snapshot(vote, snapshot)
+                .await
+                .map(RaftResponse::Snapshot)
+                .map_err(|e| failed(&e))
         }
-        RaftRequest::Transfer(request) => {
-            raft.handle_transfer_leader(request).await.map(RaftResponse::Transfer).map_err(|e| failed(&e))
-        }
+        RaftRequest::Transfer(request) => raft
+            .handle_transfer_leader(request)
+            .await
+            .map(RaftResponse::Transfer)
+            .map_err(|e| failed(&e)),
     }
 }
 
 /// Passes entries or a heartbeat to openraft, which responds only once all earlier entries are on
 /// disk. On a slow disk the leader would see a timeout. A heartbeat that claims nothing beyond what
 /// this node has already acknowledged to the same leader is therefore answered after a short wait.
-async fn append(node: &RaftNode, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+async fn append(
+    node: &RaftNode,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendEntriesResponse<TypeConfig>, String> {
     let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     let acknowledged = || node.acknowledged().filter(|(to, _)| *to == vote).map(|(_, id)| id);

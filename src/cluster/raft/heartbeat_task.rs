@@ -2,9 +2,9 @@
 //! heartbeat.
 
 use super::{
+    node::RaftNode,
     quorum_flag::{QuorumFlag, has_quorum},
     recipients::Recipients,
-    node::RaftNode,
     timing::LEARNER_HEARTBEAT_DIVISOR,
 };
 use lvs_model::NodeId;
@@ -14,7 +14,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 /// Triggers heartbeats while this node leads, and updates their recipients and quorum flag.
-pub async fn run(node: RaftNode, (recipients, quorum_flag): (Recipients, QuorumFlag), shutdown: CancellationToken) {
+pub async fn run(
+    node: RaftNode,
+    (recipients, quorum_flag): (Recipients, QuorumFlag),
+    shutdown: CancellationToken,
+) {
     let mut server = node.raft().server_metrics();
     let mut clock = interval(node.timing().heartbeat);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -39,8 +43,14 @@ pub async fn run(node: RaftNode, (recipients, quorum_flag): (Recipients, QuorumF
             _ = clock.tick() => {}
         }
         let Some(voters) = voters_if_leader(&node) else { continue };
-        let flag_changed = quorum_flag.set(has_quorum(node.is_leader_with_quorum(), node.timing().heartbeat * sent, node.timing()));
-        recipients.set((!flag_changed && !sent.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR)).then_some(voters));
+        let flag_changed = quorum_flag.set(has_quorum(
+            node.is_leader_with_quorum(),
+            node.timing().heartbeat * sent,
+            node.timing(),
+        ));
+        recipients.set(
+            (!flag_changed && !sent.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR)).then_some(voters),
+        );
         sent = sent.wrapping_add(1);
         // The fault watcher reports a stopped Raft.
         let _ = node.raft().trigger().heartbeat().await;
@@ -51,6 +61,9 @@ pub async fn run(node: RaftNode, (recipients, quorum_flag): (Recipients, QuorumF
 fn voters_if_leader(node: &RaftNode) -> Option<BTreeSet<NodeId>> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();
-    let voters = metrics.membership_config.voter_ids().chain(metrics.committed_membership_config.voter_ids());
+    let voters = metrics
+        .membership_config
+        .voter_ids()
+        .chain(metrics.committed_membership_config.voter_ids());
     (metrics.state == ServerState::Leader).then(|| voters.map(NodeId).collect())
 }

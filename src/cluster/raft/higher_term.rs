@@ -39,9 +39,21 @@ mod tests {
     fn higher_term_is_accepted_once_in_ten_minutes() {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let (ours, mut votes) = (Vote::new_committed(5, 1), HigherTermLimiter::default());
-        assert_eq!(votes.accept(&Vote::new_committed(5, 1), &ours, at(1)), None, "not a higher term");
-        assert_eq!(votes.accept(&Vote::new(u64::MAX, 4), &ours, at(1)), None, "would exhaust the terms");
-        assert_eq!(votes.accept(&Vote::new_committed(1000, 4), &ours, at(2)), Some(Vote::new(1000, 4)), "uncommitted");
+        assert_eq!(
+            votes.accept(&Vote::new_committed(5, 1), &ours, at(1)),
+            None,
+            "not a higher term"
+        );
+        assert_eq!(
+            votes.accept(&Vote::new(u64::MAX, 4), &ours, at(1)),
+            None,
+            "would exhaust the terms"
+        );
+        assert_eq!(
+            votes.accept(&Vote::new_committed(1000, 4), &ours, at(2)),
+            Some(Vote::new(1000, 4)),
+            "uncommitted"
+        );
         assert_eq!(votes.accept(&Vote::new(2000, 4), &ours, at(601)), None);
         assert_eq!(votes.accept(&Vote::new(2000, 4), &ours, at(602)), Some(Vote::new(2000, 4)));
     }

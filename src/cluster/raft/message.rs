@@ -1,11 +1,22 @@
 //! Raft's RPC types: protocol messages, proposals, and queries for voters and state.
 
-use super::{packed_command::{MAX_CHANGE_BYTES, PackedCommand}, types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote}, wire};
+use super::{
+    packed_command::{MAX_CHANGE_BYTES, PackedCommand},
+    types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote},
+    wire,
+};
+use crate::rpc::{Method, Rpc, message::MAX_REQUEST_BYTES};
 use lvs_model::NodeId;
-use crate::rpc::{Rpc, Method, message::MAX_REQUEST_BYTES};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, fmt, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::SocketAddr,
+};
 
 /// Size limit of a log entry, including its log ID.
 pub const MAX_ENTRY_BYTES: usize = MAX_CHANGE_BYTES + (64 << 10);
@@ -48,7 +59,9 @@ impl RaftRequest {
     pub fn claimed_sender(&self) -> NodeId {
         NodeId(match self {
             RaftRequest::Append { request, .. } => request.vote.leader_id.node_id,
-            RaftRequest::Vote(request) | RaftRequest::PreVote(request) => request.vote.leader_id.node_id,
+            RaftRequest::Vote(request) | RaftRequest::PreVote(request) => {
+                request.vote.leader_id.node_id
+            }
             RaftRequest::Snapshot { vote, .. } => vote.leader_id.node_id,
             RaftRequest::Transfer(request) => request.from_leader().leader_id.node_id,
         })
@@ -103,9 +116,7 @@ pub enum Proposed {
     /// Committed and applied.
     Done(AppliedEntry),
     /// This node is not the leader. Nothing was written.
-    NotLeader {
-        leader: Option<NodeId>,
-    },
+    NotLeader { leader: Option<NodeId> },
     /// The change may or may not be committed.
     Unknown(String),
     /// The sender is not permitted to make this change. Nothing was written.
@@ -124,7 +135,10 @@ pub struct StoredSnapshot {
 
 impl fmt::Debug for StoredSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoredSnapshot").field("meta", &self.meta).field("bytes", &self.data.len()).finish()
+        f.debug_struct("StoredSnapshot")
+            .field("meta", &self.meta)
+            .field("bytes", &self.data.len())
+            .finish()
     }
 }
 

@@ -3,50 +3,52 @@
 //! [`RaftNode`] is the agent's handle. Around it are tasks that propose changes, publish the
 //! [`RaftView`], serve other members' requests, send heartbeats and choose the voters.
 
-mod handler;
-mod quorum_flag;
 mod effective_membership;
 mod fault;
 mod format3;
+mod handler;
 mod heartbeat_task;
-pub mod io;
 mod higher_term;
+pub mod io;
 mod membership_observer;
 pub mod message;
+mod node;
 pub mod packed_command;
 mod permissions;
 mod propose;
+mod quorum_flag;
 mod recipients;
 pub mod record;
 mod replacement;
+mod sender_trust;
 mod slow_disk;
-mod node;
 mod timing;
 pub mod types;
 mod view_task;
-mod voters;
 mod voter_lookup;
-mod sender_trust;
+mod voters;
 mod wire;
 
 pub use fault::{RaftFault, RaftStartError};
 pub(crate) use io::disk::migration::MIGRATION_FILES;
 pub use io::state_machine::{AppliedState, decode as decode_state};
 pub(crate) use io::store_error::RejoinHint;
-pub use io::{disk::format_at as log_format_at, state_machine::VERSION as SNAPSHOT_VERSION, store_error::StoreError};
+pub use io::{
+    disk::format_at as log_format_at, state_machine::VERSION as SNAPSHOT_VERSION,
+    store_error::StoreError,
+};
 pub use membership_observer::{MembershipObserver, MembershipObserverError};
 pub use message::Proposed;
+pub(crate) use node::{BootstrapError, Founder, bootstrap, create_log, discard_log};
+pub use node::{FetchedState, NewerReplica, RaftNode, RaftSettings};
 pub use propose::{Committed, NotLeading, ProposeError};
 pub use replacement::{LogPosition, Replacement};
-pub use node::{FetchedState, NewerReplica, RaftNode, RaftSettings};
-pub(crate) use node::{BootstrapError, Founder, create_log, discard_log, bootstrap};
 pub use types::{AppliedEntry, RaftMember};
 pub(crate) use voters::Liveness;
 pub use voters::{MAX_VOTERS, Precedence, precedence, voter_limit};
 
 #[cfg(feature = "testing")]
 pub use wire::{Wire, Wired};
-
 
 use lvs_model::NodeId;
 use std::collections::BTreeSet;

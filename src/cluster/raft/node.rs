@@ -7,14 +7,14 @@ use super::{
         log_store::LogStore,
         state_machine::{AppliedState, StateMachine},
     },
+    sender_trust::ReportedVoters,
     timing::RaftTiming,
     types::{LogId, TypeConfig, Vote},
     voters::Liveness,
-    sender_trust::ReportedVoters,
 };
+use crate::rpc::{Directory, Peers, PublishedState};
 use lvs_base::{clock::BootInstant, tasks::Tasks};
 use lvs_model::{Event, NodeId, NodeName, state::ClusterState};
-use crate::rpc::{Directory, Peers, PublishedState};
 use openraft::{Raft, ServerState, async_runtime::WatchReceiver};
 use std::{
     collections::BTreeSet,
@@ -37,7 +37,7 @@ mod replica;
 mod start;
 mod stop;
 
-pub(crate) use bootstrap::{BootstrapError, Founder, create_log, discard_log, bootstrap};
+pub(crate) use bootstrap::{BootstrapError, Founder, bootstrap, create_log, discard_log};
 pub use replica::{FetchedState, NewerReplica};
 pub use start::RaftSettings;
 
@@ -114,7 +114,8 @@ impl RaftNode {
     /// timeout, so that it may commit verdicts.
     pub fn is_leader_with_quorum(&self) -> bool {
         let metrics = self.raft().metrics().borrow_watched().clone();
-        metrics.state == ServerState::Leader && leadership::has_quorum(&metrics, self.leader_contact(), self.timing())
+        metrics.state == ServerState::Leader
+            && leadership::has_quorum(&metrics, self.leader_contact(), self.timing())
     }
 
     /// True if this node neither follows a leader nor leads with a quorum.

@@ -1,7 +1,13 @@
 //! A command as stored in the log. It is packed once by the proposer and unpacked when applied, so
 //! openraft handles only bytes that are cheap to clone.
 
-use lvs_model::{shared::Shared, codec::CodecError, packed, Level, state::{Command, Origin}};
+use lvs_model::{
+    Level,
+    codec::CodecError,
+    packed,
+    shared::Shared,
+    state::{Command, Origin},
+};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::fmt;
@@ -73,7 +79,10 @@ impl fmt::Debug for PackedCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Service, state::fixture::{name, server, web}};
+    use lvs_model::{
+        Service,
+        state::fixture::{name, server, web},
+    };
 
     /// Uses a fraction of the largest configuration, to keep unoptimised builds fast.
     #[test]

@@ -1,7 +1,7 @@
 //! Authorises the changes that members propose to the leader.
 
-use lvs_model::{NodeRecord, state::Command};
 use crate::rpc::is_plausible;
+use lvs_model::{NodeRecord, state::Command};
 
 /// True if `peer` may propose `change`.
 ///
@@ -11,7 +11,9 @@ use crate::rpc::is_plausible;
 /// what it has verified.
 pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool {
     match change {
-        Command::NodeLeft(name) | Command::NodeMaintenance { name, .. } => director || *name == peer.name,
+        Command::NodeLeft(name) | Command::NodeMaintenance { name, .. } => {
+            director || *name == peer.name
+        }
         Command::NodeJoined(joining) => {
             joining.name == peer.name
                 && joining.key == peer.key
@@ -34,7 +36,13 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{PublicKey, Role, Roles, Secret, state::{Joining, RuleSet, SecurityChange, fixture::{cluster, joining, name}}};
+    use lvs_model::{
+        PublicKey, Role, Roles, Secret,
+        state::{
+            Joining, RuleSet, SecurityChange,
+            fixture::{cluster, joining, name},
+        },
+    };
 
     fn roles(roles: &[Role]) -> Roles {
         Roles::new(roles.iter().copied()).unwrap()
@@ -46,11 +54,22 @@ mod tests {
         let (d1, r1) = (&state.nodes[&name("d1")], &state.nodes[&name("r1")]);
         let rules = Command::Apply { base_revision: None, rules: RuleSet::default().into() };
         let left = |node: &str| Command::NodeLeft(name(node));
-        let evacuated = |node: &str| Command::NodeMaintenance { name: name(node), on: true, force: false, at_unix_s: 1 };
-        let drained =
-            Command::Maintenance { of: "r1".parse().unwrap(), change: lvs_model::MaintenanceChange::Drain, at_unix_s: 1 };
+        let evacuated = |node: &str| Command::NodeMaintenance {
+            name: name(node),
+            on: true,
+            force: false,
+            at_unix_s: 1,
+        };
+        let drained = Command::Maintenance {
+            of: "r1".parse().unwrap(),
+            change: lvs_model::MaintenanceChange::Drain,
+            at_unix_s: 1,
+        };
         let roles_of = Command::NodeRoles { name: name("r1"), roles: roles(&[Role::Director]) };
-        let key = Command::Security(SecurityChange::KeyAdded { key: Secret::new([1; 32]), departures: None });
+        let key = Command::Security(SecurityChange::KeyAdded {
+            key: Secret::new([1; 32]),
+            departures: None,
+        });
         for (change, by_director, by_server) in [
             (rules, true, false),
             (left("r1"), true, true),
@@ -69,7 +88,11 @@ mod tests {
             assert_eq!(may_propose(d1, true, &change), by_director, "a director: {change}");
             assert_eq!(may_propose(r1, false, &change), by_server, "a real server: {change}");
             let own = matches!(&change, Command::NodeLeft(name) | Command::NodeMaintenance { name, .. } if *name == d1.name);
-            assert_eq!(may_propose(d1, false, &change), own, "a director whose certificate lacks the role: {change}");
+            assert_eq!(
+                may_propose(d1, false, &change),
+                own,
+                "a director whose certificate lacks the role: {change}"
+            );
         }
         let moved = Joining { keeps_id: true, ..joining("r1", 77, Role::RealServer) };
         let moved = Joining { key: r1.key, ..moved };

@@ -3,13 +3,17 @@
 use super::{
     fault::RaftFault,
     message::{Propose, Proposed},
-    packed_command::PackedCommand,
     node::RaftNode,
+    packed_command::PackedCommand,
     types::AppliedEntry,
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_model::{codec::CodecError, NodeId, NodeName, state::{Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal}};
 use crate::rpc::{CallError, transfer_time};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{
+    NodeId, NodeName,
+    codec::CodecError,
+    state::{Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal},
+};
 use openraft::{
     ReadPolicy,
     async_runtime::WatchReceiver,
@@ -58,12 +62,15 @@ pub enum ProposeError {
     Stopped(RaftFault),
 }
 
-const FINISH_FIRST: &str =
-    "upgrade every node (`lvs-agent upgrade status` lists them) and run `lvs-agent upgrade finish`, or remove the key";
+const FINISH_FIRST: &str = "upgrade every node (`lvs-agent upgrade status` lists them) and run `lvs-agent upgrade finish`, or remove the key";
 
 impl From<CodecError> for ProposeError {
     fn from(error: CodecError) -> Self {
-        if matches!(error, CodecError::NeedsLevel { .. }) { Self::NeedsLevel(error) } else { Self::TooLong(error) }
+        if matches!(error, CodecError::NeedsLevel { .. }) {
+            Self::NeedsLevel(error)
+        } else {
+            Self::TooLong(error)
+        }
     }
 }
 
@@ -124,7 +131,11 @@ impl RaftNode {
     ///
     /// # Errors
     /// As [`RaftNode::propose`], and [`ProposeError::NotApplied`] if it is not applied here in time.
-    pub async fn propose_and_apply(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
+    pub async fn propose_and_apply(
+        &self,
+        change: Command,
+        within: Duration,
+    ) -> Result<Committed, ProposeError> {
         let until = Instant::now() + within;
         let committed = self.propose(change, within).await?;
         self.wait_applied(committed.index, until).await?;
@@ -132,7 +143,11 @@ impl RaftNode {
     }
 
     /// Waits until this node has applied the log up to `index`.
-    pub(crate) async fn wait_applied(&self, index: u64, until: Instant) -> Result<(), ProposeError> {
+    pub(crate) async fn wait_applied(
+        &self,
+        index: u64,
+        until: Instant,
+    ) -> Result<(), ProposeError> {
         let mut view = self.view();
         // The state is published before the matching view.
         match timeout_at(until, view.wait_for(|view| view.applied >= index)).await {
@@ -149,7 +164,11 @@ impl RaftNode {
     ///
     /// # Errors
     /// The change was rejected, or no leader decided in time.
-    pub async fn propose(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
+    pub async fn propose(
+        &self,
+        change: Command,
+        within: Duration,
+    ) -> Result<Committed, ProposeError> {
         let packed = PackedCommand::pack_at(&change, self.directory().level())?;
         let until = Instant::now() + within;
         let before = self.state().borrow().revision;
@@ -158,7 +177,9 @@ impl RaftNode {
         while Instant::now() < until {
             match timeout_at(until, self.attempt(&change, &packed)).await {
                 Ok(Attempt::Done(applied)) if uncertain.is_some() => {
-                    return committed(self.correct_retry_result(&change, applied, before, until).await);
+                    return committed(
+                        self.correct_retry_result(&change, applied, before, until).await,
+                    );
                 }
                 Ok(Attempt::Done(applied)) => return committed(applied),
                 Ok(Attempt::NotWritten(reason)) => why = reason,
@@ -171,25 +192,34 @@ impl RaftNode {
             }
             sleep(self.timing().pause.min(until.saturating_duration_since(Instant::now()))).await;
         }
-        Err(uncertain.map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
+        Err(uncertain
+            .map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
     }
 
     async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {
         let replaced = |leader| Attempt::MaybeWritten(format!("{leader} was replaced as leader"));
-        match self.unless_replaced(self.id(), self.propose_here(change.clone(), self.name())).await {
+        match self.unless_replaced(self.id(), self.propose_here(change.clone(), self.name())).await
+        {
             None => replaced(self.id()),
             Some(Proposed::Done(applied)) => Attempt::Done(applied),
             Some(Proposed::Unknown(why)) => Attempt::MaybeWritten(why),
             Some(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
-            Some(Proposed::NotLeader { leader: None }) => Attempt::NotWritten("no leader is known".to_owned()),
-            Some(Proposed::NotLeader { leader: Some(leader) }) => {
-                self.unless_replaced(leader, self.attempt_at(leader, packed)).await.unwrap_or_else(|| replaced(leader))
+            Some(Proposed::NotLeader { leader: None }) => {
+                Attempt::NotWritten("no leader is known".to_owned())
             }
+            Some(Proposed::NotLeader { leader: Some(leader) }) => self
+                .unless_replaced(leader, self.attempt_at(leader, packed))
+                .await
+                .unwrap_or_else(|| replaced(leader)),
         }
     }
 
     /// Runs an attempt, or returns `None` as soon as another leader is elected in a later term.
-    async fn unless_replaced<T>(&self, leader: NodeId, attempt: impl Future<Output = T>) -> Option<T> {
+    async fn unless_replaced<T>(
+        &self,
+        leader: NodeId,
+        attempt: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut view = self.view();
         let term = view.borrow().term;
         // Cancel-safe: an abandoned attempt is reported as possibly written.
@@ -207,12 +237,21 @@ impl RaftNode {
         let request = Propose(change.clone());
         match self
             .peers()
-            .call(Some(leader), addr, &request, COMMIT_TIMEOUT + transfer_time(change.bytes()) * 2 + self.timing().election_max)
+            .call(
+                Some(leader),
+                addr,
+                &request,
+                COMMIT_TIMEOUT + transfer_time(change.bytes()) * 2 + self.timing().election_max,
+            )
             .await
         {
             Ok(Proposed::Done(applied)) => Attempt::Done(applied),
-            Ok(Proposed::NotLeader { .. }) => Attempt::NotWritten(format!("{leader} is no longer the leader")),
-            Ok(Proposed::Unknown(why)) | Err(CallError::Failed { reason: why, .. }) => Attempt::MaybeWritten(why),
+            Ok(Proposed::NotLeader { .. }) => {
+                Attempt::NotWritten(format!("{leader} is no longer the leader"))
+            }
+            Ok(Proposed::Unknown(why)) | Err(CallError::Failed { reason: why, .. }) => {
+                Attempt::MaybeWritten(why)
+            }
             Ok(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
             Err(error) if error.is_undelivered() => Attempt::NotWritten(error.to_string()),
             Err(error) => Attempt::MaybeWritten(error.to_string()),
@@ -225,38 +264,62 @@ impl RaftNode {
         let change = change.with_leader_clock(now.as_secs());
         let packed = match PackedCommand::pack_at(&change, self.directory().level()) {
             Ok(packed) => packed.with_origin(Origin::new(by, now)),
-            Err(error) => return Proposed::Forbidden(format!("the change cannot be written: {error}")),
+            Err(error) => {
+                return Proposed::Forbidden(format!("the change cannot be written: {error}"));
+            }
         };
         let within = COMMIT_TIMEOUT + transfer_time(packed.bytes()) * 2;
         match timeout(within, self.raft().client_write(packed)).await {
             Ok(Ok(response)) => Proposed::Done(response.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-                Proposed::NotLeader { leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.id()) }
+                Proposed::NotLeader {
+                    leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.id()),
+                }
             }
             Ok(Err(error)) => Proposed::Unknown(error.to_string()),
-            Err(_) => Proposed::Unknown(format!("{} is the leader, but no majority stored the change within {within:?}", self.id())),
+            Err(_) => Proposed::Unknown(format!(
+                "{} is the leader, but no majority stored the change within {within:?}",
+                self.id()
+            )),
         }
     }
 
     /// Corrects a retry's result when the first attempt may have been committed.
-    async fn correct_retry_result(&self, change: &Command, applied: AppliedEntry, before: u64, until: Instant) -> AppliedEntry {
+    async fn correct_retry_result(
+        &self,
+        change: &Command,
+        applied: AppliedEntry,
+        before: u64,
+        until: Instant,
+    ) -> AppliedEntry {
         let made = match (change, &applied.result) {
             (Command::Apply { .. } | Command::Edit { .. }, Ok(_)) => true,
             (Command::Apply { rules, .. }, Err(CommandRefusal::Stale { current, .. })) => {
                 let mut state = self.state();
-                let seen = timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
+                let seen =
+                    timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
                 matches!(seen, Ok(Ok(state)) if state.rules == *rules)
             }
             (Command::Edit { edit, .. }, Err(CommandRefusal::Stale { current, .. })) => {
                 let mut state = self.state();
-                let seen = timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
+                let seen =
+                    timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
                 matches!(seen, Ok(Ok(state)) if edit.is_applied_in(&state.rules))
             }
-            (Command::NodeLeft(_) | Command::NodeRemoved(_), Err(CommandRefusal::NoSuchNode(_))) => true,
-            (Command::Security(change), Err(CommandRefusal::Security(refusal))) => was_already_made(change, refusal),
+            (
+                Command::NodeLeft(_) | Command::NodeRemoved(_),
+                Err(CommandRefusal::NoSuchNode(_)),
+            ) => true,
+            (Command::Security(change), Err(CommandRefusal::Security(refusal))) => {
+                was_already_made(change, refusal)
+            }
             _ => false,
         };
-        if made { AppliedEntry { changed: applied.revision != before, result: Ok(None), ..applied } } else { applied }
+        if made {
+            AppliedEntry { changed: applied.revision != before, result: Ok(None), ..applied }
+        } else {
+            applied
+        }
     }
 
     /// The address of a node in the newest membership, preferring the directory, which learns of
@@ -272,7 +335,9 @@ impl RaftNode {
     /// linearizable read).
     pub(crate) async fn confirm_leadership(&self) -> Result<(), NotLeading> {
         let no_quorum = |why: String| Err(NotLeading::NoQuorum(why));
-        match timeout(LEADERSHIP_TIMEOUT, self.raft().ensure_linearizable(ReadPolicy::ReadIndex)).await {
+        match timeout(LEADERSHIP_TIMEOUT, self.raft().ensure_linearizable(ReadPolicy::ReadIndex))
+            .await
+        {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 let leader = forward.leader_id.map(NodeId).filter(|leader| *leader != self.id());

@@ -17,6 +17,10 @@ impl Recipients {
     }
 
     pub fn contains(&self, id: NodeId) -> bool {
-        self.0.lock().expect("the lock is not poisoned").as_ref().is_none_or(|recipients| recipients.contains(&id))
+        self.0
+            .lock()
+            .expect("the lock is not poisoned")
+            .as_ref()
+            .is_none_or(|recipients| recipients.contains(&id))
     }
 }

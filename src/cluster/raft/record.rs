@@ -11,9 +11,7 @@ const CHECKSUM_BYTES: usize = 16;
 #[derive(Debug, thiserror::Error)]
 pub enum BadRecord {
     #[error("{key} has a bad checksum")]
-    Checksum {
-        key: String,
-    },
+    Checksum { key: String },
     /// The checksum matches, but this version cannot decode the content.
     #[error("{key} cannot be decoded by this version")]
     Content {
@@ -33,9 +31,12 @@ pub fn seal<T: Serialize>(key: &str, value: &T, limit: usize) -> Result<Vec<u8>,
 
 /// Verifies and decodes the record stored under a key.
 pub fn open<T: DeserializeOwned>(key: &str, record: &[u8], limit: usize) -> Result<T, BadRecord> {
-    let whole = record.split_at_checked(CHECKSUM_BYTES).filter(|(sum, content)| *sum == checksum(key, content));
+    let whole = record
+        .split_at_checked(CHECKSUM_BYTES)
+        .filter(|(sum, content)| *sum == checksum(key, content));
     let Some((_, content)) = whole else { return Err(BadRecord::Checksum { key: key.to_owned() }) };
-    codec::decode(content, limit).map_err(|source| BadRecord::Content { key: key.to_owned(), source })
+    codec::decode(content, limit)
+        .map_err(|source| BadRecord::Content { key: key.to_owned(), source })
 }
 
 fn checksum(key: &str, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
@@ -72,7 +73,10 @@ mod tests {
         let record = seal("entry 7", &7_u64, LIMIT).unwrap();
         assert!(matches!(open::<u64>("entry 8", &record, LIMIT), Err(BadRecord::Checksum { .. })));
         for length in 0..record.len() {
-            assert!(open::<u64>("entry 7", &record[..length], LIMIT).is_err(), "{length} bytes were accepted");
+            assert!(
+                open::<u64>("entry 7", &record[..length], LIMIT).is_err(),
+                "{length} bytes were accepted"
+            );
         }
     }
 

@@ -8,7 +8,7 @@ use super::{
     },
     types::{LogId, RaftMember, SnapshotMeta, StoredMembership, Vote},
 };
-use lvs_model::{codec::CodecError, packed, NodeId, state::ClusterState};
+use lvs_model::{NodeId, codec::CodecError, packed, state::ClusterState};
 use lvs_transport::io::files;
 use openraft::Membership;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,10 @@ pub struct LogPosition {
 
 impl LogPosition {
     pub fn from_applied(applied: &AppliedState) -> Self {
-        applied.meta.last_log_id.map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
+        applied
+            .meta
+            .last_log_id
+            .map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
     }
 
     /// A counter's value after a recovery: higher than the old cluster can have reached.
@@ -61,15 +64,28 @@ impl Replacement {
     ///
     /// # Panics
     /// If `me` is not a member in `state`.
-    pub fn recovered(state: &ClusterState, me: NodeId, known: LogPosition, unix_now: Duration) -> Result<Self, CodecError> {
+    pub fn recovered(
+        state: &ClusterState,
+        me: NodeId,
+        known: LogPosition,
+        unix_now: Duration,
+    ) -> Result<Self, CodecError> {
         let raised = |known| LogPosition::beyond(known, unix_now);
         let term = raised(known.term);
         let id = Some(LogId::new(Vote::new(term, me.0).leader_id, raised(known.index)));
-        let members = state.nodes.values().map(|node| (node.id.0, RaftMember { name: node.name.clone(), addr: node.addr }));
-        let membership = Membership::new(vec![BTreeSet::from([me.0])], members.collect::<BTreeMap<_, _>>());
-        let last_membership = StoredMembership::new(id, membership.expect("the recovering node is a member"));
+        let members = state
+            .nodes
+            .values()
+            .map(|node| (node.id.0, RaftMember { name: node.name.clone(), addr: node.addr }));
+        let membership =
+            Membership::new(vec![BTreeSet::from([me.0])], members.collect::<BTreeMap<_, _>>());
+        let last_membership =
+            StoredMembership::new(id, membership.expect("the recovering node is a member"));
         let meta = SnapshotMeta { last_log_id: id, last_membership };
-        Ok(Self { snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? }, term: term.saturating_add(1) })
+        Ok(Self {
+            snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? },
+            term: term.saturating_add(1),
+        })
     }
 
     /// Atomically replaces the log while Raft is not running. The old log is kept as
@@ -79,11 +95,20 @@ impl Replacement {
     }
 
     /// `vote` is the node's last vote, which must not regress.
-    pub(super) fn install_keeping(&self, vote: Option<Vote>, data_dir: &Path, owner: &LogOwner) -> Result<(), StoreError> {
+    pub(super) fn install_keeping(
+        &self,
+        vote: Option<Vote>,
+        data_dir: &Path,
+        owner: &LogOwner,
+    ) -> Result<(), StoreError> {
         let path = data_dir.join(files::RAFT_LOG);
-        let sealed = seal_snapshot(&self.snapshot)
-            .map_err(|error| StoreError::TooLong { path: path.clone(), what: format!("a snapshot: {error}") })?;
-        let vote = vote.filter(|vote| vote.leader_id.term >= self.term).unwrap_or_else(|| Vote::new(self.term, 0));
+        let sealed = seal_snapshot(&self.snapshot).map_err(|error| StoreError::TooLong {
+            path: path.clone(),
+            what: format!("a snapshot: {error}"),
+        })?;
+        let vote = vote
+            .filter(|vote| vote.leader_id.term >= self.term)
+            .unwrap_or_else(|| Vote::new(self.term, 0));
         let end = self.snapshot.meta.last_log_id;
         let mut changes = vec![
             DiskChange::Level(packed::level_of(&self.snapshot.data)),
@@ -99,9 +124,12 @@ impl Replacement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Level, state::fixture::{cluster, name}};
-    use lvs_base::io::scratch::Scratch;
     use crate::raft::io::disk::format_at;
+    use lvs_base::io::scratch::Scratch;
+    use lvs_model::{
+        Level,
+        state::fixture::{cluster, name},
+    };
 
     #[test]
     fn recovered_log_is_ahead_and_old_log_is_kept() {
@@ -109,16 +137,31 @@ mod tests {
         let (me, path) = (state.nodes[&name("d1")].id, dir.path().join(files::RAFT_LOG));
         let owner = LogOwner::new(&state.cluster_id, me.0);
         Disk::create(&path, &owner).unwrap();
-        let log = Replacement::recovered(&state, me, LogPosition { term: 7, index: 900 }, Duration::ZERO).unwrap();
+        let log =
+            Replacement::recovered(&state, me, LogPosition { term: 7, index: 900 }, Duration::ZERO)
+                .unwrap();
         log.install(dir.path(), &state.cluster_id, me).unwrap();
 
         let (_, contents) = Disk::open(&path, &owner).unwrap();
         let snapshot = contents.snapshot.unwrap();
         let end = snapshot.meta.last_log_id.unwrap();
         assert_eq!(state_machine::decode(&snapshot.data).unwrap(), state);
-        assert!(end.leader_id.term > 7 + RECOVERY_TERMS && end.index > 900 && contents.vote.unwrap().leader_id > end.leader_id);
+        assert!(
+            end.leader_id.term > 7 + RECOVERY_TERMS
+                && end.index > 900
+                && contents.vote.unwrap().leader_id > end.leader_id
+        );
         assert_eq!(snapshot.meta.last_membership.voter_ids().collect::<Vec<_>>(), [me.0]);
-        assert!(contents.level == Level::MAX && format_at(contents.level) > 15, "version 0.1.0 must refuse the file");
-        assert!(Disk::open(&dir.path().join(files::REPLACED_RAFT_LOG), &owner).unwrap().1.snapshot.is_none());
+        assert!(
+            contents.level == Level::MAX && format_at(contents.level) > 15,
+            "version 0.1.0 must refuse the file"
+        );
+        assert!(
+            Disk::open(&dir.path().join(files::REPLACED_RAFT_LOG), &owner)
+                .unwrap()
+                .1
+                .snapshot
+                .is_none()
+        );
     }
 }

@@ -1,10 +1,10 @@
 //! Decides whose Raft messages are accepted, and whose report of the voters is trusted when the
 //! local log is behind.
 
-use lvs_base::clock::BootInstant;
-use lvs_transport::certificate::{Certificate, Subject};
-use lvs_model::{NodeId, Role};
 use crate::rpc::PeerStatus;
+use lvs_base::clock::BootInstant;
+use lvs_model::{NodeId, Role};
+use lvs_transport::certificate::{Certificate, Subject};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -63,7 +63,8 @@ pub fn is_director(status: &PeerStatus, certificate: &Certificate) -> bool {
 /// a sole director that lost its disk has no other director to ask.
 pub fn reported_by_majority(reports: &[BTreeSet<NodeId>], asked: usize) -> BTreeSet<NodeId> {
     let named: BTreeSet<NodeId> = reports.iter().flatten().copied().collect();
-    let has_majority = |id: &NodeId| reports.iter().filter(|voters| voters.contains(id)).count() * 2 > asked;
+    let has_majority =
+        |id: &NodeId| reports.iter().filter(|voters| voters.contains(id)).count() * 2 > asked;
     named.into_iter().filter(has_majority).collect()
 }
 
@@ -108,9 +109,16 @@ mod tests {
     #[test]
     fn majority_of_queried_members_must_agree() {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
-        assert_eq!(reported_by_majority(&[ids(&[2, 3, 4]), ids(&[2, 3]), ids(&[9])], 3), ids(&[2, 3]));
+        assert_eq!(
+            reported_by_majority(&[ids(&[2, 3, 4]), ids(&[2, 3]), ids(&[9])], 3),
+            ids(&[2, 3])
+        );
         assert_eq!(reported_by_majority(&[ids(&[9])], 2), ids(&[]), "no response is not agreement");
-        assert_eq!(reported_by_majority(&[ids(&[9]), ids(&[1, 9])], 4), ids(&[]), "half is not a majority");
+        assert_eq!(
+            reported_by_majority(&[ids(&[9]), ids(&[1, 9])], 4),
+            ids(&[]),
+            "half is not a majority"
+        );
         assert_eq!(reported_by_majority(&[], 0), ids(&[]));
     }
 
@@ -120,8 +128,16 @@ mod tests {
         let ids = |ids: std::ops::Range<u64>| ids.map(NodeId).collect::<BTreeSet<_>>();
         let mut reported = ReportedVoters::default();
         reported.record(&ids(1..4), at(100));
-        assert!(reported.contains(NodeId(3), at(109)) && !reported.contains(NodeId(3), at(110)) && !reported.contains(NodeId(4), at(100)));
+        assert!(
+            reported.contains(NodeId(3), at(109))
+                && !reported.contains(NodeId(3), at(110))
+                && !reported.contains(NodeId(4), at(100))
+        );
         reported.record(&ids(1000..9000), at(120));
-        assert_eq!(reported.0.len(), MAX_REPORTED, "old reports expire and long ones are truncated");
+        assert_eq!(
+            reported.0.len(),
+            MAX_REPORTED,
+            "old reports expire and long ones are truncated"
+        );
     }
 }

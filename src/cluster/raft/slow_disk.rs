@@ -46,7 +46,8 @@ impl SlowDisk {
             return None;
         }
         let round_failed = !vote.committed && previous.is_some_and(|previous| !previous.committed);
-        self.reserved_term = (round_failed && self.commits[0] > DELAYS_ELECTIONS).then(|| term.saturating_add(RESERVED_TERMS));
+        self.reserved_term = (round_failed && self.commits[0] > DELAYS_ELECTIONS)
+            .then(|| term.saturating_add(RESERVED_TERMS));
         // No node has ID 0.
         Some(self.reserved_term.map_or(vote, |term| Vote::new(term, 0)))
     }
@@ -84,7 +85,9 @@ mod tests {
     #[test]
     fn a_fast_disk_stores_every_vote() {
         let mut disk = SlowDisk::default();
-        assert!((1..9).all(|term| disk.vote_to_store(Vote::new(term, 1)) == Some(Vote::new(term, 1))));
+        assert!(
+            (1..9).all(|term| disk.vote_to_store(Vote::new(term, 1)) == Some(Vote::new(term, 1)))
+        );
     }
 
     #[test]

@@ -47,7 +47,8 @@ impl RaftTiming {
     /// Time without contact after which a follower considers the leader lost. Longer for learners,
     /// which get fewer heartbeats.
     pub fn contact_timeout(self, votes: bool) -> Duration {
-        let awaited = if votes { Duration::ZERO } else { self.heartbeat * LEARNER_HEARTBEAT_DIVISOR };
+        let awaited =
+            if votes { Duration::ZERO } else { self.heartbeat * LEARNER_HEARTBEAT_DIVISOR };
         awaited + self.election_max + self.pause
     }
 
@@ -98,7 +99,10 @@ mod tests {
         let retransmission = Duration::from_millis(200 + 40);
         for profile in [TimingProfile::Lan, TimingProfile::Wan] {
             let timing = RaftTiming::for_profile(profile);
-            assert!(timing.heartbeat > retransmission && timing.election_min > retransmission, "{profile}");
+            assert!(
+                timing.heartbeat > retransmission && timing.election_min > retransmission,
+                "{profile}"
+            );
             assert!(timing.election_max > timing.heartbeat + retransmission, "{profile}");
         }
     }
@@ -110,8 +114,16 @@ mod tests {
             assert!(timing.heartbeat * 3 < timing.election_max + timing.election_min, "{profile}");
             // openraft's ticker is enabled after that timeout, and ticks five times per heartbeat
             // interval.
-            assert!(timing.contact_timeout(true) + timing.heartbeat / 4 < timing.election_max + timing.election_min, "{profile}");
-            assert!(timing.contact_timeout(false) > timing.heartbeat * LEARNER_HEARTBEAT_DIVISOR + timing.election_max, "{profile}");
+            assert!(
+                timing.contact_timeout(true) + timing.heartbeat / 4
+                    < timing.election_max + timing.election_min,
+                "{profile}"
+            );
+            assert!(
+                timing.contact_timeout(false)
+                    > timing.heartbeat * LEARNER_HEARTBEAT_DIVISOR + timing.election_max,
+                "{profile}"
+            );
         }
     }
 }

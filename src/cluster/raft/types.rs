@@ -1,8 +1,13 @@
 //! openraft's type configuration, and conversions to the lease protocol's types.
 
 use super::packed_command::PackedCommand;
-use lvs_model::{Level, NodeId, NodeName, guard_addr, state::CommandRefusal, LeaseMembership, MembershipId};
-use openraft::{EntryPayload, alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf}};
+use lvs_model::{
+    LeaseMembership, Level, MembershipId, NodeId, NodeName, guard_addr, state::CommandRefusal,
+};
+use openraft::{
+    EntryPayload,
+    alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf},
+};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -67,11 +72,22 @@ pub fn membership_id(id: &LogId) -> MembershipId {
 
 /// Converts a membership for the lease protocol.
 pub fn lease_membership(stored: &StoredMembership) -> LeaseMembership {
-    let voters = stored.membership().get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
+    let voters = stored
+        .membership()
+        .get_joint_config()
+        .iter()
+        .map(|set| set.iter().copied().map(NodeId).collect())
+        .collect();
     let addresses = stored
         .membership()
         .voter_ids()
-        .filter_map(|id| stored.membership().get_node(&id).map(|node| (NodeId(id), node.guard_addr())))
+        .filter_map(|id| {
+            stored.membership().get_node(&id).map(|node| (NodeId(id), node.guard_addr()))
+        })
         .collect();
-    LeaseMembership { id: stored.log_id().as_ref().map(membership_id).unwrap_or_default(), voters, addresses }
+    LeaseMembership {
+        id: stored.log_id().as_ref().map(membership_id).unwrap_or_default(),
+        voters,
+        addresses,
+    }
 }

@@ -3,12 +3,12 @@
 use super::{
     RaftView,
     fault::RaftFault,
-    node::leadership::{has_quorum, has_leader_contact, contact_timeout, quorum_age, votes},
+    node::leadership::{contact_timeout, has_leader_contact, has_quorum, quorum_age, votes},
     node::{OpenRaft, RaftNode},
 };
+use crate::rpc::HelloRefusal;
 use lvs_base::errors::with_sources;
 use lvs_model::{NodeId, state::ClusterState};
-use crate::rpc::HelloRefusal;
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -70,10 +70,16 @@ fn next_poll(node: &RaftNode) -> Duration {
     if !has_quorum(&metrics, node.leader_contact(), node.timing()) {
         return node.timing().pause;
     }
-    contact_timeout(&metrics, node.timing()).saturating_sub(since_contact.unwrap_or_default()).max(MIN_POLL_INTERVAL)
+    contact_timeout(&metrics, node.timing())
+        .saturating_sub(since_contact.unwrap_or_default())
+        .max(MIN_POLL_INTERVAL)
 }
 
-fn publish(node: &RaftNode, view: &watch::Sender<RaftView>, state: &watch::Sender<Arc<ClusterState>>) {
+fn publish(
+    node: &RaftNode,
+    view: &watch::Sender<RaftView>,
+    state: &watch::Sender<Arc<ClusterState>>,
+) {
     let published = node.published().borrow().clone();
     let now = view_of(node, &published.state, published.applied);
     state.send_if_modified(|state| {
@@ -125,7 +131,11 @@ fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
 }
 
 /// Waits for a failure of the log, openraft or a task, and publishes it.
-pub async fn watch_faults(node: RaftNode, fault: watch::Sender<Option<RaftFault>>, shutdown: CancellationToken) {
+pub async fn watch_faults(
+    node: RaftNode,
+    fault: watch::Sender<Option<RaftFault>>,
+    shutdown: CancellationToken,
+) {
     let mut failure = node.log().failure();
     let found = tokio::select! {
         // All arms are cancel-safe.

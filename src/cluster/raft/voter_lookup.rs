@@ -2,13 +2,13 @@
 //! an apparent non-voter.
 
 use super::{
-    message::{Voters, GetVoters},
+    message::{GetVoters, Voters},
     node::RaftNode,
     sender_trust::{is_director, reported_by_majority},
 };
+use futures_util::{StreamExt, stream};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{NodeId, Role};
-use futures_util::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,16 +46,24 @@ pub async fn run(node: RaftNode, shutdown: CancellationToken) {
 async fn query_round(node: &RaftNode) {
     let known = query_targets(node);
     let responses = query_all(node, known.clone()).await;
-    let named: BTreeMap<NodeId, SocketAddr> =
-        responses.iter().flat_map(|response| response.directors.iter().take(MAX_REFERRALS)).map(|(id, addr)| (*id, *addr)).collect();
-    let reported: Vec<BTreeSet<NodeId>> = responses.into_iter().map(|response| response.voters).collect();
+    let named: BTreeMap<NodeId, SocketAddr> = responses
+        .iter()
+        .flat_map(|response| response.directors.iter().take(MAX_REFERRALS))
+        .map(|(id, addr)| (*id, *addr))
+        .collect();
+    let reported: Vec<BTreeSet<NodeId>> =
+        responses.into_iter().map(|response| response.voters).collect();
     if has_no_log(node) {
-        node.reported_voters().record(&reported_by_majority(&reported, known.len()), BootClock.now());
+        node.reported_voters()
+            .record(&reported_by_majority(&reported, known.len()), BootClock.now());
     }
     let ids: BTreeSet<NodeId> = known.iter().map(|(id, _)| *id).collect();
     // The node that named them need not be trusted: their certificates prove that they are
     // directors.
-    let unknown = named.into_iter().filter(|(id, _)| *id != node.id() && !ids.contains(id)).take(MAX_REFERRALS);
+    let unknown = named
+        .into_iter()
+        .filter(|(id, _)| *id != node.id() && !ids.contains(id))
+        .take(MAX_REFERRALS);
     query_all(node, unknown.collect()).await;
 }
 
@@ -63,13 +71,16 @@ async fn query_round(node: &RaftNode) {
 /// since it may be the only voter with a single malicious peer.
 fn has_no_log(node: &RaftNode) -> bool {
     let (published, metrics) = (node.published(), node.raft().metrics());
-    let knows_voters = metrics.borrow_watched().membership_config.membership().voter_ids().next().is_some();
+    let knows_voters =
+        metrics.borrow_watched().membership_config.membership().voter_ids().next().is_some();
     let published = published.borrow();
     !knows_voters && published.voters.is_empty() && published.applied == 0
 }
 
 async fn query_all(node: &RaftNode, query_targets: Vec<(NodeId, SocketAddr)>) -> Vec<Voters> {
-    let responses = stream::iter(query_targets).map(|(id, addr)| query_one(node, id, addr)).buffer_unordered(CONCURRENCY);
+    let responses = stream::iter(query_targets)
+        .map(|(id, addr)| query_one(node, id, addr))
+        .buffer_unordered(CONCURRENCY);
     responses.filter_map(std::future::ready).collect().await
 }
 
@@ -88,8 +99,15 @@ async fn query_one(node: &RaftNode, id: NodeId, addr: SocketAddr) -> Option<Vote
 /// not.
 fn query_targets(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let state = node.published().borrow().state.clone();
-    let voters = node.view().borrow().voters.clone().into_iter().filter_map(|id| Some((id, node.address_of(id)?)));
-    let (directors, others): (Vec<_>, Vec<_>) = state.nodes.values().partition(|record| record.roles.has(Role::Director));
+    let voters = node
+        .view()
+        .borrow()
+        .voters
+        .clone()
+        .into_iter()
+        .filter_map(|id| Some((id, node.address_of(id)?)));
+    let (directors, others): (Vec<_>, Vec<_>) =
+        state.nodes.values().partition(|record| record.roles.has(Role::Director));
     let members = directors.into_iter().chain(others).map(|record| (record.id, record.addr));
     let met = node.directory().bootstrap_peers().iter().map(|met| (met.id, met.addr));
     let mut seen = BTreeSet::from([node.id()]);

@@ -11,8 +11,8 @@ use super::{
 use openraft::{
     EntryPayload, Membership,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{
@@ -74,7 +74,11 @@ impl Wire for Vote {
     type Form = WireVote;
 
     fn to_wire(&self) -> WireVote {
-        WireVote { term: self.leader_id.term, node: self.leader_id.node_id, committed: self.committed }
+        WireVote {
+            term: self.leader_id.term,
+            node: self.leader_id.node_id,
+            committed: self.committed,
+        }
     }
 
     fn from_wire(WireVote { term, node, committed }: WireVote) -> Result<Self, String> {
@@ -148,7 +152,9 @@ impl Wire for Entry {
         let payload = match payload {
             WirePayload::Blank => EntryPayload::Blank,
             WirePayload::Command(command) => EntryPayload::Normal(command),
-            WirePayload::Membership(membership) => EntryPayload::Membership(Wire::from_wire(membership)?),
+            WirePayload::Membership(membership) => {
+                EntryPayload::Membership(Wire::from_wire(membership)?)
+            }
         };
         Ok(Self { log_id: Wire::from_wire(log_id)?, payload })
     }
@@ -176,7 +182,10 @@ impl Wire for SnapshotMeta {
     }
 
     fn from_wire(form: WireSnapshotMeta) -> Result<Self, String> {
-        let last_membership = StoredMembership::new(Wire::from_wire(form.membership_log_id)?, Wire::from_wire(form.membership)?);
+        let last_membership = StoredMembership::new(
+            Wire::from_wire(form.membership_log_id)?,
+            Wire::from_wire(form.membership)?,
+        );
         Ok(Self { last_log_id: Wire::from_wire(form.last_log_id)?, last_membership })
     }
 }
@@ -256,7 +265,11 @@ impl Wire for VoteRequest<TypeConfig> {
     }
 
     fn from_wire((vote, last_log_id, leadership_transfer): Self::Form) -> Result<Self, String> {
-        Ok(Self { vote: Wire::from_wire(vote)?, last_log_id: Wire::from_wire(last_log_id)?, leadership_transfer })
+        Ok(Self {
+            vote: Wire::from_wire(vote)?,
+            last_log_id: Wire::from_wire(last_log_id)?,
+            leadership_transfer,
+        })
     }
 }
 
@@ -325,10 +338,16 @@ impl Wire for TransferLeaderResponse<TypeConfig> {
         Ok(match form {
             Ok(()) => Ok(()),
             Err(WireTransferError::VoteChanged(expected, actual)) => {
-                Err(TransferLeaderError::VoteChanged { expected: Wire::from_wire(expected)?, actual: Wire::from_wire(actual)? })
+                Err(TransferLeaderError::VoteChanged {
+                    expected: Wire::from_wire(expected)?,
+                    actual: Wire::from_wire(actual)?,
+                })
             }
             Err(WireTransferError::LogNotFlushed(expected, actual)) => {
-                Err(TransferLeaderError::LogNotFlushed { expected: Wire::from_wire(expected)?, actual: Wire::from_wire(actual)? })
+                Err(TransferLeaderError::LogNotFlushed {
+                    expected: Wire::from_wire(expected)?,
+                    actual: Wire::from_wire(actual)?,
+                })
             }
         })
     }

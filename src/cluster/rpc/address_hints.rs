@@ -29,7 +29,10 @@ impl AddressHints {
 
     /// The members that have moved, with their new addresses.
     pub fn moved(&self, now: BootInstant) -> impl Iterator<Item = (NodeId, SocketAddr)> {
-        self.moved.iter().filter(move |(_, (_, at))| is_valid(*at, now)).map(|(id, (addr, _))| (*id, *addr))
+        self.moved
+            .iter()
+            .filter(move |(_, (_, at))| is_valid(*at, now))
+            .map(|(id, (addr, _))| (*id, *addr))
     }
 
     /// Records a connection from an unknown address. It is unauthenticated, so only a candidate to
@@ -61,7 +64,14 @@ mod tests {
         hints.note_move(NodeId(1), addr, start);
         (0..100).for_each(|n| hints.note_caller([10, 0, 1, n].into(), start));
         assert_eq!(hints.moved(start).collect::<Vec<_>>(), [(NodeId(1), addr)]);
-        assert_eq!((hints.callers(start).count(), hints.callers(start).next()), (MAX_CALLERS, Some([10, 0, 1, 99].into())));
-        assert_eq!(hints.moved(start + HINT_LIFETIME).count() + hints.callers(start + HINT_LIFETIME).count(), 0);
+        assert_eq!(
+            (hints.callers(start).count(), hints.callers(start).next()),
+            (MAX_CALLERS, Some([10, 0, 1, 99].into()))
+        );
+        assert_eq!(
+            hints.moved(start + HINT_LIFETIME).count()
+                + hints.callers(start + HINT_LIFETIME).count(),
+            0
+        );
     }
 }

@@ -25,25 +25,22 @@ pub struct Hello {
 /// The response to [`Hello`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Accepted {
-    #[serde(rename = "Welcome")] Accepted,
-    #[serde(rename = "No")] Refused(HelloRefusal),
+    #[serde(rename = "Welcome")]
+    Accepted,
+    #[serde(rename = "No")]
+    Refused(HelloRefusal),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum HelloRefusal {
     #[error("it uses protocol version {theirs}, but this node supports {} to {}: upgrade lvs-agent on the older node", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
-    WrongVersion {
-        theirs: u16,
-    },
+    WrongVersion { theirs: u16 },
     #[error("it belongs to another cluster, {theirs}")]
-    WrongCluster {
-        theirs: String,
-    },
+    WrongCluster { theirs: String },
     /// The address belongs to another node.
     #[error("that address belongs to node {theirs}")]
-    #[serde(rename = "SomebodyElse")] WrongNode {
-        theirs: NodeId,
-    },
+    #[serde(rename = "SomebodyElse")]
+    WrongNode { theirs: NodeId },
     /// The sender is a former member.
     #[error("{id} was removed from the cluster: run `lvs-agent leave` on it{}", rejoin_hint(barred.as_ref()))]
     Removed {
@@ -53,7 +50,8 @@ pub enum HelloRefusal {
     },
     /// The claimed node ID does not match the certificate.
     #[error("it claims to be {says}, but its certificate is {certificate}")]
-    #[serde(rename = "NotYou")] IdentityMismatch {
+    #[serde(rename = "NotYou")]
+    IdentityMismatch {
         says: NodeId,
         /// Describes the certificate.
         certificate: String,
@@ -69,18 +67,18 @@ pub enum HelloRefusal {
     #[error(
         "the peer does not know a member called {name} yet; if this persists, restart the leader's agent (see `lvs-agent status`) until a node that the peer knows becomes leader"
     )]
-    Unknown {
-        name: NodeName,
-    },
+    Unknown { name: NodeName },
     /// Like `Unknown`, but the receiver has the name on its barred list.
-    #[error("{name} was removed from the cluster: to readmit it, run `lvs-agent node allow {name}` on a director")]
-    Barred {
-        name: NodeName,
-    },
+    #[error(
+        "{name} was removed from the cluster: to readmit it, run `lvs-agent node allow {name}` on a director"
+    )]
+    Barred { name: NodeName },
 }
 
 fn rejoin_hint(barred: Option<&NodeName>) -> String {
-    let allow = barred.map(|name| format!("run `lvs-agent node allow {name}` on a director and `lvs-agent join SEED` here"));
+    let allow = barred.map(|name| {
+        format!("run `lvs-agent node allow {name}` on a director and `lvs-agent join SEED` here")
+    });
     let steps = allow.unwrap_or_else(|| "run `lvs-agent join SEED --token T` here".to_owned());
     format!("; to rejoin, then {steps}")
 }

@@ -1,8 +1,8 @@
 //! Classifies a peer by its certificate: a member, a bootstrap peer, or a node that joined later.
 
 use super::hello::HelloRefusal;
-use lvs_transport::certificate::{Certificate, Subject};
 use lvs_model::{NodeId, NodeName, NodeRecord, Role, state::ClusterState};
+use lvs_transport::certificate::{Certificate, Subject};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
@@ -47,11 +47,19 @@ impl KnownMembers<'_> {
     ///
     /// # Errors
     /// The reason for rejecting the peer.
-    pub fn status(&self, certificate: &Certificate, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
+    pub fn status(
+        &self,
+        certificate: &Certificate,
+        claimed: NodeId,
+    ) -> Result<PeerStatus, HelloRefusal> {
         let Subject::Node { name, id, roles } = &certificate.subject else {
-            return Err(HelloRefusal::IdentityMismatch { says: claimed, certificate: "not a node certificate".to_owned() });
+            return Err(HelloRefusal::IdentityMismatch {
+                says: claimed,
+                certificate: "not a node certificate".to_owned(),
+            });
         };
-        let mismatch = |certificate: String| HelloRefusal::IdentityMismatch { says: claimed, certificate };
+        let mismatch =
+            |certificate: String| HelloRefusal::IdentityMismatch { says: claimed, certificate };
         if certificate.cluster_id.as_deref().is_some_and(|theirs| theirs != self.cluster_id) {
             return Err(HelloRefusal::WrongCluster { theirs: self.cluster_id.to_owned() });
         }
@@ -73,7 +81,9 @@ impl KnownMembers<'_> {
                 let director = record.roles.has(Role::Director) && roles.has(Role::Director);
                 Ok(PeerStatus::Member { record: record.clone(), director })
             }
-            None if claimed.0 > self.state.next_node => self.later(id.is_some() || self.state.nodes.contains_key(name), name),
+            None if claimed.0 > self.state.next_node => {
+                self.later(id.is_some() || self.state.nodes.contains_key(name), name)
+            }
             None => {
                 let barred = self.state.security.barred.contains(name).then(|| name.clone());
                 Err(HelloRefusal::Removed { id: claimed, barred })
@@ -92,19 +102,28 @@ impl KnownMembers<'_> {
         }
     }
 
-    fn status_before_state(&self, name: &NodeName, id: Option<NodeId>, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
+    fn status_before_state(
+        &self,
+        name: &NodeName,
+        id: Option<NodeId>,
+        claimed: NodeId,
+    ) -> Result<PeerStatus, HelloRefusal> {
         if self.bootstrap_peers.iter().any(|peer| peer.id == claimed && peer.name == *name) {
             return Ok(PeerStatus::Bootstrap);
         }
         let last = self.bootstrap_peers.iter().map(|peer| peer.id).max().unwrap_or_default();
         if claimed > last {
-            return self.later(id.is_some() || self.bootstrap_peers.iter().any(|peer| peer.name == *name), name);
+            return self.later(
+                id.is_some() || self.bootstrap_peers.iter().any(|peer| peer.name == *name),
+                name,
+            );
         }
         Err(HelloRefusal::Removed { id: claimed, barred: None })
     }
 
     pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
-        let peer = || self.bootstrap_peers.iter().find(|peer| peer.id == id).map(|peer| peer.name.clone());
+        let peer =
+            || self.bootstrap_peers.iter().find(|peer| peer.id == id).map(|peer| peer.name.clone());
         self.state.node_by_id(id).map(|record| record.name.clone()).or_else(peer)
     }
 }

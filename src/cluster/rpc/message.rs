@@ -41,7 +41,8 @@ pub enum Method {
     /// Fetches a CA's private key, between directors.
     AuthorityKey,
     /// Gossip that is too long for datagrams.
-    #[serde(rename = "Parcel")] BulkMessage,
+    #[serde(rename = "Parcel")]
+    BulkMessage,
     /// Fetches a member's machine state, for `verify` and IPVS listings.
     Machine,
     /// Asks the holder of a VIP group to hand it to another director.
@@ -92,7 +93,8 @@ pub trait Rpc: Serialize + DeserializeOwned + Sync {
 /// A request frame.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct RpcRequest {
-    #[serde(rename = "topic")] pub method: Method,
+    #[serde(rename = "topic")]
+    pub method: Method,
     /// The encoded request.
     #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
@@ -119,7 +121,8 @@ impl RpcRequest {
 #[derive(Serialize, Deserialize)]
 pub enum RpcResponse {
     /// The encoded response, which may contain a private key.
-    #[serde(rename = "Answer")] Success(Zeroizing<Vec<u8>>),
+    #[serde(rename = "Answer")]
+    Success(Zeroizing<Vec<u8>>),
     /// The client is rejected and the connection closes.
     Refused(HelloRefusal),
     /// The request failed on this node for now.
@@ -166,7 +169,10 @@ mod tests {
     #[test]
     fn oversized_response_becomes_an_error() {
         assert!(matches!(RpcResponse::encode::<Double>(&vec![1; 9]), RpcResponse::Success(_)));
-        assert!(matches!(RpcResponse::encode::<Double>(&vec![1; MAX_RESPONSE_BYTES + 1]), RpcResponse::Failed(_)));
+        assert!(matches!(
+            RpcResponse::encode::<Double>(&vec![1; MAX_RESPONSE_BYTES + 1]),
+            RpcResponse::Failed(_)
+        ));
         assert!(Method::Join.response_limit() > Method::Certify.response_limit());
     }
 }

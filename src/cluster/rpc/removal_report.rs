@@ -18,7 +18,13 @@ pub struct RemovalReports {
 
 impl RemovalReports {
     /// Records a report. Returns true if enough of the `others` members now agree.
-    pub fn record(&mut self, addr: SocketAddr, refusal: HelloRefusal, others: usize, now: BootInstant) -> bool {
+    pub fn record(
+        &mut self,
+        addr: SocketAddr,
+        refusal: HelloRefusal,
+        others: usize,
+        now: BootInstant,
+    ) -> bool {
         self.reports.insert(addr, (now, refusal));
         self.reports.len() >= REQUIRED_REPORTS.min(others.max(1))
     }
@@ -30,7 +36,10 @@ impl RemovalReports {
 
     /// Returns the member's report while it should not be contacted.
     pub fn backoff(&self, addr: SocketAddr, now: BootInstant) -> Option<&HelloRefusal> {
-        self.reports.get(&addr).filter(|(reported_at, _)| now.saturating_since(*reported_at) < BACKOFF).map(|(_, refusal)| refusal)
+        self.reports
+            .get(&addr)
+            .filter(|(reported_at, _)| now.saturating_since(*reported_at) < BACKOFF)
+            .map(|(_, refusal)| refusal)
     }
 }
 
@@ -58,7 +67,10 @@ mod tests {
         assert!(!reports.record(addr(1), removed(), 4, at(2)), "repeating a report does not count");
         assert!(reports.record(addr(2), removed(), 4, at(3)));
         assert!(RemovalReports::default().record(addr(1), removed(), 1, at(1)));
-        assert!(RemovalReports::default().record(addr(1), removed(), 0, at(1)), "before others are known");
+        assert!(
+            RemovalReports::default().record(addr(1), removed(), 0, at(1)),
+            "before others are known"
+        );
     }
 
     #[test]

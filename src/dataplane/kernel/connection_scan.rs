@@ -51,7 +51,9 @@ impl ConnectionScan {
     /// finds nothing new is the last.
     pub fn end_pass(&mut self, elapsed: Duration) -> bool {
         self.passes += 1;
-        mem::take(&mut self.found_new) && self.passes < MAX_PASSES && elapsed + elapsed / self.passes <= TIME_BUDGET
+        mem::take(&mut self.found_new)
+            && self.passes < MAX_PASSES
+            && elapsed + elapsed / self.passes <= TIME_BUDGET
     }
 
     /// All connections found, each in its last listed state.
@@ -70,11 +72,18 @@ mod tests {
         let mut scan = ConnectionScan::default();
         for (number, list) in (1..).zip(lists) {
             for port in *list {
-                let line = format!("TCP 0A000009 {port:04X} 0A000064 0050 0A000015 0050 ESTABLISHED 900");
+                let line =
+                    format!("TCP 0A000009 {port:04X} 0A000064 0050 0A000015 0050 ESTABLISHED 900");
                 scan.add(&line.parse().unwrap());
             }
             if !scan.end_pass(Duration::from_secs(seconds * number)) {
-                return (number, scan.into_connections().iter().map(|connection| connection.ends[0].port()).collect());
+                return (
+                    number,
+                    scan.into_connections()
+                        .iter()
+                        .map(|connection| connection.ends[0].port())
+                        .collect(),
+                );
             }
         }
         panic!("still reading after {} passes", lists.len());
@@ -83,7 +92,11 @@ mod tests {
     #[test]
     fn reads_until_a_pass_finds_nothing_new() {
         assert_eq!(read(&[&[1, 2, 3], &[1, 2, 3], &[4]], 0), (2, vec![1, 2, 3]));
-        assert_eq!(read(&[&[1, 3], &[1, 2], &[2, 3], &[4]], 0), (3, vec![1, 2, 3]), "each pass skips one");
+        assert_eq!(
+            read(&[&[1, 3], &[1, 2], &[2, 3], &[4]], 0),
+            (3, vec![1, 2, 3]),
+            "each pass skips one"
+        );
         assert_eq!(read(&[&[], &[1]], 0), (1, vec![]));
     }
 
@@ -102,6 +115,9 @@ mod tests {
             scan.end_pass(Duration::ZERO);
         }
         let connections = scan.into_connections();
-        assert_eq!(connections.iter().map(|connection| connection.expires_s).collect::<Vec<_>>(), [120]);
+        assert_eq!(
+            connections.iter().map(|connection| connection.expires_s).collect::<Vec<_>>(),
+            [120]
+        );
     }
 }

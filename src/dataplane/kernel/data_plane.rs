@@ -147,11 +147,17 @@ pub enum DriftCheck {
 /// Read and write access to a kernel's LVS state.
 pub trait DataPlane: Send + 'static {
     /// Reads the full state. Cancel-safe.
-    fn observe(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send;
+    fn observe(
+        &mut self,
+        ipvs: IpvsUse,
+    ) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send;
 
     /// Like `observe`, but may return the last state read, updated with the steps executed since.
     /// Large tables are slow to read. Cancel-safe.
-    fn observe_cached(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
+    fn observe_cached(
+        &mut self,
+        ipvs: IpvsUse,
+    ) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
         self.observe(ipvs)
     }
 
@@ -168,15 +174,18 @@ pub trait DataPlane: Send + 'static {
     /// Makes the hash tables of these services independent of the order in which this director
     /// added their destinations. Changes nothing that [`DataPlane::observe`] reports. Not
     /// cancel-safe.
-    fn normalize_hash_order(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
+    fn normalize_hash_order(
+        &mut self,
+        _hashed: &HashedServices,
+    ) -> impl Future<Output = Result<(), StepError>> + Send {
         async { Ok(()) }
     }
 }
 
 /// Returns a `Skipped` failure for `step` if it depends on one of `failures`.
 pub(crate) fn skipped_after(step: &Step, failures: &[StepFailure]) -> Option<StepFailure> {
-    failures
-        .iter()
-        .find(|failure| step.depends_on(&failure.step))
-        .map(|failure| StepFailure { step: step.clone(), error: StepError::Skipped(failure.step.to_string()) })
+    failures.iter().find(|failure| step.depends_on(&failure.step)).map(|failure| StepFailure {
+        step: step.clone(),
+        error: StepError::Skipped(failure.step.to_string()),
+    })
 }

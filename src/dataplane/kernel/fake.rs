@@ -1,8 +1,19 @@
 //! An in-memory data plane that rejects the same steps as the kernel.
 
-use super::{settings::{ARP_SILENCE, RESCHEDULING}, data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure, skipped_after}, state::{Dest, IpvsService, KernelState, ServiceKey}, step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step}};
+use super::{
+    data_plane::{
+        DataPlane, DataPlaneError, DriftCheck, IpvsUse, StepError, StepFailure, skipped_after,
+    },
+    settings::{ARP_SILENCE, RESCHEDULING},
+    state::{Dest, IpvsService, KernelState, ServiceKey},
+    step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step},
+};
 use lvs_model::Scheduler;
-use std::{collections::BTreeMap, sync::{Arc, Mutex, MutexGuard}, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 /// An in-memory kernel. Clones share state, so a test can inspect and edit it while a task uses it.
 #[derive(Clone, Debug)]
@@ -109,8 +120,12 @@ impl FakeDataPlane {
 
 impl Inner {
     fn perform(&mut self, step: &Step) -> Result<(), i32> {
-        if let Step::Ipvs(IpvsStep::AddService(_, options) | IpvsStep::EditService(_, options)) = step
-            && self.lacks_scheduler.as_ref().is_some_and(|missing| missing.kernel_name() == options.scheduler)
+        if let Step::Ipvs(IpvsStep::AddService(_, options) | IpvsStep::EditService(_, options)) =
+            step
+            && self
+                .lacks_scheduler
+                .as_ref()
+                .is_some_and(|missing| missing.kernel_name() == options.scheduler)
         {
             return Err(libc::ENOENT);
         }
@@ -143,7 +158,9 @@ impl DataPlane for FakeDataPlane {
     }
 
     async fn observe_cached(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
-        let known = Some(self.lock()).filter(|inner| !inner.fail_reads).and_then(|inner| inner.cached.clone());
+        let known = Some(self.lock())
+            .filter(|inner| !inner.fail_reads)
+            .and_then(|inner| inner.cached.clone());
         match known {
             Some(known) => Ok(known),
             None => self.observe(ipvs).await,
@@ -175,11 +192,20 @@ impl DataPlane for FakeDataPlane {
             if let Some(failure) = skipped_after(step, &failures) {
                 failures.push(failure);
             } else if inner.failing_steps.contains(step) {
-                failures.push(StepFailure { step: step.clone(), error: StepError::Failed("injected step failure".to_owned()) });
+                failures.push(StepFailure {
+                    step: step.clone(),
+                    error: StepError::Failed("injected step failure".to_owned()),
+                });
             } else if let Err(errno) = inner.perform(step) {
                 let explained = std::io::Error::from_raw_os_error(errno).to_string();
-                let failure = StepFailure { step: step.clone(), error: StepError::Refused { errno, explanation: explained } };
-                inner.cached = inner.cached.take().filter(|cached| !failure.invalidates_cache(&cached.services));
+                let failure = StepFailure {
+                    step: step.clone(),
+                    error: StepError::Refused { errno, explanation: explained },
+                };
+                inner.cached = inner
+                    .cached
+                    .take()
+                    .filter(|cached| !failure.invalidates_cache(&cached.services));
                 failures.push(failure);
             } else {
                 // Update the cache separately, so that it does not pick up external edits.
@@ -202,7 +228,9 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
                 return Err(libc::EEXIST);
             }
             validate_scheduler(&options.scheduler)?;
-            kernel.services.insert(*key, IpvsService { options: options.clone(), dests: [].into() });
+            kernel
+                .services
+                .insert(*key, IpvsService { options: options.clone(), dests: [].into() });
         }
         Step::Ipvs(IpvsStep::EditService(key, options)) => {
             let service = service(kernel, key)?;
@@ -238,7 +266,9 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
             kernel.original_settings.entry(name.clone()).or_insert(before);
         }
         Step::Setting(SettingStep::Restore(name)) => {
-            if let (Some(present), Some(former)) = (kernel.settings.get_mut(name), kernel.original_settings.remove(name)) {
+            if let (Some(present), Some(former)) =
+                (kernel.settings.get_mut(name), kernel.original_settings.remove(name))
+            {
                 *present = former;
             }
         }
@@ -270,7 +300,11 @@ fn service<'a>(kernel: &'a mut KernelState, key: &ServiceKey) -> Result<&'a mut 
 }
 
 fn validate_scheduler(name: &str) -> Result<(), i32> {
-    Scheduler::ALL.iter().any(|scheduler| scheduler.kernel_name() == name).then_some(()).ok_or(libc::ENOENT)
+    Scheduler::ALL
+        .iter()
+        .any(|scheduler| scheduler.kernel_name() == name)
+        .then_some(())
+        .ok_or(libc::ENOENT)
 }
 
 fn validate_dest(dest: &Dest) -> Result<(), i32> {

@@ -132,7 +132,14 @@ pub struct FenceState {
 impl FenceState {
     /// Records that the VIP is being added or refreshed under a lease that ends at `until`. The
     /// kernel will have expired the address by `guarded_until`.
-    pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets, now: BootInstant) {
+    pub fn open(
+        &mut self,
+        vip: IpAddr,
+        until: BootInstant,
+        guarded_until: BootInstant,
+        packets: Packets,
+        now: BootInstant,
+    ) {
         let running = Some(self.deadlines.lease).filter(|end| *end > now);
         self.deadlines.lease = running.map_or(until, |end| end.min(until));
         let guarded_until = guarded_until.max(Stops::Packets.deadline(until));
@@ -143,7 +150,9 @@ impl FenceState {
             self.wanted.layout.families = Families::Both;
         }
         self.dirty.insert(vip);
-        self.wanted.vips.insert(vip, FencedVip { stops_packets: packets != Packets::Take, closed: None });
+        self.wanted
+            .vips
+            .insert(vip, FencedVip { stops_packets: packets != Packets::Take, closed: None });
     }
 
     /// The leases of all open VIPs end at `until` at the earliest.
@@ -172,7 +181,8 @@ impl FenceState {
     pub fn sweep(&mut self, now: BootInstant) {
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
-            let expired: Vec<IpAddr> = self.expiries.iter().filter(|(_, end)| **end <= now).map(|(vip, _)| *vip).collect();
+            let expired: Vec<IpAddr> =
+                self.expiries.iter().filter(|(_, end)| **end <= now).map(|(vip, _)| *vip).collect();
             expired.into_iter().for_each(|vip| self.forget(vip));
         }
     }
@@ -231,13 +241,18 @@ impl FenceState {
     /// Returns true if the kernel needs a renewal. A gain of less than a tick is not worth one.
     pub fn needs_renewal(&self) -> bool {
         let Deadlines { lease, armed } = self.deadlines;
-        let is_current = |last: Deadlines| (last.lease..last.lease + TICK).contains(&lease) && armed <= last.armed;
+        let is_current = |last: Deadlines| {
+            (last.lease..last.lease + TICK).contains(&lease) && armed <= last.armed
+        };
         !self.is_empty() && !self.renewed.is_some_and(is_current)
     }
 
     /// Records a successful renewal that started at `begun`.
     pub fn renewed(&mut self, begun: BootInstant) {
-        self.renewed = Some(Deadlines { armed: begun + self.wanted.layout.timeouts.armed(), ..self.deadlines });
+        self.renewed = Some(Deadlines {
+            armed: begun + self.wanted.layout.timeouts.armed(),
+            ..self.deadlines
+        });
     }
 
     /// Records that the kernel's tables no longer match those last written.
@@ -246,14 +261,21 @@ impl FenceState {
     }
 
     fn editable(&self) -> Option<&Tables> {
-        self.in_kernel.as_ref().filter(|tables| tables.layout.families == self.wanted.layout.families)
+        self.in_kernel
+            .as_ref()
+            .filter(|tables| tables.layout.families == self.wanted.layout.families)
     }
 }
 
 impl Elements {
     fn insert(&mut self, vip: IpAddr, FencedVip { stops_packets, closed }: FencedVip) {
         self.guarded.push(Element { vip, stops_packets });
-        self.closed.extend(closed.map(|closed| Element { vip, stops_packets: stops_packets && closed == Closed::All }));
+        self.closed.extend(
+            closed.map(|closed| Element {
+                vip,
+                stops_packets: stops_packets && closed == Closed::All,
+            }),
+        );
     }
 }
 

@@ -24,7 +24,8 @@ pub fn to_reinsert(listed: &[DestKey]) -> Vec<DestKey> {
     let mut ascending = listed.to_vec();
     ascending.sort_unstable();
     let mut oldest_first = listed.iter().rev();
-    let in_place = ascending.iter().take_while(|wanted| oldest_first.any(|dest| dest == *wanted)).count();
+    let in_place =
+        ascending.iter().take_while(|wanted| oldest_first.any(|dest| dest == *wanted)).count();
     ascending.split_off(in_place)
 }
 

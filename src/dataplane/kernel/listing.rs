@@ -25,13 +25,16 @@ pub struct Listing {
     /// `run_estimation` is off, so counters and rates are frozen. The estimator thread also sums
     /// the per-CPU counters.
     #[serde(default)]
-    #[serde(rename = "stands_still")] pub counters_frozen: bool,
+    #[serde(rename = "stands_still")]
+    pub counters_frozen: bool,
 }
 
 /// ipvsadm's order: address services before mark services, IPv4 before IPv6, then by protocol.
 pub fn sort_key(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16)>) {
     match key {
-        ServiceKey::Address { protocol, address, port } => (0, key.family(), Some((*protocol, *address, *port))),
+        ServiceKey::Address { protocol, address, port } => {
+            (0, key.family(), Some((*protocol, *address, *port)))
+        }
         ServiceKey::Mark { mark, family } => (*mark, *family, None),
     }
 }
@@ -65,7 +68,10 @@ pub struct ListedDest {
 /// `IPVS_STATS_ATTR_*`: totals and per-second rates, from clients (in) and to them (out). The
 /// kernel updates both every 2 s (`net/netfilter/ipvs/ip_vs_est.c`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it: connections, packets and bytes from clients (in) and to them (out)")]
+#[expect(
+    missing_docs,
+    reason = "the names say it: connections, packets and bytes from clients (in) and to them (out)"
+)]
 pub struct Counters {
     pub connections: u64,
     pub in_packets: u64,
@@ -114,7 +120,11 @@ impl Listing {
                 Entry::Occupied(mut known) => known.get_mut().add(service),
             }
         }
-        Some(Listing { services: services.into_values().collect(), counters_frozen: stands_still, ..all })
+        Some(Listing {
+            services: services.into_values().collect(),
+            counters_frozen: stands_still,
+            ..all
+        })
     }
 }
 
@@ -178,7 +188,8 @@ impl WantedConnections {
             Self::All => true,
             Self::To { protocol, service } => {
                 let [_, to, _] = connection.ends;
-                let is_same_service = to.ip() == service.ip() && [0, to.port()].contains(&service.port());
+                let is_same_service =
+                    to.ip() == service.ip() && [0, to.port()].contains(&service.port());
                 is_same_service && connection.protocol.eq_ignore_ascii_case(&protocol.to_string())
             }
         }
@@ -216,11 +227,16 @@ impl std::str::FromStr for Connection {
     /// (`ip_vs_conn_seq_show`).
     fn from_str(line: &str) -> Result<Self, ParseConnectionError> {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [protocol, ip1, port1, ip2, port2, ip3, port3, state, expires, engine @ ..] = &fields[..] else {
+        let [protocol, ip1, port1, ip2, port2, ip3, port3, state, expires, engine @ ..] =
+            &fields[..]
+        else {
             return Err(ParseConnectionError);
         };
-        let ends = [(ip1, port1), (ip2, port2), (ip3, port3)].map(|(ip, port)| parse_endpoint(ip, port));
-        let [Some(client), Some(service), Some(server)] = ends else { return Err(ParseConnectionError) };
+        let ends =
+            [(ip1, port1), (ip2, port2), (ip3, port3)].map(|(ip, port)| parse_endpoint(ip, port));
+        let [Some(client), Some(service), Some(server)] = ends else {
+            return Err(ParseConnectionError);
+        };
         Ok(Self {
             protocol: (*protocol).to_owned(),
             expires_s: expires.parse().map_err(|_| ParseConnectionError)?,
@@ -249,7 +265,10 @@ mod tests {
     fn parses_connection_lines() {
         let line = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 SYN_RECV         59";
         let read: Connection = line.parse().unwrap();
-        assert_eq!(read.ends.map(|parse_endpoint| parse_endpoint.to_string()), ["10.0.0.10:50596", "10.0.0.100:80", "10.0.0.21:80"]);
+        assert_eq!(
+            read.ends.map(|parse_endpoint| parse_endpoint.to_string()),
+            ["10.0.0.10:50596", "10.0.0.100:80", "10.0.0.21:80"]
+        );
         assert_eq!((read.state.as_str(), read.expires_s, read.engine), ("SYN_RECV", 59, None));
         let line = "UDP 2001:0db8:0000:0000:0000:0000:0000:0010 13C4 2001:0db8:0000:0000:0000:0000:0000:0100 13C4 2001:0db8:0000:0000:0000:0000:0000:0021 13C4 UDP             299 sip a b";
         let read: Connection = line.parse().unwrap();
@@ -257,17 +276,23 @@ mod tests {
             (read.ends[1].to_string().as_str(), read.engine),
             ("[2001:db8::100]:5060", Some(("sip".into(), "a b".into())))
         );
-        for other in
-            ["", "Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData", "TCP x 1 y 2 z 3 S 4"]
-        {
+        for other in [
+            "",
+            "Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData",
+            "TCP x 1 y 2 z 3 S 4",
+        ] {
             assert_eq!(other.parse::<Connection>(), Err(ParseConnectionError), "{other}");
         }
     }
 
     #[test]
     fn filters_connections_by_service() {
-        let connection: Connection = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 ESTABLISHED 59".parse().unwrap();
-        let to = |protocol, service: &str| WantedConnections::To { protocol, service: service.parse().unwrap() };
+        let connection: Connection =
+            "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 ESTABLISHED 59".parse().unwrap();
+        let to = |protocol, service: &str| WantedConnections::To {
+            protocol,
+            service: service.parse().unwrap(),
+        };
         for (wanted, expected) in [
             (WantedConnections::All, true),
             (WantedConnections::None, false),
@@ -285,7 +310,11 @@ mod tests {
     /// connections and its total.
     fn service(address: &str, connections: u64, servers: &[(u8, u32, u64)]) -> ListedService {
         let address: IpAddr = address.parse().unwrap();
-        let counted = |connections| Counters { connections, in_bytes_per_s: connections * 100, ..Counters::default() };
+        let counted = |connections| Counters {
+            connections,
+            in_bytes_per_s: connections * 100,
+            ..Counters::default()
+        };
         let dests = servers.iter().map(|(server, active, connections)| ListedDest {
             key: DestKey { address: [10, 0, 0, *server].into(), port: 80 },
             dest: Dest::plain(Weight(1), ForwardMethod::Dr),
@@ -308,14 +337,25 @@ mod tests {
 
     #[test]
     fn merge_sums_counters_across_directors() {
-        let dns = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
+        let dns = ServiceKey::Address {
+            protocol: Protocol::Udp,
+            address: [10, 0, 0, 100].into(),
+            port: 53,
+        };
         let dns = ListedService { key: dns, ..service("10.0.0.100", 1, &[]) };
         let one = table(vec![service("10.0.0.100", 7, &[(21, 2, 3), (23, 1, 4)]), dns.clone()]);
-        let other = table(vec![service("10.0.0.100", 5, &[(21, 10, 2), (22, 3, 3)]), service("2001:db8::100", 9, &[])]);
+        let other = table(vec![
+            service("10.0.0.100", 5, &[(21, 10, 2), (22, 3, 3)]),
+            service("2001:db8::100", 9, &[]),
+        ]);
         let mut sum = service("10.0.0.100", 12, &[(21, 12, 5), (22, 3, 3), (23, 1, 4)]);
         sum.dests[0].inactive = 2;
         let all = table(vec![sum, dns, service("2001:db8::100", 9, &[])]);
-        assert_eq!(Listing::merge([one.clone(), other.clone()]), Some(all.clone()), "ipvsadm lists IPv4 before IPv6");
+        assert_eq!(
+            Listing::merge([one.clone(), other.clone()]),
+            Some(all.clone()),
+            "ipvsadm lists IPv4 before IPv6"
+        );
         assert_eq!(Listing::merge([other.clone(), one.clone()]), Some(all.clone()));
         let frozen = Listing { counters_frozen: true, ..one };
         assert_eq!(Listing::merge([other, frozen]), Some(Listing { counters_frozen: true, ..all }));

@@ -2,6 +2,7 @@
 //!
 //! `Linux` and `FakeDataPlane` implement the trait. One contract test suite runs against both.
 
+mod connection_scan;
 mod data_plane;
 #[cfg(any(test, feature = "testing"))]
 mod fake;
@@ -11,25 +12,30 @@ pub(crate) mod hash_order;
 pub mod io;
 pub(crate) mod listing;
 pub mod own_address;
-mod connection_scan;
 mod route;
+mod routing_entry;
 pub(crate) mod settings;
 mod state;
 mod step;
 mod sync_daemon;
 mod sync_message;
 pub mod table_size;
-mod routing_entry;
 
-pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, DriftCheck, StepError, StepFailure};
+pub use data_plane::{DataPlane, DataPlaneError, DriftCheck, IpvsUse, StepError, StepFailure};
 #[cfg(any(test, feature = "testing"))]
 pub use fake::FakeDataPlane;
 pub use family::Family;
-pub use route::{Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, ReturnPathState, Selector};
+pub use listing::{
+    Connection, Counters, IpvsState, ListedDest, ListedService, Listing, Timeouts,
+    WantedConnections,
+};
+pub use route::{
+    Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark,
+    ReplyRoute, ReturnPathState, Selector,
+};
+pub use routing_entry::RoutingEntry;
+pub use settings::IPVS_SYSCTLS;
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
 pub use sync_message::{ImportMode, SyncedConnection, mark_address};
-pub use routing_entry::RoutingEntry;
-pub use listing::{Connection, Counters, IpvsState, ListedDest, ListedService, Listing, Timeouts, WantedConnections};
-pub use settings::IPVS_SYSCTLS;

@@ -114,12 +114,17 @@ pub struct NoAddress {
 /// Chooses the node's address. Without constraints it uses the default route with the lowest
 /// metric, or the host's only address.
 pub fn choose(network: &HostNetwork, wanted: &WantedAddress) -> Result<ChosenAddress, NoAddress> {
-    let families = wanted.family.map_or_else(|| vec![Family::V4, Family::V6], |family| vec![family]);
+    let families =
+        wanted.family.map_or_else(|| vec![Family::V4, Family::V6], |family| vec![family]);
     match (wanted.address, &wanted.interface) {
-        (Some(address), interface) => given(network, address, interface.as_deref(), wanted.is_vip_interface),
+        (Some(address), interface) => {
+            given(network, address, interface.as_deref(), wanted.is_vip_interface)
+        }
         (None, Some(interface)) => from_interface(network, interface, &families),
         (None, None) => {
-            let has_default_route = |family: &&Family| network.default_routes.iter().any(|route| route.family == **family);
+            let has_default_route = |family: &&Family| {
+                network.default_routes.iter().any(|route| route.family == **family)
+            };
             match families.iter().find(has_default_route) {
                 Some(family) => from_default_route(network, *family),
                 None => only_address(network, &families),
@@ -136,7 +141,9 @@ fn given(
 ) -> Result<ChosenAddress, NoAddress> {
     let refuse = |reason: String| Err(network.failure(reason));
     if address.is_loopback() || is_link_local(address) {
-        return refuse(format!("{address} is not reachable from other machines: use an address that all nodes can reach"));
+        return refuse(format!(
+            "{address} is not reachable from other machines: use an address that all nodes can reach"
+        ));
     }
     let found = network.addresses.iter().find(|found| found.address == address);
     let mut warnings = Vec::new();
@@ -162,7 +169,10 @@ fn given(
         && !is_vip_interface
         && found.interface != requested
     {
-        return refuse(format!("{address} is on {}, not on {requested}: omit --interface", found.interface));
+        return refuse(format!(
+            "{address} is on {}, not on {requested}: omit --interface",
+            found.interface
+        ));
     }
     if let Some(missing) = interface.filter(|requested| !network.interfaces.contains(*requested)) {
         warnings.push(format!("interface {missing} does not exist on this machine yet"));
@@ -171,31 +181,47 @@ fn given(
     Ok(ChosenAddress { address, interface, origin: AddressSource::Given, warnings })
 }
 
-fn from_interface(network: &HostNetwork, interface: &str, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
+fn from_interface(
+    network: &HostNetwork,
+    interface: &str,
+    families: &[Family],
+) -> Result<ChosenAddress, NoAddress> {
     if !network.interfaces.contains(interface) {
-        let others: Vec<&str> = network.interfaces.iter().map(String::as_str).filter(|name| *name != "lo").collect();
+        let others: Vec<&str> =
+            network.interfaces.iter().map(String::as_str).filter(|name| *name != "lo").collect();
         let others = if others.is_empty() { "only lo".to_owned() } else { others.join(", ") };
-        return Err(network.failure(format!("interface {interface} does not exist on this machine; it has {others}")));
+        return Err(network.failure(format!(
+            "interface {interface} does not exist on this machine; it has {others}"
+        )));
     }
     match families.iter().find_map(|family| network.best_on(interface, *family, None)) {
         Some(found) => Ok(found.chosen(AddressSource::Interface)),
-        None => Err(network.failure(format!("{interface} has no usable {} address", family_names(families)))),
+        None => Err(network
+            .failure(format!("{interface} has no usable {} address", family_names(families)))),
     }
 }
 
 /// `family` must have a default route.
 fn from_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddress, NoAddress> {
-    let routes: Vec<&DefaultRoute> = network.default_routes.iter().filter(|route| route.family == family).collect();
+    let routes: Vec<&DefaultRoute> =
+        network.default_routes.iter().filter(|route| route.family == family).collect();
     let best = routes.iter().map(|route| route.metric).min().unwrap_or_default();
-    let best: Vec<&DefaultRoute> = routes.into_iter().filter(|route| route.metric == best).collect();
+    let best: Vec<&DefaultRoute> =
+        routes.into_iter().filter(|route| route.metric == best).collect();
     let interfaces: BTreeSet<&str> = best.iter().map(|route| route.interface.as_str()).collect();
     if interfaces.len() > 1 {
         let interfaces: Vec<&str> = interfaces.into_iter().collect();
-        return Err(network.failure(format!("the default route uses several interfaces: {}", interfaces.join(" and "))));
+        return Err(network.failure(format!(
+            "the default route uses several interfaces: {}",
+            interfaces.join(" and ")
+        )));
     }
     let Some(route) = best.first() else { return only_address(network, &[family]) };
     let found = match route.source {
-        Some(source) => network.addresses.iter().find(|found| found.address == source && found.address_kind == AddressKind::Own),
+        Some(source) => network
+            .addresses
+            .iter()
+            .find(|found| found.address == source && found.address_kind == AddressKind::Own),
         None => network.best_on(&route.interface, family, route.gateway),
     };
     match found {
@@ -210,15 +236,18 @@ fn from_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAdd
 
 fn only_address(network: &HostNetwork, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
     let of_family = |family: &Family| {
-        let found = network.candidates().into_iter().filter(|found| Family::of(&found.address) == *family);
+        let found =
+            network.candidates().into_iter().filter(|found| Family::of(&found.address) == *family);
         found.collect::<Vec<&HostAddress>>()
     };
     match families.iter().map(of_family).find(|found| !found.is_empty()).as_deref() {
-        None | Some([]) => {
-            Err(network.failure(format!("this machine has no usable {} address", family_names(families))))
-        }
+        None | Some([]) => Err(network
+            .failure(format!("this machine has no usable {} address", family_names(families)))),
         Some([only]) => Ok(only.chosen(AddressSource::OnlyAddress)),
-        Some(_) => Err(network.failure("this machine has several addresses and no default route".to_owned())),
+        Some(_) => {
+            Err(network
+                .failure("this machine has several addresses and no default route".to_owned()))
+        }
     }
 }
 
@@ -249,13 +278,23 @@ impl HostNetwork {
     /// Picks an address on `interface`. Prefers one in the gateway's subnet, as the kernel does.
     /// Next comes any subnet address, since host addresses are usually other programs' VIPs. For
     /// IPv6 a static address beats an autoconfigured one, and the gateway is usually link-local.
-    fn best_on(&self, interface: &str, family: Family, gateway: Option<IpAddr>) -> Option<&HostAddress> {
-        let is_here = |found: &&HostAddress| found.interface == interface && Family::of(&found.address) == family;
+    fn best_on(
+        &self,
+        interface: &str,
+        family: Family,
+        gateway: Option<IpAddr>,
+    ) -> Option<&HostAddress> {
+        let is_here = |found: &&HostAddress| {
+            found.interface == interface && Family::of(&found.address) == family
+        };
         let here = || self.candidates().into_iter().filter(is_here);
         let in_gateway_subnet = |found: &&HostAddress| {
-            gateway.is_some_and(|gateway| !found.is_host() && is_same_network(found.address, gateway, found.prefix))
+            gateway.is_some_and(|gateway| {
+                !found.is_host() && is_same_network(found.address, gateway, found.prefix)
+            })
         };
-        let is_static = |found: &&HostAddress| family == Family::V6 && !found.is_host() && !found.is_leased;
+        let is_static =
+            |found: &&HostAddress| family == Family::V6 && !found.is_host() && !found.is_leased;
         here()
             .find(|found| in_gateway_subnet(found) && is_static(found))
             .or_else(|| here().find(in_gateway_subnet))
@@ -267,7 +306,12 @@ impl HostNetwork {
 
 impl HostAddress {
     fn chosen(&self, origin: AddressSource) -> ChosenAddress {
-        ChosenAddress { address: self.address, interface: Some(self.interface.clone()), origin, warnings: Vec::new() }
+        ChosenAddress {
+            address: self.address,
+            interface: Some(self.interface.clone()),
+            origin,
+            warnings: Vec::new(),
+        }
     }
 }
 

@@ -157,7 +157,9 @@ impl fmt::Display for ReplyRoute {
         match self.selector {
             Selector::Mark(ReplyMark(mark)) => write!(f, "responses with mark {mark:#x}"),
             Selector::UnroutedFrom(address) => write!(f, "unroutable packets from {address}"),
-            Selector::UnroutedPorts(protocol, ports) => write!(f, "unroutable packets from {protocol} port {ports}"),
+            Selector::UnroutedPorts(protocol, ports) => {
+                write!(f, "unroutable packets from {protocol} port {ports}")
+            }
             Selector::SourcePort(endpoint) => write!(f, "responses from {endpoint}"),
         }?;
         write!(f, " to {}", self.gateway)

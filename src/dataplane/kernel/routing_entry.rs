@@ -27,11 +27,19 @@ impl RoutingEntry {
             let interface = route.interface.as_ref().unwrap_or(&group.interface).clone();
             Self::Route { interface, route: VipRoute { interface: None, ..route.clone() } }
         };
-        let routes = group.routing.routes.iter().filter(|route| is_present(route.source)).map(route);
+        let routes =
+            group.routing.routes.iter().filter(|route| is_present(route.source)).map(route);
         let present = group.addresses.iter().copied().filter(|address| is_present(*address));
         let rules = present.flat_map(|from| {
-            let fits = move |rule: &&VipRule| rule.to.is_none_or(|to| to.address.is_ipv4() == from.is_ipv4());
-            group.routing.rules.iter().filter(fits).map(move |rule| Self::Rule { from, rule: rule.clone() })
+            let fits = move |rule: &&VipRule| {
+                rule.to.is_none_or(|to| to.address.is_ipv4() == from.is_ipv4())
+            };
+            group
+                .routing
+                .rules
+                .iter()
+                .filter(fits)
+                .map(move |rule| Self::Rule { from, rule: rule.clone() })
         });
         routes.chain(rules).collect()
     }
@@ -57,7 +65,8 @@ mod tests {
 
     #[test]
     fn only_present_addresses_get_entries() {
-        let [own, other, six]: [IpAddr; 3] = ["10.0.0.1", "10.0.0.2", "2001:db8::1"].map(|address| address.parse().unwrap());
+        let [own, other, six]: [IpAddr; 3] =
+            ["10.0.0.1", "10.0.0.2", "2001:db8::1"].map(|address| address.parse().unwrap());
         let route = |source| VipRoute {
             to: "10.2.0.0/16".parse().unwrap(),
             via: Some([10, 0, 0, 9].into()),
@@ -65,11 +74,20 @@ mod tests {
             source,
             metric: None,
         };
-        let rule = |to: Option<&str>| VipRule { to: to.map(|to| to.parse().unwrap()), table: 100, priority: 7 };
-        let routing =
-            VipRouting { routes: [route(own), route(other)].into(), rules: [rule(None), rule(Some("10.3.0.0/16"))].into() };
+        let rule = |to: Option<&str>| VipRule {
+            to: to.map(|to| to.parse().unwrap()),
+            table: 100,
+            priority: 7,
+        };
+        let routing = VipRouting {
+            routes: [route(own), route(other)].into(),
+            rules: [rule(None), rule(Some("10.3.0.0/16"))].into(),
+        };
         let group = VipGroup { addresses: [own, other, six].into(), routing, ..vip("web", 1) };
-        let shown: Vec<String> = RoutingEntry::for_group(&group, |address| address != other).iter().map(ToString::to_string).collect();
+        let shown: Vec<String> = RoutingEntry::for_group(&group, |address| address != other)
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let expected = [
             "route to 10.2.0.0/16 via 10.0.0.9 as 10.0.0.1 on eth0",
             "rule 7 from 10.0.0.1 table 100",

@@ -58,7 +58,8 @@ pub enum OwnTunnel {
 impl OwnTunnel {
     /// The name prefixes of these settings, followed by the address. The value is the link state,
     /// such as [`UP`].
-    pub const ALL: [(Self, &str); 2] = [(Self::InIpv6, "tunnel/ip6tnl/"), (Self::ChecksummedGre, "tunnel/gre/")];
+    pub const ALL: [(Self, &str); 2] =
+        [(Self::InIpv6, "tunnel/ip6tnl/"), (Self::ChecksummedGre, "tunnel/gre/")];
 
     /// The device name for this address. It uses all 15 bytes.
     pub fn device(self, at: &IpAddr) -> String {
@@ -70,17 +71,22 @@ impl OwnTunnel {
     }
 
     fn setting(self, at: &IpAddr) -> Setting {
-        let prefix = Self::ALL.into_iter().find(|(tunnel, _)| *tunnel == self).map_or("", |(_, prefix)| prefix);
+        let prefix = Self::ALL
+            .into_iter()
+            .find(|(tunnel, _)| *tunnel == self)
+            .map_or("", |(_, prefix)| prefix);
         Setting::on_demand(format!("{prefix}{at}"), UP)
     }
 }
 
 /// The name prefixes for MSS clamping, by family, followed by the interface. The value lists the
 /// tunnelled VIPs.
-pub const MSS_CLAMP: [(Family, &str); 2] = [(Family::V4, "segments/ipv4/"), (Family::V6, "segments/ipv6/")];
+pub const MSS_CLAMP: [(Family, &str); 2] =
+    [(Family::V4, "segments/ipv4/"), (Family::V6, "segments/ipv6/")];
 
 /// The settings that list the VIPs whose packets only IPVS may take, by family.
-pub const IPVS_ONLY: [(Family, &str); 2] = [(Family::V4, "ipvs-alone/ipv4"), (Family::V6, "ipvs-alone/ipv6")];
+pub const IPVS_ONLY: [(Family, &str); 2] =
+    [(Family::V4, "ipvs-alone/ipv4"), (Family::V6, "ipvs-alone/ipv6")];
 
 /// The settings for the sync daemons: the master, which sends connections, and the backup, which
 /// receives them.
@@ -97,7 +103,13 @@ pub enum AlsoAccepts {
 
 impl Setting {
     const fn new(name: &'static str, value: &'static str, also: AlsoAccepts) -> Self {
-        Self { name: Cow::Borrowed(name), value: Cow::Borrowed(value), also, unless: None, required: false }
+        Self {
+            name: Cow::Borrowed(name),
+            value: Cow::Borrowed(value),
+            also,
+            unless: None,
+            required: false,
+        }
     }
 
     const fn unless(mut self, switch: &'static str) -> Self {
@@ -107,7 +119,13 @@ impl Setting {
 
     /// A setting that is read only on demand, and so is not in force until it has been observed.
     fn on_demand(name: String, value: &'static str) -> Self {
-        Self { name: Cow::Owned(name), value: Cow::Borrowed(value), also: AlsoAccepts::Nothing, unless: None, required: true }
+        Self {
+            name: Cow::Owned(name),
+            value: Cow::Borrowed(value),
+            also: AlsoAccepts::Nothing,
+            unless: None,
+            required: true,
+        }
     }
 
     /// Returns true if the current values satisfy this setting. An optional setting that the kernel
@@ -119,7 +137,9 @@ impl Setting {
             AlsoAccepts::Values(values) => values.contains(&value.as_str()),
             AlsoAccepts::Bit(bit) => value.parse::<i64>().is_ok_and(|value| value & bit != 0),
         };
-        let is_skipped = || self.unless.is_some_and(|switch| present.get(switch).is_some_and(|value| value != "0"));
+        let is_skipped = || {
+            self.unless.is_some_and(|switch| present.get(switch).is_some_and(|value| value != "0"))
+        };
         *value == self.value || is_acceptable || is_skipped()
     }
 }
@@ -152,7 +172,8 @@ pub fn virtual_mac_parent(interface: &str) -> [Setting; 2] {
 /// up. In that case only `expire_nodest_conn` is set.
 pub static RESCHEDULING: [Setting; 2] = [
     Setting::new("net/ipv4/vs/expire_nodest_conn", "1", AlsoAccepts::Nothing),
-    Setting::new("net/ipv4/vs/conn_reuse_mode", "3", AlsoAccepts::Bit(2)).unless(source_nat::CONNTRACK),
+    Setting::new("net/ipv4/vs/conn_reuse_mode", "3", AlsoAccepts::Bit(2))
+        .unless(source_nat::CONNTRACK),
 ];
 
 /// Stops a NAT server from accepting ICMPv6 redirects that would bypass the director
@@ -164,11 +185,14 @@ pub fn no_redirects(interface: &str) -> Setting {
 /// The settings for decapsulating `inner` packets from a tunnel that ends at the local address
 /// `at`.
 pub fn decapsulation(tunnel: Tunnel, at: &IpAddr, inner: Family) -> Vec<Setting> {
-    let fallback_device = |device: &str| (device.to_owned(), Setting::on_demand(format!("{LINKS}{device}"), UP));
+    let fallback_device =
+        |device: &str| (device.to_owned(), Setting::on_demand(format!("{LINKS}{device}"), UP));
     let own = |tunnel: OwnTunnel| (tunnel.device(at), tunnel.setting(at));
     let outer = Family::of(at);
     let (device, device_up) = match (tunnel, outer, inner) {
-        (Tunnel::Gre(TunnelChecksum::Full | TunnelChecksum::Remote), ..) => own(OwnTunnel::ChecksummedGre),
+        (Tunnel::Gre(TunnelChecksum::Full | TunnelChecksum::Remote), ..) => {
+            own(OwnTunnel::ChecksummedGre)
+        }
         (Tunnel::Gre(TunnelChecksum::None), Family::V4, _) => fallback_device("gre0"),
         (Tunnel::Gre(TunnelChecksum::None), Family::V6, _) => fallback_device("ip6gre0"),
         (Tunnel::Ipip | Tunnel::Gue { .. }, Family::V6, Family::V4) => own(OwnTunnel::InIpv6),
@@ -182,25 +206,35 @@ pub fn decapsulation(tunnel: Tunnel, at: &IpAddr, inner: Family) -> Vec<Setting>
     }
     if let Tunnel::Gue { port, .. } = tunnel {
         let of_family = GUE_PORTS.into_iter().filter(|(family, _)| *family == outer);
-        settings.extend(of_family.map(|(_, prefix)| Setting::on_demand(format!("{prefix}{port}"), TAKEN)));
+        settings.extend(
+            of_family.map(|(_, prefix)| Setting::on_demand(format!("{prefix}{port}"), TAKEN)),
+        );
     }
     settings
 }
 
 /// Clamps the MSS for VIPs whose packets arrive through a tunnel on this interface.
 pub fn mss_clamp(vips: &BTreeSet<IpAddr>, interface: &str) -> Vec<Setting> {
-    MSS_CLAMP.into_iter().filter_map(|(family, prefix)| vip_list(format!("{prefix}{interface}"), family, vips)).collect()
+    MSS_CLAMP
+        .into_iter()
+        .filter_map(|(family, prefix)| vip_list(format!("{prefix}{interface}"), family, vips))
+        .collect()
 }
 
 /// Restricts packets for these VIPs to IPVS.
 pub fn ipvs_only(vips: &BTreeSet<IpAddr>) -> Vec<Setting> {
-    IPVS_ONLY.into_iter().filter_map(|(family, name)| vip_list(name.to_owned(), family, vips)).collect()
+    IPVS_ONLY
+        .into_iter()
+        .filter_map(|(family, name)| vip_list(name.to_owned(), family, vips))
+        .collect()
 }
 
 /// A setting that lists the VIPs of one family, or `None` if there are none.
 fn vip_list(name: String, family: Family, vips: &BTreeSet<IpAddr>) -> Option<Setting> {
-    let vips: Vec<String> = vips.iter().filter(|vip| Family::of(vip) == family).map(ToString::to_string).collect();
-    (!vips.is_empty()).then(|| Setting { value: Cow::Owned(vips.join(" ")), ..Setting::on_demand(name, "") })
+    let vips: Vec<String> =
+        vips.iter().filter(|vip| Family::of(vip) == family).map(ToString::to_string).collect();
+    (!vips.is_empty())
+        .then(|| Setting { value: Cow::Owned(vips.join(" ")), ..Setting::on_demand(name, "") })
 }
 
 /// Disables `rp_filter` for tunnel devices. They have no address and responses leave another way,
@@ -213,7 +247,10 @@ pub fn disable_rp_filter(all: &str, interfaces: impl Iterator<Item = String>) ->
         "1" => ("1", AlsoAccepts::Values(&["2"])),
         _ => ("2", AlsoAccepts::Nothing),
     };
-    let kept = |interface| Setting { also, ..Setting::on_demand(format!("net/ipv4/conf/{interface}/rp_filter"), value) };
+    let kept = |interface| Setting {
+        also,
+        ..Setting::on_demand(format!("net/ipv4/conf/{interface}/rp_filter"), value)
+    };
     interfaces.map(kept).chain([Setting::on_demand(ALL_RP_FILTER.to_owned(), "0")]).collect()
 }
 
@@ -254,7 +291,11 @@ pub const IPVS_TIMEOUTS: &str = "ipvs/";
 pub fn configured(name: &str, value: &str) -> Setting {
     let is_timeout = TIMEOUTS.contains(&name);
     let prefix = if is_timeout { IPVS_TIMEOUTS.to_owned() } else { format!("{IPVS_SYSCTLS}/") };
-    Setting { value: Cow::Owned(value.to_owned()), required: is_timeout, ..Setting::on_demand(prefix + name, "") }
+    Setting {
+        value: Cow::Owned(value.to_owned()),
+        required: is_timeout,
+        ..Setting::on_demand(prefix + name, "")
+    }
 }
 
 /// Returns true if the kernel treats the two values as equal. It normalises CPU lists, and switches
@@ -264,8 +305,12 @@ pub fn is_equivalent(name: &str, one: &str, other: &str) -> bool {
     let ipvs_name = name.strip_prefix(IPVS_SYSCTLS).and_then(|name| name.strip_prefix('/'));
     one == other
         || match ipvs_name {
-            Some("drop_entry" | "drop_packet" | "secure_tcp") => [one, other].iter().all(|value| matches!(*value, "1" | "2")),
-            Some("est_cpulist") => parse_cpu_list(one).is_some_and(|listed| parse_cpu_list(other) == Some(listed)),
+            Some("drop_entry" | "drop_packet" | "secure_tcp") => {
+                [one, other].iter().all(|value| matches!(*value, "1" | "2"))
+            }
+            Some("est_cpulist") => {
+                parse_cpu_list(one).is_some_and(|listed| parse_cpu_list(other) == Some(listed))
+            }
             Some(_) | None => false,
         }
 }

@@ -1,10 +1,22 @@
 //! Kernel state in the kernel's own terms. It can represent any IPVS service, including foreign
 //! ones.
 
-use super::{family::Family, route::{ReplyRoute, ReturnPathState}, settings::Setting};
-use lvs_model::{shared::Shared, ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight, is_same_network};
+use super::{
+    family::Family,
+    route::{ReplyRoute, ReturnPathState},
+    settings::Setting,
+};
+use lvs_model::{
+    ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds,
+    Tunnel, TunnelChecksum, Weight, is_same_network, shared::Shared,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, fmt, net::{IpAddr, SocketAddr}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 /// Identifies an IPVS virtual service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -53,7 +65,9 @@ impl ServiceKey {
 impl fmt::Display for ServiceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ServiceKey::Address { protocol, address, port } => write!(f, "{protocol} {}", SocketAddr::new(*address, *port)),
+            ServiceKey::Address { protocol, address, port } => {
+                write!(f, "{protocol} {}", SocketAddr::new(*address, *port))
+            }
             ServiceKey::Mark { mark, family: Family::V4 } => write!(f, "mark {mark}"),
             ServiceKey::Mark { mark, family: Family::V6 } => write!(f, "mark {mark} of IPv6"),
         }
@@ -99,12 +113,19 @@ impl ServiceOptions {
     /// The options that `ipvsadm -A … -s scheduler` sets.
     pub fn plain(scheduler: &Scheduler, family: Family) -> Self {
         let netmask = netmask(family, 32, 128);
-        Self { scheduler: scheduler.kernel_name().to_owned(), flags: 0, timeout_s: 0, netmask, persistence_engine: None }
+        Self {
+            scheduler: scheduler.kernel_name().to_owned(),
+            flags: 0,
+            timeout_s: 0,
+            netmask,
+            persistence_engine: None,
+        }
     }
 
     /// Adds scheduler flags and one-packet scheduling.
     pub fn with_flags(mut self, flags: SchedulerFlags, one_packet: bool) -> Self {
-        self.flags |= u32::from(flags.bits()) << FIRST_SCHEDULER_FLAG | if one_packet { FLAG_ONE_PACKET } else { 0 };
+        self.flags |= u32::from(flags.bits()) << FIRST_SCHEDULER_FLAG
+            | if one_packet { FLAG_ONE_PACKET } else { 0 };
         self
     }
 
@@ -113,7 +134,8 @@ impl ServiceOptions {
         self.flags |= FLAG_PERSISTENT;
         self.timeout_s = u32::try_from(persistence.timeout.as_secs()).unwrap_or(u32::MAX);
         self.netmask = netmask(family, persistence.ipv4_prefix, persistence.ipv6_prefix);
-        self.persistence_engine = persistence.engine.as_ref().map(|engine| engine.kernel_name().to_owned());
+        self.persistence_engine =
+            persistence.engine.as_ref().map(|engine| engine.kernel_name().to_owned());
         self
     }
 
@@ -133,12 +155,16 @@ impl ServiceOptions {
             Family::V6 => self.netmask,
         };
         let prefix = u8::try_from(prefix).unwrap_or(128);
-        let (ipv4_prefix, ipv6_prefix) = if family == Family::V4 { (prefix, 128) } else { (32, prefix) };
+        let (ipv4_prefix, ipv6_prefix) =
+            if family == Family::V4 { (prefix, 128) } else { (32, prefix) };
         (self.flags & FLAG_PERSISTENT != 0).then(|| Persistence {
             timeout: Duration::from_secs(self.timeout_s.into()),
             ipv4_prefix,
             ipv6_prefix,
-            engine: self.persistence_engine.as_deref().and_then(PersistenceEngine::from_kernel_name),
+            engine: self
+                .persistence_engine
+                .as_deref()
+                .and_then(PersistenceEngine::from_kernel_name),
         })
     }
 }
@@ -146,7 +172,9 @@ impl ServiceOptions {
 /// An IPv4 netmask in network byte order, or an IPv6 prefix length.
 fn netmask(family: Family, ipv4_prefix: u8, ipv6_prefix: u8) -> u32 {
     match family {
-        Family::V4 => u32::MAX.checked_shl(32 - u32::from(ipv4_prefix.min(32))).unwrap_or(0).to_be(),
+        Family::V4 => {
+            u32::MAX.checked_shl(32 - u32::from(ipv4_prefix.min(32))).unwrap_or(0).to_be()
+        }
         Family::V6 => ipv6_prefix.into(),
     }
 }
@@ -155,7 +183,13 @@ impl fmt::Display for ServiceOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "scheduler {}", self.scheduler)?;
         if self.flags != 0 || self.timeout_s != 0 {
-            write!(f, ", flags {:#x}, persistent {} s, netmask {:#x}", self.flags, self.timeout_s, u32::from_be(self.netmask))?;
+            write!(
+                f,
+                ", flags {:#x}, persistent {} s, netmask {:#x}",
+                self.flags,
+                self.timeout_s,
+                u32::from_be(self.netmask)
+            )?;
         }
         match &self.persistence_engine {
             Some(engine) => write!(f, ", persistence engine {engine}"),
@@ -281,7 +315,13 @@ pub struct Dest {
 impl Dest {
     /// A destination without connection limits.
     pub fn plain(weight: Weight, forward: ForwardMethod) -> Self {
-        Self { weight: u32::from(weight.0), forward: forward.into(), upper_threshold: 0, lower_threshold: 0, conntrack: false }
+        Self {
+            weight: u32::from(weight.0),
+            forward: forward.into(),
+            upper_threshold: 0,
+            lower_threshold: 0,
+            conntrack: false,
+        }
     }
 
     /// Adds connection limits.
@@ -338,13 +378,17 @@ impl KernelState {
         if self.networks.keys().any(|(own, _)| *own == address) {
             return None;
         }
-        let network = self.networks.iter().find(|((own, prefix), _)| is_same_network(*own, address, *prefix));
+        let network =
+            self.networks.iter().find(|((own, prefix), _)| is_same_network(*own, address, *prefix));
         network.map(|(_, interface)| interface.as_str())
     }
 
     /// The interface that has this local address.
     pub fn interface_with(&self, address: IpAddr) -> Option<&str> {
-        self.networks.iter().find(|((own, _), _)| *own == address).map(|(_, interface)| interface.as_str())
+        self.networks
+            .iter()
+            .find(|((own, _), _)| *own == address)
+            .map(|(_, interface)| interface.as_str())
     }
 
     /// The value that a setting would have without the agent.

@@ -85,10 +85,13 @@ impl Step {
     pub fn depends_on(&self, failed: &Step) -> bool {
         match (self, failed) {
             (Step::Setting(SettingStep::Restore(name)), Step::Address(AddressStep::Remove(_)))
-            | (Step::Address(AddressStep::Add(_)), Step::Setting(SettingStep::Set(name, _))) => settings::is_arp_silence(name),
-            (Step::Route(RouteStep::Remove(route)), Step::Route(RouteStep::SetFilter(family, _))) => {
-                Family::of(&route.gateway) == *family
+            | (Step::Address(AddressStep::Add(_)), Step::Setting(SettingStep::Set(name, _))) => {
+                settings::is_arp_silence(name)
             }
+            (
+                Step::Route(RouteStep::Remove(route)),
+                Step::Route(RouteStep::SetFilter(family, _)),
+            ) => Family::of(&route.gateway) == *family,
             _ => false,
         }
     }
@@ -105,13 +108,18 @@ impl IpvsStep {
     pub fn apply_to(&self, tables: &mut BTreeMap<ServiceKey, IpvsService>) {
         match self {
             IpvsStep::AddService(key, options) => {
-                tables.insert(*key, IpvsService { options: options.clone(), dests: BTreeMap::new() });
+                tables
+                    .insert(*key, IpvsService { options: options.clone(), dests: BTreeMap::new() });
             }
             IpvsStep::RemoveService(key) => drop(tables.remove(key)),
-            IpvsStep::EditService(key, options) => change(tables, key, |service| service.options = options.clone()),
-            IpvsStep::AddDest(key, dest, to) | IpvsStep::EditDest(key, dest, to) => change(tables, key, |service| {
-                service.dests.insert(*dest, *to);
-            }),
+            IpvsStep::EditService(key, options) => {
+                change(tables, key, |service| service.options = options.clone())
+            }
+            IpvsStep::AddDest(key, dest, to) | IpvsStep::EditDest(key, dest, to) => {
+                change(tables, key, |service| {
+                    service.dests.insert(*dest, *to);
+                })
+            }
             IpvsStep::RemoveDest(key, dest, _) => change(tables, key, |service| {
                 service.dests.remove(dest);
             }),
@@ -131,7 +139,11 @@ impl IpvsStep {
 }
 
 /// Ignores a missing service, as the kernel would have rejected the step.
-fn change(tables: &mut BTreeMap<ServiceKey, IpvsService>, key: &ServiceKey, change: impl FnOnce(&mut IpvsService)) {
+fn change(
+    tables: &mut BTreeMap<ServiceKey, IpvsService>,
+    key: &ServiceKey,
+    change: impl FnOnce(&mut IpvsService),
+) {
     if let Some(service) = tables.get_mut(key) {
         change(service);
     }
@@ -153,7 +165,9 @@ impl fmt::Display for IpvsStep {
         match self {
             IpvsStep::RemoveService(service) => write!(f, "remove service {service}"),
             IpvsStep::AddService(service, options) => write!(f, "add service {service}: {options}"),
-            IpvsStep::EditService(service, options) => write!(f, "edit service {service}: {options}"),
+            IpvsStep::EditService(service, options) => {
+                write!(f, "edit service {service}: {options}")
+            }
             IpvsStep::AddDest(service, dest, to) => write!(f, "add {dest} to {service}: {to}"),
             IpvsStep::EditDest(service, dest, to) => write!(f, "edit {dest} of {service}: {to}"),
             IpvsStep::RemoveDest(service, dest, _) => write!(f, "remove {dest} from {service}"),
@@ -175,8 +189,12 @@ impl fmt::Display for RouteStep {
         match self {
             RouteStep::Remove(route) => write!(f, "stop routing {route}"),
             RouteStep::Add(route) => write!(f, "route {route}"),
-            RouteStep::SetFilter(Family::V4, _) => f.write_str("mark IPv4 responses of NAT services"),
-            RouteStep::SetFilter(Family::V6, _) => f.write_str("mark IPv6 responses of NAT services"),
+            RouteStep::SetFilter(Family::V4, _) => {
+                f.write_str("mark IPv4 responses of NAT services")
+            }
+            RouteStep::SetFilter(Family::V6, _) => {
+                f.write_str("mark IPv6 responses of NAT services")
+            }
             RouteStep::RemoveFilter(Family::V4) => f.write_str("stop marking IPv4 responses"),
             RouteStep::RemoveFilter(Family::V6) => f.write_str("stop marking IPv6 responses"),
         }

@@ -36,7 +36,8 @@ impl SyncDaemon {
     /// The daemon that the cluster configuration asks for on this interface.
     pub fn wanted(is_master: bool, sync: &ConnectionSync, interface: &str) -> Self {
         let ConnectionSync { interface: _, id, group, port, ttl, max_bytes } = *sync;
-        let (interface, id, group) = (interface.to_owned(), id.into(), SocketAddr::new(group, port));
+        let (interface, id, group) =
+            (interface.to_owned(), id.into(), SocketAddr::new(group, port));
         Self { is_master, interface, id, max_bytes, group, ttl }
     }
 
@@ -44,7 +45,14 @@ impl SyncDaemon {
     /// insert connections, so a director without `[ipvs.sync]` runs this one during a move.
     pub fn private(id: u8, port: u16) -> Self {
         let group = SocketAddr::new(PRIVATE_GROUP, port);
-        Self { is_master: false, interface: "lo".to_owned(), id: id.into(), max_bytes: 1472, group, ttl: 1 }
+        Self {
+            is_master: false,
+            interface: "lo".to_owned(),
+            id: id.into(),
+            max_bytes: 1472,
+            group,
+            ttl: 1,
+        }
     }
 
     /// Returns true for a daemon from [`SyncDaemon::private`].

@@ -101,14 +101,18 @@ impl SyncedConnection {
         let Connection { expires_s, state, ends, engine, .. } = connection;
         let (protocol, ..) = Self::key_of_listed(connection)?;
         let is_template = ends[0].port() == 0;
-        let state = match STATES.iter().chain(&HANDSHAKE_STATES).find(|(known_protocol, name, _)| (*known_protocol, *name) == (protocol, state.as_str())) {
-            // A sync message has one family for all three addresses.
-            _ if engine.is_some() || ends[0].is_ipv4() != ends[2].is_ipv4() => return None,
-            _ if is_template => u16::from(state == "ASSURED"),
-            Some((_, _, number)) => *number,
-            None => return None,
-        };
-        let is_active = !is_template && protocol != Protocol::Udp && connection.state == "ESTABLISHED";
+        let state =
+            match STATES.iter().chain(&HANDSHAKE_STATES).find(|(known_protocol, name, _)| {
+                (*known_protocol, *name) == (protocol, state.as_str())
+            }) {
+                // A sync message has one family for all three addresses.
+                _ if engine.is_some() || ends[0].is_ipv4() != ends[2].is_ipv4() => return None,
+                _ if is_template => u16::from(state == "ASSURED"),
+                Some((_, _, number)) => *number,
+                None => return None,
+            };
+        let is_active =
+            !is_template && protocol != Protocol::Udp && connection.state == "ESTABLISHED";
         Some(Self { protocol, ends: *ends, state, is_active, expires_s: *expires_s })
     }
 
@@ -121,7 +125,10 @@ impl SyncedConnection {
 
     /// Returns true if the handshake is incomplete.
     pub fn is_opening(&self) -> bool {
-        !self.is_template() && HANDSHAKE_STATES.iter().any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
+        !self.is_template()
+            && HANDSHAKE_STATES
+                .iter()
+                .any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
     }
 
     /// Protocol, client and service, which identify the entry.
@@ -151,16 +158,28 @@ impl SyncedConnection {
         let [_, service, server] = self.ends;
         let through = |IpvsService { options, dests }: &IpvsService, mark| {
             let at_port = |port| dests.get(&DestKey { address: server.ip(), port });
-            Some((Route { forward: at_port(server.port()).or_else(|| at_port(0))?.forward, mark }, options.timeout_s))
+            Some((
+                Route { forward: at_port(server.port()).or_else(|| at_port(0))?.forward, mark },
+                options.timeout_s,
+            ))
         };
-        let service_at = |port| tables.get(&ServiceKey::Address { protocol: self.protocol, address: service.ip(), port });
+        let service_at = |port| {
+            tables.get(&ServiceKey::Address {
+                protocol: self.protocol,
+                address: service.ip(),
+                port,
+            })
+        };
         if let Some(found) = service_at(service.port()).or_else(|| service_at(0)) {
             return through(found, 0);
         }
         tables.range(ServiceKey::Mark { mark: 0, family: Family::V4 }..).find_map(|(key, found)| {
             let ServiceKey::Mark { mark, family } = *key else { return None };
-            let fits =
-                if self.is_template() { mark_address(mark, family) == service.ip() } else { family == Family::of(&service.ip()) };
+            let fits = if self.is_template() {
+                mark_address(mark, family) == service.ip()
+            } else {
+                family == Family::of(&service.ip())
+            };
             fits.then(|| through(found, mark))?
         })
     }
@@ -215,7 +234,11 @@ fn parse_protocol(name: &str) -> Option<Protocol> {
 }
 
 /// Encodes the connections as datagrams of at most `max_bytes` for sync ID `id`.
-pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Route)]) -> Vec<Vec<u8>> {
+pub fn messages(
+    id: u8,
+    max_bytes: usize,
+    connections: &[(SyncedConnection, Route)],
+) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     let mut rest = connections;
     while !rest.is_empty() {
@@ -227,7 +250,8 @@ pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Rout
         let count = rest.iter().take(MAX_PER_MESSAGE).take_while(fits).count().max(1);
         let (batch, later) = rest.split_at(count);
         rest = later;
-        let length = HEADER_BYTES + batch.iter().map(|(connection, _)| connection.length()).sum::<usize>();
+        let length =
+            HEADER_BYTES + batch.iter().map(|(connection, _)| connection.length()).sum::<usize>();
         let mut message = vec![0, id];
         message.extend(u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes());
         message.extend([u8::try_from(count).unwrap_or(u8::MAX), VERSION, 0, 0]);
@@ -264,7 +288,9 @@ mod tests {
     #[test]
     fn encoding_matches_the_kernel() {
         let connections = LISTED.map(|line| (synced(line).unwrap(), DIRECT));
-        let [message] = &messages(7, 1472, &connections)[..] else { panic!("more than one message") };
+        let [message] = &messages(7, 1472, &connections)[..] else {
+            panic!("more than one message")
+        };
         let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, MESSAGE);
     }
@@ -275,30 +301,52 @@ mod tests {
         for (max_bytes, count) in [(1472, 25), (65487, 4)] {
             let messages = messages(1, max_bytes, &connections);
             assert!(messages.iter().all(|message| message.len() <= max_bytes));
-            assert_eq!((messages.len(), messages.iter().map(|message| usize::from(message[4])).sum::<usize>()), (count, 1000));
+            assert_eq!(
+                (
+                    messages.len(),
+                    messages.iter().map(|message| usize::from(message[4])).sum::<usize>()
+                ),
+                (count, 1000)
+            );
         }
     }
 
     #[test]
     fn closed_connections_are_not_synced() {
-        let tcp = |state: &str| synced(&format!("TCP 0A000009 0FA0 0A000064 0050 0A000015 0050 {state} 60"));
+        let tcp = |state: &str| {
+            synced(&format!("TCP 0A000009 0FA0 0A000064 0050 0A000015 0050 {state} 60"))
+        };
         assert_eq!(["TIME_WAIT", "CLOSE"].map(tcp), [None, None]);
-        assert_eq!(["SYN_RECV", "FIN_WAIT"].map(|state| tcp(state).unwrap().is_opening()), [true, false]);
+        assert_eq!(
+            ["SYN_RECV", "FIN_WAIT"].map(|state| tcp(state).unwrap().is_opening()),
+            [true, false]
+        );
         let closed = LISTED[1].replace("ESTABLISHED", "CLOSE").parse().unwrap();
         let key = SyncedConnection::key_of_listed(&closed);
         assert_eq!(key, synced(LISTED[1]).map(|connection| connection.key()), "it still has a key");
-        assert_eq!(tcp("CLOSE_WAIT").map(|connection| (connection.state, connection.is_active)), Some((7, false)));
-        assert_eq!(tcp("ESTABLISHED").map(|connection| (connection.state, connection.is_active)), Some((1, true)));
+        assert_eq!(
+            tcp("CLOSE_WAIT").map(|connection| (connection.state, connection.is_active)),
+            Some((7, false))
+        );
+        assert_eq!(
+            tcp("ESTABLISHED").map(|connection| (connection.state, connection.is_active)),
+            Some((1, true))
+        );
     }
 
     #[test]
     fn route_needs_a_matching_service_and_server() {
         let connection = synced(LISTED[1]).unwrap();
-        let options = ServiceOptions { timeout_s: 360, ..ServiceOptions::plain(&Scheduler::Wlc, Family::V4) };
+        let options =
+            ServiceOptions { timeout_s: 360, ..ServiceOptions::plain(&Scheduler::Wlc, Family::V4) };
         let with = |service_port, dest_port| {
             let dest = DestKey { address: [10, 0, 0, 21].into(), port: dest_port };
             let dests = [(dest, Dest::plain(Weight(1), ForwardMethod::Dr))].into();
-            let key = ServiceKey::Address { protocol: Protocol::Tcp, address: [10, 0, 0, 100].into(), port: service_port };
+            let key = ServiceKey::Address {
+                protocol: Protocol::Tcp,
+                address: [10, 0, 0, 100].into(),
+                port: service_port,
+            };
             connection.route_in(&[(key, IpvsService { options: options.clone(), dests })].into())
         };
         assert_eq!(
@@ -310,10 +358,17 @@ mod tests {
     #[test]
     fn entries_of_a_marked_service_get_its_mark() {
         let service = || {
-            let dest = (DestKey { address: [10, 0, 0, 21].into(), port: 0 }, Dest::plain(Weight(1), ForwardMethod::Dr));
-            IpvsService { options: ServiceOptions::plain(&Scheduler::Rr, Family::V4), dests: [dest].into() }
+            let dest = (
+                DestKey { address: [10, 0, 0, 21].into(), port: 0 },
+                Dest::plain(Weight(1), ForwardMethod::Dr),
+            );
+            IpvsService {
+                options: ServiceOptions::plain(&Scheduler::Rr, Family::V4),
+                dests: [dest].into(),
+            }
         };
-        let tables = [7, 9].map(|mark| (ServiceKey::Mark { mark, family: Family::V4 }, service())).into();
+        let tables =
+            [7, 9].map(|mark| (ServiceKey::Mark { mark, family: Family::V4 }, service())).into();
         let template = synced("IP 0A000009 0000 00000009 0000 0A000015 0000 ASSURED 300").unwrap();
         let route = |connection: &SyncedConnection| connection.route_in(&tables).unwrap().0;
         assert_eq!([route(&synced(LISTED[1]).unwrap()).mark, route(&template).mark], [7, 9]);
@@ -328,6 +383,11 @@ mod tests {
 
     #[test]
     fn server_of_another_family_is_left_out() {
-        assert_eq!(synced("TCP 0A000009 0FA0 0A000064 0050 2001:0db8:0000:0000:0000:0000:0000:0021 0050 ESTABLISHED 900"), None);
+        assert_eq!(
+            synced(
+                "TCP 0A000009 0FA0 0A000064 0050 2001:0db8:0000:0000:0000:0000:0000:0021 0050 ESTABLISHED 900"
+            ),
+            None
+        );
     }
 }

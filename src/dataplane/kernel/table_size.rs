@@ -38,7 +38,10 @@ pub fn is_set_by_modprobe(file: &str) -> bool {
 
 /// Whether the kernel's command line sets the size.
 pub fn is_set_at_boot(command_line: &str) -> bool {
-    command_line.replace('-', "_").split_whitespace().any(|word| word.strip_prefix("ip_vs.").is_some_and(is_assignment))
+    command_line
+        .replace('-', "_")
+        .split_whitespace()
+        .any(|word| word.strip_prefix("ip_vs.").is_some_and(is_assignment))
 }
 
 fn is_assignment(word: &str) -> bool {
@@ -72,10 +75,20 @@ pub enum TableProblem {
 
 impl TableProblem {
     /// Checks the IPVS table. `reported` is true if the last check found it overloaded.
-    pub fn check_ipvs(table: LoadedTable, connections: u64, machine_bits: u32, reported: bool) -> Option<Self> {
+    pub fn check_ipvs(
+        table: LoadedTable,
+        connections: u64,
+        machine_bits: u32,
+        reported: bool,
+    ) -> Option<Self> {
         let larger = table.bits + OVERLOADED_PER_BUCKET.ilog2();
-        let better_bits = if table.bits < PORTABLE_BITS { larger.max(machine_bits).min(PORTABLE_BITS) } else { larger };
-        exceeds(connections, OVERLOADED_PER_BUCKET << table.bits, reported).then_some(Self::IpvsOverloaded { table, better_bits })
+        let better_bits = if table.bits < PORTABLE_BITS {
+            larger.max(machine_bits).min(PORTABLE_BITS)
+        } else {
+            larger
+        };
+        exceeds(connections, OVERLOADED_PER_BUCKET << table.bits, reported)
+            .then_some(Self::IpvsOverloaded { table, better_bits })
     }
 
     /// Checks the conntrack table. A limit of 0 means unlimited.
@@ -94,7 +107,8 @@ impl fmt::Display for TableProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::IpvsOverloaded { table, .. } => {
-                let (buckets, connections) = (1_u64 << table.bits, OVERLOADED_PER_BUCKET << table.bits);
+                let (buckets, connections) =
+                    (1_u64 << table.bits, OVERLOADED_PER_BUCKET << table.bits);
                 write!(
                     f,
                     "the IPVS connection table has reached {connections} entries in {buckets} buckets, which slows every packet"
@@ -127,15 +141,26 @@ impl Problem for TableProblem {
     fn fix(&self) -> String {
         match *self {
             Self::IpvsOverloaded { table, better_bits: bits } => {
-                let limit = if bits > PORTABLE_BITS { " (needs a kernel newer than Linux 6.1)" } else { "" };
-                if table.built_in {
-                    format!("add `ip_vs.{PARAMETER}={bits}` to the kernel command line{limit} and reboot")
+                let limit = if bits > PORTABLE_BITS {
+                    " (needs a kernel newer than Linux 6.1)"
                 } else {
-                    format!("set `options ip_vs {PARAMETER}={bits}` in /etc/modprobe.d{limit} and reboot")
+                    ""
+                };
+                if table.built_in {
+                    format!(
+                        "add `ip_vs.{PARAMETER}={bits}` to the kernel command line{limit} and reboot"
+                    )
+                } else {
+                    format!(
+                        "set `options ip_vs {PARAMETER}={bits}` in /etc/modprobe.d{limit} and reboot"
+                    )
                 }
             }
             Self::ConntrackNearlyFull { limit } => {
-                format!("run `sysctl -w net.netfilter.nf_conntrack_max={}` and add it to /etc/sysctl.d", 2 * limit)
+                format!(
+                    "run `sysctl -w net.netfilter.nf_conntrack_max={}` and add it to /etc/sysctl.d",
+                    2 * limit
+                )
             }
         }
     }
@@ -147,36 +172,73 @@ mod tests {
 
     #[test]
     fn size_follows_memory_within_limits() {
-        assert_eq!([0, 240, 970, 1950, 256_000].map(|mib| bits_for(mib << 20)), [12, 17, 19, 20, 20]);
+        assert_eq!(
+            [0, 240, 970, 1950, 256_000].map(|mib| bits_for(mib << 20)),
+            [12, 17, 19, 20, 20]
+        );
     }
 
     #[test]
     fn finds_an_administrators_setting() {
-        for set in ["options ip_vs conn_tab_bits=16", "#\n options ip-vs \\\n conn-tab-bits=9", "install ip_vs x conn_tab_bits=9"]
-        {
+        for set in [
+            "options ip_vs conn_tab_bits=16",
+            "#\n options ip-vs \\\n conn-tab-bits=9",
+            "install ip_vs x conn_tab_bits=9",
+        ] {
             assert!(is_set_by_modprobe(set), "{set}");
         }
-        for unset in ["# options ip_vs conn_tab_bits=16", "options ip_vs_ftp conn_tab_bits=1", "options ip_vs", ""] {
+        for unset in [
+            "# options ip_vs conn_tab_bits=16",
+            "options ip_vs_ftp conn_tab_bits=1",
+            "options ip_vs",
+            "",
+        ] {
             assert!(!is_set_by_modprobe(unset), "{unset}");
         }
-        assert_eq!(["ro ip_vs.conn_tab_bits=14\n", "ro conn_tab_bits=14"].map(is_set_at_boot), [true, false]);
+        assert_eq!(
+            ["ro ip_vs.conn_tab_bits=14\n", "ro conn_tab_bits=14"].map(is_set_at_boot),
+            [true, false]
+        );
     }
 
     #[test]
     fn warnings_have_hysteresis() {
         let table = LoadedTable { bits: 12, built_in: false };
-        let ipvs = |(connections, reported)| TableProblem::check_ipvs(table, connections, 20, reported).is_some();
-        assert_eq!([(16_384, false), (16_385, false), (15_000, true), (14_000, true)].map(ipvs), [false, true, true, false]);
-        let conntrack = |(entries, limit, reported)| TableProblem::check_conntrack(entries, limit, reported).is_some();
-        let cases = [(800, 1000, false), (801, 1000, false), (701, 1000, true), (700, 1000, true), (5, 0, false)];
+        let ipvs = |(connections, reported)| {
+            TableProblem::check_ipvs(table, connections, 20, reported).is_some()
+        };
+        assert_eq!(
+            [(16_384, false), (16_385, false), (15_000, true), (14_000, true)].map(ipvs),
+            [false, true, true, false]
+        );
+        let conntrack = |(entries, limit, reported)| {
+            TableProblem::check_conntrack(entries, limit, reported).is_some()
+        };
+        let cases = [
+            (800, 1000, false),
+            (801, 1000, false),
+            (701, 1000, true),
+            (700, 1000, true),
+            (5, 0, false),
+        ];
         assert_eq!(cases.map(conntrack), [false, true, true, false, false]);
     }
 
     #[test]
     fn fix_suits_the_kernel() {
-        let fix = |bits, built_in| TableProblem::check_ipvs(LoadedTable { bits, built_in }, u64::MAX, 19, false).unwrap().fix();
-        assert_eq!(fix(12, false), "set `options ip_vs conn_tab_bits=19` in /etc/modprobe.d and reboot");
-        assert_eq!(fix(19, true), "add `ip_vs.conn_tab_bits=20` to the kernel command line and reboot");
+        let fix = |bits, built_in| {
+            TableProblem::check_ipvs(LoadedTable { bits, built_in }, u64::MAX, 19, false)
+                .unwrap()
+                .fix()
+        };
+        assert_eq!(
+            fix(12, false),
+            "set `options ip_vs conn_tab_bits=19` in /etc/modprobe.d and reboot"
+        );
+        assert_eq!(
+            fix(19, true),
+            "add `ip_vs.conn_tab_bits=20` to the kernel command line and reboot"
+        );
         assert!(fix(20, false).contains("=22` in /etc/modprobe.d (needs a kernel newer"));
     }
 }

@@ -22,7 +22,10 @@ impl Claims {
             Listener::Mark(mark) => Some(mark),
             Listener::Ports(..) => None,
         });
-        Self { vips: rules.vips.values().flat_map(|group| &group.addresses).copied().collect(), marks: marks.collect() }
+        Self {
+            vips: rules.vips.values().flat_map(|group| &group.addresses).copied().collect(),
+            marks: marks.collect(),
+        }
     }
 
     /// Returns true if the service belongs to the cluster.

@@ -1,8 +1,14 @@
 //! Counts the connections to individual real servers from the directors' IPVS listings. No I/O.
 
 use super::desired::{dest_key, service_keys};
-use crate::kernel::{ServiceKey, listing::{ListedDest, ListedService, Listing}};
-use lvs_model::{Protocol, state::{ClusterState, Target}};
+use crate::kernel::{
+    ServiceKey,
+    listing::{ListedDest, ListedService, Listing},
+};
+use lvs_model::{
+    Protocol,
+    state::{ClusterState, Target},
+};
 use std::collections::BTreeMap;
 
 /// The connections to one real server of one service, across all directors.
@@ -17,7 +23,11 @@ pub struct ServerConnections {
 }
 
 /// Counts connections for each target that exists. `tables` has one listing per director.
-pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Listing]) -> BTreeMap<Target, ServerConnections> {
+pub fn connections<'a>(
+    state: &ClusterState,
+    targets: &[Target],
+    tables: &'a [Listing],
+) -> BTreeMap<Target, ServerConnections> {
     let by_key = |table: &'a Listing| -> BTreeMap<ServiceKey, &'a ListedService> {
         table.services.iter().map(|service| (service.key, service)).collect()
     };
@@ -29,7 +39,10 @@ pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Li
         for key in service_keys(state, service) {
             let wanted = dest_key(server, &key);
             let listed = tables.iter().filter_map(|table| table.get(&key));
-            let dests: Vec<&ListedDest> = listed.flat_map(|service| &service.dests).filter(|dest| dest.key == wanted).collect();
+            let dests: Vec<&ListedDest> = listed
+                .flat_map(|service| &service.dests)
+                .filter(|dest| dest.key == wanted)
+                .collect();
             sum.open += combine(state, dests.iter().map(|dest| open(&key, dest)));
             sum.persistent += combine(state, dests.iter().map(|dest| u64::from(dest.persistent)));
             sum.takes_new |= dests.iter().any(|dest| dest.dest.weight > 0);
@@ -51,7 +64,9 @@ fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
 fn open(key: &ServiceKey, dest: &ListedDest) -> u64 {
     let inactive = match key {
         ServiceKey::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. } => 0,
-        ServiceKey::Address { protocol: Protocol::Udp, .. } | ServiceKey::Mark { .. } => dest.inactive,
+        ServiceKey::Address { protocol: Protocol::Udp, .. } | ServiceKey::Mark { .. } => {
+            dest.inactive
+        }
     };
     u64::from(dest.active) + u64::from(inactive)
 }
@@ -59,7 +74,10 @@ fn open(key: &ServiceKey, dest: &ListedDest) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{kernel::{Dest, Family, ServiceOptions, listing::Counters}, reconcile::fixture::{cluster, dest, http, service_key, target, vip}};
+    use crate::{
+        kernel::{Dest, Family, ServiceOptions, listing::Counters},
+        reconcile::fixture::{cluster, dest, http, service_key, target, vip},
+    };
     use lvs_model::{ConnectionSync, ForwardMethod, Scheduler, Weight};
 
     fn table(key: ServiceKey, weight: u16, active: [u32; 2]) -> Listing {
@@ -82,19 +100,34 @@ mod tests {
 
     #[test]
     fn sums_one_servers_connections_across_directors() {
-        let tables = [table(http(), 0, [3, 50]), table(http(), 0, [1, 50]), table(service_key(81), 1, [9, 9])];
-        let count = |tables: &[Listing]| connections(&cluster(), &[target("r1"), target("r9")], tables);
+        let tables = [
+            table(http(), 0, [3, 50]),
+            table(http(), 0, [1, 50]),
+            table(service_key(81), 1, [9, 9]),
+        ];
+        let count =
+            |tables: &[Listing]| connections(&cluster(), &[target("r1"), target("r9")], tables);
         let summed = ServerConnections { open: 4, persistent: 2, takes_new: false };
         assert_eq!(count(&tables), [(target("r1"), summed)].into());
-        assert!(count(&[table(http(), 0, [0, 0]), table(http(), 1, [0, 0])])[&target("r1")].takes_new, "one director is late");
+        assert!(
+            count(&[table(http(), 0, [0, 0]), table(http(), 1, [0, 0])])[&target("r1")].takes_new,
+            "one director is late"
+        );
     }
 
     #[test]
     fn synced_connections_count_once() {
         let mut state = cluster();
         state.rules.ipvs.sync = Some(ConnectionSync::default());
-        let counted = connections(&state, &[target("r1")], &[table(http(), 0, [3, 50]), table(http(), 0, [1, 50])]);
-        assert_eq!(counted, [(target("r1"), ServerConnections { open: 3, persistent: 1, takes_new: false })].into());
+        let counted = connections(
+            &state,
+            &[target("r1")],
+            &[table(http(), 0, [3, 50]), table(http(), 0, [1, 50])],
+        );
+        assert_eq!(
+            counted,
+            [(target("r1"), ServerConnections { open: 3, persistent: 1, takes_new: false })].into()
+        );
     }
 
     #[test]

@@ -5,9 +5,20 @@ use super::{
     claims::Claims,
     slow_start::{SlowStart, weight_in_kernel},
 };
-use lvs_model::{shared::Shared, ForwardMethod, Holding, Listener, RealServer, Role, Service, VipGroup, VipName, Weight, state::{ClusterState, Target}};
+use crate::kernel::{
+    Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey,
+    ServiceOptions,
+    settings::{
+        ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, connection_sync,
+        forwarding::nat_forwarding, ipvs_only, virtual_mac_parent,
+    },
+};
 use lvs_base::clock::BootInstant;
-use crate::kernel::{Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey, ServiceOptions, settings::{ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, ipvs_only, forwarding::nat_forwarding, virtual_mac_parent, connection_sync}};
+use lvs_model::{
+    ForwardMethod, Holding, Listener, RealServer, Role, Service, VipGroup, VipName, Weight,
+    shared::Shared,
+    state::{ClusterState, Target},
+};
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -16,20 +27,20 @@ use std::{
     sync::Arc,
 };
 
-mod response_ports;
+mod cache;
 mod decide;
 mod decision;
-mod predicted;
-mod cache;
 mod pool;
+mod predicted;
+mod real_server;
+mod response_ports;
 mod return_path;
 mod reverse_path;
-mod real_server;
 mod source_nat;
 
+pub use cache::ServiceCache;
 pub use decision::{Decision, Decisions, OutReason, Presence};
 pub use predicted::PredictedDecisions;
-pub use cache::ServiceCache;
 pub use real_server::Requirements;
 
 /// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
@@ -95,34 +106,54 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
     desired.settings.extend(reverse_path::settings(input));
     for ServicePlan { services, settings, decisions, .. } in parts {
         desired.services.extend(services.iter().cloned());
-        let missing: Vec<Setting> = settings.iter().filter(|setting| !desired.settings.contains(setting)).cloned().collect();
+        let missing: Vec<Setting> = settings
+            .iter()
+            .filter(|setting| !desired.settings.contains(setting))
+            .cloned()
+            .collect();
         desired.settings.extend(missing);
         desired.decisions.push(decisions);
     }
     if is_director {
         desired.settings.extend(ipvs_only(&ipvs_only_vips(input)));
-        desired.settings.extend(input.virtual_mac_parents.iter().flat_map(|interface| virtual_mac_parent(interface)));
+        desired.settings.extend(
+            input.virtual_mac_parents.iter().flat_map(|interface| virtual_mac_parent(interface)),
+        );
     }
     // Without services there are no connections.
     if is_director && !desired.services.is_empty() && !is_only_in_transit(input) {
         desired.settings.extend(sync_settings(input));
     }
-    let configured: Vec<Setting> = if is_director { configured_settings(input) } else { Vec::new() };
-    let groups = [(is_director, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
-    desired.settings.extend(groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned());
+    let configured: Vec<Setting> =
+        if is_director { configured_settings(input) } else { Vec::new() };
+    let groups =
+        [(is_director, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
+    desired.settings.extend(
+        groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned(),
+    );
     if is_director {
         source_nat::add_settings(input, &configured, &mut desired);
     }
     // Configured values override the agent's defaults.
-    desired.settings.retain(|setting| !configured.iter().any(|configured| configured.name == setting.name));
+    desired
+        .settings
+        .retain(|setting| !configured.iter().any(|configured| configured.name == setting.name));
     desired.settings.extend(configured);
     desired
 }
 
 /// The servers that affect host-wide settings: those with source NAT, and this host itself.
-fn servers_affecting_settings(input: &DesiredInput<'_>, service: &Service) -> Vec<(IpAddr, Option<u16>, ForwardMethod)> {
-    let affects_settings = |server: &&RealServer| server.forward == ForwardMethod::SourceNat || is_local(input, server);
-    with_sorry_server(service).filter(affects_settings).map(|server| (server.address, server.port, server.forward)).collect()
+fn servers_affecting_settings(
+    input: &DesiredInput<'_>,
+    service: &Service,
+) -> Vec<(IpAddr, Option<u16>, ForwardMethod)> {
+    let affects_settings = |server: &&RealServer| {
+        server.forward == ForwardMethod::SourceNat || is_local(input, server)
+    };
+    with_sorry_server(service)
+        .filter(affects_settings)
+        .map(|server| (server.address, server.port, server.forward))
+        .collect()
 }
 
 /// The VIPs whose packets this director must not accept itself. It does accept them if it is the
@@ -139,21 +170,33 @@ fn ipvs_only_vips(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
         return BTreeSet::new();
     }
     let services = input.state.rules.services.values();
-    let services = services.filter(|service| with_sorry_server(service).any(|server| is_local(input, server)));
+    let services =
+        services.filter(|service| with_sorry_server(service).any(|server| is_local(input, server)));
     let served: BTreeSet<&VipName> = services.map(|service| &service.vip).collect();
-    groups.filter(|group| !served.contains(&group.name)).flat_map(|group| &group.addresses).copied().collect()
+    groups
+        .filter(|group| !served.contains(&group.name))
+        .flat_map(|group| &group.addresses)
+        .copied()
+        .collect()
 }
 
 /// The settings for connection sync, if it is configured.
 fn sync_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let Some(sync) = &input.state.rules.ipvs.sync else { return Vec::new() };
-    let interface = input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
+    let interface =
+        input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
     interface.map(|interface| connection_sync(sync, interface)).unwrap_or_default()
 }
 
 fn configured_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let here = input.state.node_at(input.address).map(|node| &node.name);
-    let configured = input.state.rules.ipvs.for_node(here).into_iter().map(|(name, value)| configured(&name, &value));
+    let configured = input
+        .state
+        .rules
+        .ipvs
+        .for_node(here)
+        .into_iter()
+        .map(|(name, value)| configured(&name, &value));
     // Timeouts cannot be set without IPVS.
     let has_ipvs = input.observed.settings.keys().any(|name| name.starts_with(IPVS_SYSCTLS));
     configured.filter(|setting| has_ipvs || !setting.required).collect()
@@ -171,8 +214,10 @@ struct ServicePlan {
 
 fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
     input.read_kernel.set(false);
-    let keys: Vec<ServiceKey> =
-        service_keys(&input.state, service).into_iter().filter(|key| belongs_here(input, service, key)).collect();
+    let keys: Vec<ServiceKey> = service_keys(&input.state, service)
+        .into_iter()
+        .filter(|key| belongs_here(input, service, key))
+        .collect();
     let (decisions, sorry) = match keys.is_empty() {
         true => (decide::not_holder(service), None),
         false => decide::decide(input, service, &keys),
@@ -187,32 +232,53 @@ fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
         .collect();
     let with_servers = |key: ServiceKey| {
         let vip = key.address().unwrap_or(key.family().unspecified());
-        let dests = present
-            .iter()
-            .filter(|(server, _)| server.can_serve(&vip))
-            .map(|(server, dest)| (dest_key(server, &key), Dest { conntrack: source_nat::needs_conntrack_flag(server), ..*dest }));
-        (key, IpvsService { options: options(service, key.family()), dests: dests.collect() }.into())
+        let dests =
+            present.iter().filter(|(server, _)| server.can_serve(&vip)).map(|(server, dest)| {
+                (
+                    dest_key(server, &key),
+                    Dest { conntrack: source_nat::needs_conntrack_flag(server), ..*dest },
+                )
+            });
+        (
+            key,
+            IpvsService { options: options(service, key.family()), dests: dests.collect() }.into(),
+        )
     };
-    let translated = with_sorry_server(service).filter(|server| server.forward.is_nat()).map(|server| server.address);
-    let interfaces: BTreeSet<&str> = translated.clone().filter_map(|address| input.observed.interface_to(address)).collect();
+    let translated = with_sorry_server(service)
+        .filter(|server| server.forward.is_nat())
+        .map(|server| server.address);
+    let interfaces: BTreeSet<&str> =
+        translated.clone().filter_map(|address| input.observed.interface_to(address)).collect();
     let families: BTreeSet<Family> = translated.map(|address| Family::of(&address)).collect();
     ServicePlan {
         services: keys.into_iter().map(with_servers).collect(),
-        settings: if families.is_empty() { Vec::new() } else { nat_forwarding(&families, &interfaces) },
+        settings: if families.is_empty() {
+            Vec::new()
+        } else {
+            nat_forwarding(&families, &interfaces)
+        },
         decisions: decisions.into(),
         is_volatile: input.read_kernel.get() || service.when_down.slow_start.is_some(),
     }
 }
 
 /// The IPVS destination for a server, or `None` if it must be absent.
-pub(super) fn wanted_dest(service: &Service, server: &RealServer, decision: &Decision) -> Option<Dest> {
-    let weight = decision.presence.weight().or_else(|| pool::is_inhibited(service, decision).then_some(Weight(0)))?;
+pub(super) fn wanted_dest(
+    service: &Service,
+    server: &RealServer,
+    decision: &Decision,
+) -> Option<Dest> {
+    let weight = decision
+        .presence
+        .weight()
+        .or_else(|| pool::is_inhibited(service, decision).then_some(Weight(0)))?;
     let dest = Dest::plain(weight, server.forward).with_thresholds(server.thresholds);
     Some(Dest { weight: weight_in_kernel(service, decision.slow_start, dest.weight), ..dest })
 }
 
 pub(super) fn options(service: &Service, family: Family) -> ServiceOptions {
-    let options = ServiceOptions::plain(&service.scheduler, family).with_flags(service.scheduler_flags, service.one_packet);
+    let options = ServiceOptions::plain(&service.scheduler, family)
+        .with_flags(service.scheduler_flags, service.one_packet);
     match &service.persistence {
         Some(persistence) => options.persistent(persistence, family),
         None => options,
@@ -223,11 +289,18 @@ pub(super) fn options(service: &Service, family: Family) -> ServiceOptions {
 pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<ServiceKey> {
     let addresses = state.rules.addresses_of(service);
     match &service.listener {
-        Listener::Mark(mark) => {
-            addresses.iter().map(|address| ServiceKey::Mark { mark: *mark, family: Family::of(address) }).collect()
-        }
+        Listener::Mark(mark) => addresses
+            .iter()
+            .map(|address| ServiceKey::Mark { mark: *mark, family: Family::of(address) })
+            .collect(),
         Listener::Ports(protocol, ports) => {
-            let on = |address: IpAddr| ports.iter().map(move |port| ServiceKey::Address { protocol: *protocol, address, port });
+            let on = |address: IpAddr| {
+                ports.iter().map(move |port| ServiceKey::Address {
+                    protocol: *protocol,
+                    address,
+                    port,
+                })
+            };
             addresses.into_iter().flat_map(on).collect()
         }
     }
@@ -253,7 +326,8 @@ fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
         local_servers(input, service).any(|own| own.forward.needs_vip())
             && input.ownership.get(&service.vip).is_some_and(|holding| !holding.is_held())
     };
-    !input.in_transit.is_empty() && input.state.rules.services.values().all(|service| is_transient(service))
+    !input.in_transit.is_empty()
+        && input.state.rules.services.values().all(|service| is_transient(service))
 }
 
 fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + Clone {
@@ -267,7 +341,10 @@ fn is_local(input: &DesiredInput<'_>, server: &RealServer) -> bool {
 }
 
 /// The service's servers that are this node. There may be one for each of its addresses.
-fn local_servers<'a>(input: &'a DesiredInput<'_>, service: &'a Service) -> impl Iterator<Item = &'a RealServer> {
+fn local_servers<'a>(
+    input: &'a DesiredInput<'_>,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a RealServer> {
     service.servers.values().filter(|server| input.state.is_server_at(server, input.address))
 }
 

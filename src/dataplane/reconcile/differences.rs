@@ -1,7 +1,12 @@
 //! Describes how the IPVS tables differ from the last decisions. No I/O.
 
-use super::desired::{Decision, Decisions, OutReason, Presence, dest_key, options, service_keys, wanted_dest};
-use crate::kernel::{Dest, DestKey, Family, ServiceKey, ServiceOptions, listing::{ListedService, Listing}};
+use super::desired::{
+    Decision, Decisions, OutReason, Presence, dest_key, options, service_keys, wanted_dest,
+};
+use crate::kernel::{
+    Dest, DestKey, Family, ServiceKey, ServiceOptions,
+    listing::{ListedService, Listing},
+};
 use lvs_model::{Scheduler, Service, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,14 +16,20 @@ use std::{
 const MAX_DIFFERENCES: usize = 1000;
 
 /// One short line per difference. Foreign services are ignored.
-pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing) -> BTreeSet<String> {
-    let listed: BTreeMap<&ServiceKey, &ListedService> = table.services.iter().map(|service| (&service.key, service)).collect();
+pub fn differences(
+    state: &ClusterState,
+    decisions: &Decisions,
+    table: &Listing,
+) -> BTreeSet<String> {
+    let listed: BTreeMap<&ServiceKey, &ListedService> =
+        table.services.iter().map(|service| (&service.key, service)).collect();
     let mut found = BTreeSet::new();
     for service in state.rules.services.values() {
         let decisions = decisions.for_service(&service.name);
         // A service without servers has no decisions. One that this node also serves is in IPVS
         // only while it holds the VIP.
-        let is_elsewhere = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotHolder));
+        let is_elsewhere =
+            |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotHolder));
         if decisions.is_empty() || decisions.iter().any(is_elsewhere) {
             continue;
         }
@@ -35,14 +46,24 @@ pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing)
     found
 }
 
-fn service_differences(service: &Service, decisions: &[Decision], key: &ServiceKey, listed: &ListedService) -> Vec<String> {
+fn service_differences(
+    service: &Service,
+    decisions: &[Decision],
+    key: &ServiceKey,
+    listed: &ListedService,
+) -> Vec<String> {
     let (vip, family) = (key.address().unwrap_or(key.family().unspecified()), key.family());
-    let actual: BTreeMap<DestKey, Dest> = listed.dests.iter().map(|dest| (dest.key, dest.dest)).collect();
+    let actual: BTreeMap<DestKey, Dest> =
+        listed.dests.iter().map(|dest| (dest.key, dest.dest)).collect();
     let present = decisions.iter().filter_map(|decision| {
-        let server = service.servers.get(&decision.target.server).filter(|server| server.can_serve(&vip))?;
+        let server =
+            service.servers.get(&decision.target.server).filter(|server| server.can_serve(&vip))?;
         let (dest, to) = (dest_key(server, key), wanted_dest(service, server, decision)?);
         // During slow start the weight is still growing.
-        let growing = actual.get(&dest).filter(|_| decision.slow_start.is_some()).map(|current| current.weight);
+        let growing = actual
+            .get(&dest)
+            .filter(|_| decision.slow_start.is_some())
+            .map(|current| current.weight);
         Some((dest, Dest { weight: growing.unwrap_or(to.weight), ..to }))
     });
     // The sorry server is optional.
@@ -54,13 +75,19 @@ fn service_differences(service: &Service, decisions: &[Decision], key: &ServiceK
     let to = options(service, family);
     if listed.options != to {
         let properties = |options| service_properties(options, &service.scheduler, family);
-        found.extend(mismatches(properties(&listed.options), properties(&to)).map(|mismatches| format!("{key} {mismatches}")));
+        found.extend(
+            mismatches(properties(&listed.options), properties(&to))
+                .map(|mismatches| format!("{key} {mismatches}")),
+        );
     }
     for (dest, to) in &wanted {
         match actual.get(dest) {
             None => found.push(format!("{dest} of {key} is missing")),
             Some(current) if current == to => {}
-            Some(current) => found.extend(mismatches(dest_properties(current), dest_properties(to)).map(|mismatches| format!("{dest} of {key} {mismatches}"))),
+            Some(current) => found.extend(
+                mismatches(dest_properties(current), dest_properties(to))
+                    .map(|mismatches| format!("{dest} of {key} {mismatches}")),
+            ),
         }
     }
     let surplus = actual.keys().filter(|dest| !wanted.contains_key(*dest));
@@ -72,15 +99,23 @@ fn service_differences(service: &Service, decisions: &[Decision], key: &ServiceK
 type Property = (&'static str, String);
 
 /// Describes each property that differs.
-fn mismatches<const N: usize>(current: [Property; N], wanted: [Property; N]) -> impl Iterator<Item = String> {
+fn mismatches<const N: usize>(
+    current: [Property; N],
+    wanted: [Property; N],
+) -> impl Iterator<Item = String> {
     let both = current.into_iter().zip(wanted).filter(|(current, wanted)| current != wanted);
     both.map(|((name, current), (_, wanted))| format!("has {name} {current} instead of {wanted}"))
 }
 
 /// `scheduler` determines the names of the flags.
-fn service_properties(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -> [Property; 6] {
+fn service_properties(
+    options: &ServiceOptions,
+    scheduler: &Scheduler,
+    family: Family,
+) -> [Property; 6] {
     let none = || "none".to_owned();
-    let flags = Some(options.scheduler_flags().to_names(scheduler).join(",")).filter(|flags| !flags.is_empty());
+    let flags = Some(options.scheduler_flags().to_names(scheduler).join(","))
+        .filter(|flags| !flags.is_empty());
     let persistence = options.persistence(family).map(|_| format!("{} s", options.timeout_s));
     let netmask = match family {
         Family::V4 => Ipv4Addr::from_bits(u32::from_be(options.netmask)).to_string(),
@@ -109,11 +144,20 @@ fn dest_properties(dest: &Dest) -> [Property; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{kernel::{Forward, listing::ListedDest}, reconcile::fixture::{cluster, dest, http, target}};
+    use crate::{
+        kernel::{Forward, listing::ListedDest},
+        reconcile::fixture::{cluster, dest, http, target},
+    };
     use lvs_model::{ForwardMethod, Tunnel, TunnelChecksum, Weight};
 
     fn decided(server: &str, presence: Presence) -> Decision {
-        Decision { target: target(server), presence, reason: "".into(), remarks: "".into(), slow_start: None }
+        Decision {
+            target: target(server),
+            presence,
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        }
     }
 
     fn present(weight: u16) -> Presence {
@@ -138,10 +182,15 @@ mod tests {
 
     #[test]
     fn reports_missing_extra_and_reweighted_servers() {
-        let decisions =
-            [decided("r1", present(21)), decided("r2", present(22)), decided("r3", Presence::Out(OutReason::Disabled))];
+        let decisions = [
+            decided("r1", present(21)),
+            decided("r2", present(22)),
+            decided("r3", Presence::Out(OutReason::Disabled)),
+        ];
         let decisions: Decisions = decisions.into_iter().collect();
-        let reported = |table: &Listing| differences(&cluster(), &decisions, table).into_iter().collect::<Vec<_>>();
+        let reported = |table: &Listing| {
+            differences(&cluster(), &decisions, table).into_iter().collect::<Vec<_>>()
+        };
         assert_eq!(reported(&table(&[(21, 21), (22, 22)])).len(), 0);
         let (first, second, third) = (dest(21), dest(22), dest(23));
         let key = http();
@@ -169,7 +218,8 @@ mod tests {
             persistence_engine: Some("sip".to_owned()),
         };
         let forward = Forward::Tunnel(Tunnel::Gre(TunnelChecksum::Full));
-        dests[0].dest = Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3, conntrack: false };
+        dests[0].dest =
+            Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3, conntrack: false };
         let service_differences = [
             "scheduler sh instead of wlc",
             "scheduler flags flag-2 instead of none",
@@ -183,9 +233,15 @@ mod tests {
             "upper threshold 7 instead of 0",
             "lower threshold 3 instead of 0",
         ];
-        let service_differences = service_differences.iter().map(|mismatches| format!("{} has {mismatches}", http()));
-        let dest_properties = dest_properties.iter().map(|mismatches| format!("{} of {} has {mismatches}", dest(21), http()));
-        assert_eq!(differences(&cluster(), &decisions, &table), service_differences.chain(dest_properties).collect());
+        let service_differences =
+            service_differences.iter().map(|mismatches| format!("{} has {mismatches}", http()));
+        let dest_properties = dest_properties
+            .iter()
+            .map(|mismatches| format!("{} of {} has {mismatches}", dest(21), http()));
+        assert_eq!(
+            differences(&cluster(), &decisions, &table),
+            service_differences.chain(dest_properties).collect()
+        );
     }
 
     #[test]
@@ -193,7 +249,8 @@ mod tests {
         let mut state = cluster();
         state.rules.services.values_mut().for_each(|service| service.when_down.inhibit = true);
         let down = Presence::Out(OutReason::Down("2 of 3 say down".to_owned()));
-        let decisions: Decisions = [decided("r1", present(21)), decided("r2", down)].into_iter().collect();
+        let decisions: Decisions =
+            [decided("r1", present(21)), decided("r2", down)].into_iter().collect();
         assert_eq!(differences(&state, &decisions, &table(&[(21, 21), (22, 0)])), BTreeSet::new());
         assert_eq!(differences(&state, &decisions, &table(&[(21, 21)])).len(), 1);
     }

@@ -1,7 +1,17 @@
 //! A small cluster for tests: directors d1, d2, real servers r1 to r3, one VIP, one HTTP service with a check.
 
-use lvs_model::{shared::Shared, Check, CheckKind, ForwardMethod, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports, Protocol, RealServer, Role, Roles, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, VipGroup, VipName, Weight, state::{ClusterState, RuleSet, Target, Verdict, VerdictReason}, verdict::{HealthState, Observation, check_address, check_fingerprint}};
-use crate::{kernel::{DestKey, ServiceKey}, reconcile::{ReconcileInputs, VipsReady}};
+use crate::{
+    kernel::{DestKey, ServiceKey},
+    reconcile::{ReconcileInputs, VipsReady},
+};
+use lvs_model::{
+    Check, CheckKind, ForwardMethod, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports,
+    Protocol, RealServer, Role, Roles, Scheduler, SchedulerFlags, ServerName, Service, ServiceName,
+    Thresholds, VipGroup, VipName, Weight,
+    shared::Shared,
+    state::{ClusterState, RuleSet, Target, Verdict, VerdictReason},
+    verdict::{HealthState, Observation, check_address, check_fingerprint},
+};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
@@ -46,19 +56,24 @@ pub fn roles(roles: &[Role]) -> Roles {
 
 /// A cluster in which every node is a member, every server is up, and the revision is not 0.
 pub fn cluster() -> ClusterState {
+    let nodes = [
+        ("d1", 11, Role::Director),
+        ("d2", 12, Role::Director),
+        ("r1", 21, Role::RealServer),
+        ("r2", 22, Role::RealServer),
+    ];
     let nodes =
-        [("d1", 11, Role::Director), ("d2", 12, Role::Director), ("r1", 21, Role::RealServer), ("r2", 22, Role::RealServer)];
-    let nodes = nodes.into_iter().chain([("r3", 23, Role::RealServer)]).map(|(node, number, role)| {
-        let record = NodeRecord {
-            id: NodeId(u64::from(number)),
-            name: name(node),
-            roles: roles(&[role]),
-            addr: (host(number), 7420).into(),
-            zone: None,
-            key: lvs_model::PublicKey([number; 32]),
-        };
-        (name::<NodeName>(node), record)
-    });
+        nodes.into_iter().chain([("r3", 23, Role::RealServer)]).map(|(node, number, role)| {
+            let record = NodeRecord {
+                id: NodeId(u64::from(number)),
+                name: name(node),
+                roles: roles(&[role]),
+                addr: (host(number), 7420).into(),
+                zone: None,
+                key: lvs_model::PublicKey([number; 32]),
+            };
+            (name::<NodeName>(node), record)
+        });
     let group = VipGroup {
         name: vip_name(),
         addresses: [vip()].into(),
@@ -70,7 +85,10 @@ pub fn cluster() -> ClusterState {
         preference: Default::default(),
     };
     let service = service();
-    let verdicts = service.servers.keys().map(|server| (Target { service: service.name.clone(), server: server.clone() }, up()));
+    let verdicts = service
+        .servers
+        .keys()
+        .map(|server| (Target { service: service.name.clone(), server: server.clone() }, up()));
     ClusterState {
         cluster_id: "test".to_owned(),
         revision: 4,
@@ -130,9 +148,22 @@ pub fn down() -> (Verdict, Shared<VerdictReason>) {
 /// This node's own check result for server `r1`, `r2` or `r3`.
 pub fn own(server: &str, seen: HealthState) -> (Target, Observation) {
     let service = service();
-    let checked_address = check_address(&service, &service.servers[&name::<ServerName>(server)], service.check.as_ref().unwrap());
+    let checked_address = check_address(
+        &service,
+        &service.servers[&name::<ServerName>(server)],
+        service.check.as_ref().unwrap(),
+    );
     let fingerprint = check_fingerprint(checked_address, &CheckKind::Tcp, &Default::default());
-    (target(server), Observation { state: seen, reason: "connection refused".into(), weight: None, since_unix_ms: 0, fingerprint })
+    (
+        target(server),
+        Observation {
+            state: seen,
+            reason: "connection refused".into(),
+            weight: None,
+            since_unix_ms: 0,
+            fingerprint,
+        },
+    )
 }
 
 /// The VIP is ready on all real servers.
@@ -164,5 +195,10 @@ pub fn director() -> ReconcileInputs {
 
 /// The inputs of r1.
 pub fn real_server() -> ReconcileInputs {
-    ReconcileInputs { roles: roles(&[Role::RealServer]), address: host(21), vips_ready: Arc::default(), ..director() }
+    ReconcileInputs {
+        roles: roles(&[Role::RealServer]),
+        address: host(21),
+        vips_ready: Arc::default(),
+        ..director()
+    }
 }

@@ -2,7 +2,7 @@
 //! dispatcher derives from it.
 
 use super::ReconcileInputs;
-use lvs_model::{shared::Shared, Service, VipName, state::ClusterState};
+use lvs_model::{Service, VipName, shared::Shared, state::ClusterState};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::watch::{self, error::RecvError},
@@ -26,7 +26,10 @@ pub struct InputSource {
 impl InputSource {
     /// `inputs` come from the dispatcher. `state` is the replicated state, which is never older
     /// than theirs.
-    pub fn new(inputs: watch::Receiver<ReconcileInputs>, state: watch::Receiver<Arc<ClusterState>>) -> Self {
+    pub fn new(
+        inputs: watch::Receiver<ReconcileInputs>,
+        state: watch::Receiver<Arc<ClusterState>>,
+    ) -> Self {
         let last_state = inputs.borrow().state.clone();
         Self { inputs, state, in_transit: watch::channel(BTreeSet::new()).1, last_state }
     }
@@ -94,9 +97,12 @@ impl ReconcileInputs {
         if self.is_leaderless && newer.verdicts != current.verdicts {
             return false;
         }
-        let is_here = |service: &Service| service.servers.values().any(|server| newer.is_server_at(server, self.address));
+        let is_here = |service: &Service| {
+            service.servers.values().any(|server| newer.is_server_at(server, self.address))
+        };
         let is_compatible = |(old, new): (&Shared<Service>, &Shared<Service>)| {
-            new.is_same(old) || (&new.name, &new.vip) == (&old.name, &old.vip) && !is_here(new) && !is_here(old)
+            new.is_same(old)
+                || (&new.name, &new.vip) == (&old.name, &old.vip) && !is_here(new) && !is_here(old)
         };
         (&newer.cluster_id, &newer.nodes) == (&current.cluster_id, &current.nodes)
             && (new.is_same(old)
@@ -133,13 +139,17 @@ mod tests {
         assert!(!goes_ahead(21, heavier), "this node is one of the service's servers");
         assert!(!goes_ahead(11, |state| state.rules.services.clear()));
         assert!(!goes_ahead(11, |state| state.rules.vips.clear()));
-        assert!(!goes_ahead(11, |state| drop(state.nodes.remove(&name::<lvs_model::NodeName>("r1")))));
+        assert!(!goes_ahead(11, |state| drop(
+            state.nodes.remove(&name::<lvs_model::NodeName>("r1"))
+        )));
     }
 
     #[test]
     fn verdicts_wait_after_a_leaderless_period() {
         let leaderless = ReconcileInputs { is_leaderless: true, ..director() };
-        assert!(!goes_ahead_of(&leaderless, |state| drop(state.verdicts.insert(target("r1"), down()))));
+        assert!(!goes_ahead_of(&leaderless, |state| drop(
+            state.verdicts.insert(target("r1"), down())
+        )));
         assert!(goes_ahead_of(&leaderless, |state| state.revision += 1));
     }
 
@@ -157,7 +167,10 @@ mod tests {
         assert_eq!(source.take().await, ahead, "the guard has not seen the VIP change");
         // The dispatcher sends inputs based on the old state.
         inputs.send_modify(|inputs| inputs.kept_whole = [name("http")].into());
-        assert_eq!(source.take().await, ReconcileInputs { state: ahead.state, ..inputs.borrow().clone() });
+        assert_eq!(
+            source.take().await,
+            ReconcileInputs { state: ahead.state, ..inputs.borrow().clone() }
+        );
         inputs.send_modify(|inputs| inputs.state = state.borrow().clone());
         assert_eq!(source.take().await, *inputs.borrow());
     }
@@ -172,14 +185,25 @@ mod tests {
 
         state.send_modify(|state| drop(Arc::make_mut(state).verdicts.insert(target("r1"), down())));
         source.changed().await.unwrap();
-        assert_eq!(source.take().await, ReconcileInputs { state: state.borrow().clone(), ..first.clone() });
+        assert_eq!(
+            source.take().await,
+            ReconcileInputs { state: state.borrow().clone(), ..first.clone() }
+        );
 
         state.send_modify(|state| Arc::make_mut(state).rules.vips.clear());
-        let all = ReconcileInputs { state: state.borrow().clone(), kept_whole: [name("http")].into(), ..first };
-        let (last_state, ()) = tokio::join!(source.take(), async { drop(inputs.send_replace(all.clone())) });
+        let all = ReconcileInputs {
+            state: state.borrow().clone(),
+            kept_whole: [name("http")].into(),
+            ..first
+        };
+        let (last_state, ()) =
+            tokio::join!(source.take(), async { drop(inputs.send_replace(all.clone())) });
         assert_eq!(last_state, all);
         drop(state);
-        assert!(timeout(Duration::from_millis(1), source.changed()).await.is_err(), "nothing has changed");
+        assert!(
+            timeout(Duration::from_millis(1), source.changed()).await.is_err(),
+            "nothing has changed"
+        );
         drop(inputs);
         assert!(source.changed().await.is_err());
     }

@@ -29,6 +29,7 @@ impl Problem for LocalClientsRefused {
     }
 
     fn fix(&self) -> String {
-        "run `modprobe -a nf_tables nft_fib_ipv4 nft_fib_ipv6` and `lvs-agent restart` on this node".to_owned()
+        "run `modprobe -a nf_tables nft_fib_ipv4 nft_fib_ipv6` and `lvs-agent restart` on this node"
+            .to_owned()
     }
 }

@@ -11,14 +11,14 @@ mod director_link;
 #[cfg(test)]
 mod fixture;
 mod hashed;
-mod readiness;
+mod input_source;
 mod io;
 mod local_clients;
-mod input_source;
 mod own_decisions;
 mod pass_log;
 mod plan;
 mod reachability;
+mod readiness;
 mod refused_steps;
 mod return_limit;
 mod short_pools;
@@ -29,15 +29,19 @@ mod weight;
 mod withdraw;
 
 pub use connections::{ServerConnections, connections};
-pub use desired::{Decision, Decisions, Desired, PredictedDecisions, ServiceCache, OutReason, Presence, VipsReady};
+pub use desired::{
+    Decision, Decisions, Desired, OutReason, PredictedDecisions, Presence, ServiceCache, VipsReady,
+};
 pub use differences::differences;
 pub use director_link::DirectorLink;
+pub use input_source::InputSource;
 pub use io::{Owned, RestoreError, restore_kernel};
 pub use local_clients::LocalClientsRefused;
-pub use input_source::InputSource;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};
-pub use reachability::{UnreachablePool, ReachInput, unreachable_pools, path_graces, pools_found_down};
+pub use reachability::{
+    ReachInput, UnreachablePool, path_graces, pools_found_down, unreachable_pools,
+};
 pub use return_limit::ReturnLimit;
 pub use short_pools::short_pools;
 pub use slow_start::SlowStart;
@@ -46,9 +50,13 @@ pub use unprogrammed::Unprogrammed;
 pub use weight::takes_new;
 pub use withdraw::{WithdrawError, withdraw};
 
-use lvs_base::clock::BootInstant;
 use crate::kernel::{IpvsUse, KernelState, ServiceKey};
-use lvs_model::{NodeName, Ownership, Role, Roles, ServiceName, VipName, state::{ClusterState, Target}, verdict::{LocalVerdicts, Observation, DynamicWeights}};
+use lvs_base::clock::BootInstant;
+use lvs_model::{
+    NodeName, Ownership, Role, Roles, ServiceName, VipName,
+    state::{ClusterState, Target},
+    verdict::{DynamicWeights, LocalVerdicts, Observation},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -9,13 +9,25 @@ use std::collections::BTreeMap;
 pub type OwnDecisions = BTreeMap<Target, bool>;
 
 pub(super) fn own_decisions(inputs: &ReconcileInputs, decisions: &Decisions) -> OwnDecisions {
-    let found_down = inputs.own.iter().filter(|(_, own)| own.state == HealthState::Down).map(|(target, _)| target);
+    let found_down = inputs
+        .own
+        .iter()
+        .filter(|(_, own)| own.state == HealthState::Down)
+        .map(|(target, _)| target);
     let decided = |target: &Target| {
-        let is_in = match (&decisions.find(target)?.presence, inputs.local_verdicts.contains_key(target)) {
-            (Presence::Out(OutReason::PathFault(_)), _) | (Presence::Out(OutReason::Down(_)), true) => false,
-            (Presence::In { .. }, true) => true,
-            (Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. } | Presence::Out(_), _) => return None,
-        };
+        let is_in =
+            match (&decisions.find(target)?.presence, inputs.local_verdicts.contains_key(target)) {
+                (Presence::Out(OutReason::PathFault(_)), _)
+                | (Presence::Out(OutReason::Down(_)), true) => false,
+                (Presence::In { .. }, true) => true,
+                (
+                    Presence::In { .. }
+                    | Presence::Kept { .. }
+                    | Presence::FailOpen { .. }
+                    | Presence::Out(_),
+                    _,
+                ) => return None,
+            };
         Some((target.clone(), is_in))
     };
     found_down.chain(inputs.local_verdicts.keys()).filter_map(decided).collect()
@@ -24,23 +36,38 @@ pub(super) fn own_decisions(inputs: &ReconcileInputs, decisions: &Decisions) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        kernel::KernelState,
+        reconcile::{
+            ServiceCache, SlowStart,
+            fixture::{director, down, own, target, up},
+        },
+    };
     use lvs_base::clock::BootInstant;
-    use crate::{kernel::KernelState, reconcile::{ServiceCache, SlowStart, fixture::{director, down, own, target, up}}};
     use std::sync::Arc;
 
     #[test]
     fn path_faults_and_local_verdicts_are_own_decisions() {
         let decided = |inputs: &ReconcileInputs| {
             let (observed, slow_start) = (KernelState::default(), SlowStart::default());
-            let desired = ServiceCache::default().desired(inputs, &observed, &slow_start, BootInstant::default());
+            let desired = ServiceCache::default().desired(
+                inputs,
+                &observed,
+                &slow_start,
+                BootInstant::default(),
+            );
             own_decisions(inputs, &desired.decisions)
         };
-        let mut inputs = ReconcileInputs { own: Arc::new([own("r1", HealthState::Down)].into()), ..director() };
+        let mut inputs =
+            ReconcileInputs { own: Arc::new([own("r1", HealthState::Down)].into()), ..director() };
         assert_eq!(decided(&inputs), OwnDecisions::from([(target("r1"), false)]));
         Arc::make_mut(&mut inputs.state).verdicts.insert(target("r1"), down());
         assert_eq!(decided(&inputs), OwnDecisions::new(), "the committed verdict agrees");
         inputs.local_verdicts = Arc::new([(target("r1"), up()), (target("r2"), down())].into());
         inputs.own = Arc::default();
-        assert_eq!(decided(&inputs), OwnDecisions::from([(target("r1"), true), (target("r2"), false)]));
+        assert_eq!(
+            decided(&inputs),
+            OwnDecisions::from([(target("r1"), true), (target("r2"), false)])
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Logs and reports reconcile errors and drift.
 
 use super::{Drift, ReconcileReport, plan::describe_observed};
-use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use crate::kernel::{KernelState, OUTDATED, Step};
+use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use tracing::{info, trace, warn};
 
 /// Drift log lines per pass. A flush of a thousand services is summarised by a count.
@@ -26,8 +26,12 @@ impl PassLog {
         let should_log = error.is_some() || report.error.is_some();
         let due = should_log.then(|| self.0.due(&Topic::Error, line, now)).flatten();
         match (&error, due) {
-            (Some(error), Some(times)) => warn!(error, times, "kernel state differs from the cluster configuration, retrying"),
-            (None, Some(times)) => info!(times, "kernel state matches the cluster configuration again"),
+            (Some(error), Some(times)) => {
+                warn!(error, times, "kernel state differs from the cluster configuration, retrying")
+            }
+            (None, Some(times)) => {
+                info!(times, "kernel state matches the cluster configuration again")
+            }
             (_, None) => {}
         }
         report.error = error;
@@ -72,6 +76,11 @@ impl PassLog {
 fn record_drift(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
     let step = step.to_string();
     let before = drifted.iter().position(|drift| drift.step == step).map(|at| drifted.remove(at));
-    drifted.push(Drift { step, found: found.to_owned(), times: before.map_or(1, |drift| drift.times + 1), last: now });
+    drifted.push(Drift {
+        step,
+        found: found.to_owned(),
+        times: before.map_or(1, |drift| drift.times + 1),
+        last: now,
+    });
     drifted.drain(..drifted.len().saturating_sub(DRIFT_LINES));
 }

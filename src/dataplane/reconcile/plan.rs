@@ -23,33 +23,60 @@ use std::net::IpAddr;
 /// and scans all of them for each server that is added (`ip_vs_trash_get_dest` in
 /// `net/netfilter/ipvs/ip_vs_ctl.c`).
 pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<Step> {
-    let is_vip = |address: &IpAddr| desired.claims.vips.contains(address) || owned.vips.contains(address);
+    let is_vip =
+        |address: &IpAddr| desired.claims.vips.contains(address) || owned.vips.contains(address);
     let is_ours = |key: &ServiceKey| desired.claims.contains(key) || owned.contains(key);
     let set = |after_services: bool| {
-        let of_kind = desired.settings.iter().filter(move |setting| follows_services(&setting.name) == after_services);
+        let of_kind = desired
+            .settings
+            .iter()
+            .filter(move |setting| follows_services(&setting.name) == after_services);
         let missing = of_kind.filter(|setting| !setting.is_in_force(&observed.settings));
-        missing.map(|setting| Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string())))
+        missing.map(|setting| {
+            Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()))
+        })
     };
     let restore = |after_services: bool| {
-        let is_wanted = |name: &String| desired.settings.iter().any(|setting: &Setting| setting.name == *name);
-        let of_kind = observed.original_settings.keys().filter(move |name| follows_services(name) == after_services);
-        of_kind.filter(move |name| !is_wanted(name)).map(|name| Step::Setting(SettingStep::Restore(name.clone())))
+        let is_wanted =
+            |name: &String| desired.settings.iter().any(|setting: &Setting| setting.name == *name);
+        let of_kind = observed
+            .original_settings
+            .keys()
+            .filter(move |name| follows_services(name) == after_services);
+        of_kind
+            .filter(move |name| !is_wanted(name))
+            .map(|name| Step::Setting(SettingStep::Restore(name.clone())))
     };
     let mut steps = Vec::new();
     // A VIP on `lo` with a network prefix cuts the host off from that network, so always remove it.
-    let is_stale = |address: &&IpAddr| !desired.lo_vips.contains(*address) || observed.lo_networks.contains(*address);
-    let on_lo = observed.lo_addresses.union(&observed.lo_networks).filter(|address| is_vip(address));
-    steps.extend(on_lo.filter(is_stale).map(|address| Step::Address(AddressStep::Remove(*address))));
+    let is_stale = |address: &&IpAddr| {
+        !desired.lo_vips.contains(*address) || observed.lo_networks.contains(*address)
+    };
+    let on_lo =
+        observed.lo_addresses.union(&observed.lo_networks).filter(|address| is_vip(address));
+    steps
+        .extend(on_lo.filter(is_stale).map(|address| Step::Address(AddressStep::Remove(*address))));
     steps.extend(return_path(desired, observed).into_iter().map(Step::Route));
     steps.extend(restore(true));
     steps.extend(set(false));
-    steps.extend(service_changes(desired.services.iter().map(|(key, service)| (key, &**service, observed.services.get(key)))));
-    let stale_services = observed.services.keys().filter(|key| is_ours(key) && !desired.services.contains_key(key));
+    steps.extend(service_changes(
+        desired.services.iter().map(|(key, service)| (key, &**service, observed.services.get(key))),
+    ));
+    let stale_services =
+        observed.services.keys().filter(|key| is_ours(key) && !desired.services.contains_key(key));
     steps.extend(stale_services.map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))));
     steps.extend(restore(false));
     steps.extend(set(true));
-    let is_installed = |address: &&IpAddr| observed.lo_addresses.contains(*address) && !observed.lo_networks.contains(*address);
-    steps.extend(desired.lo_vips.iter().filter(|vip| !is_installed(vip)).map(|address| Step::Address(AddressStep::Add(*address))));
+    let is_installed = |address: &&IpAddr| {
+        observed.lo_addresses.contains(*address) && !observed.lo_networks.contains(*address)
+    };
+    steps.extend(
+        desired
+            .lo_vips
+            .iter()
+            .filter(|vip| !is_installed(vip))
+            .map(|address| Step::Address(AddressStep::Add(*address))),
+    );
     steps
 }
 
@@ -60,10 +87,18 @@ fn return_path(desired: &Desired, observed: &KernelState) -> Vec<RouteStep> {
     let stale = observed.reply_routes.difference(&desired.reply_routes).copied();
     let (broken, stale): (Vec<_>, Vec<_>) = stale.partition(|route| route.gateway.is_unspecified());
     let mut steps: Vec<RouteStep> = broken.into_iter().map(RouteStep::Remove).collect();
-    steps.extend(desired.reply_routes.difference(&observed.reply_routes).copied().map(RouteStep::Add));
+    steps.extend(
+        desired.reply_routes.difference(&observed.reply_routes).copied().map(RouteStep::Add),
+    );
     let changed = wanted.iter().filter(|(family, filter)| installed.get(family) != Some(filter));
     steps.extend(changed.map(|(family, filter)| RouteStep::SetFilter(*family, filter.clone())));
-    steps.extend(installed.keys().filter(|family| !wanted.contains_key(family)).copied().map(RouteStep::RemoveFilter));
+    steps.extend(
+        installed
+            .keys()
+            .filter(|family| !wanted.contains_key(family))
+            .copied()
+            .map(RouteStep::RemoveFilter),
+    );
     steps.extend(stale.into_iter().map(RouteStep::Remove));
     steps
 }
@@ -73,44 +108,74 @@ pub(super) fn service_changes<'a>(
     services: impl Iterator<Item = (&'a ServiceKey, &'a IpvsService, Option<&'a IpvsService>)>,
 ) -> Vec<Step> {
     let mut service_changes: Vec<IpvsStep> = Vec::new();
-    services.for_each(|(key, desired, observed)| plan_service(key, desired, observed, &mut service_changes));
+    services.for_each(|(key, desired, observed)| {
+        plan_service(key, desired, observed, &mut service_changes)
+    });
     service_changes.sort_by_key(|step| matches!(step, IpvsStep::RemoveDest(..)));
     service_changes.into_iter().map(Step::Ipvs).collect()
 }
 
-fn plan_service(key: &ServiceKey, desired: &IpvsService, observed: Option<&IpvsService>, steps: &mut Vec<IpvsStep>) {
+fn plan_service(
+    key: &ServiceKey,
+    desired: &IpvsService,
+    observed: Option<&IpvsService>,
+    steps: &mut Vec<IpvsStep>,
+) {
     if observed == Some(desired) {
         return;
     }
     match observed {
         None => steps.push(IpvsStep::AddService(*key, desired.options.clone())),
-        Some(observed) if observed.options != desired.options => steps.push(IpvsStep::EditService(*key, desired.options.clone())),
+        Some(observed) if observed.options != desired.options => {
+            steps.push(IpvsStep::EditService(*key, desired.options.clone()))
+        }
         Some(_) => {}
     }
     let present = |dest| observed.and_then(|service| service.dests.get(dest));
     let missing = desired.dests.iter().filter(|(dest, _)| present(dest).is_none());
     steps.extend(missing.map(|(dest, to)| IpvsStep::AddDest(*key, *dest, *to)));
-    let different = desired.dests.iter().filter(|(dest, to)| present(dest).is_some_and(|current| current != *to));
+    let different = desired
+        .dests
+        .iter()
+        .filter(|(dest, to)| present(dest).is_some_and(|current| current != *to));
     steps.extend(different.map(|(dest, to)| IpvsStep::EditDest(*key, *dest, *to)));
-    let stale = observed.into_iter().flat_map(|service| &service.dests).filter(|(dest, _)| !desired.dests.contains_key(dest));
+    let stale = observed
+        .into_iter()
+        .flat_map(|service| &service.dests)
+        .filter(|(dest, _)| !desired.dests.contains_key(dest));
     steps.extend(stale.map(|(dest, current)| IpvsStep::RemoveDest(*key, *dest, *current)));
 }
 
 /// The services that neither the current nor an earlier configuration claims.
-pub fn foreign_services(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<ServiceKey> {
-    observed.services.keys().filter(|key| !desired.claims.contains(key) && !owned.contains(key)).copied().collect()
+pub fn foreign_services(
+    desired: &Desired,
+    observed: &KernelState,
+    owned: &Claims,
+) -> Vec<ServiceKey> {
+    observed
+        .services
+        .keys()
+        .filter(|key| !desired.claims.contains(key) && !owned.contains(key))
+        .copied()
+        .collect()
 }
 
 /// Describes the observed state that `step` would change, for drift logs.
 pub fn describe_observed(step: &Step, observed: &KernelState) -> String {
     let service = |key: &ServiceKey| observed.services.get(key);
     let description = match step {
-        Step::Ipvs(IpvsStep::AddService(key, _) | IpvsStep::EditService(key, _) | IpvsStep::RemoveService(key)) => {
-            service(key).map(|service| format!("{} with {} destinations", service.options, service.dests.len()))
-        }
-        Step::Ipvs(IpvsStep::AddDest(key, dest, _) | IpvsStep::EditDest(key, dest, _) | IpvsStep::RemoveDest(key, dest, _)) => {
-            service(key).and_then(|service| service.dests.get(dest)).map(ToString::to_string)
-        }
+        Step::Ipvs(
+            IpvsStep::AddService(key, _)
+            | IpvsStep::EditService(key, _)
+            | IpvsStep::RemoveService(key),
+        ) => service(key).map(|service| {
+            format!("{} with {} destinations", service.options, service.dests.len())
+        }),
+        Step::Ipvs(
+            IpvsStep::AddDest(key, dest, _)
+            | IpvsStep::EditDest(key, dest, _)
+            | IpvsStep::RemoveDest(key, dest, _),
+        ) => service(key).and_then(|service| service.dests.get(dest)).map(ToString::to_string),
         Step::Address(AddressStep::Remove(address)) if observed.lo_networks.contains(address) => {
             Some("on lo with a network prefix".to_owned())
         }
@@ -123,7 +188,9 @@ pub fn describe_observed(step: &Step, observed: &KernelState) -> String {
         Step::Route(RouteStep::SetFilter(family, _) | RouteStep::RemoveFilter(family)) => {
             observed.return_path.filters.get(family).map(|_| "other rules".to_owned())
         }
-        Step::Setting(SettingStep::Set(name, _) | SettingStep::Restore(name)) => observed.settings.get(name).cloned(),
+        Step::Setting(SettingStep::Set(name, _) | SettingStep::Restore(name)) => {
+            observed.settings.get(name).cloned()
+        }
     };
     description.unwrap_or_else(|| "nothing".to_owned())
 }

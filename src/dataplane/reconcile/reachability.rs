@@ -2,7 +2,11 @@
 //! No I/O.
 
 use super::{VipsReady, weight::takes_new};
-use lvs_model::{NodeName, RealServer, Service, ServiceName, state::{ClusterState, Target, Verdict}, verdict::{HealthState, Observation, ObserverReports, server_fingerprint, others_find_up}};
+use lvs_model::{
+    NodeName, RealServer, Service, ServiceName,
+    state::{ClusterState, Target, Verdict},
+    verdict::{HealthState, Observation, ObserverReports, others_find_up, server_fingerprint},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -40,21 +44,31 @@ pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, Unreac
     let down = input.own.iter().filter(|(_, own)| own.state == HealthState::Down);
     // Almost always empty, which makes this cheap.
     let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
-    let lost = |name: &ServiceName| Some((name.clone(), unreachable_pool(input, input.state.rules.services.get(name)?)?));
+    let lost = |name: &ServiceName| {
+        Some((name.clone(), unreachable_pool(input, input.state.rules.services.get(name)?)?))
+    };
     suspects.into_iter().filter_map(lost).collect()
 }
 
 /// The pools in which this director finds most servers down, regardless of other checkers.
-pub fn pools_found_down(state: &ClusterState, own: &BTreeMap<Target, Observation>) -> BTreeSet<ServiceName> {
+pub fn pools_found_down(
+    state: &ClusterState,
+    own: &BTreeMap<Target, Observation>,
+) -> BTreeSet<ServiceName> {
     let mut down: BTreeMap<&ServiceName, usize> = BTreeMap::new();
     for (target, _) in own.iter().filter(|(_, own)| own.state == HealthState::Down) {
         *down.entry(&target.service).or_default() += 1;
     }
     let exceeds_share = |name: &ServiceName, missing: usize| {
         let service = state.rules.services.get(name);
-        service.is_some_and(|service| service.when_down.path_faults.is_director_fault(missing, service.servers.len()))
+        service.is_some_and(|service| {
+            service.when_down.path_faults.is_director_fault(missing, service.servers.len())
+        })
     };
-    down.into_iter().filter(|(name, missing)| exceeds_share(name, *missing)).map(|(name, _)| name.clone()).collect()
+    down.into_iter()
+        .filter(|(name, missing)| exceeds_share(name, *missing))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// The `path_fault_grace` for each server that this director finds down. It is zero unless the
@@ -64,10 +78,16 @@ pub fn path_graces(input: &ReachInput<'_>) -> BTreeMap<Target, Duration> {
     let grace = |target: &Target| {
         let service = input.state.rules.services.get(&target.service)?;
         let grace = Some(service.when_down.path_faults.grace).filter(|grace| !grace.is_zero())?;
-        let server = service.servers.get(&target.server).filter(|server| service.is_checked(server))?;
+        let server =
+            service.servers.get(&target.server).filter(|server| service.is_checked(server))?;
         // Skip the lookup for servers that are down by verdict. There may be thousands.
-        let is_committed = input.state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Down);
-        Some(if !is_committed && is_path_fault(input, service, server) { grace } else { Duration::ZERO })
+        let is_committed =
+            input.state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Down);
+        Some(if !is_committed && is_path_fault(input, service, server) {
+            grace
+        } else {
+            Duration::ZERO
+        })
     };
     down.filter_map(|(target, _)| Some((target.clone(), grace(target)?))).collect()
 }
@@ -75,7 +95,8 @@ pub fn path_graces(input: &ReachInput<'_>) -> BTreeMap<Target, Duration> {
 fn unreachable_pool(input: &ReachInput<'_>, service: &Service) -> Option<UnreachablePool> {
     let takes_traffic = |server: &&RealServer| {
         let target = target(service, server);
-        let up = input.state.verdicts.get(&target).is_some_and(|(verdict, _)| *verdict == Verdict::Up);
+        let up =
+            input.state.verdicts.get(&target).is_some_and(|(verdict, _)| *verdict == Verdict::Up);
         up && takes_new(input.state, &target, server) && is_vip_ready(input, service, server)
     };
     let servers: Vec<&RealServer> = service.servers.values().filter(takes_traffic).collect();
@@ -91,7 +112,10 @@ fn is_vip_ready(input: &ReachInput<'_>, service: &Service, server: &RealServer) 
 
 fn is_path_fault(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
     let target = target(service, server);
-    let is_down = |own: &Observation| own.state == HealthState::Down && server_fingerprint(service, server) == Some(own.fingerprint);
+    let is_down = |own: &Observation| {
+        own.state == HealthState::Down
+            && server_fingerprint(service, server) == Some(own.fingerprint)
+    };
     let own = input.own.get(&target).filter(|own| is_down(own));
     own.is_some_and(|own| others_find_up(input.me, input.checker_reports, &target, own.fingerprint))
 }
@@ -103,8 +127,8 @@ fn target(service: &Service, server: &RealServer) -> Target {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{PathFaults, Weight, verdict::ObserverReport};
     use crate::reconcile::fixture::{all_vips_ready, cluster, down, name, own, target, vip_name};
+    use lvs_model::{PathFaults, Weight, verdict::ObserverReport};
 
     /// Parses a checker's results for r1, r2 and r3: `+` up, `?` suspect, `-` down, `x` unable, `.`
     /// none.
@@ -116,15 +140,33 @@ mod tests {
             'x' => Some(HealthState::Unable),
             _ => None,
         };
-        ["r1", "r2", "r3"].into_iter().zip(letters.chars()).filter_map(|(server, l)| Some(own(server, finding(l)?))).collect()
+        ["r1", "r2", "r3"]
+            .into_iter()
+            .zip(letters.chars())
+            .filter_map(|(server, l)| Some(own(server, finding(l)?)))
+            .collect()
     }
 
-    fn lost_in(state: &ClusterState, vips_ready: &BTreeMap<NodeName, VipsReady>, letters: [&str; 3]) -> Option<(usize, usize)> {
+    fn lost_in(
+        state: &ClusterState,
+        vips_ready: &BTreeMap<NodeName, VipsReady>,
+        letters: [&str; 3],
+    ) -> Option<(usize, usize)> {
         let [d1, d2, w1] = letters.map(results);
         let names = ["d1", "d2", "w1"].map(name::<NodeName>);
-        let reports = [&d1, &d2, &w1].map(|observations| ObserverReport { live: true, observations, up_bitmap: None });
+        let reports = [&d1, &d2, &w1].map(|observations| ObserverReport {
+            live: true,
+            observations,
+            up_bitmap: None,
+        });
         let checker_reports = names.iter().zip(reports).collect();
-        let lost = unreachable_pools(&ReachInput { me: &names[0], state, vips_ready, own: &d1, checker_reports: &checker_reports });
+        let lost = unreachable_pools(&ReachInput {
+            me: &names[0],
+            state,
+            vips_ready,
+            own: &d1,
+            checker_reports: &checker_reports,
+        });
         lost.get(&name::<ServiceName>("http")).map(|pool| (pool.reached, pool.servers))
     }
 
@@ -170,7 +212,8 @@ mod tests {
 
     fn with_path_faults(path_faults: PathFaults) -> ClusterState {
         let mut state = cluster();
-        state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap().when_down.path_faults = path_faults;
+        state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap().when_down.path_faults =
+            path_faults;
         state
     }
 
@@ -179,7 +222,8 @@ mod tests {
         let all = with_path_faults(PathFaults { share: 100, ..PathFaults::default() });
         let lost = |letters: &str| lost_in(&all, &all_vips_ready(), [letters, "+++", "+++"]);
         assert_eq!([lost("--+"), lost("---")], [None, Some((0, 3))]);
-        let down = |state: &ClusterState, letters: &str| pools_found_down(state, &results(letters)).len();
+        let down =
+            |state: &ClusterState, letters: &str| pools_found_down(state, &results(letters)).len();
         assert_eq!([down(&cluster(), "--+"), down(&all, "--+"), down(&all, "---")], [1, 0, 1]);
     }
 
@@ -189,18 +233,36 @@ mod tests {
             let (d1, d2, vips_ready) = (results("--+"), d2.map(results), all_vips_ready());
             let names = ["d1", "d2"].map(name::<NodeName>);
             let reports = std::iter::once(&d1).chain(&d2);
-            let reports = reports.map(|observations| ObserverReport { live: true, observations, up_bitmap: None });
+            let reports = reports.map(|observations| ObserverReport {
+                live: true,
+                observations,
+                up_bitmap: None,
+            });
             let checker_reports = names.iter().zip(reports).collect();
-            path_graces(&ReachInput { me: &names[0], state, vips_ready: &vips_ready, own: &d1, checker_reports: &checker_reports })
+            path_graces(&ReachInput {
+                me: &names[0],
+                state,
+                vips_ready: &vips_ready,
+                own: &d1,
+                checker_reports: &checker_reports,
+            })
         };
         let given = |r1, r2| BTreeMap::from([(target("r1"), r1), (target("r2"), r2)]);
         let (mut state, usual) = (cluster(), PathFaults::default().grace);
         assert!(!usual.is_zero());
         assert_eq!(graces(&state, Some("++-")), given(usual, usual));
-        assert_eq!(graces(&state, Some("+?+")), given(usual, Duration::ZERO), "a server that has really failed does not wait");
+        assert_eq!(
+            graces(&state, Some("+?+")),
+            given(usual, Duration::ZERO),
+            "a server that has really failed does not wait"
+        );
         assert_eq!(graces(&state, None), given(Duration::ZERO, Duration::ZERO), "no other checker");
         state.verdicts.insert(target("r1"), down());
-        assert_eq!(graces(&state, Some("+++")), given(Duration::ZERO, usual), "r1 is down for the cluster");
+        assert_eq!(
+            graces(&state, Some("+++")),
+            given(Duration::ZERO, usual),
+            "r1 is down for the cluster"
+        );
         let none = with_path_faults(PathFaults { grace: Duration::ZERO, ..PathFaults::default() });
         assert_eq!(graces(&none, Some("+++")), BTreeMap::new());
     }
@@ -223,13 +285,25 @@ mod tests {
     #[test]
     fn results_for_another_check_are_ignored() {
         let (mut d1, d2) = (results("---"), results("+++"));
-        let (names, state, vips_ready) = (["d1", "d2"].map(name::<NodeName>), cluster(), all_vips_ready());
-        let count = |d1: &BTreeMap<Target, Observation>, d2: &BTreeMap<Target, Observation>, live| {
-            let reports =
-                [(d1, true), (d2, live)].map(|(observations, live)| ObserverReport { live, observations, up_bitmap: None });
-            let checker_reports = names.iter().zip(reports).collect();
-            unreachable_pools(&ReachInput { me: &names[0], state: &state, vips_ready: &vips_ready, own: d1, checker_reports: &checker_reports }).len()
-        };
+        let (names, state, vips_ready) =
+            (["d1", "d2"].map(name::<NodeName>), cluster(), all_vips_ready());
+        let count =
+            |d1: &BTreeMap<Target, Observation>, d2: &BTreeMap<Target, Observation>, live| {
+                let reports = [(d1, true), (d2, live)].map(|(observations, live)| ObserverReport {
+                    live,
+                    observations,
+                    up_bitmap: None,
+                });
+                let checker_reports = names.iter().zip(reports).collect();
+                unreachable_pools(&ReachInput {
+                    me: &names[0],
+                    state: &state,
+                    vips_ready: &vips_ready,
+                    own: d1,
+                    checker_reports: &checker_reports,
+                })
+                .len()
+            };
         assert_eq!((count(&d1, &d2, true), count(&d1, &d2, false)), (1, 0));
         let mut other = d2.clone();
         other.values_mut().for_each(|results| results.fingerprint += 1);

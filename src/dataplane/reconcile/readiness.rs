@@ -4,24 +4,37 @@ use super::{
     desired::{Desired, Requirements, VipsReady},
     return_limit::ReturnLimit,
 };
-use crate::kernel::{AddressStep, KernelState, RouteStep, SettingStep, Step, StepFailure, settings::is_arp_silence};
+use crate::kernel::{
+    AddressStep, KernelState, RouteStep, SettingStep, Step, StepFailure, settings::is_arp_silence,
+};
 
 /// The readiness of each VIP group that this node serves.
-pub(super) fn vip_readiness(wanted: &Desired, after: &KernelState, failures: &[StepFailure]) -> VipsReady {
+pub(super) fn vip_readiness(
+    wanted: &Desired,
+    after: &KernelState,
+    failures: &[StepFailure],
+) -> VipsReady {
     let check = |needs: &Requirements| {
         let is_relevant = |failure: &&StepFailure| match &failure.step {
             Step::Setting(SettingStep::Set(name, _)) => {
-                is_arp_silence(name) && !needs.addresses.is_empty() || needs.settings.iter().any(|setting| setting.name == *name)
+                is_arp_silence(name) && !needs.addresses.is_empty()
+                    || needs.settings.iter().any(|setting| setting.name == *name)
             }
             Step::Address(AddressStep::Add(address)) => needs.addresses.contains(address),
             Step::Route(RouteStep::Add(_) | RouteStep::SetFilter(..)) => !needs.returns.is_empty(),
             _ => false,
         };
-        let why =
-            || failures.iter().find(is_relevant).map_or_else(|| "not configured yet".to_owned(), ToString::to_string);
+        let why = || {
+            failures
+                .iter()
+                .find(is_relevant)
+                .map_or_else(|| "not configured yet".to_owned(), ToString::to_string)
+        };
         if needs.are_met(after) { Ok(()) } else { Err(why()) }
     };
-    let readiness = |serves: &Result<Requirements, String>| serves.as_ref().map_err(Clone::clone).and_then(check);
+    let readiness = |serves: &Result<Requirements, String>| {
+        serves.as_ref().map_err(Clone::clone).and_then(check)
+    };
     wanted.serves.iter().map(|(vip, serves)| (vip.clone(), readiness(serves))).collect()
 }
 

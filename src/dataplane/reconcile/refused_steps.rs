@@ -16,10 +16,14 @@ impl RefusedSteps {
     /// read-only in a container.
     pub fn from_failures(failures: &[StepFailure]) -> Self {
         let is_refused = |failure: &&StepFailure| {
-            matches!((&failure.step, &failure.error), (_, StepError::Refused { .. }) | (Step::Setting(_), StepError::Failed(_)))
+            matches!(
+                (&failure.step, &failure.error),
+                (_, StepError::Refused { .. }) | (Step::Setting(_), StepError::Failed(_))
+            )
         };
         let refused = failures.iter().filter(is_refused);
-        let steps: BTreeMap<Step, StepError> = refused.map(|failure| (failure.step.clone(), failure.error.clone())).collect();
+        let steps: BTreeMap<Step, StepError> =
+            refused.map(|failure| (failure.step.clone(), failure.error.clone())).collect();
         let services = steps.keys().filter_map(Step::ipvs).map(|step| *step.service()).collect();
         Self { steps, services }
     }
@@ -42,9 +46,12 @@ impl RefusedSteps {
     /// may go on `lo` only together with ARP suppression.
     pub fn hold_back(&self, planned: Vec<Step>) -> (Vec<StepFailure>, Vec<Step>) {
         let service_of = |step: &Step| step.ipvs().map(|step| *step.service());
-        let changed: BTreeSet<Option<ServiceKey>> = planned.iter().filter(|step| !self.contains(step)).map(service_of).collect();
-        let (held, runnable): (Vec<Step>, Vec<Step>) = planned.into_iter().partition(|step| !changed.contains(&service_of(step)));
-        let failure = |step: Step| Some(StepFailure { error: self.steps.get(&step)?.clone(), step });
+        let changed: BTreeSet<Option<ServiceKey>> =
+            planned.iter().filter(|step| !self.contains(step)).map(service_of).collect();
+        let (held, runnable): (Vec<Step>, Vec<Step>) =
+            planned.into_iter().partition(|step| !changed.contains(&service_of(step)));
+        let failure =
+            |step: Step| Some(StepFailure { error: self.steps.get(&step)?.clone(), step });
         (held.into_iter().filter_map(failure).collect(), runnable)
     }
 }
@@ -52,14 +59,23 @@ impl RefusedSteps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{kernel::{AddressStep, Dest, Family, IpvsStep, ServiceOptions, SettingStep, settings::ARP_SILENCE}, reconcile::fixture::{dest, service_key as key, vip}};
+    use crate::{
+        kernel::{
+            AddressStep, Dest, Family, IpvsStep, ServiceOptions, SettingStep, settings::ARP_SILENCE,
+        },
+        reconcile::fixture::{dest, service_key as key, vip},
+    };
     use lvs_model::{ForwardMethod, Scheduler, Weight};
 
     #[test]
     fn only_rejected_steps_are_held_back() {
         let remove = |port| Step::Ipvs(IpvsStep::RemoveService(key(port)));
-        let refused = StepFailure { step: remove(80), error: StepError::Refused { errno: 16, explanation: "busy".to_owned() } };
-        let lost = StepFailure { step: remove(81), error: StepError::NoResponse("too late".to_owned()) };
+        let refused = StepFailure {
+            step: remove(80),
+            error: StepError::Refused { errno: 16, explanation: "busy".to_owned() },
+        };
+        let lost =
+            StepFailure { step: remove(81), error: StepError::NoResponse("too late".to_owned()) };
         let rejected = RefusedSteps::from_failures(&[refused.clone(), lost]);
         assert_eq!([80, 81, 82].map(|port| rejected.concerns(&key(port))), [true, false, false]);
         let address = Step::Address(AddressStep::Add(vip()));
@@ -69,16 +85,28 @@ mod tests {
 
     #[test]
     fn rejected_steps_are_retried_with_related_new_ones() {
-        let add = |scheduler| Step::Ipvs(IpvsStep::AddService(key(80), ServiceOptions::plain(&scheduler, Family::V4)));
-        let server = Step::Ipvs(IpvsStep::AddDest(key(80), dest(21), Dest::plain(Weight(1), ForwardMethod::Dr)));
-        let silence = Step::Setting(SettingStep::Set(ARP_SILENCE[0].name.to_string(), "1".to_owned()));
-        let refused = |step: Step| StepFailure { step, error: StepError::Refused { errno: 2, explanation: "no".to_owned() } };
-        let read_only = StepFailure { step: silence.clone(), error: StepError::Failed("read-only".to_owned()) };
+        let add = |scheduler| {
+            Step::Ipvs(IpvsStep::AddService(key(80), ServiceOptions::plain(&scheduler, Family::V4)))
+        };
+        let server = Step::Ipvs(IpvsStep::AddDest(
+            key(80),
+            dest(21),
+            Dest::plain(Weight(1), ForwardMethod::Dr),
+        ));
+        let silence =
+            Step::Setting(SettingStep::Set(ARP_SILENCE[0].name.to_string(), "1".to_owned()));
+        let refused = |step: Step| StepFailure {
+            step,
+            error: StepError::Refused { errno: 2, explanation: "no".to_owned() },
+        };
+        let read_only =
+            StepFailure { step: silence.clone(), error: StepError::Failed("read-only".to_owned()) };
         let failures = [refused(add(Scheduler::Mh)), refused(server.clone()), read_only];
         let rejected = RefusedSteps::from_failures(&failures);
         let same = vec![add(Scheduler::Mh), server.clone(), silence.clone()];
         assert_eq!(rejected.hold_back(same), (failures.to_vec(), vec![]));
-        let other = vec![add(Scheduler::Rr), server, silence, Step::Address(AddressStep::Add(vip()))];
+        let other =
+            vec![add(Scheduler::Rr), server, silence, Step::Address(AddressStep::Add(vip()))];
         assert_eq!(rejected.hold_back(other.clone()), (vec![], other));
     }
 }

@@ -17,7 +17,10 @@ impl fmt::Display for ReturnLimit {
                  and ports that VIP groups share ({error})"
             ),
             FilterLimit::NoConntrack(error) => {
-                write!(f, "NAT responses from ports that containers publish do not return through the director ({error})")
+                write!(
+                    f,
+                    "NAT responses from ports that containers publish do not return through the director ({error})"
+                )
             }
         }
     }

@@ -1,7 +1,11 @@
 //! Finds the pools that need the healthy servers that flap damping is holding back. No I/O.
 
 use super::{PredictedDecisions, Presence, VipsReady};
-use lvs_model::{NodeName, ServiceName, state::{ClusterState, Command, VerdictChange}, verdict::{Damping, DynamicWeights}};
+use lvs_model::{
+    NodeName, ServiceName,
+    state::{ClusterState, Command, VerdictChange},
+    verdict::{Damping, DynamicWeights},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The services that would use a dead server or the sorry server, have no server, or be below their
@@ -13,8 +17,10 @@ pub fn short_pools(
     vips_ready: BTreeMap<NodeName, VipsReady>,
     weights: &DynamicWeights,
 ) -> BTreeSet<ServiceName> {
-    let (delayed, prompt): (Vec<_>, Vec<_>) = due.iter().cloned().partition(|change| damping.delays(change));
-    let services: BTreeSet<ServiceName> = delayed.into_iter().map(|change| change.target.service).collect();
+    let (delayed, prompt): (Vec<_>, Vec<_>) =
+        due.iter().cloned().partition(|change| damping.delays(change));
+    let services: BTreeSet<ServiceName> =
+        delayed.into_iter().map(|change| change.target.service).collect();
     if services.is_empty() {
         return services;
     }
@@ -22,10 +28,19 @@ pub fn short_pools(
     after.apply(&Command::Verdicts(prompt)).expect("verdicts are never refused");
     let directors = PredictedDecisions::new(&after, vips_ready, weights);
     let is_short = |name: &ServiceName| {
-        let decisions = after.rules.services.get(name).map(|service| directors.for_service(service)).unwrap_or_default();
+        let decisions = after
+            .rules
+            .services
+            .get(name)
+            .map(|service| directors.for_service(service))
+            .unwrap_or_default();
         after.without_quorum.contains(name)
-            || decisions.iter().any(|decision| matches!(decision.presence, Presence::FailOpen { .. }))
-            || decisions.iter().all(|decision| decision.presence.weight().is_none_or(|weight| weight.0 == 0))
+            || decisions
+                .iter()
+                .any(|decision| matches!(decision.presence, Presence::FailOpen { .. }))
+            || decisions
+                .iter()
+                .all(|decision| decision.presence.weight().is_none_or(|weight| weight.0 == 0))
     };
     services.into_iter().filter(is_short).collect()
 }

@@ -2,7 +2,10 @@
 
 use super::desired::{Decision, Decisions, OutReason, Presence};
 use lvs_base::clock::BootInstant;
-use lvs_model::{Service, Weight, state::{RuleSet, Target}};
+use lvs_model::{
+    Service, Weight,
+    state::{RuleSet, Target},
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The number of steps in the ramp. All kernel weights of such a service are multiplied by it, so
@@ -40,20 +43,35 @@ enum Phase {
 
 impl Phase {
     /// The next phase after this decision, or `None` if nothing relevant is known.
-    fn next(previous: Option<Self>, presence: &Presence, duration: Duration, now: BootInstant) -> Option<Self> {
+    fn next(
+        previous: Option<Self>,
+        presence: &Presence,
+        duration: Duration,
+        now: BootInstant,
+    ) -> Option<Self> {
         match presence {
-            Presence::In { weight } | Presence::Kept { weight } if weight.0 > 0 => Some(match previous {
-                Some(Phase::Out) => Phase::Ramping { since: now, duration, resumed_at: None },
-                Some(Phase::Ramping { since, resumed_at, .. }) if now.saturating_since(since) < duration => Phase::Ramping { since, duration, resumed_at },
-                Some(Phase::Ramping { .. } | Phase::Full) | None => Phase::Full,
-            }),
-            Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. } => Some(Phase::Out),
-            Presence::Out(OutReason::Down(_) | OutReason::QuorumLost(_) | OutReason::Disabled) => Some(Phase::Out),
+            Presence::In { weight } | Presence::Kept { weight } if weight.0 > 0 => {
+                Some(match previous {
+                    Some(Phase::Out) => Phase::Ramping { since: now, duration, resumed_at: None },
+                    Some(Phase::Ramping { since, resumed_at, .. })
+                        if now.saturating_since(since) < duration =>
+                    {
+                        Phase::Ramping { since, duration, resumed_at }
+                    }
+                    Some(Phase::Ramping { .. } | Phase::Full) | None => Phase::Full,
+                })
+            }
+            Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. } => {
+                Some(Phase::Out)
+            }
+            Presence::Out(OutReason::Down(_) | OutReason::QuorumLost(_) | OutReason::Disabled) => {
+                Some(Phase::Out)
+            }
             // All servers pass through these states while a service starts, so they count only for
             // known servers.
-            Presence::Out(OutReason::VipNotReady(_) | OutReason::NoAgent | OutReason::PathFault(_)) => {
-                previous.map(|_| Phase::Out)
-            }
+            Presence::Out(
+                OutReason::VipNotReady(_) | OutReason::NoAgent | OutReason::PathFault(_),
+            ) => previous.map(|_| Phase::Out),
             Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)) => previous,
             // Another director is forwarding and tracks recoveries.
             Presence::Out(OutReason::NotHolder) => None,
@@ -65,7 +83,11 @@ impl Phase {
         let (step, total) = (u64::from(percent) * u64::from(STEPS) / 100, duration.as_secs());
         // The first step begins immediately. See `percent`.
         let seconds = if step > 1 { (step * total).div_ceil(u64::from(STEPS)) } else { 0 };
-        Phase::Ramping { since: now.saturating_sub(Duration::from_secs(seconds)), duration, resumed_at: Some(percent) }
+        Phase::Ramping {
+            since: now.saturating_sub(Duration::from_secs(seconds)),
+            duration,
+            resumed_at: Some(percent),
+        }
     }
 
     /// The percentage of its weight during a ramp. It changes at most once a second.
@@ -79,9 +101,15 @@ impl Phase {
 
 impl SlowStart {
     /// The percentage of its weight that a server gets now. `None` means full weight.
-    pub(super) fn percent(&self, service: &Service, decision: &Decision, now: BootInstant) -> Option<u8> {
+    pub(super) fn percent(
+        &self,
+        service: &Service,
+        decision: &Decision,
+        now: BootInstant,
+    ) -> Option<u8> {
         let duration = service.when_down.slow_start?;
-        Phase::next(self.servers.get(&decision.target).copied(), &decision.presence, duration, now)?.percent(now)
+        Phase::next(self.servers.get(&decision.target).copied(), &decision.presence, duration, now)?
+            .percent(now)
     }
 
     /// Returns true before the first update, when the kernel's weights are the only information.
@@ -96,8 +124,15 @@ impl SlowStart {
 
     /// Returns true if the kernel's reduced weight came from a local override (`requested`) and not
     /// from slow start. A restarted agent assumes slow start until gossip brings the override.
-    pub(super) fn matches_override(&self, service: &Service, target: &Target, requested: Weight, full: Weight) -> bool {
-        let percent = percent_from_kernel(service, full, weight_in_kernel(service, None, requested.0.into()));
+    pub(super) fn matches_override(
+        &self,
+        service: &Service,
+        target: &Target,
+        requested: Weight,
+        full: Weight,
+    ) -> bool {
+        let percent =
+            percent_from_kernel(service, full, weight_in_kernel(service, None, requested.0.into()));
         matches!(self.servers.get(target), Some(Phase::Ramping { resumed_at: Some(resumed_at), .. }) if Some(*resumed_at) == percent)
     }
 
@@ -110,8 +145,16 @@ impl SlowStart {
         }
         let phase = |decision: &Decision| {
             let duration = rules.services.get(&decision.target.service)?.when_down.slow_start?;
-            let resumed = decision.slow_start.filter(|_| is_new).map(|percent| Phase::resumed(percent, duration, now));
-            let phase = Phase::next(resumed.or(previous.get(&decision.target).copied()), &decision.presence, duration, now)?;
+            let resumed = decision
+                .slow_start
+                .filter(|_| is_new)
+                .map(|percent| Phase::resumed(percent, duration, now));
+            let phase = Phase::next(
+                resumed.or(previous.get(&decision.target).copied()),
+                &decision.presence,
+                duration,
+                now,
+            )?;
             Some((decision.target.clone(), phase))
         };
         self.servers = decisions.iter().filter_map(phase).collect();
@@ -120,9 +163,14 @@ impl SlowStart {
     /// Like `record`, for a few servers only.
     pub(super) fn record_few(&mut self, rules: &RuleSet, decisions: &[Decision], now: BootInstant) {
         for Decision { target, presence, .. } in decisions {
-            let duration = rules.services.get(&target.service).and_then(|service| service.when_down.slow_start);
+            let duration = rules
+                .services
+                .get(&target.service)
+                .and_then(|service| service.when_down.slow_start);
             let previous = self.servers.get(target).copied();
-            if let Some(phase) = duration.and_then(|duration| Phase::next(previous, presence, duration, now)) {
+            if let Some(phase) =
+                duration.and_then(|duration| Phase::next(previous, presence, duration, now))
+            {
                 self.servers.insert(target.clone(), phase);
             } else {
                 self.servers.remove(target);
@@ -137,7 +185,9 @@ impl SlowStart {
 
     /// Returns true if any weight has risen since the last update.
     pub(super) fn is_due(&self, now: BootInstant) -> bool {
-        self.updated_at.is_some_and(|updated_at| self.servers.values().any(|phase| phase.percent(now) != phase.percent(updated_at)))
+        self.updated_at.is_some_and(|updated_at| {
+            self.servers.values().any(|phase| phase.percent(now) != phase.percent(updated_at))
+        })
     }
 }
 

@@ -4,19 +4,25 @@
 //! large tables a cheap drift check replaces the full read.
 
 use super::{
-    Owned, ReconcileInputs, InputSource, ReconcileReport,
+    InputSource, Owned, ReconcileInputs, ReconcileReport,
     desired::{Desired, ServiceCache},
     hashed::hashed,
-    readiness::vip_readiness,
     own_decisions::own_decisions,
     pass_log::PassLog,
-    plan::{service_changes, foreign_services, plan},
+    plan::{foreign_services, plan, service_changes},
+    readiness::vip_readiness,
     refused_steps::RefusedSteps,
     slow_start::SlowStart,
     unprogrammed::{FailingServices, unprogrammed},
 };
-use lvs_base::{errors::with_sources, clock::{BootInstant, Clock, thread_cpu_us}, tasks::{blocking, send_if_changed, with_cpu_time}};
-use crate::kernel::{DataPlane, DataPlaneError, KernelState, DriftCheck, ServiceKey, Step, StepError, StepFailure};
+use crate::kernel::{
+    DataPlane, DataPlaneError, DriftCheck, KernelState, ServiceKey, Step, StepError, StepFailure,
+};
+use lvs_base::{
+    clock::{BootInstant, Clock, thread_cpu_us},
+    errors::with_sources,
+    tasks::{blocking, send_if_changed, with_cpu_time},
+};
 use lvs_model::Role;
 use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
 use tokio::{sync::watch, task::yield_now, time::sleep};
@@ -60,7 +66,8 @@ pub async fn run<P: DataPlane, C: Clock>(
             current = source.take() => current,
         };
         let begun = clock.now();
-        let has_work = current.may_act() && (reconciler.handled.as_ref() != Some(&current) || reconciler.is_due(begun));
+        let has_work = current.may_act()
+            && (reconciler.handled.as_ref() != Some(&current) || reconciler.is_due(begun));
         if !has_work && begun < due {
             let has_timers = reconciler.slow_start.any_ramping() || reconciler.retry.is_some();
             let limit = if has_timers { POLL_INTERVAL } else { Duration::MAX };
@@ -216,7 +223,12 @@ impl<P: DataPlane> Reconciler<P> {
         let found = match found {
             Some(found) => found,
             // A steady stream of changes must not postpone drift checks forever.
-            None if self.last_checked.is_some_and(|at| begun < at + self.idle_interval() + POLL_INTERVAL) => DriftCheck::Unchanged,
+            None if self
+                .last_checked
+                .is_some_and(|at| begun < at + self.idle_interval() + POLL_INTERVAL) =>
+            {
+                DriftCheck::Unchanged
+            }
             None => self.check_drift(clock).await,
         };
         if found != DriftCheck::Unknown {
@@ -244,7 +256,9 @@ impl<P: DataPlane> Reconciler<P> {
         }
         let changed = self.cache.update_few(inputs, &mut self.slow_start, now).unwrap_or_default();
         let as_wanted = changed.iter().filter(|changed| !self.refused.concerns(&changed.key));
-        let steps = service_changes(as_wanted.map(|changed| (&changed.key, &*changed.to, Some(&*changed.from))));
+        let steps = service_changes(
+            as_wanted.map(|changed| (&changed.key, &*changed.to, Some(&*changed.from))),
+        );
         if steps.is_empty() {
             return;
         }
@@ -259,7 +273,12 @@ impl<P: DataPlane> Reconciler<P> {
     async fn execute(&mut self, steps: &[Step]) -> Vec<StepFailure> {
         let failures = self.plane.execute(steps).await;
         if !steps.is_empty() {
-            debug!(steps = steps.len(), failures = failures.len(), cpu_us = thread_cpu_us(), "changed the kernel");
+            debug!(
+                steps = steps.len(),
+                failures = failures.len(),
+                cpu_us = thread_cpu_us(),
+                "changed the kernel"
+            );
             self.report.last_step_count = steps.len();
         }
         failures
@@ -288,7 +307,11 @@ impl<P: DataPlane> Reconciler<P> {
         // not keep a dead server in rotation.
         problems.extend(self.owned.set(owned.clone()).err().map(|error| with_sources(&error)));
         let planned = plan(&wanted, &observed, &owned);
-        let (mut failures, steps) = if self.retry.is_some() { self.refused.hold_back(planned) } else { (Vec::new(), planned) };
+        let (mut failures, steps) = if self.retry.is_some() {
+            self.refused.hold_back(planned)
+        } else {
+            (Vec::new(), planned)
+        };
         self.log_steps(&wanted, &observed, &steps, now);
         // Drop our reference to the cached tables first, so that executing steps does not copy
         // them.
@@ -296,9 +319,16 @@ impl<P: DataPlane> Reconciler<P> {
         let failed = self.execute(&steps).await;
         let has_failed = !failed.is_empty();
         failures.extend(failed);
-        problems.extend(self.plane.normalize_hash_order(&hashed(&inputs.state, &wanted)).await.err().map(|error| error.to_string()));
+        problems.extend(
+            self.plane
+                .normalize_hash_order(&hashed(&inputs.state, &wanted))
+                .await
+                .err()
+                .map(|error| error.to_string()),
+        );
         let is_done = |step: &&Step| !failures.iter().any(|failure| failure.step == **step);
-        self.report.sync_starts += steps.iter().filter(|step| step.starts_backup_daemon()).filter(is_done).count();
+        self.report.sync_starts +=
+            steps.iter().filter(|step| step.starts_backup_daemon()).filter(is_done).count();
         let after = match unchanged {
             Some(observed) => Ok(observed),
             None => self.plane.observe_cached(ipvs).await,
@@ -307,7 +337,8 @@ impl<P: DataPlane> Reconciler<P> {
             Ok(after) => after,
             Err(error) => return self.handle_read_error(&error, clock.now()),
         };
-        problems.extend(self.release_claims(&wanted, &after).err().map(|error| with_sources(&error)));
+        problems
+            .extend(self.release_claims(&wanted, &after).err().map(|error| with_sources(&error)));
         self.report.foreign = foreign_services(&wanted, &after, &owned);
         self.failing.record(&failures);
         let persistent = failures.iter().filter(|failure| self.failing.is_persistent(failure));
@@ -320,14 +351,18 @@ impl<P: DataPlane> Reconciler<P> {
         self.refused = RefusedSteps::from_failures(&failures);
         // The kernel also rejects steps after a concurrent external change. A new plan then has
         // other steps.
-        let is_settled = !has_failed || plan(&wanted, &after, &owned).iter().all(|step| self.refused.contains(step));
+        let is_settled = !has_failed
+            || plan(&wanted, &after, &owned).iter().all(|step| self.refused.contains(step));
         self.settled = is_settled.then_some(wanted);
         // A rejected step breaks only one service, and no other director would do better, so it
         // does not affect readiness.
-        let is_lost =
-            |failure: &&StepFailure| failure.step.ipvs().is_some() && !matches!(failure.error, StepError::Refused { .. });
-        let is_tolerated = |failure: &StepFailure| self.report.ready && !self.failing.is_persistent(failure);
-        self.report.ready = director && (is_settled || failures.iter().filter(is_lost).all(is_tolerated));
+        let is_lost = |failure: &&StepFailure| {
+            failure.step.ipvs().is_some() && !matches!(failure.error, StepError::Refused { .. })
+        };
+        let is_tolerated =
+            |failure: &StepFailure| self.report.ready && !self.failing.is_persistent(failure);
+        self.report.ready =
+            director && (is_settled || failures.iter().filter(is_lost).all(is_tolerated));
         if !failures.is_empty() {
             problems.push(StepFailure::summary(&failures));
         } else {
@@ -338,13 +373,21 @@ impl<P: DataPlane> Reconciler<P> {
 
     /// Computes the desired state and passes `observed` through. A new revision with many services
     /// is computed on a blocking thread, to keep the runtime responsive.
-    async fn desired(&mut self, inputs: &ReconcileInputs, observed: KernelState, now: BootInstant) -> (Desired, KernelState) {
+    async fn desired(
+        &mut self,
+        inputs: &ReconcileInputs,
+        observed: KernelState,
+        now: BootInstant,
+    ) -> (Desired, KernelState) {
         let is_new_revision = self.report.applied_revision != inputs.state.revision;
         if !is_new_revision || inputs.state.rules.services.len() < MANY_SERVICES {
             return (self.cache.desired(inputs, &observed, &self.slow_start, now), observed);
         }
-        let (inputs, mut cache, slow_start) = (inputs.clone(), take(&mut self.cache), take(&mut self.slow_start));
-        let work = move || (cache.desired(&inputs, &observed, &slow_start, now), observed, cache, slow_start);
+        let (inputs, mut cache, slow_start) =
+            (inputs.clone(), take(&mut self.cache), take(&mut self.slow_start));
+        let work = move || {
+            (cache.desired(&inputs, &observed, &slow_start, now), observed, cache, slow_start)
+        };
         let done = blocking(work).await;
         (self.cache, self.slow_start) = (done.2, done.3);
         (done.0, done.1)
@@ -382,11 +425,18 @@ impl<P: DataPlane> Reconciler<P> {
         wait
     }
 
-    fn log_steps(&mut self, wanted: &Desired, observed: &KernelState, steps: &[Step], now: BootInstant) {
+    fn log_steps(
+        &mut self,
+        wanted: &Desired,
+        observed: &KernelState,
+        steps: &[Step],
+        now: BootInstant,
+    ) {
         let same = |settled: &Desired| {
             settled.services == wanted.services
                 && settled.lo_vips == wanted.lo_vips
-                && (&settled.reply_routes, &settled.reply_filters) == (&wanted.reply_routes, &wanted.reply_filters)
+                && (&settled.reply_routes, &settled.reply_filters)
+                    == (&wanted.reply_routes, &wanted.reply_filters)
                 && settled.settings == wanted.settings
         };
         let drifted = self.settled.as_ref().is_some_and(same);
@@ -396,11 +446,23 @@ impl<P: DataPlane> Reconciler<P> {
     }
 
     /// Drops claims that have left the configuration and no longer have any kernel state.
-    fn release_claims(&mut self, wanted: &Desired, after: &KernelState) -> Result<(), DataPlaneError> {
-        let traces: BTreeSet<IpAddr> =
-            after.services.keys().filter_map(ServiceKey::address).chain(after.lo_addresses.iter().copied()).collect();
-        let marked =
-            |mark: &u32| after.services.keys().any(|key| matches!(key, ServiceKey::Mark { mark: own, .. } if own == mark));
+    fn release_claims(
+        &mut self,
+        wanted: &Desired,
+        after: &KernelState,
+    ) -> Result<(), DataPlaneError> {
+        let traces: BTreeSet<IpAddr> = after
+            .services
+            .keys()
+            .filter_map(ServiceKey::address)
+            .chain(after.lo_addresses.iter().copied())
+            .collect();
+        let marked = |mark: &u32| {
+            after
+                .services
+                .keys()
+                .any(|key| matches!(key, ServiceKey::Mark { mark: own, .. } if own == mark))
+        };
         let mut kept = self.owned.claims().clone();
         kept.retain(
             |vip| wanted.claims.vips.contains(vip) || traces.contains(vip),

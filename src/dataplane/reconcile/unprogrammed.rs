@@ -20,8 +20,11 @@ impl FailingServices {
     /// Records the failures of a pass.
     pub fn record(&mut self, failures: &[StepFailure]) {
         let previous = take(&mut self.0);
-        let failed = failures.iter().filter_map(|failure| failure.step.ipvs()).map(IpvsStep::service);
-        self.0 = failed.map(|key| (*key, previous.get(key).map_or(1, |passes| passes.saturating_add(1)))).collect();
+        let failed =
+            failures.iter().filter_map(|failure| failure.step.ipvs()).map(IpvsStep::service);
+        self.0 = failed
+            .map(|key| (*key, previous.get(key).map_or(1, |passes| passes.saturating_add(1))))
+            .collect();
     }
 
     /// Returns true if the failure's service has failed often enough to count.
@@ -50,14 +53,21 @@ pub fn unprogrammed<'a>(
     failures: impl Iterator<Item = &'a StepFailure>,
 ) -> BTreeMap<VipName, Unprogrammed> {
     let ipvs_failures = failures.filter_map(|failure| match &failure.step {
-        Step::Ipvs(step) => Some((step.service(), failure)).filter(|(key, _)| wanted.services.contains_key(*key)),
+        Step::Ipvs(step) => {
+            Some((step.service(), failure)).filter(|(key, _)| wanted.services.contains_key(*key))
+        }
         Step::Address(_) | Step::Route(_) | Step::Setting(_) => None,
     });
     let failed: Vec<(&ServiceKey, &StepFailure)> = ipvs_failures.collect();
     let for_group = |name: &VipName| {
         let addresses = &state.rules.vips.get(name)?.addresses;
-        let marks: BTreeSet<u32> =
-            state.rules.services.values().filter(|service| service.vip == *name).filter_map(|service| mark(service)).collect();
+        let marks: BTreeSet<u32> = state
+            .rules
+            .services
+            .values()
+            .filter(|service| service.vip == *name)
+            .filter_map(|service| mark(service))
+            .collect();
         let in_group = |key: &ServiceKey| match key {
             ServiceKey::Address { address, .. } => addresses.contains(address),
             ServiceKey::Mark { mark, .. } => marks.contains(mark),
@@ -84,18 +94,27 @@ fn mark(service: &Service) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{kernel::{AddressStep, Family, IpvsService, ServiceOptions, StepError}, reconcile::fixture::{cluster, service_key as key, vip, vip_name}};
+    use crate::{
+        kernel::{AddressStep, Family, IpvsService, ServiceOptions, StepError},
+        reconcile::fixture::{cluster, service_key as key, vip, vip_name},
+    };
     use lvs_model::Scheduler;
 
     fn refused(step: Step) -> StepFailure {
-        StepFailure { step, error: StepError::Refused { errno: 2, explanation: "no such scheduler".to_owned() } }
+        StepFailure {
+            step,
+            error: StepError::Refused { errno: 2, explanation: "no such scheduler".to_owned() },
+        }
     }
 
     #[test]
     fn failed_services_are_counted_once() {
         let options = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
         let service = || IpvsService { options: options.clone(), dests: BTreeMap::new() };
-        let wanted = Desired { services: [80, 81, 82].map(|port| (key(port), service().into())).into(), ..Desired::default() };
+        let wanted = Desired {
+            services: [80, 81, 82].map(|port| (key(port), service().into())).into(),
+            ..Desired::default()
+        };
         let add = |port| Step::Ipvs(IpvsStep::AddService(key(port), options.clone()));
         let edit = |port| Step::Ipvs(IpvsStep::EditService(key(port), options.clone()));
         let found = |steps: Vec<Step>| {
@@ -107,7 +126,10 @@ mod tests {
         assert_eq!(one, [(vip_name(), Unprogrammed { failed: 2, services: 3, why })].into());
         // Removals and non-IPVS steps do not count.
         assert_eq!(
-            found(vec![Step::Ipvs(IpvsStep::RemoveService(key(99))), Step::Address(AddressStep::Add(vip()))]),
+            found(vec![
+                Step::Ipvs(IpvsStep::RemoveService(key(99))),
+                Step::Address(AddressStep::Add(vip()))
+            ]),
             BTreeMap::new()
         );
     }
@@ -121,7 +143,10 @@ mod tests {
             failing.record(&failures);
             failures.iter().map(|failure| failing.is_persistent(failure)).collect::<Vec<_>>()
         };
-        assert_eq!([lasting(&[80]), lasting(&[80, 80]), lasting(&[80, 81])].concat(), [false, false, false, true, false]);
+        assert_eq!(
+            [lasting(&[80]), lasting(&[80, 80]), lasting(&[80, 81])].concat(),
+            [false, false, false, true, false]
+        );
         assert_eq!((lasting(&[]), lasting(&[80])), (vec![], vec![false]));
     }
 }

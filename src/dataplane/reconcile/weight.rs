@@ -1,7 +1,11 @@
 //! Determines a real server's weight. An administrator's setting overrides a check's, which
 //! overrides the configuration. A local override can only lower the result. No I/O.
 
-use lvs_model::{Halt, RealServer, Weight, state::{ClusterState, Target}, verdict::DynamicWeight};
+use lvs_model::{
+    Halt, RealServer, Weight,
+    state::{ClusterState, Target},
+    verdict::DynamicWeight,
+};
 
 /// A server's share of new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,8 +27,12 @@ pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) 
     let maintenance = state.maintenance.get(target).copied().unwrap_or_default();
     match (maintenance.halt.map(|halt| halt.value), maintenance.weight) {
         (Some(Halt::Disabled), _) => None,
-        (Some(Halt::Drained), _) => Some(Share { weight: Weight(0), why: Some("drained by an administrator") }),
-        (None, Some(weight)) => Some(Share { weight: weight.value, why: Some("weight set by an administrator") }),
+        (Some(Halt::Drained), _) => {
+            Some(Share { weight: Weight(0), why: Some("drained by an administrator") })
+        }
+        (None, Some(weight)) => {
+            Some(Share { weight: weight.value, why: Some("weight set by an administrator") })
+        }
         (None, None) => Some(Share { weight: server.weight, why: None }),
     }
 }
@@ -33,10 +41,11 @@ pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) 
 /// server keeps its kernel weight (`present`), so that restarting the agent changes nothing.
 pub(super) fn with_dynamic(share: Share, dynamic: DynamicWeight, present: Option<Weight>) -> Share {
     let is_fixed = share.why.is_some() || !share.takes_new();
-    let share = match dynamic.by_checks.or(present).filter(|weight| !is_fixed && *weight != share.weight) {
-        Some(weight) => Share { weight, why: Some("weight set by its health check") },
-        None => share,
-    };
+    let share =
+        match dynamic.by_checks.or(present).filter(|weight| !is_fixed && *weight != share.weight) {
+            Some(weight) => Share { weight, why: Some("weight set by its health check") },
+            None => share,
+        };
     match dynamic.by_own_agent.filter(|weight| *weight < share.weight) {
         Some(weight) => Share { weight, why: Some("weight lowered by its own agent") },
         None => share,
@@ -56,7 +65,8 @@ mod tests {
     fn check_weight_applies_unless_overridden() {
         let weigh = |own: u16, why, dynamic: Option<u16>, present: Option<u16>| {
             let dynamic = DynamicWeight { by_checks: dynamic.map(Weight), by_own_agent: None };
-            let share = with_dynamic(Share { weight: Weight(own), why }, dynamic, present.map(Weight));
+            let share =
+                with_dynamic(Share { weight: Weight(own), why }, dynamic, present.map(Weight));
             (share.weight.0, share.why.is_some())
         };
         assert_eq!(weigh(7, None, Some(3), Some(9)), (3, true));
@@ -65,17 +75,31 @@ mod tests {
         assert_eq!(weigh(7, None, None, Some(9)), (9, true));
         assert_eq!(weigh(7, None, None, None), (7, false));
         assert_eq!(weigh(7, Some("weight set by an administrator"), Some(3), Some(3)), (7, true));
-        assert_eq!(weigh(0, None, Some(3), Some(3)), (0, false), "a configured weight of 0 stays 0");
+        assert_eq!(
+            weigh(0, None, Some(3), Some(3)),
+            (0, false),
+            "a configured weight of 0 stays 0"
+        );
     }
 
     #[test]
     fn local_override_can_only_lower_the_weight() {
         let weigh = |own, why, by_checks: Option<u16>, requested| {
-            let dynamic = DynamicWeight { by_checks: by_checks.map(Weight), by_own_agent: Some(Weight(requested)) };
+            let dynamic = DynamicWeight {
+                by_checks: by_checks.map(Weight),
+                by_own_agent: Some(Weight(requested)),
+            };
             with_dynamic(Share { weight: Weight(own), why }, dynamic, None).weight.0
         };
         let administrator = Some("weight set by an administrator");
-        assert_eq!([weigh(7, None, None, 0), weigh(7, None, None, 9), weigh(7, administrator, None, 3)], [0, 7, 3]);
-        assert_eq!([weigh(7, None, Some(2), 3), weigh(7, None, Some(9), 8)], [2, 8], "with a weight from its check");
+        assert_eq!(
+            [weigh(7, None, None, 0), weigh(7, None, None, 9), weigh(7, administrator, None, 3)],
+            [0, 7, 3]
+        );
+        assert_eq!(
+            [weigh(7, None, Some(2), 3), weigh(7, None, Some(9), 8)],
+            [2, 8],
+            "with a weight from its check"
+        );
     }
 }

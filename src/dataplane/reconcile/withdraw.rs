@@ -15,7 +15,10 @@ pub enum WithdrawError {
 
 /// Removes the cluster's services and VIPs and restores the sysctls, for a node that leaves or is
 /// withdrawn. Foreign state stays. Returns the number of steps. Safe to retry.
-pub async fn withdraw<P: DataPlane>(plane: &mut P, owned: &mut Owned) -> Result<usize, WithdrawError> {
+pub async fn withdraw<P: DataPlane>(
+    plane: &mut P,
+    owned: &mut Owned,
+) -> Result<usize, WithdrawError> {
     let observed = plane.observe(IpvsUse::ToRemove).await?;
     let steps = plan(&Desired::default(), &observed, owned.claims());
     let failures = plane.execute(&steps).await;

@@ -41,11 +41,18 @@ pub struct Alert {
 
 impl Alert {
     /// The alerts that `target` gets for the current conditions.
-    pub(super) fn from_conditions(target: &NotifyTarget, cluster: &str, conditions: &[Condition]) -> Vec<Self> {
+    pub(super) fn from_conditions(
+        target: &NotifyTarget,
+        cluster: &str,
+        conditions: &[Condition],
+    ) -> Vec<Self> {
         let is_wanted = |condition: &&Condition| {
             let kinds = match condition.severity {
                 Severity::Critical => Some(CRITICAL),
-                Severity::Warning => WARNINGS.iter().find(|(code, _)| *code == condition.code).map(|(_, kinds)| *kinds),
+                Severity::Warning => WARNINGS
+                    .iter()
+                    .find(|(code, _)| *code == condition.code)
+                    .map(|(_, kinds)| *kinds),
                 Severity::Info => None,
             };
             kinds.into_iter().flatten().any(|kind| target.wants(kind))
@@ -66,9 +73,17 @@ impl Alert {
 
     /// The momentary alerts that `target` gets. They can page an operator, so `kinds` must select
     /// them explicitly.
-    pub fn from_events<'a>(target: &NotifyTarget, cluster: &str, events: impl DoubleEndedIterator<Item = &'a Event>) -> Vec<Self> {
-        let has_condition = |kind| CRITICAL.contains(kind) || WARNINGS.iter().any(|(_, kinds)| kinds.contains(kind));
-        let wanted = events.filter(|event| !target.kinds.is_empty() && target.wants(event.kind) && !has_condition(&event.kind));
+    pub fn from_events<'a>(
+        target: &NotifyTarget,
+        cluster: &str,
+        events: impl DoubleEndedIterator<Item = &'a Event>,
+    ) -> Vec<Self> {
+        let has_condition = |kind| {
+            CRITICAL.contains(kind) || WARNINGS.iter().any(|(_, kinds)| kinds.contains(kind))
+        };
+        let wanted = events.filter(|event| {
+            !target.kinds.is_empty() && target.wants(event.kind) && !has_condition(&event.kind)
+        });
         wanted.rev().take(MAX_MOMENTARY).map(|event| Self::from_event(cluster, event)).collect()
     }
 
@@ -115,8 +130,17 @@ mod tests {
     use std::time::Duration;
 
     fn target(kinds: &[&str]) -> NotifyTarget {
-        let (receiver, kinds) = (EventReceiver::Script("a".parse().unwrap()), kinds.iter().map(|kind| kind.parse().unwrap()));
-        NotifyTarget { number: 1, receiver, kinds: kinds.collect(), timeout: Duration::ZERO, every_node: false }
+        let (receiver, kinds) = (
+            EventReceiver::Script("a".parse().unwrap()),
+            kinds.iter().map(|kind| kind.parse().unwrap()),
+        );
+        NotifyTarget {
+            number: 1,
+            receiver,
+            kinds: kinds.collect(),
+            timeout: Duration::ZERO,
+            every_node: false,
+        }
     }
 
     #[test]
@@ -141,8 +165,10 @@ mod tests {
         let events = [EventKind::ServerDown, EventKind::VipTaken]
             .map(|kind| Event::new("1".to_owned(), 1, &"d1".parse().unwrap(), kind, "web", "text"));
         let names = |kinds: &[&str]| -> Vec<String> {
-            let alerts =
-                [Alert::from_conditions(&target(kinds), "c", &conditions), Alert::from_events(&target(kinds), "c", events.iter())];
+            let alerts = [
+                Alert::from_conditions(&target(kinds), "c", &conditions),
+                Alert::from_events(&target(kinds), "c", events.iter()),
+            ];
             alerts.concat().into_iter().map(|alert| alert.name).collect()
         };
         assert_eq!(names(&[]), ["no_quorum", "server_down"]);
@@ -154,7 +180,18 @@ mod tests {
     fn long_keys_stay_short_and_distinct() {
         let key = |end: &str| {
             let subject = "x".repeat(300) + end;
-            Alert::from_event("c", &Event::new("1".to_owned(), 1, &"d1".parse().unwrap(), EventKind::VipTaken, &subject, "")).key()
+            Alert::from_event(
+                "c",
+                &Event::new(
+                    "1".to_owned(),
+                    1,
+                    &"d1".parse().unwrap(),
+                    EventKind::VipTaken,
+                    &subject,
+                    "",
+                ),
+            )
+            .key()
         };
         assert!(key("a").len() <= MAX_KEY_BYTES && key("a") != key("b"));
     }

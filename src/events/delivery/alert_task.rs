@@ -38,9 +38,14 @@ pub struct AlertInputs {
 impl AlertInputs {
     /// Returns the firing alerts, and whether this node sends them.
     fn current(&mut self, target: &NotifyTarget) -> Option<(Vec<Alert>, bool)> {
-        let (conditions, duty) = (self.conditions.borrow_and_update(), self.duty.borrow_and_update());
+        let (conditions, duty) =
+            (self.conditions.borrow_and_update(), self.duty.borrow_and_update());
         let (conditions, duty) = (conditions.as_ref()?, duty.as_ref()?);
-        Some(([Alert::from_conditions(target, &self.cluster, conditions), duty.momentary.clone()].concat(), duty.is_sender))
+        Some((
+            [Alert::from_conditions(target, &self.cluster, conditions), duty.momentary.clone()]
+                .concat(),
+            duty.is_sender,
+        ))
     }
 
     /// Cancel-safe.
@@ -54,7 +59,12 @@ impl AlertInputs {
 }
 
 /// Runs until it is dropped.
-pub async fn run(target: NotifyTarget, mut sender: AlertSender, mut inputs: AlertInputs, out: watch::Sender<Delivery>) {
+pub async fn run(
+    target: NotifyTarget,
+    mut sender: AlertSender,
+    mut inputs: AlertInputs,
+    out: watch::Sender<Delivery>,
+) {
     while inputs.current(&target).is_none() {
         inputs.changed().await;
     }

@@ -16,7 +16,8 @@ pub(super) fn headers(path: &str, bytes: &[u8]) -> Result<HeaderMap, String> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let (name, value) = header(line).ok_or_else(|| format!("{path}:{number}: write a header as `Name: value`"))?;
+        let (name, value) = header(line)
+            .ok_or_else(|| format!("{path}:{number}: write a header as `Name: value`"))?;
         if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) {
             return Err(format!("{path}:{number}: remove `{name}`, which the agent sets itself"));
         }
@@ -25,7 +26,11 @@ pub(super) fn headers(path: &str, bytes: &[u8]) -> Result<HeaderMap, String> {
         }
         headers.append(name, value);
     }
-    if headers.is_empty() { Err(format!("{path} has no header: write one `Name: value` per line")) } else { Ok(headers) }
+    if headers.is_empty() {
+        Err(format!("{path} has no header: write one `Name: value` per line"))
+    } else {
+        Ok(headers)
+    }
 }
 
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
@@ -40,7 +45,8 @@ pub(super) fn secret<'a>(path: &str, bytes: &'a [u8]) -> Result<&'a str, String>
 }
 
 fn text<'a>(path: &str, bytes: &'a [u8]) -> Result<&'a str, String> {
-    let text = std::str::from_utf8(bytes).map_err(|_| format!("{path} is not text: save it as UTF-8"))?;
+    let text =
+        std::str::from_utf8(bytes).map_err(|_| format!("{path} is not text: save it as UTF-8"))?;
     Ok(text.trim_start_matches('\u{feff}'))
 }
 
@@ -50,7 +56,11 @@ mod tests {
 
     #[test]
     fn windows_files_are_read() {
-        let read = headers("/h", "\u{feff}# note\r\nAuthorization: Bearer a:b \r\n\r\nX-Team:ops".as_bytes()).unwrap();
+        let read = headers(
+            "/h",
+            "\u{feff}# note\r\nAuthorization: Bearer a:b \r\n\r\nX-Team:ops".as_bytes(),
+        )
+        .unwrap();
         assert_eq!([&read["authorization"], &read["x-team"]], ["Bearer a:b", "ops"]);
         assert_eq!(secret("/s", "\u{feff}pass word\r\nrest".as_bytes()), Ok("pass word"));
     }
@@ -60,7 +70,10 @@ mod tests {
         let error = |text: &str| headers("/h", text.as_bytes()).unwrap_err();
         assert_eq!(error("A: b\nBearer TOKEN"), "/h:2: write a header as `Name: value`");
         assert_eq!(error("A: TOKEN\rB: c"), "/h:1: write a header as `Name: value`");
-        assert!(error("Content-Length: 1").contains("sets itself") && error("\n").contains("has no header"));
+        assert!(
+            error("Content-Length: 1").contains("sets itself")
+                && error("\n").contains("has no header")
+        );
         assert!(secret("/s", b"\nTOKEN").unwrap_err().contains("is empty"));
     }
 }

@@ -4,12 +4,12 @@ use super::{
     alert::AlertUpdate,
     text::{clipped, headline},
 };
-use lvs_model::{Event, AlertFormat, Email, EventFormat, short_digest};
 use data_encoding::BASE64;
 use lettre::{
     Message,
     message::header::{ContentType, HeaderName, HeaderValue},
 };
+use lvs_model::{AlertFormat, Email, Event, EventFormat, short_digest};
 use ring::hmac;
 use serde_json::{Value, json};
 use std::time::{Duration, UNIX_EPOCH};
@@ -46,9 +46,19 @@ pub(super) fn gap(format: EventFormat) -> Duration {
 }
 
 /// The request for an event. `secret` signs it for DingTalk and Feishu.
-pub(super) fn event(format: EventFormat, event: &Event, secret: Option<&str>, now_unix_ms: u64) -> Payload {
+pub(super) fn event(
+    format: EventFormat,
+    event: &Event,
+    secret: Option<&str>,
+    now_unix_ms: u64,
+) -> Payload {
     let summary = headline(&event.subject, &event.text);
-    let chat = format!("[lvs-agent] {}: {summary}\n{}, {}", event.kind, event.node, timestamp(event.unix_ms / 1000 * 1000));
+    let chat = format!(
+        "[lvs-agent] {}: {summary}\n{}, {}",
+        event.kind,
+        event.node,
+        timestamp(event.unix_ms / 1000 * 1000)
+    );
     // A zero-width space stops "@all" from becoming a mention and "[a](b)" from becoming a link.
     let chat = chat.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
     // The chat bots interpret tags such as `<@user>` and `<at>`, and offer no way to escape them.
@@ -59,7 +69,9 @@ pub(super) fn event(format: EventFormat, event: &Event, secret: Option<&str>, no
             let text = chat.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
             json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false })
         }
-        EventFormat::DingTalk | EventFormat::WeCom => json!({ "msgtype": "text", "text": { "content": robot_text() } }),
+        EventFormat::DingTalk | EventFormat::WeCom => {
+            json!({ "msgtype": "text", "text": { "content": robot_text() } })
+        }
         EventFormat::Feishu => json!({ "msg_type": "text", "content": { "text": robot_text() } }),
     };
     let mut payload = Payload { body, query: None };
@@ -81,10 +93,19 @@ pub(super) fn event(format: EventFormat, event: &Event, secret: Option<&str>, no
 }
 
 /// The request for alerts. PagerDuty takes only one at a time.
-pub(super) fn alerts(format: AlertFormat, updates: &[AlertUpdate], routing_key: Option<&str>, now_unix_ms: u64) -> Payload {
+pub(super) fn alerts(
+    format: AlertFormat,
+    updates: &[AlertUpdate],
+    routing_key: Option<&str>,
+    now_unix_ms: u64,
+) -> Payload {
     let body = match format {
-        AlertFormat::Alertmanager => updates.iter().map(|update| alertmanager(update, now_unix_ms)).collect(),
-        AlertFormat::PagerDuty => updates.first().map(|update| pagerduty(update, routing_key)).unwrap_or_default(),
+        AlertFormat::Alertmanager => {
+            updates.iter().map(|update| alertmanager(update, now_unix_ms)).collect()
+        }
+        AlertFormat::PagerDuty => {
+            updates.first().map(|update| pagerduty(update, routing_key)).unwrap_or_default()
+        }
     };
     Payload { body, query: None }
 }
@@ -136,17 +157,38 @@ pub(super) fn mail(email: &Email, event: &Event) -> Result<Vec<u8>, lettre::erro
         .from(email.from.clone())
         .subject(clipped(&format!("[lvs-agent] {kind}: {summary}"), MAX_MAIL_SUBJECT_BYTES))
         .date(UNIX_EPOCH + Duration::from_millis(MAX_UNIX_MS.min(*unix_ms)))
-        .message_id(Some(format!("<{}@{}>", short_digest(&format!("{id} {unix_ms} {:?}", email.to)), email.from.email.domain())))
+        .message_id(Some(format!(
+            "<{}@{}>",
+            short_digest(&format!("{id} {unix_ms} {:?}", email.to)),
+            email.from.email.domain()
+        )))
         // Keeps vacation responders quiet (RFC 3834).
-        .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned()))
-        .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("MIME-Version"), "1.0".to_owned()))
+        .raw_header(HeaderValue::new(
+            HeaderName::new_from_ascii_str("Auto-Submitted"),
+            "auto-generated".to_owned(),
+        ))
+        .raw_header(HeaderValue::new(
+            HeaderName::new_from_ascii_str("MIME-Version"),
+            "1.0".to_owned(),
+        ))
         .header(ContentType::TEXT_PLAIN);
-    let body = format!("{summary}\n\nKind:    {kind}\nSubject: {subject}\nNode:    {node}\nTime:    {}\n", timestamp(*unix_ms));
-    email.to.iter().cloned().fold(builder, |builder, to| builder.to(to)).body(body).map(|message| message.formatted())
+    let body = format!(
+        "{summary}\n\nKind:    {kind}\nSubject: {subject}\nNode:    {node}\nTime:    {}\n",
+        timestamp(*unix_ms)
+    );
+    email
+        .to
+        .iter()
+        .cloned()
+        .fold(builder, |builder, to| builder.to(to))
+        .body(body)
+        .map(|message| message.formatted())
 }
 
 fn signature(key: &str, message: &str) -> String {
-    BASE64.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), message.as_bytes()).as_ref())
+    BASE64.encode(
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), message.as_bytes()).as_ref(),
+    )
 }
 
 fn timestamp(unix_ms: u64) -> String {
@@ -170,12 +212,21 @@ mod tests {
     const NOW: u64 = 1_800_000_000_000;
 
     fn down(text: &str) -> Event {
-        Event::new("7".to_owned(), NOW, &"d1".parse().unwrap(), EventKind::ServerDown, "http/r1", text)
+        Event::new(
+            "7".to_owned(),
+            NOW,
+            &"d1".parse().unwrap(),
+            EventKind::ServerDown,
+            "http/r1",
+            text,
+        )
     }
 
     #[test]
     fn default_body_is_the_event_and_names_its_subject() {
-        for (text, sent) in [("is down", "http/r1: is down"), ("http/r1 is down", "http/r1 is down")] {
+        for (text, sent) in
+            [("is down", "http/r1: is down"), ("http/r1 is down", "http/r1 is down")]
+        {
             assert_eq!(event(EventFormat::Json, &down(text), None, NOW).body, json!(down(sent)));
         }
     }
@@ -184,12 +235,19 @@ mod tests {
     fn markup_and_mentions_stay_text() {
         let hostile = down("<!channel> @here *a* & <at user_id=\"all\"> [a](b)");
         let slack = event(EventFormat::Slack, &hostile, None, NOW).body;
-        let escaped = "&lt;!channel&gt; @\u{200b}here *a* &amp; &lt;at user_id=\"all\"&gt; [a]\u{200b}(b)";
-        assert_eq!(slack["text"], format!("[lvs-agent] server-down: http/r1: {escaped}\nd1, 2027-01-15T08:00:00Z"));
+        let escaped =
+            "&lt;!channel&gt; @\u{200b}here *a* &amp; &lt;at user_id=\"all\"&gt; [a]\u{200b}(b)";
+        assert_eq!(
+            slack["text"],
+            format!("[lvs-agent] server-down: http/r1: {escaped}\nd1, 2027-01-15T08:00:00Z")
+        );
         assert_eq!(slack["mrkdwn"], false);
         for format in [EventFormat::DingTalk, EventFormat::WeCom, EventFormat::Feishu] {
             let body = event(format, &hostile, None, NOW).body.to_string();
-            assert!(body.contains("http/r1") && !body.contains('<') && !body.contains("@here"), "{body}");
+            assert!(
+                body.contains("http/r1") && !body.contains('<') && !body.contains("@here"),
+                "{body}"
+            );
         }
     }
 
@@ -207,14 +265,21 @@ mod tests {
     #[test]
     fn robots_are_signed() {
         let dingtalk = event(EventFormat::DingTalk, &down(""), Some("SECa"), NOW);
-        assert_eq!(dingtalk.query.unwrap(), "timestamp=1800000000000&sign=WOTDTsqF73Fsl6ymhULXUSdTpxQ14zmH8aDqo2wnIuA%3D");
+        assert_eq!(
+            dingtalk.query.unwrap(),
+            "timestamp=1800000000000&sign=WOTDTsqF73Fsl6ymhULXUSdTpxQ14zmH8aDqo2wnIuA%3D"
+        );
         let feishu = event(EventFormat::Feishu, &down(""), Some("SECa"), NOW).body;
-        assert_eq!([&feishu["timestamp"], &feishu["sign"]], ["1800000000", "X+U0n5qVyPa50Ezqx8OBW9LeAQfGpi+xkkmTOL7Xfnk="]);
+        assert_eq!(
+            [&feishu["timestamp"], &feishu["sign"]],
+            ["1800000000", "X+U0n5qVyPa50Ezqx8OBW9LeAQfGpi+xkkmTOL7Xfnk="]
+        );
     }
 
     #[test]
     fn resolved_alert_keeps_its_labels_and_ends_now() {
-        let updates = [true, false].map(|is_firing| AlertUpdate { alert: Alert::from_event("c", &down("")), is_firing });
+        let updates = [true, false]
+            .map(|is_firing| AlertUpdate { alert: Alert::from_event("c", &down("")), is_firing });
         let body = alerts(AlertFormat::Alertmanager, &updates, None, NOW - 1000).body;
         assert_eq!(body[0]["labels"], body[1]["labels"]);
         let times = [&body[0]["endsAt"], &body[1]["startsAt"], &body[1]["endsAt"]];
@@ -224,12 +289,22 @@ mod tests {
     #[test]
     fn text_cannot_add_mail_headers() {
         let (from, to) = ("a@b.test".parse().unwrap(), vec!["运维 <c@d.test>".parse().unwrap()]);
-        let email =
-            Email { host: String::new(), port: 25, tls: SmtpTls::None, ca: String::new(), helo: None, login: None, from, to };
+        let email = Email {
+            host: String::new(),
+            port: 25,
+            tls: SmtpTls::None,
+            ca: String::new(),
+            helo: None,
+            login: None,
+            from,
+            to,
+        };
         let hostile = Event { text: "故障\r\nBcc: x@y.test".to_owned(), ..down("") };
         let mail = String::from_utf8(mail(&email, &hostile).unwrap()).unwrap();
         assert!(
-            mail.is_ascii() && mail.contains("Subject: [lvs-agent] server-down: http/r1") && !mail.contains("\nBcc"),
+            mail.is_ascii()
+                && mail.contains("Subject: [lvs-agent] server-down: http/r1")
+                && !mail.contains("\nBcc"),
             "{mail}"
         );
     }

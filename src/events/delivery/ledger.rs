@@ -44,16 +44,30 @@ pub(super) struct Ledger {
 impl Ledger {
     /// Creates a ledger. `open` lists the alerts that this node had fired before its restart.
     pub(super) fn new(format: AlertFormat, open: Vec<Alert>, now: Duration) -> Self {
-        let entry = |alert| Entry { alert, ended: Some(now), is_ours: true, retry: Some(Retry::at(now + SETTLE)) };
+        let entry = |alert| Entry {
+            alert,
+            ended: Some(now),
+            is_ours: true,
+            retry: Some(Retry::at(now + SETTLE)),
+        };
         let entries = open.into_iter().map(|alert| (alert.key(), entry(alert))).collect();
         Self { format, entries, is_sender: false, pacer: Pacer::default() }
     }
 
     /// Updates the set of firing alerts, and whether this node is the sender.
-    pub(super) fn update(&mut self, alerts: Vec<Alert>, is_sender: bool, now: Duration, unix_ms: u64) {
+    pub(super) fn update(
+        &mut self,
+        alerts: Vec<Alert>,
+        is_sender: bool,
+        now: Duration,
+        unix_ms: u64,
+    ) {
         let is_current = |alert: &Alert| alert.expires_unix_ms().map(|end| unix_ms < end);
-        let firing: BTreeMap<String, Alert> =
-            alerts.into_iter().filter(|alert| is_current(alert) != Some(false)).map(|alert| (alert.key(), alert)).collect();
+        let firing: BTreeMap<String, Alert> = alerts
+            .into_iter()
+            .filter(|alert| is_current(alert) != Some(false))
+            .map(|alert| (alert.key(), alert))
+            .collect();
         let takes_over = is_sender && !self.is_sender;
         self.is_sender = is_sender;
         for (key, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.ended.is_none()) {
@@ -69,7 +83,10 @@ impl Ledger {
                 Some(entry) if entry.ended.is_none() => entry.alert.summary = alert.summary,
                 existing => {
                     let is_ours = existing.is_some_and(|entry| entry.is_ours);
-                    self.entries.insert(key, Entry { alert, ended: None, is_ours, retry: Some(Retry::at(now)) });
+                    self.entries.insert(
+                        key,
+                        Entry { alert, ended: None, is_ours, retry: Some(Retry::at(now)) },
+                    );
                 }
             }
         }
@@ -77,7 +94,9 @@ impl Ledger {
     }
 
     fn forget_old(&mut self, now: Duration) {
-        let forgotten_at = |entry: &Entry| entry.ended.map(|ended| ended + if entry.is_ours { GIVE_UP } else { STANDBY_MEMORY });
+        let forgotten_at = |entry: &Entry| {
+            entry.ended.map(|ended| ended + if entry.is_ours { GIVE_UP } else { STANDBY_MEMORY })
+        };
         let mut times: Vec<Duration> = self.entries.values().filter_map(forgotten_at).collect();
         times.sort();
         let excess = self.entries.len().saturating_sub(MAX_ENTRIES);
@@ -87,7 +106,10 @@ impl Ledger {
 
     /// The entries that this node has to send, each with its schedule.
     fn pending(&self) -> impl Iterator<Item = (&Entry, Retry)> {
-        let own = self.entries.values().filter(|entry| self.is_sender || entry.is_ours && entry.ended.is_some());
+        let own = self
+            .entries
+            .values()
+            .filter(|entry| self.is_sender || entry.is_ours && entry.ended.is_some());
         own.filter_map(|entry| Some((entry, entry.retry?)))
     }
 
@@ -98,10 +120,16 @@ impl Ledger {
 
     /// The content of the next request, if one is due. Firing and severe alerts go first.
     pub(super) fn take_due(&mut self, now: Duration) -> Vec<AlertUpdate> {
-        let mut due: Vec<_> = self.pending().filter(|(_, retry)| self.pacer.earliest(*retry) <= now).collect();
-        due.sort_by_key(|(entry, retry)| (retry.has_failed(), entry.ended.is_some(), Reverse(entry.alert.severity), retry.due));
+        let mut due: Vec<_> =
+            self.pending().filter(|(_, retry)| self.pacer.earliest(*retry) <= now).collect();
+        due.sort_by_key(|(entry, retry)| {
+            (retry.has_failed(), entry.ended.is_some(), Reverse(entry.alert.severity), retry.due)
+        });
         due.truncate(if self.format == AlertFormat::Alertmanager { ALERTMANAGER_BATCH } else { 1 });
-        let update = |(entry, _): (&Entry, Retry)| AlertUpdate { alert: entry.alert.clone(), is_firing: entry.ended.is_none() };
+        let update = |(entry, _): (&Entry, Retry)| AlertUpdate {
+            alert: entry.alert.clone(),
+            is_firing: entry.ended.is_none(),
+        };
         let batch: Vec<AlertUpdate> = due.into_iter().map(update).collect();
         for update in batch.iter().filter(|update| update.is_firing) {
             self.entries.entry(update.alert.key()).and_modify(|entry| entry.is_ours = true);
@@ -111,8 +139,16 @@ impl Ledger {
 
     /// Records the result of a request. Refusals are retried too, since the alert is still firing
     /// and the credentials may be corrected.
-    pub(super) fn record(&mut self, batch: &[AlertUpdate], result: &Result<(), SendError>, now: Duration) {
-        let first = batch.first().and_then(|update| self.entries.get(&update.alert.key())?.retry).unwrap_or(Retry::at(now));
+    pub(super) fn record(
+        &mut self,
+        batch: &[AlertUpdate],
+        result: &Result<(), SendError>,
+        now: Duration,
+    ) {
+        let first = batch
+            .first()
+            .and_then(|update| self.entries.get(&update.alert.key())?.retry)
+            .unwrap_or(Retry::at(now));
         let retry = match result {
             Ok(()) => {
                 self.pacer.succeeded(now);
@@ -150,7 +186,17 @@ mod tests {
     use lvs_model::{Event, EventKind};
 
     fn momentary(subject: &str) -> Alert {
-        Alert::from_event("c", &Event::new("1".to_owned(), 0, &"d1".parse().unwrap(), EventKind::VipTaken, subject, ""))
+        Alert::from_event(
+            "c",
+            &Event::new(
+                "1".to_owned(),
+                0,
+                &"d1".parse().unwrap(),
+                EventKind::VipTaken,
+                subject,
+                "",
+            ),
+        )
     }
 
     fn lasting(subject: &str) -> Alert {
@@ -167,9 +213,9 @@ mod tests {
         ledger.update(alerts.to_vec(), is_sender, now, second * 1000);
         while ledger.next_due().is_some_and(|due| due <= now) {
             let batch = ledger.take_due(now);
-            sent.extend(
-                batch.iter().map(|update| format!("{}{}", if update.is_firing { '+' } else { '-' }, update.alert.subject)),
-            );
+            sent.extend(batch.iter().map(|update| {
+                format!("{}{}", if update.is_firing { '+' } else { '-' }, update.alert.subject)
+            }));
             ledger.record(&batch, &Ok(()), now);
         }
         sent
@@ -204,7 +250,8 @@ mod tests {
 
     #[test]
     fn restart_resolves_only_alerts_that_do_not_return() {
-        let mut ledger = Ledger::new(AlertFormat::PagerDuty, vec![lasting("a"), lasting("b")], Duration::ZERO);
+        let mut ledger =
+            Ledger::new(AlertFormat::PagerDuty, vec![lasting("a"), lasting("b")], Duration::ZERO);
         assert_eq!(step(&mut ledger, 0, true, &[]), "");
         assert_eq!(step(&mut ledger, 5, true, &[lasting("b")]), "+b");
         assert_eq!(step(&mut ledger, 15, true, &[lasting("b")]), "-a");
@@ -215,7 +262,10 @@ mod tests {
     fn momentary_alert_lasts_five_minutes() {
         let (mut ledger, alert) = (ledger(AlertFormat::PagerDuty), [momentary("a")]);
         let sent = [(0, &alert[..]), (1, &[]), (299, &alert), (300, &alert), (301, &alert)];
-        assert_eq!(sent.map(|(second, alerts)| step(&mut ledger, second, true, alerts)), ["+a", "", "", "-a", ""]);
+        assert_eq!(
+            sent.map(|(second, alerts)| step(&mut ledger, second, true, alerts)),
+            ["+a", "", "", "-a", ""]
+        );
     }
 
     #[test]
@@ -224,7 +274,13 @@ mod tests {
         ledger.update(alerts.to_vec(), true, Duration::ZERO, 0);
         let batch = ledger.take_due(Duration::ZERO);
         ledger.record(&batch, &Err(SendError::Refused(String::new())), Duration::ZERO);
-        assert_eq!((step(&mut ledger, 0, true, &alerts), ledger.has_failures()), ("+b".to_owned(), true));
-        assert_eq!((step(&mut ledger, 1, true, &alerts), ledger.has_failures()), ("+a".to_owned(), false));
+        assert_eq!(
+            (step(&mut ledger, 0, true, &alerts), ledger.has_failures()),
+            ("+b".to_owned(), true)
+        );
+        assert_eq!(
+            (step(&mut ledger, 1, true, &alerts), ledger.has_failures()),
+            ("+a".to_owned(), false)
+        );
     }
 }

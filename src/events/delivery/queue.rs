@@ -36,7 +36,12 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(gap: Duration, done_unix_ms: u64) -> Self {
-        Self { waiting: VecDeque::new(), pacer: Pacer::new(gap), latest_unix_ms: done_unix_ms, dropped: 0 }
+        Self {
+            waiting: VecDeque::new(),
+            pacer: Pacer::new(gap),
+            latest_unix_ms: done_unix_ms,
+            dropped: 0,
+        }
     }
 
     pub(super) fn push(&mut self, event: Event, now: Duration) {
@@ -50,8 +55,14 @@ impl Queue {
     /// Returns the position of the next event to send, and when it is due.
     pub(super) fn next(&self) -> Option<(usize, Duration)> {
         let mut subjects = BTreeSet::new();
-        let heads = self.waiting.iter().enumerate().filter(|(_, waiting)| subjects.insert(&waiting.event.subject));
-        heads.min_by_key(|(_, waiting)| waiting.retry.due).map(|(at, waiting)| (at, self.pacer.earliest(waiting.retry)))
+        let heads = self
+            .waiting
+            .iter()
+            .enumerate()
+            .filter(|(_, waiting)| subjects.insert(&waiting.event.subject));
+        heads
+            .min_by_key(|(_, waiting)| waiting.retry.due)
+            .map(|(at, waiting)| (at, self.pacer.earliest(waiting.retry)))
     }
 
     pub(super) fn event(&self, at: usize) -> &Event {
@@ -66,7 +77,9 @@ impl Queue {
         };
         let waiting = &mut self.waiting[at];
         waiting.retry = self.pacer.failed(waiting.retry, error, now);
-        if matches!(error, SendError::Refused(_)) || now >= *waiting.first_attempt.get_or_insert(now) + GIVE_UP {
+        if matches!(error, SendError::Refused(_))
+            || now >= *waiting.first_attempt.get_or_insert(now) + GIVE_UP
+        {
             self.dropped += 1;
             self.remove(at);
         }
@@ -79,7 +92,10 @@ impl Queue {
 
     /// The time from which a restarted agent, or the next node, resumes.
     pub(super) fn done_unix_ms(&self) -> u64 {
-        self.waiting.iter().map(|waiting| waiting.event.unix_ms.saturating_sub(1)).fold(self.latest_unix_ms, u64::min)
+        self.waiting
+            .iter()
+            .map(|waiting| waiting.event.unix_ms.saturating_sub(1))
+            .fold(self.latest_unix_ms, u64::min)
     }
 
     /// The number of events that were dropped since the last call.
@@ -102,14 +118,24 @@ mod tests {
     fn queue(gap_s: u64, subjects: &[&str]) -> Queue {
         let mut queue = Queue::new(Duration::from_secs(gap_s), 0);
         for (n, subject) in (1..).zip(subjects) {
-            let event = Event::new(n.to_string(), n, &"d1".parse().unwrap(), EventKind::ServerDown, subject, "is down");
+            let event = Event::new(
+                n.to_string(),
+                n,
+                &"d1".parse().unwrap(),
+                EventKind::ServerDown,
+                subject,
+                "is down",
+            );
             queue.push(event, Duration::ZERO);
         }
         queue
     }
 
     /// Empties the queue. Returns each attempt as (event, second).
-    fn drain(mut queue: Queue, receiver: impl Fn(u64, u64) -> Result<(), SendError>) -> Vec<(u64, u64)> {
+    fn drain(
+        mut queue: Queue,
+        receiver: impl Fn(u64, u64) -> Result<(), SendError>,
+    ) -> Vec<(u64, u64)> {
         let mut attempts = Vec::new();
         while let Some((at, now)) = queue.next() {
             let attempt = (queue.event(at).unix_ms, now.as_secs());
@@ -125,25 +151,35 @@ mod tests {
 
     #[test]
     fn retry_after_delays_only_the_same_subject() {
-        let attempts = drain(queue(0, &["a", "b", "a", "c"]), |n, now| if (n, now) == (1, 0) { retry_after(30) } else { Ok(()) });
+        let attempts = drain(queue(0, &["a", "b", "a", "c"]), |n, now| {
+            if (n, now) == (1, 0) { retry_after(30) } else { Ok(()) }
+        });
         assert_eq!(attempts, [(1, 0), (2, 0), (4, 0), (1, 30), (3, 30)]);
     }
 
     #[test]
     fn several_failing_events_slow_the_receiver_down() {
-        let attempts = drain(queue(0, &["a", "b", "c", "d"]), |_, now| if now < 60 { retry_after(60) } else { Ok(()) });
+        let attempts =
+            drain(
+                queue(0, &["a", "b", "c", "d"]),
+                |_, now| if now < 60 { retry_after(60) } else { Ok(()) },
+            );
         assert_eq!(attempts, [(1, 0), (2, 0), (3, 1), (4, 3), (1, 60), (2, 60), (3, 61), (4, 63)]);
     }
 
     #[test]
     fn outage_keeps_the_order() {
-        let down = |_, now| if now < 5 { Err(SendError::Unreachable(String::new())) } else { Ok(()) };
+        let down =
+            |_, now| if now < 5 { Err(SendError::Unreachable(String::new())) } else { Ok(()) };
         assert_eq!(drain(queue(0, &["a", "b"]), down), [(1, 0), (1, 1), (1, 3), (1, 7), (2, 7)]);
     }
 
     #[test]
     fn refusal_is_final_and_the_gap_is_kept() {
-        assert_eq!(drain(queue(3, &["a", "a"]), |_, _| Err(SendError::Refused(String::new()))), [(1, 0), (2, 3)]);
+        assert_eq!(
+            drain(queue(3, &["a", "a"]), |_, _| Err(SendError::Refused(String::new()))),
+            [(1, 0), (2, 3)]
+        );
     }
 
     #[test]

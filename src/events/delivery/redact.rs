@@ -4,8 +4,10 @@ use super::text::clipped;
 
 const MAX_QUOTE_BYTES: usize = 200;
 /// The fixed words in the services' URLs. Any other word in a path may be a token.
-const PUBLIC_WORDS: [&str; 13] =
-    ["alerts", "api", "apis", "bin", "bot", "cgi", "enqueue", "hook", "open", "robot", "send", "services", "webhook"];
+const PUBLIC_WORDS: [&str; 13] = [
+    "alerts", "api", "apis", "bin", "bot", "cgi", "enqueue", "hook", "open", "robot", "send",
+    "services", "webhook",
+];
 /// Shorter secrets are found only as whole words.
 const MIN_INFIX_BYTES: usize = 6;
 
@@ -23,7 +25,9 @@ impl Secrets {
     pub(super) fn add_path(&mut self, path_and_query: &str) {
         let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
         words(path).filter(|word| !PUBLIC_WORDS.contains(word)).for_each(|word| self.add(word));
-        query.split('&').for_each(|pair| self.add(pair.split_once('=').map_or(pair, |(_, value)| value)));
+        query
+            .split('&')
+            .for_each(|pair| self.add(pair.split_once('=').map_or(pair, |(_, value)| value)));
         url::form_urlencoded::parse(query.as_bytes()).for_each(|(_, decoded)| self.add(&decoded));
     }
 
@@ -39,8 +43,11 @@ impl Secrets {
     }
 
     fn matches(&self, word: &str) -> bool {
-        let is_within = |part: &str, whole: &str| part.len() >= MIN_INFIX_BYTES && whole.contains(part);
-        self.0.iter().any(|secret| secret == word || is_within(secret, word) || is_within(word, secret))
+        let is_within =
+            |part: &str, whole: &str| part.len() >= MIN_INFIX_BYTES && whole.contains(part);
+        self.0
+            .iter()
+            .any(|secret| secret == word || is_within(secret, word) || is_within(word, secret))
     }
 }
 
@@ -58,7 +65,10 @@ mod tests {
         secrets.add_path("/robot/send/T0KENPATH?access_token=ab12-cd34%2Fef");
         secrets.add("Bearer headersecret");
         for (text, quoted) in [
-            ("Cannot POST /robot/send/T0KENPATH?access_token=ab12-cd34/ef", "Cannot POST /robot/send/…?access_token=…-…/…"),
+            (
+                "Cannot POST /robot/send/T0KENPATH?access_token=ab12-cd34/ef",
+                "Cannot POST /robot/send/…?access_token=…-…/…",
+            ),
             ("bad %2Ft0kenpath, header\n\x1b[0m", "bad %…, …  [0m"),
             ("send too fast", "send too fast"),
         ] {

@@ -1,11 +1,11 @@
 //! Classifies a webhook's response by its status, its body and any redirect. Pure.
 
 use super::{error::SendError, redact::Secrets};
-use lvs_model::{AlertFormat, EventFormat, WebhookFormat, WebhookUrl};
 use hyper::{
     Response, StatusCode,
     header::{LOCATION, RETRY_AFTER},
 };
+use lvs_model::{AlertFormat, EventFormat, WebhookFormat, WebhookUrl};
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
 use url::Url;
@@ -49,27 +49,37 @@ pub(super) fn classify(
         Some(format!("status {status}")),
         code.map(|(field, code)| format!("{field} {code}")),
         Some(secrets.quote(&explanation(text, &json))).filter(|quote| !quote.is_empty()),
-        (status.is_success() && code.is_none()).then(|| "unexpected response; check `url` and `format`".to_owned()),
+        (status.is_success() && code.is_none())
+            .then(|| "unexpected response; check `url` and `format`".to_owned()),
     ];
     let reason = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
     let wait = retry_after(response, now);
     // These two client errors are not caused by the request (RFC 9110 §15.5.9, RFC 6585 §4).
-    let is_temporary = status.is_server_error() || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+    let is_temporary = status.is_server_error()
+        || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
     Err(match code {
-        Some((_, code)) if RATE_LIMITED.contains(&code) => SendError::Temporary(reason, wait.unwrap_or(RATE_LIMIT_WINDOW)),
-        _ if is_temporary || matches!(code, Some((_, BUSY))) => SendError::Temporary(reason, wait.unwrap_or_default()),
+        Some((_, code)) if RATE_LIMITED.contains(&code) => {
+            SendError::Temporary(reason, wait.unwrap_or(RATE_LIMIT_WINDOW))
+        }
+        _ if is_temporary || matches!(code, Some((_, BUSY))) => {
+            SendError::Temporary(reason, wait.unwrap_or_default())
+        }
         _ => SendError::Refused(reason),
     })
 }
 
 /// Returns a chat bot's result code, with the name of its field.
 fn robot_code(format: WebhookFormat, json: &Value) -> Option<(&'static str, i64)> {
-    let field = |name: &'static str| Some((name, json[name].as_i64().or_else(|| json[name].as_str()?.parse().ok())?));
+    let field = |name: &'static str| {
+        Some((name, json[name].as_i64().or_else(|| json[name].as_str()?.parse().ok())?))
+    };
     if format == WebhookFormat::Events(EventFormat::Feishu) {
         return field("code").or_else(|| field("StatusCode"));
     }
     // Many APIs report success as `code` 200 or 10000, so only Feishu's own errors count here.
-    field("errcode").or_else(|| field("code").filter(|(_, code)| matches!(code, 9499 | 11_232 | 19_000..=19_999)))
+    field("errcode").or_else(|| {
+        field("code").filter(|(_, code)| matches!(code, 9499 | 11_232 | 19_000..=19_999))
+    })
 }
 
 /// Whether the body of a 2xx response means success.
@@ -80,11 +90,16 @@ fn is_acceptance(format: WebhookFormat, text: &str, json: &Value, code: Option<i
         || code.is_some_and(|code| !matches!(code, 0 | 200));
     let is_expected = match format {
         WebhookFormat::Events(EventFormat::Json) => true,
-        WebhookFormat::Events(EventFormat::DingTalk | EventFormat::WeCom | EventFormat::Feishu) => code == Some(0),
-        WebhookFormat::Events(EventFormat::Slack) | WebhookFormat::Alerts(AlertFormat::Alertmanager) => {
+        WebhookFormat::Events(EventFormat::DingTalk | EventFormat::WeCom | EventFormat::Feishu) => {
+            code == Some(0)
+        }
+        WebhookFormat::Events(EventFormat::Slack)
+        | WebhookFormat::Alerts(AlertFormat::Alertmanager) => {
             text.is_empty() || text.eq_ignore_ascii_case("ok") || json.is_object()
         }
-        WebhookFormat::Alerts(AlertFormat::PagerDuty) => text.is_empty() || json["status"] == "success",
+        WebhookFormat::Alerts(AlertFormat::PagerDuty) => {
+            text.is_empty() || json["status"] == "success"
+        }
     };
     is_expected && !is_refusal
 }
@@ -92,16 +107,33 @@ fn is_acceptance(format: WebhookFormat, text: &str, json: &Value, code: Option<i
 /// Extracts the part of a body that may explain a failure. HTML pages are ignored.
 fn explanation(text: &str, json: &Value) -> String {
     if !json.is_object() {
-        return if text.starts_with('<') { String::new() } else { json.as_str().unwrap_or(text).to_owned() };
+        return if text.starts_with('<') {
+            String::new()
+        } else {
+            json.as_str().unwrap_or(text).to_owned()
+        };
     }
     let fields = ["errmsg", "msg", "StatusMessage", "message", "error"].map(|name| &json[name]);
-    fields.into_iter().chain([&json["errors"][0]]).filter_map(Value::as_str).collect::<Vec<_>>().join(": ")
+    fields
+        .into_iter()
+        .chain([&json["errors"][0]])
+        .filter_map(Value::as_str)
+        .collect::<Vec<_>>()
+        .join(": ")
 }
 
 /// RFC 9110 §10.2.3: seconds or a date.
 fn retry_after(response: &Response<Vec<u8>>, now: Duration) -> Option<Duration> {
     let value = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let until_date = || Some(httpdate::parse_http_date(value).ok()?.duration_since(UNIX_EPOCH).ok()?.saturating_sub(now));
+    let until_date = || {
+        Some(
+            httpdate::parse_http_date(value)
+                .ok()?
+                .duration_since(UNIX_EPOCH)
+                .ok()?
+                .saturating_sub(now),
+        )
+    };
     value.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
@@ -110,16 +142,24 @@ fn retry_after(response: &Response<Vec<u8>>, now: Duration) -> Option<Duration> 
 fn redirect(from: &WebhookUrl, response: &Response<Vec<u8>>) -> Result<WebhookUrl, String> {
     let location = || {
         let base = Url::parse(&format!("{}{}", from.origin(), from.path)).ok()?;
-        base.join(response.headers().get(LOCATION)?.to_str().ok()?).ok()?.as_str().parse::<WebhookUrl>().ok()
+        base.join(response.headers().get(LOCATION)?.to_str().ok()?)
+            .ok()?
+            .as_str()
+            .parse::<WebhookUrl>()
+            .ok()
     };
     let to = location().ok_or("the redirect has no usable Location")?;
     let is_same_origin = (to.is_tls, to.port) == (from.is_tls, from.port);
     if !to.host.eq_ignore_ascii_case(&from.host) || !(is_same_origin || to.is_tls && !from.is_tls) {
-        return Err(format!("the redirect to {to} is not followed; if that server is correct, put it in `url`"));
+        return Err(format!(
+            "the redirect to {to} is not followed; if that server is correct, put it in `url`"
+        ));
     }
     match response.status().as_u16() {
         301 | 302 | 307 | 308 => Ok(to),
-        _ => Err("this redirect does not ask for the request to be repeated; check `url`".to_owned()),
+        _ => {
+            Err("this redirect does not ask for the request to be repeated; check `url`".to_owned())
+        }
     }
 }
 
@@ -127,13 +167,29 @@ fn redirect(from: &WebhookUrl, response: &Response<Vec<u8>>) -> Result<WebhookUr
 mod tests {
     use super::*;
 
-    fn classified(format: &str, url: &str, status: u16, header: Option<(&str, &str)>, body: &str) -> Result<Outcome, SendError> {
-        let builder =
-            header.into_iter().fold(Response::builder().status(status), |builder, (name, value)| builder.header(name, value));
-        let (response, url) = (builder.body(body.into()).unwrap(), url.parse::<WebhookUrl>().unwrap());
+    fn classified(
+        format: &str,
+        url: &str,
+        status: u16,
+        header: Option<(&str, &str)>,
+        body: &str,
+    ) -> Result<Outcome, SendError> {
+        let builder = header
+            .into_iter()
+            .fold(Response::builder().status(status), |builder, (name, value)| {
+                builder.header(name, value)
+            });
+        let (response, url) =
+            (builder.body(body.into()).unwrap(), url.parse::<WebhookUrl>().unwrap());
         let mut secrets = Secrets::default();
         secrets.add_path(&url.path);
-        classify(format.parse().unwrap(), &url, &response, &secrets, Duration::from_secs(1_800_000_000))
+        classify(
+            format.parse().unwrap(),
+            &url,
+            &response,
+            &secrets,
+            Duration::from_secs(1_800_000_000),
+        )
     }
 
     #[test]
@@ -141,16 +197,36 @@ mod tests {
         for (format, status, body, expected) in [
             ("json", 204, "", "accepted"),
             ("json", 200, r#"{"code":10000,"msg":"Success"}"#, "accepted"),
-            ("json", 200, r#"{"errcode":40035,"errmsg":"no msgtype"}"#, "refused: status 200 OK: errcode 40035: no msgtype"),
-            ("json", 200, r#"{"code":19002,"msg":"no msg_type"}"#, "refused: status 200 OK: code 19002: no msg_type"),
+            (
+                "json",
+                200,
+                r#"{"errcode":40035,"errmsg":"no msgtype"}"#,
+                "refused: status 200 OK: errcode 40035: no msgtype",
+            ),
+            (
+                "json",
+                200,
+                r#"{"code":19002,"msg":"no msg_type"}"#,
+                "refused: status 200 OK: code 19002: no msg_type",
+            ),
             ("json", 404, "Cannot POST /TOKEN", "refused: status 404 Not Found: Cannot POST /…"),
             ("json", 502, "<html>TOKEN</html>", "retry in 0: status 502 Bad Gateway"),
             ("slack", 200, "ok", "accepted"),
-            ("slack", 200, r#"{"ok":false,"error":"not_authed"}"#, "refused: status 200 OK: not_authed: unexpected response"),
+            (
+                "slack",
+                200,
+                r#"{"ok":false,"error":"not_authed"}"#,
+                "refused: status 200 OK: not_authed: unexpected response",
+            ),
             ("slack", 200, "invalid_payload", "refused: status 200 OK: invalid_payload"),
             ("slack", 410, "channel_is_archived", "refused: status 410 Gone: channel_is_archived"),
             ("dingtalk", 200, r#"{"errcode":"0","errmsg":"ok"}"#, "accepted"),
-            ("dingtalk", 200, r#"{"errcode":410100,"errmsg":"too fast"}"#, "retry in 60: status 200 OK: errcode 410100"),
+            (
+                "dingtalk",
+                200,
+                r#"{"errcode":410100,"errmsg":"too fast"}"#,
+                "retry in 60: status 200 OK: errcode 410100",
+            ),
             ("dingtalk", 200, "<html>", "refused: status 200 OK: unexpected response"),
             ("wecom", 200, r#"{"errcode":-1}"#, "retry in 0: status 200 OK: errcode -1"),
             ("wecom", 200, r#"{"errcode":93000}"#, "refused: status 200 OK: errcode 93000"),
@@ -159,24 +235,40 @@ mod tests {
             ("alertmanager", 200, "", "accepted"),
             ("alertmanager", 200, "<html>", "refused: status 200 OK: unexpected response"),
             ("pagerduty", 202, r#"{"status":"success"}"#, "accepted"),
-            ("pagerduty", 200, r#"{"status":"invalid event","message":"a","errors":["b"]}"#, "refused: status 200 OK: a: b"),
+            (
+                "pagerduty",
+                200,
+                r#"{"status":"invalid event","message":"a","errors":["b"]}"#,
+                "refused: status 200 OK: a: b",
+            ),
         ] {
             let found = match classified(format, "http://h/TOKEN", status, None, body) {
                 Ok(_) => "accepted".to_owned(),
-                Err(SendError::Temporary(reason, wait)) => format!("retry in {}: {reason}", wait.as_secs()),
+                Err(SendError::Temporary(reason, wait)) => {
+                    format!("retry in {}: {reason}", wait.as_secs())
+                }
                 Err(error) => format!("refused: {error}"),
             };
-            assert!(found.starts_with(expected) && !found.contains("TOKEN"), "{format} {body}: {found}");
+            assert!(
+                found.starts_with(expected) && !found.contains("TOKEN"),
+                "{format} {body}: {found}"
+            );
         }
     }
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {
-        for (value, seconds) in
-            [("30", 30), ("Fri, 15 Jan 2027 08:02:00 GMT", 120), ("Thu, 01 Jan 2026 00:00:00 GMT", 0), ("-1", 0)]
-        {
+        for (value, seconds) in [
+            ("30", 30),
+            ("Fri, 15 Jan 2027 08:02:00 GMT", 120),
+            ("Thu, 01 Jan 2026 00:00:00 GMT", 0),
+            ("-1", 0),
+        ] {
             let found = classified("json", "http://h/", 429, Some(("retry-after", value)), "");
-            assert!(matches!(found, Err(SendError::Temporary(_, wait)) if wait.as_secs() == seconds), "{value}: {found:?}");
+            assert!(
+                matches!(found, Err(SendError::Temporary(_, wait)) if wait.as_secs() == seconds),
+                "{value}: {found:?}"
+            );
         }
     }
 
@@ -193,7 +285,10 @@ mod tests {
         ] {
             match (classified("json", from, status, Some(("location", location)), ""), followed) {
                 (found, Some(to)) => assert_eq!(found, Ok(Outcome::Redirect(to.parse().unwrap()))),
-                (found, None) => assert!(matches!(&found, Err(SendError::Refused(reason)) if !reason.contains("TOKEN")), "{found:?}"),
+                (found, None) => assert!(
+                    matches!(&found, Err(SendError::Refused(reason)) if !reason.contains("TOKEN")),
+                    "{found:?}"
+                ),
             }
         }
     }

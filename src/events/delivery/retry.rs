@@ -81,5 +81,7 @@ impl Pacer {
 }
 
 fn backoff(failures: u32) -> Duration {
-    failures.checked_sub(1).map_or(Duration::ZERO, |doublings| (FIRST_BACKOFF * 2_u32.saturating_pow(doublings)).min(MAX_BACKOFF))
+    failures.checked_sub(1).map_or(Duration::ZERO, |doublings| {
+        (FIRST_BACKOFF * 2_u32.saturating_pow(doublings)).min(MAX_BACKOFF)
+    })
 }

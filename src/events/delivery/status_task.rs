@@ -1,7 +1,10 @@
 //! Publishes and logs the delivery state of a receiver.
 
 use super::{alert::Alert, error::SendError};
-use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    repeats::LogThrottles,
+};
 use tokio::sync::watch;
 
 /// The state of one receiver.

@@ -21,14 +21,29 @@ const MAX_RESOLVE_PAUSE: Duration = Duration::from_secs(30);
 pub async fn send_test(sender: Sender, node: &NodeName, timeout: Duration) -> Result<(), String> {
     let now = unix_ms(BootClock.unix_now());
     let text = "this is a test message from `lvs-agent notify test`; no action is needed";
-    let event = Event::new(format!("test/{node}/{now}"), now, node, EventKind::NotifyTest, node.as_str(), text);
+    let event = Event::new(
+        format!("test/{node}/{now}"),
+        now,
+        node,
+        EventKind::NotifyTest,
+        node.as_str(),
+        text,
+    );
     match sender {
-        Sender::Events(mut sender) => sender.send(&event, timeout).await.map_err(|error| error.to_string()),
-        Sender::Alerts(sender) => fire_and_resolve(sender, Alert::from_event("test", &event), timeout).await,
+        Sender::Events(mut sender) => {
+            sender.send(&event, timeout).await.map_err(|error| error.to_string())
+        }
+        Sender::Alerts(sender) => {
+            fire_and_resolve(sender, Alert::from_event("test", &event), timeout).await
+        }
     }
 }
 
-async fn fire_and_resolve(mut sender: AlertSender, alert: Alert, timeout: Duration) -> Result<(), String> {
+async fn fire_and_resolve(
+    mut sender: AlertSender,
+    alert: Alert,
+    timeout: Duration,
+) -> Result<(), String> {
     let update = |is_firing| [AlertUpdate { alert: alert.clone(), is_firing }];
     let fired = sender.send(&update(true), timeout).await;
     // After a timeout or a server error, the alert may have been opened anyway.
@@ -38,7 +53,10 @@ async fn fire_and_resolve(mut sender: AlertSender, alert: Alert, timeout: Durati
     let mut attempts = 1;
     while let Err(error) = sender.send(&update(false), timeout).await {
         if attempts == RESOLVE_ATTEMPTS {
-            return Err(format!("{error}; the test alert {} may still be open: resolve it manually", alert.key()));
+            return Err(format!(
+                "{error}; the test alert {} may still be open: resolve it manually",
+                alert.key()
+            ));
         }
         let wait = if let SendError::Temporary(_, wait) = error { wait } else { Duration::ZERO };
         sleep(wait.clamp(RESOLVE_PAUSE, MAX_RESOLVE_PAUSE)).await;

@@ -24,10 +24,12 @@ impl Fifo {
             Ok(sender) => Ok(Some(Self(sender))),
             // No reader; see fifo(7).
             Err(error) if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => match mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR) {
-                Ok(()) | Err(Errno::EXIST) => Ok(None),
-                Err(errno) => Err(errno.into()),
-            },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                match mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR) {
+                    Ok(()) | Err(Errno::EXIST) => Ok(None),
+                    Err(errno) => Err(errno.into()),
+                }
+            }
             Err(error) => Err(error),
         }
     }
@@ -72,8 +74,12 @@ mod tests {
         let fifo = Fifo::open(&path).unwrap().unwrap();
         fifo.write("one").await.unwrap();
         fifo.write("two").await.unwrap();
-        let mut lines = BufReader::new(std::fs::File::from(reader.into_blocking_fd().unwrap())).lines();
-        assert_eq!([lines.next().unwrap().unwrap(), lines.next().unwrap().unwrap()], ["one", "two"]);
+        let mut lines =
+            BufReader::new(std::fs::File::from(reader.into_blocking_fd().unwrap())).lines();
+        assert_eq!(
+            [lines.next().unwrap().unwrap(), lines.next().unwrap().unwrap()],
+            ["one", "two"]
+        );
         drop(lines);
         fifo.closed().await;
         assert!(fifo.write("three").await.is_err());

@@ -1,8 +1,16 @@
 //! Stores a node's event record in two files, one JSON event per line. A restart loses no events; a
 //! power cut loses only the latest.
 
-use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock}, repeats::LogThrottles};
-use crate::{EventQuery, record::{HALF_BYTES, Record, Write as Writing}};
+use crate::{
+    EventQuery,
+    record::{HALF_BYTES, Record, Write as Writing},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    io::durable,
+    repeats::LogThrottles,
+};
 use lvs_model::Event;
 use std::{
     fs::{self, File, OpenOptions},
@@ -48,7 +56,12 @@ impl EventLog {
         let header = format!("{{\"cluster\":\"{cluster_id}\"}}\n");
         let [older, newer] = [OLDER, NEWER].map(|name| read(&data_dir.join(name), &header));
         let state = State { record: Record::from_halves(older, newer), ..State::default() };
-        Self(Arc::new(Inner { data_dir: data_dir.to_owned(), header, state: Mutex::new(state), count: watch::channel(0).0 }))
+        Self(Arc::new(Inner {
+            data_dir: data_dir.to_owned(),
+            header,
+            state: Mutex::new(state),
+            count: watch::channel(0).0,
+        }))
     }
 
     /// Records an event unless it is a duplicate.
@@ -100,12 +113,14 @@ impl EventLog {
     }
 
     fn open_newer(&self, path: &Path) -> io::Result<File> {
-        let is_ours = fs::read(path).is_ok_and(|content| content.starts_with(self.0.header.as_bytes()));
+        let is_ours =
+            fs::read(path).is_ok_and(|content| content.starts_with(self.0.header.as_bytes()));
         if !is_ours {
             durable::ignore_not_found(fs::remove_file(path))?;
             // The older half must belong to the same cluster.
             let older = self.0.data_dir.join(OLDER);
-            if !fs::read(&older).is_ok_and(|content| content.starts_with(self.0.header.as_bytes())) {
+            if !fs::read(&older).is_ok_and(|content| content.starts_with(self.0.header.as_bytes()))
+            {
                 durable::ignore_not_found(fs::remove_file(older))?;
             }
         }
@@ -142,13 +157,20 @@ pub fn delete_event_log(data_dir: &Path) -> Result<(), durable::FileIoError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::EventKind;
     use lvs_base::io::scratch::Scratch;
+    use lvs_model::EventKind;
 
     const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
 
     fn event(n: u64) -> Event {
-        Event::new(n.to_string(), n, &"d1".parse().unwrap(), EventKind::VipTaken, "web", &"because ".repeat(100))
+        Event::new(
+            n.to_string(),
+            n,
+            &"d1".parse().unwrap(),
+            EventKind::VipTaken,
+            "web",
+            &"because ".repeat(100),
+        )
     }
 
     #[test]

@@ -1,12 +1,19 @@
 //! A TCP, TLS or UDP connection for send/expect probes, and the `steps` check built on it.
 
 use super::{
+    context::ProbeContext,
     deadline::{ProbeError, passed},
     tls,
-    context::ProbeContext,
 };
 use crate::secrets::masked;
-use lvs_model::{check::{pattern::{BytePattern, compile}, steps::{Step, StepsCheck, Transport}, tls::TlsCheck}, verdict::{Cause, Reason}};
+use lvs_model::{
+    check::{
+        pattern::{BytePattern, compile},
+        steps::{Step, StepsCheck, Transport},
+        tls::TlsCheck,
+    },
+    verdict::{Cause, Reason},
+};
 use std::{
     io::{self, ErrorKind},
     net::SocketAddr,
@@ -55,8 +62,13 @@ pub(super) struct ProbeConnection<'a> {
 }
 
 /// Runs all steps of a check whose secret files are already resolved.
-pub(super) async fn probe(context: ProbeContext<'_>, check: &StepsCheck) -> Result<Reason, ProbeError> {
-    let sent = check.steps.iter().filter_map(|step| if let Step::Send(bytes) = step { Some(bytes.as_slice()) } else { None });
+pub(super) async fn probe(
+    context: ProbeContext<'_>,
+    check: &StepsCheck,
+) -> Result<Reason, ProbeError> {
+    let sent = check.steps.iter().filter_map(|step| {
+        if let Step::Send(bytes) = step { Some(bytes.as_slice()) } else { None }
+    });
     let mut connection = ProbeConnection::connect(context, check.transport, sent.collect()).await?;
     if let Some(tls) = check.tls.as_ref().filter(|_| !check.has_starttls()) {
         connection = connection.start_tls(tls).await?;
@@ -65,31 +77,68 @@ pub(super) async fn probe(context: ProbeContext<'_>, check: &StepsCheck) -> Resu
         match step {
             Step::Send(bytes) => connection.send(bytes).await?,
             Step::SendFile(_) => unreachable!("files::resolved has replaced it"),
-            Step::Expect { pattern, unless } => connection.expect(pattern, unless.as_deref()).await?,
+            Step::Expect { pattern, unless } => {
+                connection.expect(pattern, unless.as_deref()).await?
+            }
             Step::ExpectBytes(pattern) => connection.expect_bytes(pattern).await?,
-            Step::StartTls => connection = connection.start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default())).await?,
+            Step::StartTls => {
+                connection =
+                    connection.start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default())).await?
+            }
         }
     }
-    let expects = check.steps.iter().any(|step| matches!(step, Step::Expect { .. } | Step::ExpectBytes(_)));
+    let expects =
+        check.steps.iter().any(|step| matches!(step, Step::Expect { .. } | Step::ExpectBytes(_)));
     let summary = if expects { "response matched" } else { connection.not_refused().await? };
     connection.close(summary).await
 }
 
 impl<'a> ProbeConnection<'a> {
-    pub(super) async fn connect(context: ProbeContext<'a>, transport: Transport, secrets: Vec<&'a [u8]>) -> Result<Self, ProbeError> {
+    pub(super) async fn connect(
+        context: ProbeContext<'a>,
+        transport: Transport,
+        secrets: Vec<&'a [u8]>,
+    ) -> Result<Self, ProbeError> {
         let (local, line) = match transport {
-            Transport::Tcp => context.connect().await.map(|stream| (stream.local_addr(), Channel::Stream(Box::new(stream))))?,
-            Transport::Udp => context.connect_udp().await.map(|socket| (socket.local_addr(), Channel::Datagrams(socket)))?,
+            Transport::Tcp => context
+                .connect()
+                .await
+                .map(|stream| (stream.local_addr(), Channel::Stream(Box::new(stream))))?,
+            Transport::Udp => context
+                .connect_udp()
+                .await
+                .map(|socket| (socket.local_addr(), Channel::Datagrams(socket)))?,
         };
-        Ok(Self::new(context, line, local.map_err(|error| ProbeError::from_io_error(&error))?, secrets))
+        Ok(Self::new(
+            context,
+            line,
+            local.map_err(|error| ProbeError::from_io_error(&error))?,
+            secrets,
+        ))
     }
 
-    fn new(context: ProbeContext<'a>, line: Channel, local: SocketAddr, secrets: Vec<&'a [u8]>) -> Self {
-        Self { context, channel: line, local, is_closed: false, received: Vec::new(), note: None, is_unconfirmed: false, secrets }
+    fn new(
+        context: ProbeContext<'a>,
+        line: Channel,
+        local: SocketAddr,
+        secrets: Vec<&'a [u8]>,
+    ) -> Self {
+        Self {
+            context,
+            channel: line,
+            local,
+            is_closed: false,
+            received: Vec::new(),
+            note: None,
+            is_unconfirmed: false,
+            secrets,
+        }
     }
 
     pub(super) async fn start_tls(mut self, settings: &TlsCheck) -> Result<Self, ProbeError> {
-        let Channel::Stream(stream) = self.channel else { return Err(ProbeError::failed("this check has no TLS")) };
+        let Channel::Stream(stream) = self.channel else {
+            return Err(ProbeError::failed("this check has no TLS"));
+        };
         let (stream, note) = tls::start(stream, settings, None, &self.context).await?;
         // Plain text must not count as having arrived over TLS.
         self.received.clear();
@@ -100,7 +149,9 @@ impl<'a> ProbeConnection<'a> {
         let line = &mut self.channel;
         let sending = async {
             let sent = match line {
-                Channel::Stream(stream) => async { stream.write_all(bytes).await.and(stream.flush().await) }.await,
+                Channel::Stream(stream) => {
+                    async { stream.write_all(bytes).await.and(stream.flush().await) }.await
+                }
                 Channel::Datagrams(socket) => socket.send(bytes).await.map(drop),
             };
             sent.map_err(|error| ProbeError::from_io_error(&error))
@@ -109,7 +160,10 @@ impl<'a> ProbeConnection<'a> {
     }
 
     /// Reads until `length` finds a complete message in the buffer, and returns that message.
-    pub(super) async fn message(&mut self, length: impl Fn(&[u8]) -> Option<usize>) -> Result<Vec<u8>, ProbeError> {
+    pub(super) async fn message(
+        &mut self,
+        length: impl Fn(&[u8]) -> Option<usize>,
+    ) -> Result<Vec<u8>, ProbeError> {
         loop {
             match length(&self.received) {
                 Some(length) => return Ok(self.received.drain(..length).collect()),
@@ -122,7 +176,8 @@ impl<'a> ProbeConnection<'a> {
     pub(super) async fn close(self, summary: &str) -> Result<Reason, ProbeError> {
         if let Channel::Stream(mut stream) = self.channel {
             let deadline = self.context.deadline.until;
-            let until = if self.is_unconfirmed { deadline } else { deadline.min(Instant::now() + LINGER) };
+            let until =
+                if self.is_unconfirmed { deadline } else { deadline.min(Instant::now() + LINGER) };
             let closing = async {
                 // Even if this fails, a TLS alert may still be waiting to be read.
                 let _ = stream.shutdown().await;
@@ -142,7 +197,10 @@ impl<'a> ProbeConnection<'a> {
         let (wanted, unless) = (compiled(pattern)?, unless.map(compiled).transpose()?);
         loop {
             if unless.as_ref().is_some_and(|unless| unless.is_match(&self.received)) {
-                return Err(ProbeError::failed(format!("unexpected response: {}", self.render(&self.received))));
+                return Err(ProbeError::failed(format!(
+                    "unexpected response: {}",
+                    self.render(&self.received)
+                )));
             }
             if let Some(end) = wanted.find(&self.received) {
                 self.received.drain(..end);
@@ -172,9 +230,12 @@ impl<'a> ProbeConnection<'a> {
 
     /// Reads more data. `wanted` is the current step's pattern, for error messages.
     async fn receive(&mut self, wanted: Option<&str>) -> Result<(), ProbeError> {
-        let wanted = wanted.map(|wanted| format!(" while waiting for {wanted:?}")).unwrap_or_default();
+        let wanted =
+            wanted.map(|wanted| format!(" while waiting for {wanted:?}")).unwrap_or_default();
         if self.received.len() >= MAX_RESPONSE_BYTES {
-            return Err(ProbeError::failed(format!("response exceeds {MAX_RESPONSE_BYTES} bytes{wanted}")));
+            return Err(ProbeError::failed(format!(
+                "response exceeds {MAX_RESPONSE_BYTES} bytes{wanted}"
+            )));
         }
         let mut bytes = [0; 4096];
         let reading = async {
@@ -189,15 +250,24 @@ impl<'a> ProbeConnection<'a> {
             Ok(read) if Instant::now() < self.context.deadline.until => read,
             Ok(_) | Err(_) => {
                 let so_far = self.render(&self.received);
-                return Err(self.context.deadline.timeout(format!("{wanted}; received so far: {so_far}")));
+                return Err(self
+                    .context
+                    .deadline
+                    .timeout(format!("{wanted}; received so far: {so_far}")));
             }
         };
         // Many servers close a TLS connection without `close_notify`.
-        let read = read.or_else(|error| if error.kind() == ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) });
+        let read =
+            read.or_else(
+                |error| if error.kind() == ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) },
+            );
         match (read, &self.channel) {
             (Ok(0), Channel::Stream(_)) => {
                 self.is_closed = true;
-                Err(ProbeError::failed(format!("connection closed{wanted}; received: {}", self.render(&self.received))))
+                Err(ProbeError::failed(format!(
+                    "connection closed{wanted}; received: {}",
+                    self.render(&self.received)
+                )))
             }
             (Ok(count), _) => {
                 self.is_unconfirmed = false;
@@ -225,7 +295,9 @@ impl<'a> ProbeConnection<'a> {
     fn classify(&self, error: &io::Error) -> ProbeError {
         match self.channel {
             Channel::Datagrams(_) => ProbeError::from_datagram_error(error),
-            Channel::Stream(_) => tls::late_alert(error).unwrap_or_else(|| ProbeError::from_io_error(error)),
+            Channel::Stream(_) => {
+                tls::late_alert(error).unwrap_or_else(|| ProbeError::from_io_error(error))
+            }
         }
     }
 
@@ -245,8 +317,11 @@ impl<'a> ProbeConnection<'a> {
         if !line.chars().any(|c| c.is_control() || c == char::REPLACEMENT_CHARACTER) {
             return format!("{:?}", line.chars().take(MAX_SHOWN_CHARS).collect::<String>());
         }
-        let words = text.split(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER).filter(|word| word.len() > 3);
-        let words: String = words.collect::<Vec<_>>().join(" ").chars().take(MAX_SHOWN_CHARS).collect();
+        let words = text
+            .split(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER)
+            .filter(|word| word.len() > 3);
+        let words: String =
+            words.collect::<Vec<_>>().join(" ").chars().take(MAX_SHOWN_CHARS).collect();
         if words.is_empty() { hex(&response) } else { format!("{words:?}") }
     }
 }

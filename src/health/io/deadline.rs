@@ -1,8 +1,8 @@
 //! The deadline that all steps of a probe share, and the probe error type.
 
 use crate::hysteresis::ProbeOutcome;
-use lvs_model::verdict::{Cause, Reason};
 use futures_util::FutureExt;
+use lvs_model::verdict::{Cause, Reason};
 use std::{
     future::Future,
     io::{Error, ErrorKind},
@@ -74,7 +74,8 @@ impl ProbeError {
     /// sent at that point, so "unreachable" means that this node has no route; later it could come
     /// from a router. A missing address family also counts as no route.
     pub(super) fn from_route_error(error: &Error) -> Self {
-        let local_errors = [libc::EHOSTUNREACH, libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT];
+        let local_errors =
+            [libc::EHOSTUNREACH, libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT];
         match error.raw_os_error() {
             Some(code) if local_errors.contains(&code) => Self::from_cause(Cause::NoRoute),
             Some(_) | None => Self::from_io_error(error),
@@ -84,7 +85,14 @@ impl ProbeError {
     /// Classifies a system error. The probe is skipped if this node is out of descriptors, ports or
     /// memory.
     pub(super) fn from_io_error(error: &Error) -> Self {
-        let local_errors = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL, libc::EAGAIN];
+        let local_errors = [
+            libc::EMFILE,
+            libc::ENFILE,
+            libc::ENOBUFS,
+            libc::ENOMEM,
+            libc::EADDRNOTAVAIL,
+            libc::EAGAIN,
+        ];
         if error.raw_os_error().is_some_and(|code| local_errors.contains(&code)) {
             return Self::skipped(error);
         }
@@ -107,12 +115,19 @@ mod tests {
     fn unreachable_is_local_only_during_route_lookup() {
         for code in [libc::ENETUNREACH, libc::EHOSTUNREACH] {
             let error = Error::from_raw_os_error(code);
-            assert_eq!(ProbeError::from_route_error(&error), ProbeError::from_cause(Cause::NoRoute));
+            assert_eq!(
+                ProbeError::from_route_error(&error),
+                ProbeError::from_cause(Cause::NoRoute)
+            );
             assert!(ProbeError::from_io_error(&error).reason.to_string().ends_with(" unreachable"));
         }
         for code in [libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT] {
             let error = Error::from_raw_os_error(code);
-            assert_eq!(ProbeError::from_route_error(&error), ProbeError::from_cause(Cause::NoRoute), "this node has no IPv6");
+            assert_eq!(
+                ProbeError::from_route_error(&error),
+                ProbeError::from_cause(Cause::NoRoute),
+                "this node has no IPv6"
+            );
         }
         let lacking = Error::from_raw_os_error(libc::EAGAIN);
         assert_eq!(ProbeError::from_route_error(&lacking).outcome, ProbeOutcome::Skipped);

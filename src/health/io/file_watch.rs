@@ -86,7 +86,11 @@ impl FileWatch {
                 Wakeup::Rescanned(watches) => {
                     self.rescan_task = None;
                     let wanted = self.directories();
-                    let watches: Watches = watches.unwrap_or_default().into_iter().filter(|(path, _)| wanted.contains(path)).collect();
+                    let watches: Watches = watches
+                        .unwrap_or_default()
+                        .into_iter()
+                        .filter(|(path, _)| wanted.contains(path))
+                        .collect();
                     if watches.len() < wanted.len() && self.next_rescan.is_some() {
                         self.next_rescan = Some(Instant::now() + RESCAN_INTERVAL_MISSING);
                     }
@@ -100,7 +104,9 @@ impl FileWatch {
     }
 
     async fn next_wakeup(&mut self) -> Wakeup {
-        let Self { inotify: Some(inotify), rescan_task, next_rescan, files, .. } = self else { return std::future::pending().await };
+        let Self { inotify: Some(inotify), rescan_task, next_rescan, files, .. } = self else {
+            return std::future::pending().await;
+        };
         let (is_scanning, next_rescan) = (rescan_task.is_some(), *next_rescan);
         let rescanned = async {
             match rescan_task {
@@ -136,7 +142,10 @@ impl FileWatch {
     /// Starts re-resolving all paths.
     fn start_rescan(&mut self) {
         self.next_rescan = Some(Instant::now() + RESCAN_INTERVAL);
-        let Some(Ok(inotify)) = self.inotify.as_ref().map(|inotify| inotify.get_ref().try_clone()) else { return };
+        let Some(Ok(inotify)) = self.inotify.as_ref().map(|inotify| inotify.get_ref().try_clone())
+        else {
+            return;
+        };
         let directories = self.directories();
         self.rescan_task = Some(spawn_blocking(move || watch(&inotify, directories)));
     }
@@ -145,7 +154,8 @@ impl FileWatch {
     fn set_watches(&mut self, watches: Watches) -> BTreeSet<Target> {
         let previous = std::mem::replace(&mut self.watched, watches);
         let numbers: BTreeSet<i32> = self.watched.values().copied().collect();
-        let gone: BTreeSet<i32> = previous.values().copied().filter(|number| !numbers.contains(number)).collect();
+        let gone: BTreeSet<i32> =
+            previous.values().copied().filter(|number| !numbers.contains(number)).collect();
         for number in gone {
             if let Some(inotify) = &self.inotify {
                 // Fails harmlessly if the directory was deleted.
@@ -168,13 +178,21 @@ impl FileWatch {
                     changed.extend(self.files.values().flatten().cloned());
                 }
                 // The directory was moved or deleted.
-                Ok(event) if event.events().intersects(ReadFlags::IGNORED | ReadFlags::MOVE_SELF) => {
+                Ok(event)
+                    if event.events().intersects(ReadFlags::IGNORED | ReadFlags::MOVE_SELF) =>
+                {
                     moved.insert(event.wd());
                 }
                 Ok(event) => {
-                    let Some(name) = event.file_name().map(|name| OsStr::from_bytes(name.to_bytes())) else { continue };
-                    let directories = self.watched.iter().filter(|(_, number)| **number == event.wd());
-                    let files = directories.filter_map(|(directory, _)| self.files.get(&directory.join(name)));
+                    let Some(name) =
+                        event.file_name().map(|name| OsStr::from_bytes(name.to_bytes()))
+                    else {
+                        continue;
+                    };
+                    let directories =
+                        self.watched.iter().filter(|(_, number)| **number == event.wd());
+                    let files = directories
+                        .filter_map(|(directory, _)| self.files.get(&directory.join(name)));
                     changed.extend(files.flatten().cloned());
                 }
                 Err(Errno::INTR) => {}
@@ -194,8 +212,14 @@ impl FileWatch {
 /// Adds watches for these directories. An already watched one keeps its descriptor.
 fn watch(inotify: &impl AsFd, directories: BTreeSet<PathBuf>) -> Watches {
     // Report only complete files: closed after writing, or renamed into place.
-    let changes = WatchFlags::CLOSE_WRITE | WatchFlags::MOVE | WatchFlags::DELETE | WatchFlags::MOVE_SELF | WatchFlags::ONLYDIR;
-    let number = |path: PathBuf| inotify::add_watch(inotify, &path, changes).ok().map(|number| (path, number));
+    let changes = WatchFlags::CLOSE_WRITE
+        | WatchFlags::MOVE
+        | WatchFlags::DELETE
+        | WatchFlags::MOVE_SELF
+        | WatchFlags::ONLYDIR;
+    let number = |path: PathBuf| {
+        inotify::add_watch(inotify, &path, changes).ok().map(|number| (path, number))
+    };
     directories.into_iter().filter_map(number).collect()
 }
 
@@ -220,7 +244,8 @@ mod tests {
     }
 
     fn folder(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("lvs-file-watch-{name}-{}", std::process::id()));
+        let dir =
+            std::env::temp_dir().join(format!("lvs-file-watch-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         dir
     }
@@ -231,7 +256,11 @@ mod tests {
         let mut watch = FileWatch::default();
         let file = |name: &str, server| (dir.join(name), BTreeSet::from([target(server)]));
         watch.set([file("r1", "r1"), file("r2", "r2"), file("later/r3", "r3")].into());
-        assert_eq!(changed(&mut watch).await, ["r1", "r2"], "files may have changed before the watch began");
+        assert_eq!(
+            changed(&mut watch).await,
+            ["r1", "r2"],
+            "files may have changed before the watch began"
+        );
         fs::write(dir.join("r1"), "1").unwrap();
         assert_eq!(changed(&mut watch).await, ["r1"]);
         fs::write(dir.join("other"), "2").unwrap();

@@ -1,12 +1,18 @@
 //! Reads the local files that a check needs: certificates, keys and passwords.
 
 use super::{
-    deadline::{ProbeDeadline, ProbeError},
     context::unable,
+    deadline::{ProbeDeadline, ProbeError},
+};
+use crate::{
+    hysteresis::ProbeOutcome,
+    secrets::{self, FileValue},
 };
 use lvs_base::io::plain_file;
-use crate::{hysteresis::ProbeOutcome, secrets::{self, FileValue}};
-use lvs_model::{CheckKind, check::{secret_file::SecretFile, steps::Step}};
+use lvs_model::{
+    CheckKind,
+    check::{secret_file::SecretFile, steps::Step},
+};
 use std::{
     io::{self, Read},
     sync::Arc,
@@ -19,7 +25,8 @@ const MAX_BYTES: u64 = 1 << 20;
 /// Maximum concurrent reads. A read on a dead network file system blocks its thread indefinitely.
 const MAX_CONCURRENT_READS: usize = 8;
 
-static READ_PERMITS: std::sync::LazyLock<Arc<Semaphore>> = std::sync::LazyLock::new(|| Arc::new(Semaphore::new(MAX_CONCURRENT_READS)));
+static READ_PERMITS: std::sync::LazyLock<Arc<Semaphore>> =
+    std::sync::LazyLock::new(|| Arc::new(Semaphore::new(MAX_CONCURRENT_READS)));
 
 /// Reads a whole file.
 pub(super) async fn read(path: &str, deadline: ProbeDeadline) -> Result<Vec<u8>, ProbeError> {
@@ -34,7 +41,8 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce(&str) -> T + Send + 'static,
 ) -> Result<T, ProbeError> {
     let working = async {
-        let permit = Arc::clone(&READ_PERMITS).acquire_owned().await.expect("the semaphore is never closed");
+        let permit =
+            Arc::clone(&READ_PERMITS).acquire_owned().await.expect("the semaphore is never closed");
         let file = path.to_owned();
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -42,8 +50,13 @@ pub(super) async fn run_blocking<T: Send + 'static>(
         });
         done.await.map_err(ProbeError::skipped)
     };
-    let on_timeout =
-        |fault: ProbeError| if fault.outcome == ProbeOutcome::Failed { unable(format!("timeout while reading {path}")) } else { fault };
+    let on_timeout = |fault: ProbeError| {
+        if fault.outcome == ProbeOutcome::Failed {
+            unable(format!("timeout while reading {path}"))
+        } else {
+            fault
+        }
+    };
     deadline.run("reading files", working).await.map_err(on_timeout)
 }
 
@@ -57,20 +70,29 @@ fn read_bounded(path: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Reads the password file, if the check names one.
-pub(super) async fn password(path: Option<&str>, deadline: ProbeDeadline) -> Result<Option<Zeroizing<Vec<u8>>>, ProbeError> {
+pub(super) async fn password(
+    path: Option<&str>,
+    deadline: ProbeDeadline,
+) -> Result<Option<Zeroizing<Vec<u8>>>, ProbeError> {
     let Some(path) = path else { return Ok(None) };
     Ok(Some(Zeroizing::new(value(path, secrets::password, deadline).await?)))
 }
 
 /// Returns the check with the contents of its [`SecretFile`]s inlined.
-pub(super) async fn resolved(kind: &CheckKind, deadline: ProbeDeadline) -> Result<CheckKind, ProbeError> {
+pub(super) async fn resolved(
+    kind: &CheckKind,
+    deadline: ProbeDeadline,
+) -> Result<CheckKind, ProbeError> {
     let path = |file: &SecretFile| file.path().display().to_string();
     let mut kind = kind.clone();
     match &mut kind {
         CheckKind::Http(check) => {
             for request in check.requests_mut() {
                 for (name, file) in &request.header_files {
-                    request.headers.insert(name.clone(), value(&path(file), secrets::header_value, deadline).await?);
+                    request.headers.insert(
+                        name.clone(),
+                        value(&path(file), secrets::header_value, deadline).await?,
+                    );
                 }
                 if let Some(file) = &request.send_file {
                     request.send = Some(value(&path(file), secrets::body, deadline).await?);
@@ -101,6 +123,11 @@ pub(super) async fn resolved(kind: &CheckKind, deadline: ProbeDeadline) -> Resul
     Ok(kind)
 }
 
-async fn value<T>(path: &str, parse: fn(&[u8]) -> FileValue<T>, deadline: ProbeDeadline) -> Result<T, ProbeError> {
-    parse(&Zeroizing::new(read(path, deadline).await?)).map_err(|wanted| unable(format!("{path} must contain {wanted}")))
+async fn value<T>(
+    path: &str,
+    parse: fn(&[u8]) -> FileValue<T>,
+    deadline: ProbeDeadline,
+) -> Result<T, ProbeError> {
+    parse(&Zeroizing::new(read(path, deadline).await?))
+        .map_err(|wanted| unable(format!("{path} must contain {wanted}")))
 }

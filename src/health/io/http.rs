@@ -7,9 +7,7 @@ pub mod head;
 mod hop;
 mod http1;
 
-use super::{deadline::ProbeError, tls, context::ProbeContext};
-use lvs_base::build_info;
-use lvs_model::{StatusRange, check::{http::{HttpCheck, HttpRequest, HttpVersion, authority}, secret::redacted_path}, verdict::{Cause, Reason}};
+use super::{context::ProbeContext, deadline::ProbeError, tls};
 use body::BodyCheck;
 use client::{from_hyper_error, send_http2};
 use hop::Hop;
@@ -19,6 +17,15 @@ use hyper::{
     body::{Bytes, Incoming},
     header::LOCATION,
 };
+use lvs_base::build_info;
+use lvs_model::{
+    StatusRange,
+    check::{
+        http::{HttpCheck, HttpRequest, HttpVersion, authority},
+        secret::redacted_path,
+    },
+    verdict::{Cause, Reason},
+};
 use rustls::pki_types::{DnsName, ServerName};
 use std::sync::LazyLock;
 use tokio::{
@@ -27,7 +34,8 @@ use tokio::{
 };
 
 /// The `User-Agent` of probes and webhook requests, by which operators recognise them in logs.
-pub(super) static DEFAULT_USER_AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build_info::version()));
+pub(super) static DEFAULT_USER_AGENT: LazyLock<String> =
+    LazyLock::new(|| format!("lvs-agent/{}", build_info::version()));
 
 /// Maximum number of redirects followed for one request.
 const MAX_REDIRECTS: usize = 10;
@@ -48,13 +56,20 @@ impl Outcome {
 }
 
 /// Runs all requests and returns their statuses. Secret files must already be resolved.
-pub(super) async fn probe(context: ProbeContext<'_>, check: &HttpCheck) -> Result<Reason, ProbeError> {
+pub(super) async fn probe(
+    context: ProbeContext<'_>,
+    check: &HttpCheck,
+) -> Result<Reason, ProbeError> {
     let (mut causes, mut last_note) = (Vec::new(), None);
     for request in check.requests() {
-        let result = follow(context, check, request).await.map_err(|fault| match check.further.is_empty() {
-            true => fault,
-            false => ProbeError { reason: fault.reason.labelled(redacted_path(&request.path)), ..fault },
-        });
+        let result =
+            follow(context, check, request).await.map_err(|fault| match check.further.is_empty() {
+                true => fault,
+                false => ProbeError {
+                    reason: fault.reason.labelled(redacted_path(&request.path)),
+                    ..fault
+                },
+            });
         let (status, note) = result?;
         causes.push(Cause::Passed(status.to_string()));
         last_note = note;
@@ -64,32 +79,52 @@ pub(super) async fn probe(context: ProbeContext<'_>, check: &HttpCheck) -> Resul
 }
 
 /// Sends a request and follows its redirects.
-async fn follow(context: ProbeContext<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(u16, Option<Cause>), ProbeError> {
+async fn follow(
+    context: ProbeContext<'_>,
+    check: &HttpCheck,
+    request: &HttpRequest,
+) -> Result<(u16, Option<Cause>), ProbeError> {
     let mut hop = Hop::first(context.address, check, request);
     for redirects in 0..=MAX_REDIRECTS {
-        let result = connect_and_send(ProbeContext { address: hop.address, ..context }, check.version, &hop).await;
-        let labelled = |fault: ProbeError| ProbeError { reason: fault.reason.labelled("after a redirect"), ..fault };
+        let result =
+            connect_and_send(ProbeContext { address: hop.address, ..context }, check.version, &hop)
+                .await;
+        let labelled = |fault: ProbeError| ProbeError {
+            reason: fault.reason.labelled("after a redirect"),
+            ..fault
+        };
         match if redirects == 0 { result } else { result.map_err(labelled) }? {
             (Outcome::Accepted(status), note) => return Ok((status, note)),
             (Outcome::Redirect(status, location), _) => {
-                hop = hop.redirected(status, &location).map_err(|why| ProbeError::failed(format!("status {status} {why}")))?;
+                hop = hop
+                    .redirected(status, &location)
+                    .map_err(|why| ProbeError::failed(format!("status {status} {why}")))?;
             }
         }
     }
     Err(ProbeError::failed(format!("more than {MAX_REDIRECTS} redirects")))
 }
 
-async fn connect_and_send(context: ProbeContext<'_>, version: HttpVersion, hop: &Hop<'_>) -> Result<(Outcome, Option<Cause>), ProbeError> {
+async fn connect_and_send(
+    context: ProbeContext<'_>,
+    version: HttpVersion,
+    hop: &Hop<'_>,
+) -> Result<(Outcome, Option<Cause>), ProbeError> {
     let stream = context.connect().await?;
-    let Some(settings) = &hop.tls else { return Ok((send_request(context, version, stream, hop).await?, None)) };
+    let Some(settings) = &hop.tls else {
+        return Ok((send_request(context, version, stream, hop).await?, None));
+    };
     let protocol = (version == HttpVersion::V2).then_some("h2");
     let host = DnsName::try_from(hop.host_name()).ok().filter(|_| settings.server_name.is_none());
     let sni = host.map(|host| ServerName::DnsName(host.to_owned()));
-    let (stream, note) = match tls::start_for(sni.clone(), stream, settings, protocol, &context).await {
+    let (stream, note) = match tls::start_for(sni.clone(), stream, settings, protocol, &context)
+        .await
+    {
         // Retry without SNI: some servers reject the name, or have a trusted certificate only for
         // their address.
         Err(fault) if sni.is_some() && Instant::now() < context.deadline.until => {
-            let unnamed = async { tls::start(context.connect().await?, settings, protocol, &context).await };
+            let unnamed =
+                async { tls::start(context.connect().await?, settings, protocol, &context).await };
             unnamed.await.map_err(|_| fault)?
         }
         started => started?,
@@ -104,7 +139,10 @@ async fn send_request<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     hop: &Hop<'_>,
 ) -> Result<Outcome, ProbeError> {
     if version == HttpVersion::V2 {
-        return send_http2(context, stream, http2_request(hop)?, |response| evaluate_http2(response, &hop.request)).await;
+        return send_http2(context, stream, http2_request(hop)?, |response| {
+            evaluate_http2(response, &hop.request)
+        })
+        .await;
     }
     let outcome = http1::exchange(context.deadline, &mut stream, version, hop).await;
     if hop.tls.is_some() {
@@ -118,18 +156,27 @@ async fn send_request<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 fn headers(request: &HttpRequest) -> impl Iterator<Item = (&str, String)> {
     // Servers may refuse these methods without a length (RFC 9110 §8.6).
     let has_body = request.send.is_some() || matches!(&*request.method, "POST" | "PUT" | "PATCH");
-    let length = has_body.then(|| ("content-length", request.send.as_ref().map_or(0, String::len).to_string()));
+    let length = has_body
+        .then(|| ("content-length", request.send.as_ref().map_or(0, String::len).to_string()));
     let defaults = [("user-agent", DEFAULT_USER_AGENT.clone()), ("accept", "*/*".to_owned())];
     let defaults = defaults.into_iter().filter(|(name, _)| !request.headers.contains_key(*name));
-    defaults.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.clone()))).chain(length)
+    defaults
+        .chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.clone())))
+        .chain(length)
 }
 
 /// Evaluates the status and `Location` of a response.
-fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result<Outcome, ProbeError> {
+fn outcome(
+    status: u16,
+    location: Option<&[u8]>,
+    wanted: &HttpRequest,
+) -> Result<Outcome, ProbeError> {
     if wanted.status.iter().any(|range| range.contains(status)) {
         return Ok(Outcome::Accepted(status));
     }
-    if let Some(location) = location.filter(|_| wanted.follow_redirects && (300..400).contains(&status)) {
+    if let Some(location) =
+        location.filter(|_| wanted.follow_redirects && (300..400).contains(&status))
+    {
         return Ok(Outcome::Redirect(status, location.to_vec()));
     }
     let wanted: Vec<String> = wanted.status.iter().map(StatusRange::to_string).collect();
@@ -140,21 +187,35 @@ fn http2_request(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeError> {
     let request = &*hop.request;
     let uri = match authority(&request.path) {
         Some(_) => request.path.clone(),
-        None => format!("{}://{}{}", if hop.tls.is_some() { "https" } else { "http" }, hop.host, request.path),
+        None => format!(
+            "{}://{}{}",
+            if hop.tls.is_some() { "https" } else { "http" },
+            hop.host,
+            request.path
+        ),
     };
-    let message = Request::builder().method(request.method.as_str()).version(Version::HTTP_2).uri(uri);
-    let message = headers(request).fold(message, |message, (name, value)| message.header(name, value));
+    let message =
+        Request::builder().method(request.method.as_str()).version(Version::HTTP_2).uri(uri);
+    let message =
+        headers(request).fold(message, |message, (name, value)| message.header(name, value));
     message.body(Full::from(request.send.clone().unwrap_or_default())).map_err(ProbeError::skipped)
 }
 
-async fn evaluate_http2(response: Response<Incoming>, wanted: &HttpRequest) -> Result<Outcome, ProbeError> {
+async fn evaluate_http2(
+    response: Response<Incoming>,
+    wanted: &HttpRequest,
+) -> Result<Outcome, ProbeError> {
     let location = response.headers().get(LOCATION).map(|location| location.as_bytes());
     let outcome = outcome(response.status().as_u16(), location, wanted)?;
     let (mut body, mut check) = (response.into_body(), outcome.body_check(wanted));
     while check.wants_more()
         && let Some(frame) = body.frame().await
     {
-        frame.map_err(|error| from_hyper_error(&error))?.data_ref().into_iter().for_each(|bytes| check.feed(bytes));
+        frame
+            .map_err(|error| from_hyper_error(&error))?
+            .data_ref()
+            .into_iter()
+            .for_each(|bytes| check.feed(bytes));
     }
     check.finish().map(|()| outcome)
 }

@@ -46,7 +46,8 @@ impl SockDiag {
         loop {
             response.clear();
             self.socket.recv(&mut response, 0)?;
-            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&response).map_err(io::Error::other)?;
+            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&response)
+                .map_err(io::Error::other)?;
             // A leftover response to an earlier request.
             if message.header.sequence_number != self.sequence {
                 continue;
@@ -64,22 +65,37 @@ impl SockDiag {
 }
 
 fn request(transport: Transport, local: SocketAddr, sequence: u32) -> Vec<u8> {
-    let (family, id) = if local.is_ipv4() { (AF_INET, SocketId::new_v4()) } else { (AF_INET6, SocketId::new_v6()) };
+    let (family, id) = if local.is_ipv4() {
+        (AF_INET, SocketId::new_v4())
+    } else {
+        (AF_INET6, SocketId::new_v6())
+    };
     let (port, address) = (local.port(), local.ip());
     let (protocol, states, socket_id) = match transport {
-        Transport::Tcp => {
-            (IPPROTO_TCP, StateFlags::LISTEN, SocketId { source_port: port, source_address: address, cookie: NO_COOKIE, ..id })
-        }
+        Transport::Tcp => (
+            IPPROTO_TCP,
+            StateFlags::LISTEN,
+            SocketId { source_port: port, source_address: address, cookie: NO_COOKIE, ..id },
+        ),
         // For UDP the local address goes in the destination fields (`udp_dump_one` in
         // net/ipv4/udp_diag.c). The empty source excludes connected sockets.
-        Transport::Udp => {
-            (IPPROTO_UDP, StateFlags::CLOSE, SocketId { destination_port: port, destination_address: address, cookie: NO_COOKIE, ..id })
-        }
+        Transport::Udp => (
+            IPPROTO_UDP,
+            StateFlags::CLOSE,
+            SocketId {
+                destination_port: port,
+                destination_address: address,
+                cookie: NO_COOKIE,
+                ..id
+            },
+        ),
     };
-    let inet_request = InetRequest { family, protocol, extensions: ExtensionFlags::empty(), states, socket_id };
+    let inet_request =
+        InetRequest { family, protocol, extensions: ExtensionFlags::empty(), states, socket_id };
     let mut header = NetlinkHeader::default();
     (header.flags, header.sequence_number) = (NLM_F_REQUEST, sequence);
-    let mut message = NetlinkMessage::new(header, SockDiagMessage::InetRequest(inet_request).into());
+    let mut message =
+        NetlinkMessage::new(header, SockDiagMessage::InetRequest(inet_request).into());
     message.finalize();
     let mut bytes = vec![0; message.buffer_len()];
     message.serialize(&mut bytes);
@@ -95,7 +111,11 @@ mod tests {
     fn assert_found_until_closed<S>(transport: Transport, local: SocketAddr, socket: S) {
         let mut listeners = SockDiag::open().unwrap();
         // An address that no other test uses.
-        let queried = if local.ip().is_unspecified() { SocketAddr::new([127, 3, 2, 2].into(), local.port()) } else { local };
+        let queried = if local.ip().is_unspecified() {
+            SocketAddr::new([127, 3, 2, 2].into(), local.port())
+        } else {
+            local
+        };
         assert!(listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
         drop(socket);
         assert!(!listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
@@ -117,6 +137,11 @@ mod tests {
     fn connected_udp_socket_is_no_listener() {
         let socket = UdpSocket::bind("127.3.2.2:0").unwrap();
         socket.connect("127.0.0.1:9").unwrap();
-        assert!(!SockDiag::open().unwrap().is_listening(Transport::Udp, socket.local_addr().unwrap()).unwrap());
+        assert!(
+            !SockDiag::open()
+                .unwrap()
+                .is_listening(Transport::Udp, socket.local_addr().unwrap())
+                .unwrap()
+        );
     }
 }

@@ -1,14 +1,15 @@
 //! Probe implementations. Each makes one attempt and returns one result within its timeout.
 
-mod deadline;
 mod connection;
+mod context;
+mod deadline;
 pub mod dns;
+mod file;
 pub(crate) mod file_watch;
 mod files;
 mod grpc;
 pub mod http;
 pub(crate) mod listeners;
-mod file;
 mod packets;
 pub mod ping;
 pub(crate) mod post;
@@ -22,6 +23,5 @@ pub mod script_runner;
 mod tcp;
 mod tls;
 pub(crate) mod track;
-mod context;
 
 pub use probe::probe;

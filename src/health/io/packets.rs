@@ -1,7 +1,10 @@
 //! Typed messages between two local processes over a `SOCK_SEQPACKET` socket pair (unix(7)).
 
 use lvs_model::codec::{self, CodecError};
-use rustix::{io::Errno, net::{RecvFlags, SendFlags, recv, send}};
+use rustix::{
+    io::Errno,
+    net::{RecvFlags, SendFlags, recv, send},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{io, os::fd::OwnedFd};
 use tokio::io::unix::AsyncFd;
@@ -40,7 +43,9 @@ impl PacketSocket {
         let bytes = codec::encode(value, limit)?;
         loop {
             let mut ready = self.fd.writable().await.map_err(PacketError::Socket)?;
-            match ready.try_io(|fd| Ok(send(fd, &bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?)) {
+            match ready
+                .try_io(|fd| Ok(send(fd, &bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?))
+            {
                 Ok(sent) => return sent.map(drop).map_err(PacketError::Socket),
                 Err(_would_block) => {}
             }
@@ -48,7 +53,10 @@ impl PacketSocket {
     }
 
     /// Receives the next value, or `None` once the peer has closed. Cancel-safe.
-    pub async fn receive<T: DeserializeOwned>(&self, limit: usize) -> Result<Option<T>, PacketError> {
+    pub async fn receive<T: DeserializeOwned>(
+        &self,
+        limit: usize,
+    ) -> Result<Option<T>, PacketError> {
         // One extra byte detects an oversized packet.
         let mut buffer = vec![0; limit + 1];
         loop {
@@ -56,7 +64,9 @@ impl PacketSocket {
             match ready.try_io(|fd| Ok(recv(fd, &mut buffer[..], RecvFlags::DONTWAIT)?.0)) {
                 Ok(Ok(0)) => return Ok(None),
                 // The peer closed with packets unread.
-                Ok(Err(error)) if error.raw_os_error() == Some(Errno::CONNRESET.raw_os_error()) => return Ok(None),
+                Ok(Err(error)) if error.raw_os_error() == Some(Errno::CONNRESET.raw_os_error()) => {
+                    return Ok(None);
+                }
                 Ok(Ok(length)) => return Ok(Some(codec::decode(&buffer[..length], limit)?)),
                 Ok(Err(error)) => return Err(PacketError::Socket(error)),
                 Err(_would_block) => {}

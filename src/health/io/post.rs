@@ -1,13 +1,12 @@
 //! One HTTP request for a webhook, with the connections, TLS and file access of the HTTP check.
 
 use super::{
+    context::ProbeContext,
     deadline::{ProbeDeadline, ProbeError},
     files,
     http::{DEFAULT_USER_AGENT, client::from_hyper_error},
     tls,
-    context::ProbeContext,
 };
-use lvs_model::{ProbeSource, check::tls::TlsCheck, WebhookUrl};
 use futures_util::{FutureExt, TryFutureExt};
 use http_body_util::{BodyExt, Full};
 use hyper::{
@@ -17,6 +16,7 @@ use hyper::{
     header::{CONNECTION, CONTENT_TYPE, HOST, USER_AGENT},
 };
 use hyper_util::rt::TokioIo;
+use lvs_model::{ProbeSource, WebhookUrl, check::tls::TlsCheck};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -67,13 +67,26 @@ impl Connection {
     ///
     /// # Errors
     /// The connection or the handshake failed.
-    pub async fn open(address: SocketAddr, url: &WebhookUrl, ca: &str, deadline: Deadline) -> Result<Self, String> {
-        let context = ProbeContext { address, source: &ProbeSource::default(), deadline: deadline.to_probe_deadline() };
+    pub async fn open(
+        address: SocketAddr,
+        url: &WebhookUrl,
+        ca: &str,
+        deadline: Deadline,
+    ) -> Result<Self, String> {
+        let context = ProbeContext {
+            address,
+            source: &ProbeSource::default(),
+            deadline: deadline.to_probe_deadline(),
+        };
         let stream = context.connect().await.map_err(reason)?;
         if !url.is_tls {
             return Ok(Self(Box::new(stream)));
         }
-        let settings = TlsCheck { server_name: Some(url.host.clone()), ca: Some(ca.to_owned()), ..TlsCheck::default() };
+        let settings = TlsCheck {
+            server_name: Some(url.host.clone()),
+            ca: Some(ca.to_owned()),
+            ..TlsCheck::default()
+        };
         let (stream, _) = tls::start(stream, &settings, None, &context).await.map_err(reason)?;
         Ok(Self(Box::new(stream)))
     }
@@ -98,14 +111,28 @@ impl Connection {
             .map_err(|error| error.to_string())?;
         request.headers_mut().extend(headers.clone());
         let mut client = http1::Builder::new();
-        client.ignore_invalid_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
-        let (mut sender, connection) = client.handshake(TokioIo::new(self.0)).await.map_err(|error| reason(from_hyper_error(&error)))?;
+        client
+            .ignore_invalid_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true);
+        let (mut sender, connection) = client
+            .handshake(TokioIo::new(self.0))
+            .await
+            .map_err(|error| reason(from_hyper_error(&error)))?;
         let exchange = async {
             let response = sender.send_request(request).map_err(|error| from_hyper_error(&error));
-            let (head, body) = deadline.to_probe_deadline().run("request", response).await.map_err(reason)?.into_parts();
+            let (head, body) = deadline
+                .to_probe_deadline()
+                .run("request", response)
+                .await
+                .map_err(reason)?
+                .into_parts();
             // The status counts even if the body breaks off.
             let mut bytes = Vec::new();
-            let _ = timeout_at(deadline.until.min(Instant::now() + BODY_TIMEOUT), read_body(body, &mut bytes)).await;
+            let _ = timeout_at(
+                deadline.until.min(Instant::now() + BODY_TIMEOUT),
+                read_body(body, &mut bytes),
+            )
+            .await;
             Ok(Response::from_parts(head, bytes))
         };
         // The connection only has to be polled. Its errors reach the exchange.
@@ -151,7 +178,10 @@ mod tests {
             stream.write_all(b"no TLS here").await.unwrap();
         });
         let url = format!("https://{address}/").parse().unwrap();
-        let error = Connection::open(address, &url, ca, Deadline::after(Duration::from_secs(10))).await.err().unwrap();
+        let error = Connection::open(address, &url, ca, Deadline::after(Duration::from_secs(10)))
+            .await
+            .err()
+            .unwrap();
         assert!(error.starts_with("TLS: "), "{error}");
         served.await.unwrap();
     }

@@ -1,20 +1,28 @@
 //! Runs one probe of any check type.
 
 use super::{
+    connection,
+    context::ProbeContext,
     deadline::{ProbeDeadline, ProbeError, passed},
-    connection, dns, files, http, file, ping, protocol,
+    dns, file, files, http, ping, protocol,
     script_client::ScriptRunner,
     tcp,
-    context::ProbeContext,
 };
 use crate::{hysteresis::ProbeOutcome, observer::ProbeResult};
-use lvs_model::{Check, CheckKind, Weight, check::server_file_path, state::Target, verdict::Reason};
+use lvs_model::{
+    Check, CheckKind, Weight, check::server_file_path, state::Target, verdict::Reason,
+};
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
 /// Probes `target` at `address`. Returns within the check's timeout, or slightly later for a script
 /// that times out.
-pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr, check: &Check) -> ProbeResult {
+pub async fn probe(
+    scripts: &ScriptRunner,
+    target: &Target,
+    address: SocketAddr,
+    check: &Check,
+) -> ProbeResult {
     let started = Instant::now();
     let deadline = ProbeDeadline { total: check.timeout, until: started + check.timeout };
     let context = ProbeContext { address, source: &check.source, deadline };
@@ -27,8 +35,15 @@ pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr,
         dispatch(scripts, target, context, resolved.as_deref().unwrap_or(&check.kind)).await
     };
     match result.await {
-        Ok((reason_text, weight)) => ProbeResult { outcome: ProbeOutcome::Passed, reason: reason_text, weight, took: started.elapsed() },
-        Err(ProbeError { outcome, reason: reason_text }) => ProbeResult { outcome, reason: reason_text, weight: None, took: started.elapsed() },
+        Ok((reason_text, weight)) => ProbeResult {
+            outcome: ProbeOutcome::Passed,
+            reason: reason_text,
+            weight,
+            took: started.elapsed(),
+        },
+        Err(ProbeError { outcome, reason: reason_text }) => {
+            ProbeResult { outcome, reason: reason_text, weight: None, took: started.elapsed() }
+        }
     }
 }
 
@@ -52,11 +67,23 @@ async fn dispatch(
         CheckKind::Protocol(check) => Box::pin(protocol::probe(context, check)).await,
         CheckKind::Dns(check) => Box::pin(dns::probe(context, check)).await.map(plain),
         CheckKind::Script { script, args, dynamic_weight, .. } => {
-            let run = Box::pin(scripts.probe(target, context.address, script, args, *dynamic_weight, context.deadline.total));
+            let run = Box::pin(scripts.probe(
+                target,
+                context.address,
+                script,
+                args,
+                *dynamic_weight,
+                context.deadline.total,
+            ));
             return run.await.map(weighted);
         }
         CheckKind::File { path } => {
-            return Box::pin(file::probe(&server_file_path(path, &target.server), context.deadline)).await.map(weighted);
+            return Box::pin(file::probe(
+                &server_file_path(path, &target.server),
+                context.deadline,
+            ))
+            .await
+            .map(weighted);
         }
     };
     Ok((reason?, None))
@@ -68,7 +95,11 @@ pub(super) mod tests {
     use std::time::Duration;
 
     /// Runs a probe without a script runner.
-    pub(in crate) async fn run_probe(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
+    pub(crate) async fn run_probe(
+        address: SocketAddr,
+        kind: CheckKind,
+        timeout_ms: u64,
+    ) -> ProbeResult {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
         let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::new(kind) };
         probe(&ScriptRunner::off(), &target, address, &check).await

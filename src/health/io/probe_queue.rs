@@ -1,8 +1,8 @@
 //! Limits the number of concurrent probes and queues the rest.
 
 use super::prober::{ProbedTarget, Prober, probe_for};
-use lvs_model::shared::Shared;
 use crate::{assign::Assignment, observer::ProbeResult};
+use lvs_model::shared::Shared;
 use std::{collections::VecDeque, future::pending, panic::resume_unwind, time::Duration};
 use tokio::{
     task::{JoinError, JoinSet},
@@ -44,7 +44,14 @@ pub struct ProbeQueue<P> {
 impl<P: Prober> ProbeQueue<P> {
     pub fn new(prober: P) -> Self {
         let (in_flight, waiting) = (JoinSet::new(), VecDeque::new());
-        Self { prober, in_flight, window: 0, window_start: Instant::now(), started_in_window: 0, waiting }
+        Self {
+            prober,
+            in_flight,
+            window: 0,
+            window_start: Instant::now(),
+            started_in_window: 0,
+            waiting,
+        }
     }
 
     /// Queues one probe for all of `targets`; see [`probe_for`].
@@ -78,7 +85,8 @@ impl<P: Prober> ProbeQueue<P> {
     fn start(&mut self) {
         while !self.waiting.is_empty() && self.in_flight.len() < MAX_PROBES && self.may_start() {
             let Some((assignment, targets)) = self.waiting.pop_front() else { return };
-            let (window, probe) = (self.window, probe_for(self.prober.clone(), assignment, targets));
+            let (window, probe) =
+                (self.window, probe_for(self.prober.clone(), assignment, targets));
             self.started_in_window += 1;
             self.in_flight.spawn(async move { (window, probe.await) });
         }

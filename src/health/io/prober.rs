@@ -1,19 +1,33 @@
 //! Runs one probe for all targets that share a check, then each target's in-path check.
 
 use super::{probe::probe, script_client::ScriptRunner};
-use lvs_model::{shared::Shared, state::Target, verdict::Reason};
-use crate::{assign::{Assignment, TargetCheck}, hysteresis::ProbeOutcome, in_path::{InPath, ServerInPath}, observer::ProbeResult, path_probe::{PathProber, PathProbe, packets::ProbeDestination}};
+use crate::{
+    assign::{Assignment, TargetCheck},
+    hysteresis::ProbeOutcome,
+    in_path::{InPath, ServerInPath},
+    observer::ProbeResult,
+    path_probe::{PathProbe, PathProber, packets::ProbeDestination},
+};
 use futures_util::future::join_all;
+use lvs_model::{shared::Shared, state::Target, verdict::Reason};
 use std::{future::Future, time::Duration};
 
 /// The I/O behind the health task, replaced in tests.
 pub trait Prober: Clone + Send + Sync + 'static {
     /// Probes one target. Returns within the check's timeout, or slightly later for a script.
-    fn probe(&self, target: &Target, assignment: &Assignment) -> impl Future<Output = ProbeResult> + Send;
+    fn probe(
+        &self,
+        target: &Target,
+        assignment: &Assignment,
+    ) -> impl Future<Output = ProbeResult> + Send;
 
     /// Runs the in-path check of a server whose probe passed. Returns the failure, or `None` if
     /// this node detects none.
-    fn check_in_path(&self, asked: &ServerInPath, reply_timeout: Duration) -> impl Future<Output = Option<Reason>> + Send;
+    fn check_in_path(
+        &self,
+        asked: &ServerInPath,
+        reply_timeout: Duration,
+    ) -> impl Future<Output = Option<Reason>> + Send;
 }
 
 /// Probes over the network or through the script runner.
@@ -29,9 +43,15 @@ impl Prober for NetworkProber {
         probe(&self.scripts, target, assignment.address, &assignment.check).await
     }
 
-    async fn check_in_path(&self, (server, asked): &ServerInPath, reply_timeout: Duration) -> Option<Reason> {
+    async fn check_in_path(
+        &self,
+        (server, asked): &ServerInPath,
+        reply_timeout: Duration,
+    ) -> Option<Reason> {
         let (server, forward) = (*server, asked.forward);
-        let ask = |to: ProbeDestination| self.path_prober.probe(PathProbe { server, forward, to, timeout: reply_timeout });
+        let ask = |to: ProbeDestination| {
+            self.path_prober.probe(PathProbe { server, forward, to, timeout: reply_timeout })
+        };
         asked.fault(&join_all(asked.destinations(server).into_iter().map(ask)).await)
     }
 }
@@ -55,19 +75,34 @@ pub async fn probe_for<P: Prober>(
     let Some(first) = targets.first() else { return Vec::new() };
     let result = prober.probe(&first.check.target, &assignment).await;
     let (prober, result, check) = (&prober, &result, &assignment.check);
-    let reply_timeout = if check.kind.uses_network() { InPath::reply_timeout(result.took, check.timeout) } else { check.timeout };
+    let reply_timeout = if check.kind.uses_network() {
+        InPath::reply_timeout(result.took, check.timeout)
+    } else {
+        check.timeout
+    };
     let evaluate = |probed: ProbedTarget| async move {
-        let fault = match probed.in_path.as_ref().filter(|_| result.outcome == ProbeOutcome::Passed) {
+        let fault = match probed.in_path.as_ref().filter(|_| result.outcome == ProbeOutcome::Passed)
+        {
             Some(in_path) => prober.check_in_path(in_path, reply_timeout).await,
             None => None,
         };
         let target_result = match fault {
             // A missing NAT return path is only a warning: the server may have routes to all of its
             // real clients.
-            Some(note) if probed.in_path.as_ref().is_some_and(|(_, in_path)| in_path.returns_to.is_some()) => {
-                ProbeResult { reason: [note, result.reason.clone()].into_iter().collect(), ..result.clone() }
+            Some(note)
+                if probed
+                    .in_path
+                    .as_ref()
+                    .is_some_and(|(_, in_path)| in_path.returns_to.is_some()) =>
+            {
+                ProbeResult {
+                    reason: [note, result.reason.clone()].into_iter().collect(),
+                    ..result.clone()
+                }
             }
-            Some(what) => ProbeResult { outcome: ProbeOutcome::Failed, reason: what, ..result.clone() },
+            Some(what) => {
+                ProbeResult { outcome: ProbeOutcome::Failed, reason: what, ..result.clone() }
+            }
             None => result.clone(),
         };
         (probed, target_result)

@@ -1,7 +1,7 @@
 //! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
 
-use lvs_base::io::plain_file;
 use crate::process_watch::ProcessState;
+use lvs_base::io::plain_file;
 use lvs_model::check::process::ProcessCheck;
 use rustix::{
     io::Errno,
@@ -41,7 +41,8 @@ impl Process {
         };
         // A zombie keeps its PID until it is reaped.
         let stat = fs::read_to_string(format!("/proc/{number}/stat")).unwrap_or_default();
-        let has_ended = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
+        let has_ended =
+            stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
         Ok((!has_ended).then_some(Self { pid: number, pidfd: end }))
     }
 
@@ -51,7 +52,9 @@ impl Process {
     /// epoll(7) cannot take another descriptor.
     pub fn watch(self) -> io::Result<WatchedProcess> {
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
-        Ok(WatchedProcess(unsafe { AsyncFd::register_with_interest(self.pidfd, Interest::READABLE) }?))
+        Ok(WatchedProcess(unsafe {
+            AsyncFd::register_with_interest(self.pidfd, Interest::READABLE)
+        }?))
     }
 }
 
@@ -65,7 +68,9 @@ impl WatchedProcess {
 
 /// Looks up each process once. This may read the name of every process, so call it on a blocking
 /// thread.
-pub fn find(wanted: BTreeSet<ProcessCheck>) -> BTreeMap<ProcessCheck, Result<Process, ProcessState>> {
+pub fn find(
+    wanted: BTreeSet<ProcessCheck>,
+) -> BTreeMap<ProcessCheck, Result<Process, ProcessState>> {
     let named = wanted.iter().filter_map(|process| match process {
         ProcessCheck::Name(name) => Some(name.as_str()),
         ProcessCheck::Pidfile(_) => None,
@@ -73,7 +78,9 @@ pub fn find(wanted: BTreeSet<ProcessCheck>) -> BTreeMap<ProcessCheck, Result<Pro
     let mut by_name = by_names(&named.collect());
     let found = wanted.into_iter().map(|process| {
         let found = match &process {
-            ProcessCheck::Name(name) => by_name.remove(name).unwrap_or_else(|| Err(no_process(name))),
+            ProcessCheck::Name(name) => {
+                by_name.remove(name).unwrap_or_else(|| Err(no_process(name)))
+            }
             ProcessCheck::Pidfile(path) => by_pidfile(path),
         };
         (process, found)
@@ -95,13 +102,19 @@ fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessS
     let mut found = BTreeMap::new();
     let entries = if names.is_empty() { None } else { fs::read_dir("/proc").ok() };
     for entry in entries.into_iter().flatten().flatten() {
-        let Some(number) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-        let Some(name) = name_of(number).filter(|name| names.contains(name.as_str()) && !found.contains_key(name)) else {
+        let Some(number) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
+            continue;
+        };
+        let Some(name) = name_of(number)
+            .filter(|name| names.contains(name.as_str()) && !found.contains_key(name))
+        else {
             continue;
         };
         match Process::open(number) {
             // The PID may have been reused meanwhile.
-            Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => drop(found.insert(name, Ok(process))),
+            Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => {
+                drop(found.insert(name, Ok(process)))
+            }
             Ok(_) => {}
             Err(error) => drop(found.insert(name, Err(watch_error(number, &error)))),
         }
@@ -123,7 +136,8 @@ fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
         ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
         _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
     })?;
-    let number = number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
+    let number =
+        number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
     let process = Process::open(number).map_err(|error| watch_error(number, &error))?;
     process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
 }
@@ -132,7 +146,11 @@ fn read_pidfile(path: &str) -> io::Result<Option<i32>> {
     let mut bytes = Vec::new();
     plain_file::open(path)?.take(PIDFILE_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    Ok(text.split_whitespace().next().and_then(|number| number.parse().ok()).filter(|number| *number > 0))
+    Ok(text
+        .split_whitespace()
+        .next()
+        .and_then(|number| number.parse().ok())
+        .filter(|number| *number > 0))
 }
 
 fn watch_error(number: i32, error: &io::Error) -> ProcessState {
@@ -153,9 +171,15 @@ mod tests {
         let path = std::env::temp_dir().join(format!("lvs-process-{}.pid", std::process::id()));
         let pidfile = ProcessCheck::Pidfile(path.display().to_string());
         let missing = |why: &str| ProcessState::Missing(why.to_owned());
-        assert_eq!(find_one(pidfile.clone()).unwrap_err(), missing(&format!("{} does not exist", path.display())));
+        assert_eq!(
+            find_one(pidfile.clone()).unwrap_err(),
+            missing(&format!("{} does not exist", path.display()))
+        );
         fs::write(&path, "soon\n").unwrap();
-        assert_eq!(find_one(pidfile.clone()).unwrap_err(), missing(&format!("{} does not contain a PID", path.display())));
+        assert_eq!(
+            find_one(pidfile.clone()).unwrap_err(),
+            missing(&format!("{} does not contain a PID", path.display()))
+        );
 
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         fs::write(&path, format!(" {}\nmore", child.id())).unwrap();

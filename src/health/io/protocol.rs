@@ -1,13 +1,22 @@
 //! Runs a built-in protocol check by driving its [`Conversation`] over a connection.
 
 use super::{
-    deadline::ProbeError,
     connection::ProbeConnection,
-    files, grpc,
     context::{ProbeContext, unable},
+    deadline::ProbeError,
+    files, grpc,
 };
-use crate::protocols::{self, ProbeParams, conversation::{Conversation, Action}};
-use lvs_model::{check::{protocol::{AppProtocol, ProtocolCheck}, tls::TlsCheck}, verdict::Reason};
+use crate::protocols::{
+    self, ProbeParams,
+    conversation::{Action, Conversation},
+};
+use lvs_model::{
+    check::{
+        protocol::{AppProtocol, ProtocolCheck},
+        tls::TlsCheck,
+    },
+    verdict::Reason,
+};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -34,20 +43,35 @@ impl From<ProbeError> for AttemptError {
     }
 }
 
-pub(super) async fn probe(context: ProbeContext<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeError> {
+pub(super) async fn probe(
+    context: ProbeContext<'_>,
+    check: &ProtocolCheck,
+) -> Result<Reason, ProbeError> {
     if check.protocol == AppProtocol::Grpc {
         return grpc::probe(context, check).await;
     }
     let password = files::password(check.password_file.as_deref(), context.deadline).await?;
     let secret = files::password(check.secret_file.as_deref(), context.deadline).await?;
-    let (password, secret) = (password.as_deref().map(Vec::as_slice), secret.as_deref().map(Vec::as_slice));
+    let (password, secret) =
+        (password.as_deref().map(Vec::as_slice), secret.as_deref().map(Vec::as_slice));
     let mut prefers_tls = true;
     loop {
-        let connection = ProbeConnection::connect(context, check.transport, password.into_iter().collect()).await?;
+        let connection =
+            ProbeConnection::connect(context, check.transport, password.into_iter().collect())
+                .await?;
         let name_index = user_name_indexes().get(&context.address).copied().unwrap_or_default();
         let (local, server) = (connection.local, context.address);
-        let params = ProbeParams { local, server, password, secret, random: rand::random(), prefers_tls, user_name_index: name_index };
-        let mut conversation = protocols::conversation(check, &params).expect("gRPC was handled above");
+        let params = ProbeParams {
+            local,
+            server,
+            password,
+            secret,
+            random: rand::random(),
+            prefers_tls,
+            user_name_index: name_index,
+        };
+        let mut conversation =
+            protocols::conversation(check, &params).expect("gRPC was handled above");
         let result = drive(connection, check, conversation.as_mut(), context.deadline.until).await;
         if conversation.wants_another_name() {
             let mut names = user_name_indexes();
@@ -86,8 +110,13 @@ async fn drive(
             Action::StartTls(request) => {
                 connection.send(&request).await?;
                 let is_optional = check.tls.is_none();
-                connection = match connection.start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default())).await {
-                    Err(_) if is_optional && Instant::now() < deadline => return Err(AttemptError::TlsRefused),
+                connection = match connection
+                    .start_tls(check.tls.as_ref().unwrap_or(&TlsCheck::default()))
+                    .await
+                {
+                    Err(_) if is_optional && Instant::now() < deadline => {
+                        return Err(AttemptError::TlsRefused);
+                    }
                     secured => secured?,
                 };
                 reaction = conversation.begin();
@@ -96,12 +125,17 @@ async fn drive(
             Action::RetryWithoutTls => return Err(AttemptError::TlsRefused),
             Action::Pass(goodbye) => break goodbye,
             Action::Refused(response) => {
-                return Err(ProbeError::failed(format!("unexpected response: {}", connection.render(&response))).into());
+                return Err(ProbeError::failed(format!(
+                    "unexpected response: {}",
+                    connection.render(&response)
+                ))
+                .into());
             }
             Action::Failed(why) => return Err(ProbeError::failed(why).into()),
             Action::Unable(why) => return Err(unable(why.to_owned()).into()),
         }
-        reaction = match connection.message(|received| conversation.message_length(received)).await {
+        reaction = match connection.message(|received| conversation.message_length(received)).await
+        {
             Ok(message) => conversation.on_message(&message),
             Err(_) if connection.is_closed && conversation.is_closing() => Action::Pass(Vec::new()),
             Err(fault) => return Err(fault.into()),

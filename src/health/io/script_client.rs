@@ -1,11 +1,37 @@
 //! The worker's client of the script runner. Sends requests and routes each report to the waiting
 //! caller.
 
-use lvs_base::{io::{runner_channel::{RUNNER_FD, is_packet_socket, MAX_REPORT_BYTES}, inherit::{self, NotInherited}}, tasks::Tasks};
-use super::{deadline::ProbeError, packets::{PacketError, PacketSocket}};
-use crate::{hysteresis::ProbeOutcome, script::{RUNNER_EXITED, MAX_RUN_BYTES, SCRIPTS_DISABLED, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject, evaluate_exit, exit_weight}, secrets::masked, track::TrackResult};
-use lvs_model::{Event, GroupMove, ScriptName, TrackName, Weight, check::secret::split_argument, state::Target};
-use std::{collections::{BTreeSet, HashMap}, io, net::SocketAddr, os::fd::OwnedFd, sync::{Arc, Mutex}, time::Duration};
+use super::{
+    deadline::ProbeError,
+    packets::{PacketError, PacketSocket},
+};
+use crate::{
+    hysteresis::ProbeOutcome,
+    script::{
+        MAX_RUN_BYTES, RUNNER_EXITED, RunId, SCRIPTS_DISABLED, ScriptEnd, ScriptReport,
+        ScriptRequest, ScriptSubject, evaluate_exit, exit_weight,
+    },
+    secrets::masked,
+    track::TrackResult,
+};
+use lvs_base::{
+    io::{
+        inherit::{self, NotInherited},
+        runner_channel::{MAX_REPORT_BYTES, RUNNER_FD, is_packet_socket},
+    },
+    tasks::Tasks,
+};
+use lvs_model::{
+    Event, GroupMove, ScriptName, TrackName, Weight, check::secret::split_argument, state::Target,
+};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    net::SocketAddr,
+    os::fd::OwnedFd,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +61,10 @@ struct RunnerSocket {
 #[derive(Debug)]
 enum PendingReports {
     /// Report senders by run number, one per run in flight.
-    For { next: u64, reports: HashMap<u64, oneshot::Sender<ScriptReport>> },
+    For {
+        next: u64,
+        reports: HashMap<u64, oneshot::Sender<ScriptReport>>,
+    },
     RunnerGone,
 }
 
@@ -50,11 +79,16 @@ impl ScriptRunner {
     ///
     /// # Errors
     /// The inherited descriptor is unusable.
-    pub fn from_inherited(tasks: &Tasks, stop: &CancellationToken) -> Result<Self, RunnerChannelError> {
+    pub fn from_inherited(
+        tasks: &Tasks,
+        stop: &CancellationToken,
+    ) -> Result<Self, RunnerChannelError> {
         match inherit::take(RUNNER_FD) {
             Err(NotInherited::Unset) => Ok(Self::off()),
             Err(NotInherited::NotOpen) => Err(RunnerChannelError::NotASocket),
-            Ok(fd) if is_packet_socket(&fd) => Self::serve(fd, tasks, stop).map_err(RunnerChannelError::Socket),
+            Ok(fd) if is_packet_socket(&fd) => {
+                Self::serve(fd, tasks, stop).map_err(RunnerChannelError::Socket)
+            }
             Ok(_) => Err(RunnerChannelError::NotASocket),
         }
     }
@@ -65,7 +99,11 @@ impl ScriptRunner {
     /// The socket cannot be registered with the runtime.
     pub fn serve(fd: OwnedFd, tasks: &Tasks, stop: &CancellationToken) -> io::Result<Self> {
         let waiting = Mutex::new(PendingReports::For { next: 0, reports: HashMap::new() });
-        let line = Arc::new(RunnerSocket { packets: PacketSocket::new(fd)?, worker_id: rand::random(), waiting });
+        let line = Arc::new(RunnerSocket {
+            packets: PacketSocket::new(fd)?,
+            worker_id: rand::random(),
+            waiting,
+        });
         let (reading, stopped) = (line.clone(), stop.clone());
         tasks.spawn("script reports", stop, async move {
             read_reports(reading).await;
@@ -88,21 +126,37 @@ impl ScriptRunner {
         limit: Duration,
     ) -> Result<(String, Option<Weight>), ProbeError> {
         let Target { service, server } = target.clone();
-        let (ended, line) = self.run(ScriptSubject::Server { address, service, server }, script, args, limit).await;
+        let (ended, line) =
+            self.run(ScriptSubject::Server { address, service, server }, script, args, limit).await;
         if let Some(weight) = exit_weight(&ended).filter(|_| dynamic_weight) {
             return Ok((format!("weight {}", weight.0), Some(weight)));
         }
-        let secrets: Vec<&[u8]> = args.iter().filter_map(|arg| split_argument(arg).1).map(str::as_bytes).collect();
-        match evaluate_exit(ended, &String::from_utf8_lossy(&masked(line.as_bytes(), &secrets)), limit) {
+        let secrets: Vec<&[u8]> =
+            args.iter().filter_map(|arg| split_argument(arg).1).map(str::as_bytes).collect();
+        match evaluate_exit(
+            ended,
+            &String::from_utf8_lossy(&masked(line.as_bytes(), &secrets)),
+            limit,
+        ) {
             (ProbeOutcome::Passed, what) => Ok((what.to_string(), None)),
-            (outcome @ (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable), what) => Err(ProbeError { outcome, reason: what }),
+            (
+                outcome @ (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable),
+                what,
+            ) => Err(ProbeError { outcome, reason: what }),
         }
     }
 
     /// Runs the script of a track. A script that cannot be run counts as failed. Returns within
     /// `limit` plus [`GRACE`].
-    pub(super) async fn track(&self, track: &TrackName, script: &ScriptName, args: &[String], limit: Duration) -> TrackResult {
-        match self.run_and_evaluate(ScriptSubject::Track(track.clone()), script, args, limit).await {
+    pub(super) async fn track(
+        &self,
+        track: &TrackName,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> TrackResult {
+        match self.run_and_evaluate(ScriptSubject::Track(track.clone()), script, args, limit).await
+        {
             (ProbeOutcome::Passed, _) => TrackResult::Passed,
             (ProbeOutcome::Skipped, _) => TrackResult::Skipped,
             (ProbeOutcome::Failed | ProbeOutcome::Unable, why) => TrackResult::Failed(why),
@@ -113,7 +167,12 @@ impl ScriptRunner {
     ///
     /// # Errors
     /// The script could not be run or failed.
-    pub async fn notify_event(&self, script: &ScriptName, event: &Event, limit: Duration) -> Result<(), String> {
+    pub async fn notify_event(
+        &self,
+        script: &ScriptName,
+        event: &Event,
+        limit: Duration,
+    ) -> Result<(), String> {
         // The names of all nodes would not fit into a request.
         let event = Event { seen_by: BTreeSet::new(), ..event.clone() };
         match self.run_and_evaluate(ScriptSubject::Event(event), script, &[], limit).await {
@@ -127,22 +186,44 @@ impl ScriptRunner {
     ///
     /// # Errors
     /// The script could not be run or failed.
-    pub async fn notify_move(&self, script: &ScriptName, what: &GroupMove, limit: Duration) -> Result<(), String> {
-        match self.run_and_evaluate(ScriptSubject::Move(what.clone()), script, &what.args(), limit).await {
+    pub async fn notify_move(
+        &self,
+        script: &ScriptName,
+        what: &GroupMove,
+        limit: Duration,
+    ) -> Result<(), String> {
+        match self
+            .run_and_evaluate(ScriptSubject::Move(what.clone()), script, &what.args(), limit)
+            .await
+        {
             (ProbeOutcome::Passed, _) => Ok(()),
             (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable, why) => Err(why),
         }
     }
 
-    async fn run_and_evaluate(&self, subject: ScriptSubject, script: &ScriptName, args: &[String], limit: Duration) -> (ProbeOutcome, String) {
+    async fn run_and_evaluate(
+        &self,
+        subject: ScriptSubject,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> (ProbeOutcome, String) {
         let (ended, line) = self.run(subject, script, args, limit).await;
         let (outcome, reason) = evaluate_exit(ended, &line, limit);
         (outcome, reason.to_string())
     }
 
     /// Runs a script and returns how it ended and its first output line.
-    async fn run(&self, subject: ScriptSubject, script: &ScriptName, args: &[String], limit: Duration) -> (ScriptEnd, String) {
-        let Some(line) = &self.0 else { return (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), String::new()) };
+    async fn run(
+        &self,
+        subject: ScriptSubject,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> (ScriptEnd, String) {
+        let Some(line) = &self.0 else {
+            return (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), String::new());
+        };
         let (script, args) = (script.clone(), args.to_vec());
         let request = |id| ScriptRequest { id, script, args, timeout: limit, subject };
         let ScriptReport { ended, line, .. } = line.run(request, limit).await;
@@ -151,20 +232,40 @@ impl ScriptRunner {
 }
 
 impl RunnerSocket {
-    async fn run(&self, request: impl FnOnce(RunId) -> ScriptRequest, limit: Duration) -> ScriptReport {
+    async fn run(
+        &self,
+        request: impl FnOnce(RunId) -> ScriptRequest,
+        limit: Duration,
+    ) -> ScriptReport {
         let empty_report = |id, ended| ScriptReport { id, ended, line: String::new() };
         let Some(mut awaited) = self.register() else {
-            return empty_report(RunId { life: self.worker_id, number: 0 }, ScriptEnd::Unable(RUNNER_EXITED.to_owned()));
+            return empty_report(
+                RunId { life: self.worker_id, number: 0 },
+                ScriptEnd::Unable(RUNNER_EXITED.to_owned()),
+            );
         };
         let id = RunId { life: self.worker_id, number: awaited.number };
         let exchange = async {
             match self.packets.send(&request(id), MAX_RUN_BYTES).await {
-                Ok(()) => (&mut awaited.report).await.unwrap_or_else(|_| empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned()))),
-                Err(PacketError::Socket(_)) => empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned())),
-                Err(error @ PacketError::Codec(_)) => empty_report(id, ScriptEnd::Unable(error.to_string())),
+                Ok(()) => (&mut awaited.report).await.unwrap_or_else(|_| {
+                    empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned()))
+                }),
+                Err(PacketError::Socket(_)) => {
+                    empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned()))
+                }
+                Err(error @ PacketError::Codec(_)) => {
+                    empty_report(id, ScriptEnd::Unable(error.to_string()))
+                }
             }
         };
-        let hangs = || empty_report(id, ScriptEnd::Unable("the script runner is not responding: restart the agent".to_owned()));
+        let hangs = || {
+            empty_report(
+                id,
+                ScriptEnd::Unable(
+                    "the script runner is not responding: restart the agent".to_owned(),
+                ),
+            )
+        };
         timeout(limit + GRACE, exchange).await.unwrap_or_else(|_| hangs())
     }
 
@@ -186,7 +287,8 @@ impl RunnerSocket {
         if report.id.life != self.worker_id {
             return;
         }
-        if let PendingReports::For { reports, .. } = &mut *self.waiting.lock().expect("lock is not poisoned")
+        if let PendingReports::For { reports, .. } =
+            &mut *self.waiting.lock().expect("lock is not poisoned")
             && let Some(waiter) = reports.remove(&report.id.number)
         {
             // The caller may have given up meanwhile.
@@ -204,7 +306,9 @@ struct AwaitedReport<'a> {
 
 impl Drop for AwaitedReport<'_> {
     fn drop(&mut self) {
-        if let PendingReports::For { reports, .. } = &mut *self.socket.waiting.lock().expect("lock is not poisoned") {
+        if let PendingReports::For { reports, .. } =
+            &mut *self.socket.waiting.lock().expect("lock is not poisoned")
+        {
             reports.remove(&self.number);
         }
     }
@@ -214,8 +318,14 @@ async fn read_reports(line: Arc<RunnerSocket>) {
     loop {
         match line.packets.receive::<ScriptReport>(MAX_REPORT_BYTES).await {
             Ok(Some(report)) => line.deliver(report),
-            Err(error @ PacketError::Codec(_)) => tracing::warn!(%error, "invalid message from the script runner"),
-            Ok(None) => break tracing::error!("script runner exited, script checks are unavailable on this node: restart the agent"),
+            Err(error @ PacketError::Codec(_)) => {
+                tracing::warn!(%error, "invalid message from the script runner")
+            }
+            Ok(None) => {
+                break tracing::error!(
+                    "script runner exited, script checks are unavailable on this node: restart the agent"
+                );
+            }
             Err(PacketError::Socket(error)) => {
                 break tracing::error!(%error, "cannot read from the script runner, script checks are unavailable on this node: restart the agent");
             }
@@ -232,15 +342,28 @@ mod tests {
 
     fn runner() -> (ScriptRunner, PacketSocket) {
         let (worker, runner) = runner_channel::pair().unwrap();
-        (ScriptRunner::serve(worker, &Tasks::default(), &CancellationToken::new()).unwrap(), PacketSocket::new(runner).unwrap())
+        (
+            ScriptRunner::serve(worker, &Tasks::default(), &CancellationToken::new()).unwrap(),
+            PacketSocket::new(runner).unwrap(),
+        )
     }
 
-    fn spawn_probe(scripts: &ScriptRunner, script: &str) -> tokio::task::JoinHandle<Result<String, ProbeError>> {
+    fn spawn_probe(
+        scripts: &ScriptRunner,
+        script: &str,
+    ) -> tokio::task::JoinHandle<Result<String, ProbeError>> {
         let (scripts, script) = (scripts.clone(), script.parse().unwrap());
         tokio::spawn(async move {
             let target = Target { service: "sql".parse().unwrap(), server: "r1".parse().unwrap() };
             scripts
-                .probe(&target, "10.0.0.21:3306".parse().unwrap(), &script, &[], false, Duration::from_secs(1))
+                .probe(
+                    &target,
+                    "10.0.0.21:3306".parse().unwrap(),
+                    &script,
+                    &[],
+                    false,
+                    Duration::from_secs(1),
+                )
                 .await
                 .map(|(what, _)| what)
         })
@@ -266,9 +389,14 @@ mod tests {
         let a = request(&runner).await;
         let second = spawn_probe(&scripts, "b");
         let b = request(&runner).await;
-        let (address, service, server) = ("10.0.0.21:3306".parse().unwrap(), "sql".parse().unwrap(), "r1".parse().unwrap());
-        assert_eq!((a.script.as_str(), a.subject), ("a", ScriptSubject::Server { address, service, server }));
-        report(&runner, RunId { life: a.id.life.wrapping_add(1), ..a.id }, 9, "a former worker's").await;
+        let (address, service, server) =
+            ("10.0.0.21:3306".parse().unwrap(), "sql".parse().unwrap(), "r1".parse().unwrap());
+        assert_eq!(
+            (a.script.as_str(), a.subject),
+            ("a", ScriptSubject::Server { address, service, server })
+        );
+        report(&runner, RunId { life: a.id.life.wrapping_add(1), ..a.id }, 9, "a former worker's")
+            .await;
         report(&runner, b.id, 0, "").await;
         report(&runner, a.id, 2, "no").await;
         assert_eq!(second.await.unwrap(), Ok("exit 0".to_owned()));
@@ -288,9 +416,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn hung_runner_times_out() {
         let (scripts, _runner) = runner();
-        assert_eq!(spawn_probe(&scripts, "a").await.unwrap(), unable("the script runner is not responding: restart the agent"));
+        assert_eq!(
+            spawn_probe(&scripts, "a").await.unwrap(),
+            unable("the script runner is not responding: restart the agent")
+        );
         let Some(line) = &scripts.0 else { panic!("the client is connected") };
-        assert!(matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty()));
+        assert!(
+            matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty())
+        );
     }
 
     #[tokio::test]

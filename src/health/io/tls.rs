@@ -5,12 +5,15 @@ mod legacy;
 mod verify;
 
 use super::{
+    context::{ProbeContext, unable},
     deadline::{ProbeDeadline, ProbeError},
     files,
-    context::{ProbeContext, unable},
 };
-use lvs_model::{check::tls::{ClientCertificate, TlsCheck}, verdict::{Cause, CertificateExpiry}};
 use ecdsa::{P521Group, P521Key};
+use lvs_model::{
+    check::tls::{ClientCertificate, TlsCheck},
+    verdict::{Cause, CertificateExpiry},
+};
 use rustls::{
     AlertDescription, ClientConfig, Error, PeerIncompatible, SignatureScheme,
     client::{ResolvesClientCert, Resumption},
@@ -32,8 +35,10 @@ use verify::{Trust, Verifier};
 
 const NO_SHARED_SUITE: &str = "no shared cipher suite: enable ECDHE with AES-GCM on the server, or use a script check; \
                                CBC, DHE and RSA key exchange are not supported";
-const NO_SHARED_VERSION: &str = "no shared version: enable TLS 1.2 or 1.3 on the server, or use a script check";
-const CLIENT_REFUSED: &str = "the server requires a trusted client certificate: see `certificate` and `key`";
+const NO_SHARED_VERSION: &str =
+    "no shared version: enable TLS 1.2 or 1.3 on the server, or use a script check";
+const CLIENT_REFUSED: &str =
+    "the server requires a trusted client certificate: see `certificate` and `key`";
 
 /// Performs the TLS handshake on `stream`, offering `protocol` by ALPN if given. Also returns a
 /// warning about the server's certificate, if any.
@@ -56,7 +61,10 @@ pub(super) async fn start_for<S: AsyncRead + AsyncWrite + Unpin>(
     context: &ProbeContext<'_>,
 ) -> Result<(TlsStream<S>, Option<Cause>), ProbeError> {
     let names: Vec<ServerName<'static>> = match &tls.server_name {
-        Some(name) => vec![ServerName::try_from(name.clone()).map_err(|error| unable(format!("server_name {name}: {error}")))?],
+        Some(name) => vec![
+            ServerName::try_from(name.clone())
+                .map_err(|error| unable(format!("server_name {name}: {error}")))?,
+        ],
         None => host.into_iter().chain([ServerName::from(context.address.ip())]).collect(),
     };
     let sni = names[0].clone();
@@ -69,7 +77,8 @@ pub(super) async fn start_for<S: AsyncRead + AsyncWrite + Unpin>(
     let connector = TlsConnector::from(Arc::new(config(verifier, client.clone(), protocol)));
     let handshake = async {
         let connected = connector.connect(sni, stream).await;
-        connected.map_err(|error| handshake_error(&error, client.was_requested.load(Ordering::Relaxed)))
+        connected
+            .map_err(|error| handshake_error(&error, client.was_requested.load(Ordering::Relaxed)))
     };
     let stream = context.deadline.run("TLS handshake", handshake).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
@@ -81,7 +90,9 @@ pub(super) async fn start_for<S: AsyncRead + AsyncWrite + Unpin>(
 /// certificate only then.
 pub(super) fn late_alert(error: &io::Error) -> Option<ProbeError> {
     match error.get_ref()?.downcast_ref()? {
-        Error::AlertReceived(AlertDescription::CertificateRequired) => Some(ProbeError::failed(format!("TLS: {CLIENT_REFUSED}"))),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            Some(ProbeError::failed(format!("TLS: {CLIENT_REFUSED}")))
+        }
         Error::AlertReceived(_) => Some(ProbeError::failed(format!("TLS: {error}"))),
         _ => None,
     }
@@ -93,7 +104,8 @@ fn handshake_error(error: &io::Error, client_was_requested: bool) -> ProbeError 
         Some(Error::AlertReceived(HandshakeFailure)) if client_was_requested => CLIENT_REFUSED,
         Some(Error::AlertReceived(HandshakeFailure | InsufficientSecurity)) => NO_SHARED_SUITE,
         Some(
-            Error::AlertReceived(ProtocolVersion) | Error::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13),
+            Error::AlertReceived(ProtocolVersion)
+            | Error::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13),
         ) => NO_SHARED_VERSION,
         _ => &error.to_string(),
     };
@@ -104,37 +116,63 @@ fn config(verifier: Verifier, client: Arc<ClientIdentity>, protocol: Option<&str
     let mut provider = ring::default_provider();
     provider.kx_groups.push(&P521Group);
     let builder = ClientConfig::builder_with_provider(Arc::new(provider));
-    let builder = builder.with_protocol_versions(&[&TLS13, &TLS12]).expect("ring supports both versions");
-    let mut config = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_client_cert_resolver(client);
+    let builder =
+        builder.with_protocol_versions(&[&TLS13, &TLS12]).expect("ring supports both versions");
+    let mut config = builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_client_cert_resolver(client);
     config.resumption = Resumption::disabled();
     config.alpn_protocols = protocol.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
     config
 }
 
-async fn verifier(tls: &TlsCheck, names: Vec<ServerName<'static>>, deadline: ProbeDeadline) -> Result<Verifier, ProbeError> {
+async fn verifier(
+    tls: &TlsCheck,
+    names: Vec<ServerName<'static>>,
+    deadline: ProbeDeadline,
+) -> Result<Verifier, ProbeError> {
     let Some(path) = &tls.ca else { return Ok(Verifier(None)) };
-    let trust = Trust::new(certificates(path, deadline).await?, if tls.any_name { Vec::new() } else { names });
+    let trust = Trust::new(
+        certificates(path, deadline).await?,
+        if tls.any_name { Vec::new() } else { names },
+    );
     Ok(Verifier(Some(trust.map_err(|error| file_error(path, &error))?)))
 }
 
-async fn certificates(path: &str, deadline: ProbeDeadline) -> Result<Vec<CertificateDer<'static>>, ProbeError> {
+async fn certificates(
+    path: &str,
+    deadline: ProbeDeadline,
+) -> Result<Vec<CertificateDer<'static>>, ProbeError> {
     let pem = files::read(path, deadline).await?;
-    let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| file_error(path, &error))?;
+    let all: Vec<_> = CertificateDer::pem_slice_iter(&pem)
+        .collect::<Result<_, _>>()
+        .map_err(|error| file_error(path, &error))?;
     if all.is_empty() { Err(file_error(path, &"it contains no PEM certificate")) } else { Ok(all) }
 }
 
-async fn identity(client: &ClientCertificate, deadline: ProbeDeadline) -> Result<CertifiedKey, ProbeError> {
+async fn identity(
+    client: &ClientCertificate,
+    deadline: ProbeDeadline,
+) -> Result<CertifiedKey, ProbeError> {
     let chain = certificates(&client.certificate, deadline).await?;
-    let key =
-        PrivateKeyDer::from_pem_slice(&files::read(&client.key, deadline).await?).map_err(|error| file_error(&client.key, &error))?;
+    let key = PrivateKeyDer::from_pem_slice(&files::read(&client.key, deadline).await?)
+        .map_err(|error| file_error(&client.key, &error))?;
     let key = ring::sign::any_supported_type(&key).or_else(|error| match P521Key::read(&key) {
         Some(key) => Ok(Arc::new(key) as Arc<dyn SigningKey>),
         None => Err(file_error(&client.key, &error)),
     })?;
     // rustls's own key check cannot parse X.509 v1.
-    let certified = legacy::parse(&chain[0]).map_err(|error| file_error(&client.certificate, &error))?.tbs_certificate.subject_pki.raw;
+    let certified = legacy::parse(&chain[0])
+        .map_err(|error| file_error(&client.certificate, &error))?
+        .tbs_certificate
+        .subject_pki
+        .raw;
     if key.public_key().is_some_and(|public| public.as_ref() != certified) {
-        return Err(file_error(&client.certificate, &format!("it does not match the key in {}", client.key)));
+        return Err(file_error(
+            &client.certificate,
+            &format!("it does not match the key in {}", client.key),
+        ));
     }
     Ok(CertifiedKey::new(chain, key))
 }
@@ -165,7 +203,9 @@ fn expiry_warning(certificate: &CertificateDer<'_>, tls: &TlsCheck) -> Option<Ca
     let limit = tls.expiry?;
     match legacy::parse(certificate).ok()?.validity().time_to_expiration() {
         None => Some(Cause::Certificate(CertificateExpiry::Invalid)),
-        Some(left) if left < limit => Some(Cause::Certificate(CertificateExpiry::InDays(left.whole_days()))),
+        Some(left) if left < limit => {
+            Some(Cause::Certificate(CertificateExpiry::InDays(left.whole_days())))
+        }
         Some(_) => None,
     }
 }

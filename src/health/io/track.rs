@@ -1,10 +1,10 @@
 //! Polls the subject of a track: a file, an interface, a process or a script.
 
-use lvs_base::io::plain_file;
 use crate::{process_watch::ProcessState, track::TrackResult};
+use futures_util::FutureExt;
+use lvs_base::io::plain_file;
 use lvs_dataplane::kernel::io::address::Addresses;
 use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
-use futures_util::FutureExt;
 use std::{
     io::{self, ErrorKind, Read},
     path::Path,
@@ -42,10 +42,15 @@ impl TrackPoller {
     /// out.
     pub async fn poll(&mut self, track: &Track) -> TrackResult {
         match &track.kind {
-            TrackKind::Script { script, args } => self.scripts.track(&track.name, script, args, track.timeout).await,
+            TrackKind::Script { script, args } => {
+                self.scripts.track(&track.name, script, args, track.timeout).await
+            }
             TrackKind::File { path, expects } => {
                 let (path, expects) = (path.clone(), *expects);
-                let reading = self.pending_read.take().unwrap_or_else(|| tokio::task::spawn_blocking(move || file(&path, expects)));
+                let reading = self
+                    .pending_read
+                    .take()
+                    .unwrap_or_else(|| tokio::task::spawn_blocking(move || file(&path, expects)));
                 self.wait(reading, track.timeout).await
             }
             TrackKind::Interface(interface) => {
@@ -63,7 +68,8 @@ impl TrackPoller {
         }
         self.running = None;
         let process = process.clone();
-        let begin = || tokio::task::spawn_blocking(move || find([process].into()).into_values().next());
+        let begin =
+            || tokio::task::spawn_blocking(move || find([process].into()).into_values().next());
         let mut search = self.search.take().unwrap_or_else(begin);
         match timeout(limit, &mut search).await {
             // A process that cannot be watched is searched for again next time.
@@ -72,7 +78,9 @@ impl TrackPoller {
                 TrackResult::Passed
             }
             Ok(Ok(Some(Err(ProcessState::Running(_))))) => TrackResult::Passed,
-            Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => TrackResult::Failed(why),
+            Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => {
+                TrackResult::Failed(why)
+            }
             Ok(Ok(None)) => TrackResult::Skipped,
             Ok(Err(error)) => TrackResult::Failed(error.to_string()),
             Err(_) => {
@@ -117,9 +125,15 @@ fn timed_out(limit: Duration) -> TrackResult {
 pub(super) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
     let shown = path.display();
     match (expects, std::fs::metadata(path)) {
-        (_, Err(error)) if error.kind() != ErrorKind::NotFound => TrackResult::Failed(format!("cannot access {shown}: {error}")),
-        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => TrackResult::Passed,
-        (FileExpectation::Present, Err(_)) => TrackResult::Failed(format!("{shown} does not exist")),
+        (_, Err(error)) if error.kind() != ErrorKind::NotFound => {
+            TrackResult::Failed(format!("cannot access {shown}: {error}"))
+        }
+        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => {
+            TrackResult::Passed
+        }
+        (FileExpectation::Present, Err(_)) => {
+            TrackResult::Failed(format!("{shown} does not exist"))
+        }
         (FileExpectation::Absent, Ok(_)) => TrackResult::Failed(format!("{shown} exists")),
         (FileExpectation::Number, Err(_)) => TrackResult::Number(0),
         (FileExpectation::Number, Ok(_)) => match number(path) {
@@ -144,7 +158,17 @@ mod tests {
     fn track(kind: TrackKind) -> Track {
         let second = Duration::from_secs(1);
         let (name, vips) = ("t".parse().unwrap(), Default::default());
-        Track { name, kind, interval: second, timeout: second, fall: 1, rise: 1, weight: None, reverse: false, vips }
+        Track {
+            name,
+            kind,
+            interval: second,
+            timeout: second,
+            fall: 1,
+            rise: 1,
+            weight: None,
+            reverse: false,
+            vips,
+        }
     }
 
     async fn poll(kind: TrackKind) -> TrackResult {
@@ -161,8 +185,14 @@ mod tests {
             ("7\n", TrackResult::Number(7)),
             (" -12 ", TrackResult::Number(-12)),
             ("", TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
-            ("7.5", TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
-            (&format!("1{}", " ".repeat(64)), TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
+            (
+                "7.5",
+                TrackResult::Failed(format!("{} does not contain an integer", there.display())),
+            ),
+            (
+                &format!("1{}", " ".repeat(64)),
+                TrackResult::Failed(format!("{} does not contain an integer", there.display())),
+            ),
         ] {
             std::fs::write(&there, text).unwrap();
             assert_eq!(poll(file(&there, FileExpectation::Number)).await, found, "{text:?}");
@@ -174,7 +204,10 @@ mod tests {
             poll(file(&absent, FileExpectation::Present)).await,
             TrackResult::Failed(format!("{} does not exist", absent.display()))
         );
-        assert_eq!(poll(file(&there, FileExpectation::Absent)).await, TrackResult::Failed(format!("{} exists", there.display())));
+        assert_eq!(
+            poll(file(&there, FileExpectation::Absent)).await,
+            TrackResult::Failed(format!("{} exists", there.display()))
+        );
         assert_eq!(
             poll(file(&dir, FileExpectation::Number)).await,
             TrackResult::Failed(format!("cannot read {}: not a regular file", dir.display()))
@@ -194,7 +227,11 @@ mod tests {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        let ended = TrackResult::Failed(format!("process {} from {} has exited", child.id(), path.display()));
+        let ended = TrackResult::Failed(format!(
+            "process {} from {} has exited",
+            child.id(),
+            path.display()
+        ));
         let noticed = async {
             while poller.poll(&track).await != ended {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -212,7 +249,8 @@ mod tests {
 
     #[tokio::test]
     async fn script_track_fails_without_a_runner() {
-        let found = poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
+        let found =
+            poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
         assert_eq!(found, TrackResult::Failed(crate::script::SCRIPTS_DISABLED.to_owned()));
     }
 }

@@ -22,7 +22,9 @@ fn assignment(interval: Duration) -> Assignment {
 
 fn answer(grade: ProbeOutcome, what: &str, took_ms: u64) -> ProbeResult {
     let what = match what.strip_prefix("timeout after ").and_then(|rest| rest.split_once(" ms")) {
-        Some((ms, detail)) => Cause::Timeout { after_ms: ms.parse().unwrap(), detail: detail.to_owned() }.into(),
+        Some((ms, detail)) => {
+            Cause::Timeout { after_ms: ms.parse().unwrap(), detail: detail.to_owned() }.into()
+        }
         None => what.into(),
     };
     ProbeResult { outcome: grade, reason: what, weight: None, took: Duration::from_millis(took_ms) }
@@ -37,9 +39,15 @@ struct Harness {
 
 impl Harness {
     fn new() -> Self {
-        let start =
-            BothClocks { boot: BootInstant::from_boot(Duration::from_secs(900)), unix: Duration::from_secs(1_800_000_000) };
-        Self { observer: Observer::new(assignment(Duration::from_secs(1)).into(), start), start, ms: 0 }
+        let start = BothClocks {
+            boot: BootInstant::from_boot(Duration::from_secs(900)),
+            unix: Duration::from_secs(1_800_000_000),
+        };
+        Self {
+            observer: Observer::new(assignment(Duration::from_secs(1)).into(), start),
+            start,
+            ms: 0,
+        }
     }
 
     fn now(&self) -> BothClocks {
@@ -48,7 +56,12 @@ impl Harness {
     }
 
     fn wait_ms(&self) -> Option<u64> {
-        Some(u64::try_from((self.observer.deadline()? - self.now().boot).as_nanos().div_ceil(1_000_000)).unwrap())
+        Some(
+            u64::try_from(
+                (self.observer.deadline()? - self.now().boot).as_nanos().div_ceil(1_000_000),
+            )
+            .unwrap(),
+        )
     }
 
     /// Waits for the next probe, finishes it with `result`, and returns what is published as
@@ -57,7 +70,10 @@ impl Harness {
         self.ms += self.wait_ms().unwrap();
         assert_eq!(
             self.observer.step(ObserverEvent::Due, self.now()),
-            [ObserverEffect::Probe { timeout: self.observer.assignment().check.timeout, replaces: false }]
+            [ObserverEffect::Probe {
+                timeout: self.observer.assignment().check.timeout,
+                replaces: false
+            }]
         );
         self.finish(answer)
     }
@@ -65,7 +81,9 @@ impl Harness {
     fn finish(&mut self, answer: ProbeResult) -> Option<String> {
         match &self.observer.step(ObserverEvent::Finished(answer), self.now())[..] {
             [] => None,
-            [ObserverEffect::Publish(published)] => Some(format!("{:?}: {}", published.state, published.reason)),
+            [ObserverEffect::Publish(published)] => {
+                Some(format!("{:?}: {}", published.state, published.reason))
+            }
             other => panic!("{other:?}"),
         }
     }
@@ -102,7 +120,12 @@ fn weight_is_kept_while_suspect() {
     let mut harness = Harness::new();
     let mut weight = |grade, what: &str, weight: Option<u16>| {
         harness.probe(ProbeResult { weight: weight.map(Weight), ..answer(grade, what, 1) });
-        harness.observer.published.as_ref().and_then(|published| published.weight).map(|weight| weight.0)
+        harness
+            .observer
+            .published
+            .as_ref()
+            .and_then(|published| published.weight)
+            .map(|weight| weight.0)
     };
     assert_eq!(weight(ProbeOutcome::Passed, "weight 9", Some(9)), Some(9));
     assert_eq!(weight(ProbeOutcome::Failed, "exit 1", None), Some(9));
@@ -165,8 +188,14 @@ fn new_reason_is_published_but_new_latency_is_not() {
     let mut harness = Harness::new();
     assert!(harness.probe(answer(ProbeOutcome::Passed, "200", 1)).is_some());
     assert_eq!(harness.probe(answer(ProbeOutcome::Passed, "200", 30)), None);
-    assert_eq!(harness.probe(answer(ProbeOutcome::Skipped, "not asked: no file descriptors", 0)), None);
-    assert_eq!(harness.probe(answer(ProbeOutcome::Passed, "204", 30)).as_deref(), Some("Up: 204 in 30 ms"));
+    assert_eq!(
+        harness.probe(answer(ProbeOutcome::Skipped, "not asked: no file descriptors", 0)),
+        None
+    );
+    assert_eq!(
+        harness.probe(answer(ProbeOutcome::Passed, "204", 30)).as_deref(),
+        Some("Up: 204 in 30 ms")
+    );
 }
 
 #[test]
@@ -174,7 +203,10 @@ fn unable_is_published_once_and_ignores_alarms() {
     let mut harness = Harness::new();
     harness.pass();
     let unable = || answer(ProbeOutcome::Unable, "there is no /etc/lvs-agent/checks/x", 0);
-    assert_eq!(harness.probe(unable()).as_deref(), Some("Unable: there is no /etc/lvs-agent/checks/x"));
+    assert_eq!(
+        harness.probe(unable()).as_deref(),
+        Some("Unable: there is no /etc/lvs-agent/checks/x")
+    );
     assert_eq!(harness.probe(unable()), None);
     harness.observer.step(ObserverEvent::Alarm, harness.now());
     assert!(harness.wait_ms().unwrap() >= 500);
@@ -300,11 +332,15 @@ fn alarm_during_a_slow_probe_starts_a_second() {
     harness.ms += harness.wait_ms().unwrap();
     harness.observer.step(ObserverEvent::Due, harness.now());
     harness.ms += 150;
-    let alarm = |harness: &mut Harness| harness.observer.step(ObserverEvent::Alarm, harness.now()).len();
+    let alarm =
+        |harness: &mut Harness| harness.observer.step(ObserverEvent::Alarm, harness.now()).len();
     assert_eq!((alarm(&mut harness), alarm(&mut harness)), (1, 0));
     let silence = || answer(ProbeOutcome::Failed, "timeout after 500 ms in connect", 500);
     harness.ms += 350;
-    assert_eq!(harness.finish(silence()).as_deref(), Some("Suspect: timeout after 500 ms in connect"));
+    assert_eq!(
+        harness.finish(silence()).as_deref(),
+        Some("Suspect: timeout after 500 ms in connect")
+    );
     assert_eq!(harness.wait_ms(), None);
     harness.ms += 150;
     assert_eq!(harness.finish(silence()), None);
@@ -314,16 +350,24 @@ fn alarm_during_a_slow_probe_starts_a_second() {
 #[test]
 fn one_failure_suffices_after_node_is_unreachable() {
     let mut harness = Harness::new();
-    let silent = |harness: &mut Harness| harness.observer.step(ObserverEvent::NodeUnreachable, harness.now());
+    let silent = |harness: &mut Harness| {
+        harness.observer.step(ObserverEvent::NodeUnreachable, harness.now())
+    };
     assert_eq!(silent(&mut harness), []);
     harness.pass();
-    let short_probe = ObserverEffect::Probe { timeout: harness.observer.assignment().check.timeout / 5, replaces: true };
+    let short_probe = ObserverEffect::Probe {
+        timeout: harness.observer.assignment().check.timeout / 5,
+        replaces: true,
+    };
     assert_eq!(silent(&mut harness), std::slice::from_ref(&short_probe));
     // Only the agent had stopped.
     assert_eq!(harness.finish(answer(ProbeOutcome::Passed, "200", 1)), None);
     assert_eq!(harness.fail().as_deref(), Some("Suspect: connection refused"));
     assert_eq!(silent(&mut harness), [short_probe]);
-    assert_eq!(harness.finish(answer(ProbeOutcome::Failed, "timeout after 100 ms", 100)).as_deref(), Some("Down: timeout after 100 ms"));
+    assert_eq!(
+        harness.finish(answer(ProbeOutcome::Failed, "timeout after 100 ms", 100)).as_deref(),
+        Some("Down: timeout after 100 ms")
+    );
     assert_eq!(silent(&mut harness), []);
 }
 

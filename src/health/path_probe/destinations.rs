@@ -41,7 +41,13 @@ impl DestinationTable {
         }
         self.all.entry(key).or_insert_with(|| {
             self.sequence = self.sequence.wrapping_add(1);
-            DestinationState { sequence: self.sequence, mac: None, has_replied: false, is_silent: false, since: Duration::ZERO }
+            DestinationState {
+                sequence: self.sequence,
+                mac: None,
+                has_replied: false,
+                is_silent: false,
+                since: Duration::ZERO,
+            }
         })
     }
 }
@@ -76,7 +82,12 @@ impl DestinationState {
     ///
     /// A reply from beyond the local Ethernet may be filtered on the way, or have no route to this
     /// node's source address. Silence from such a server only counts once it has replied before.
-    pub(super) fn record_silence(&mut self, forward: ForwardMethod, is_near: bool, now: Duration) -> bool {
+    pub(super) fn record_silence(
+        &mut self,
+        forward: ForwardMethod,
+        is_near: bool,
+        now: Duration,
+    ) -> bool {
         if !self.is_silent {
             (self.is_silent, self.since) = (true, now);
         }
@@ -91,7 +102,11 @@ mod tests {
     use std::{collections::BTreeSet, net::Ipv4Addr};
 
     fn destination(server: u32, forward: ForwardMethod, port: u16) -> Destination {
-        (Ipv4Addr::from(server).into(), forward, ProbeDestination::Connection(([192, 0, 2, 100], port).into()))
+        (
+            Ipv4Addr::from(server).into(),
+            forward,
+            ProbeDestination::Connection(([192, 0, 2, 100], port).into()),
+        )
     }
 
     fn unprobed() -> DestinationState {
@@ -105,7 +120,12 @@ mod tests {
     #[test]
     fn each_destination_keeps_its_own_sequence_number() {
         let (dr, nat) = (ForwardMethod::Dr, ForwardMethod::Nat);
-        let all = [destination(1, dr, 80), destination(2, dr, 80), destination(1, nat, 80), destination(1, dr, 81)];
+        let all = [
+            destination(1, dr, 80),
+            destination(2, dr, 80),
+            destination(1, nat, 80),
+            destination(1, dr, 81),
+        ];
         let mut known = DestinationTable::new(u32::MAX - 1);
         let first = all.map(|destination| known.entry(destination).sequence);
         assert_eq!(BTreeSet::from(first).len(), all.len());
@@ -127,14 +147,23 @@ mod tests {
 
     #[test]
     fn nat_silence_must_last_but_vip_silence_counts_at_once() {
-        let silent = |known: &mut DestinationState, forward| [0, 0, 0, 1, 2].map(|second| known.record_silence(forward, true, at(5 + second)));
+        let silent = |known: &mut DestinationState, forward| {
+            [0, 0, 0, 1, 2].map(|second| known.record_silence(forward, true, at(5 + second)))
+        };
         assert_eq!(silent(&mut unprobed(), ForwardMethod::Dr), [true; 5]);
         let mut known = unprobed();
         let of_several_checks = [false, false, false, false, true];
         assert_eq!(silent(&mut known, ForwardMethod::Nat), of_several_checks);
         known.record_reply(at(0));
-        assert_eq!(silent(&mut known, ForwardMethod::Nat), of_several_checks, "a reply restarts the timer");
-        assert!(!unprobed().record_silence(ForwardMethod::Dr, false, at(9)) && known.record_silence(ForwardMethod::Dr, false, at(9)));
+        assert_eq!(
+            silent(&mut known, ForwardMethod::Nat),
+            of_several_checks,
+            "a reply restarts the timer"
+        );
+        assert!(
+            !unprobed().record_silence(ForwardMethod::Dr, false, at(9))
+                && known.record_silence(ForwardMethod::Dr, false, at(9))
+        );
     }
 
     #[test]
@@ -142,7 +171,10 @@ mod tests {
         let mut known = unprobed();
         assert!(!known.is_return_path_confirmed(at(0)));
         known.record_reply(at(5));
-        assert_eq!([14, 15].map(|second| known.is_return_path_confirmed(at(second))), [true, false]);
+        assert_eq!(
+            [14, 15].map(|second| known.is_return_path_confirmed(at(second))),
+            [true, false]
+        );
         known.record_silence(ForwardMethod::Nat, true, at(16));
         assert!(!known.is_return_path_confirmed(at(17)), "silence does not confirm the path");
     }

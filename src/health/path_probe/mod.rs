@@ -5,15 +5,17 @@
 //! drops packets from that address. One task serves all health checks of a node; `verify` sends its
 //! own probes.
 
-pub mod io;
 mod destinations;
+pub mod io;
 pub mod packets;
 pub mod task;
 
-pub use task::{PathProber, PathReply, PathProbe};
 pub use io::reply_socket::ReplySocket;
+pub use task::{PathProbe, PathProber, PathReply};
 
-use lvs_model::{ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState};
+use lvs_model::{
+    ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState,
+};
 use packets::ProbeDestination;
 use std::net::SocketAddr;
 
@@ -22,7 +24,11 @@ use std::net::SocketAddr;
 ///
 /// With NAT it is the server's own address and port. A TCP reply follows the same route as
 /// responses to clients, which a ping reply may not.
-pub fn probe_destinations(state: &ClusterState, service: &Service, server: &RealServer) -> Vec<ProbeDestination> {
+pub fn probe_destinations(
+    state: &ClusterState,
+    service: &Service,
+    server: &RealServer,
+) -> Vec<ProbeDestination> {
     let port = match &service.listener {
         Listener::Ports(Protocol::Tcp, _) => service.listener.first_port(),
         Listener::Ports(Protocol::Udp | Protocol::Sctp, _) | Listener::Mark(_) => None,
@@ -30,10 +36,15 @@ pub fn probe_destinations(state: &ClusterState, service: &Service, server: &Real
     let connection = |address, port| ProbeDestination::Connection(SocketAddr::new(address, port));
     match server.forward {
         ForwardMethod::Dr | ForwardMethod::Tun(_) => {
-            let vips = state.rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
-            vips.map(|vip| port.map_or(ProbeDestination::Echo(vip), |port| connection(vip, port))).collect()
+            let vips =
+                state.rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
+            vips.map(|vip| port.map_or(ProbeDestination::Echo(vip), |port| connection(vip, port)))
+                .collect()
         }
-        ForwardMethod::Nat => port.map(|port| connection(server.address, server.port.unwrap_or(port))).into_iter().collect(),
+        ForwardMethod::Nat => port
+            .map(|port| connection(server.address, server.port.unwrap_or(port)))
+            .into_iter()
+            .collect(),
         // Responses return to the director by themselves.
         ForwardMethod::SourceNat => Vec::new(),
     }

@@ -1,8 +1,8 @@
 //! Builds path probes and parses their replies: a TCP SYN (RFC 9293 §3.5) or an echo request (RFC
 //! 792, RFC 4443 §4.1).
 
-use lvs_model::{Mac, Tunnel, TunnelChecksum};
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice, checksum::Sum16BitWords};
+use lvs_model::{Mac, Tunnel, TunnelChecksum};
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
@@ -59,8 +59,12 @@ impl Segment {
     /// or for the reset of a ping.
     pub fn packet(&self, padding: usize) -> Option<Vec<u8>> {
         let ip = match (self.from, self.to.address()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT),
-            (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), HOP_LIMIT),
+            (IpAddr::V4(from), IpAddr::V4(to)) => {
+                PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT)
+            }
+            (IpAddr::V6(from), IpAddr::V6(to)) => {
+                PacketBuilder::ipv6(from.octets(), to.octets(), HOP_LIMIT)
+            }
             _ => return None,
         };
         let (mut packet, padding) = (Vec::new(), vec![0_u8; padding]);
@@ -74,8 +78,12 @@ impl Segment {
                 tcp.write(&mut packet, &padding)
             }
             (ProbeDestination::Echo(_), _) if self.is_reset => return None,
-            (ProbeDestination::Echo(_), IpAddr::V4(_)) => ip.icmpv4_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed),
-            (ProbeDestination::Echo(_), IpAddr::V6(_)) => ip.icmpv6_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed),
+            (ProbeDestination::Echo(_), IpAddr::V4(_)) => {
+                ip.icmpv4_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed)
+            }
+            (ProbeDestination::Echo(_), IpAddr::V6(_)) => {
+                ip.icmpv6_echo_request(SOURCE_PORT, 0).write(&mut packet, &echoed)
+            }
         };
         written.ok().map(|()| packet)
     }
@@ -83,7 +91,8 @@ impl Segment {
 
 /// Wraps a packet in an Ethernet frame.
 pub fn frame(from: Mac, to: Mac, packet: &[u8]) -> Vec<u8> {
-    let ether_type = if packet.first().is_some_and(|byte| byte >> 4 == 6) { [0x86, 0xdd] } else { [0x08, 0x00] };
+    let ether_type =
+        if packet.first().is_some_and(|byte| byte >> 4 == 6) { [0x86, 0xdd] } else { [0x08, 0x00] };
     [&to.0[..], &from.0, &ether_type, packet].concat()
 }
 
@@ -126,11 +135,16 @@ pub fn reply(frame: &[u8]) -> Option<Reply> {
         return Some(Reply { sequence, is_open: true });
     }
     let packet = SlicedPacket::from_ethernet(frame).ok()?;
-    let (Some(NetSlice::Ipv4(_) | NetSlice::Ipv6(_)), Some(TransportSlice::Tcp(tcp))) = (packet.net, packet.transport) else {
+    let (Some(NetSlice::Ipv4(_) | NetSlice::Ipv6(_)), Some(TransportSlice::Tcp(tcp))) =
+        (packet.net, packet.transport)
+    else {
         return None;
     };
     let is_reply = tcp.destination_port() == SOURCE_PORT && tcp.ack() && (tcp.syn() || tcp.rst());
-    is_reply.then(|| Reply { sequence: tcp.acknowledgment_number().wrapping_sub(1), is_open: tcp.syn() && !tcp.rst() })
+    is_reply.then(|| Reply {
+        sequence: tcp.acknowledgment_number().wrapping_sub(1),
+        is_open: tcp.syn() && !tcp.rst(),
+    })
 }
 
 /// The sequence number in an echo reply's data.
@@ -140,8 +154,12 @@ fn echo_reply(frame: &[u8]) -> Option<u32> {
         [0x86, 0xdd] => (54, (20, 58), 129),
         _ => return None,
     };
-    let [found, _, _, _, high, low, _, _, sequence @ ..] = frame.get(at..at + 12)? else { return None };
-    let is_ours = *frame.get(protocol.0)? == protocol.1 && *found == kind && u16::from_be_bytes([*high, *low]) == SOURCE_PORT;
+    let [found, _, _, _, high, low, _, _, sequence @ ..] = frame.get(at..at + 12)? else {
+        return None;
+    };
+    let is_ours = *frame.get(protocol.0)? == protocol.1
+        && *found == kind
+        && u16::from_be_bytes([*high, *low]) == SOURCE_PORT;
     sequence.try_into().ok().filter(|_| is_ours).map(u32::from_be_bytes)
 }
 
@@ -152,11 +170,17 @@ mod tests {
     fn answer(
         from: &str,
         to: &str,
-        flags: impl Fn(etherparse::PacketBuilderStep<etherparse::TcpHeader>) -> etherparse::PacketBuilderStep<etherparse::TcpHeader>,
+        flags: impl Fn(
+            etherparse::PacketBuilderStep<etherparse::TcpHeader>,
+        ) -> etherparse::PacketBuilderStep<etherparse::TcpHeader>,
     ) -> Vec<u8> {
         let builder = match (from.parse().unwrap(), to.parse().unwrap()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), 64),
-            (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), 64),
+            (IpAddr::V4(from), IpAddr::V4(to)) => {
+                PacketBuilder::ipv4(from.octets(), to.octets(), 64)
+            }
+            (IpAddr::V6(from), IpAddr::V6(to)) => {
+                PacketBuilder::ipv6(from.octets(), to.octets(), 64)
+            }
             _ => panic!("mixed address families"),
         };
         let mut packet = Vec::new();
@@ -167,12 +191,23 @@ mod tests {
     #[test]
     fn tcp_reply_is_matched_by_its_ack() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
-            assert_eq!(reply(&answer(server, me, |tcp| tcp.syn().ack(8))), Some(Reply { sequence: 7, is_open: true }));
-            assert_eq!(reply(&answer(server, me, |tcp| tcp.rst().ack(8))), Some(Reply { sequence: 7, is_open: false }));
+            assert_eq!(
+                reply(&answer(server, me, |tcp| tcp.syn().ack(8))),
+                Some(Reply { sequence: 7, is_open: true })
+            );
+            assert_eq!(
+                reply(&answer(server, me, |tcp| tcp.rst().ack(8))),
+                Some(Reply { sequence: 7, is_open: false })
+            );
             assert_eq!(reply(&answer(server, me, |tcp| tcp.ack(8))), None);
         }
         let to = |to: &str| ProbeDestination::Connection(to.parse().unwrap());
-        let probe = Segment { from: "192.0.2.11".parse().unwrap(), to: to("192.0.2.100:80"), sequence: 7, is_reset: false };
+        let probe = Segment {
+            from: "192.0.2.11".parse().unwrap(),
+            to: to("192.0.2.100:80"),
+            sequence: 7,
+            is_reset: false,
+        };
         let packet = probe.packet(1000).unwrap();
         assert_eq!((packet.len(), reply(&frame(Mac([1; 6]), Mac([2; 6]), &packet))), (1040, None));
         assert_eq!(Segment { to: to("[2001:db8::1]:80"), ..probe }.packet(0), None);
@@ -182,8 +217,14 @@ mod tests {
     fn truncated_echo_reply_is_matched_by_its_data() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             let server = server.parse().unwrap();
-            let probe = Segment { from: me.parse().unwrap(), to: ProbeDestination::Echo(server), sequence: 7, is_reset: false };
-            let by_tcp = Segment { to: ProbeDestination::Connection(SocketAddr::new(server, 80)), ..probe };
+            let probe = Segment {
+                from: me.parse().unwrap(),
+                to: ProbeDestination::Echo(server),
+                sequence: 7,
+                is_reset: false,
+            };
+            let by_tcp =
+                Segment { to: ProbeDestination::Connection(SocketAddr::new(server, 80)), ..probe };
             let mut packet = probe.packet(1000).unwrap();
             assert_eq!(packet.len(), by_tcp.packet(1000).unwrap().len());
             let parse = |packet: &[u8]| reply(&frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
@@ -205,6 +246,9 @@ mod tests {
         assert_eq!(encapsulated(gue, &[0x45, 1]), [0, 4, 0, 0, 0x45, 1]);
         assert_eq!(encapsulated(Tunnel::Ipip, &[0x45]), [0x45]);
         // 0x8000 + 0x0800 + 0x4501 is 0xcd01, whose complement is 0x32fe.
-        assert_eq!(encapsulated(Tunnel::Gre(TunnelChecksum::Full), &[0x45, 1]), [0x80, 0, 0x08, 0x00, 0x32, 0xfe, 0, 0, 0x45, 1]);
+        assert_eq!(
+            encapsulated(Tunnel::Gre(TunnelChecksum::Full), &[0x45, 1]),
+            [0x80, 0, 0x08, 0x00, 0x32, 0xfe, 0, 0, 0x45, 1]
+        );
     }
 }

@@ -1,15 +1,23 @@
 //! Sends the path probes of all health checks of this node over one socket.
 
 use super::{
+    destinations::{self, Destination, DestinationTable},
     io::{
         reply_socket::ReplySocket,
-        route::{RouteError, LocalLinks, ProbeRoute, source, address_towards},
+        route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
     },
-    destinations::{self, Destination, DestinationTable},
     packets::{ProbeDestination, Reply, Segment},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, repeats::LogThrottles, tasks::sleep_until_some};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses}, is_own};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    repeats::LogThrottles,
+    tasks::sleep_until_some,
+};
+use lvs_dataplane::kernel::io::{
+    address::{AddressError, Addresses},
+    is_own,
+};
 use lvs_model::{ForwardMethod, Mac};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -171,7 +179,11 @@ impl Exchange {
     async fn begin(&mut self, requests: &mut Vec<Request>) {
         requests.retain(|(_, reply_to)| !reply_to.is_closed());
         let is_confirmed = |(probe, _): &mut Request| {
-            probe.forward == ForwardMethod::Nat && self.destinations.entry(probe.destination()).is_return_path_confirmed(self.began.elapsed())
+            probe.forward == ForwardMethod::Nat
+                && self
+                    .destinations
+                    .entry(probe.destination())
+                    .is_return_path_confirmed(self.began.elapsed())
         };
         for (_, reply_to) in requests.extract_if(.., is_confirmed) {
             let _ = reply_to.send(PathReply::Open);
@@ -182,9 +194,15 @@ impl Exchange {
     /// Repeats unanswered probes, and fails those that were already repeated.
     async fn wake(&mut self) {
         let (now, mut again) = (Instant::now(), Vec::new());
-        while let Some((_, number)) = self.due.first().copied().filter(|(at, _)| *at <= now && again.len() < BATCH_SIZE) {
+        while let Some((_, number)) =
+            self.due.first().copied().filter(|(at, _)| *at <= now && again.len() < BATCH_SIZE)
+        {
             self.due.pop_first();
-            let Some(PendingProbe { probe, route, reply_to, is_repeated, .. }) = self.waiting.remove(&number) else { continue };
+            let Some(PendingProbe { probe, route, reply_to, is_repeated, .. }) =
+                self.waiting.remove(&number)
+            else {
+                continue;
+            };
             if is_repeated {
                 // The server's reply may have gone elsewhere, and it would retransmit that for a
                 // minute.
@@ -199,8 +217,13 @@ impl Exchange {
 
     /// Interprets a missing reply.
     fn silence(&mut self, probe: &PathProbe, now: Instant) -> PathReply {
-        let is_near = self.links.is_on_ethernet(probe.server) && probe.server.is_ipv4() == probe.to.address().is_ipv4();
-        let is_evidence = self.destinations.entry(probe.destination()).record_silence(probe.forward, is_near, now - self.began);
+        let is_near = self.links.is_on_ethernet(probe.server)
+            && probe.server.is_ipv4() == probe.to.address().is_ipv4();
+        let is_evidence = self.destinations.entry(probe.destination()).record_silence(
+            probe.forward,
+            is_near,
+            now - self.began,
+        );
         let others_replied = self.replied_vips.contains(&probe.to);
         if is_evidence { PathReply::Silence { others_replied } } else { PathReply::Unknown }
     }
@@ -251,17 +274,28 @@ impl Exchange {
         let (sent, count) = (Instant::now(), sent_probes.len());
         for (probe, route, reply_to) in sent_probes {
             self.last_serial += 1;
-            let (number, waiting) = ((route.sequence(), self.last_serial), PendingProbe { probe, route, reply_to, sent, is_repeated });
+            let (number, waiting) = (
+                (route.sequence(), self.last_serial),
+                PendingProbe { probe, route, reply_to, sent, is_repeated },
+            );
             self.due.insert((waiting.due(), number));
             self.waiting.insert(number, waiting);
         }
         for _ in 0..count {
-            let Some(reply) = self.socket.as_ref().and_then(|socket| socket.try_receive().transpose()) else { break };
+            let Some(reply) =
+                self.socket.as_ref().and_then(|socket| socket.try_receive().transpose())
+            else {
+                break;
+            };
             self.on_reply(reply);
         }
     }
 
-    async fn try_to_send(&mut self, probe: &PathProbe, resolve_again: bool) -> Result<ProbeRoute, RouteError> {
+    async fn try_to_send(
+        &mut self,
+        probe: &PathProbe,
+        resolve_again: bool,
+    ) -> Result<ProbeRoute, RouteError> {
         let PathProbe { server, forward, to, .. } = *probe;
         let destinations = self.destinations.entry(probe.destination());
         let sequence = destinations.sequence;
@@ -272,8 +306,15 @@ impl Exchange {
                 *self.destinations.entry(probe.destination()).mac.insert(mac)
             }
         };
-        let from = source(self.links.addresses(), forward, server, to.address()).ok_or(RouteError::NoSource)?;
-        let route = ProbeRoute::new(server, forward, Segment { from, to, sequence, is_reset: false }, &mut self.links, mac)?;
+        let from = source(self.links.addresses(), forward, server, to.address())
+            .ok_or(RouteError::NoSource)?;
+        let route = ProbeRoute::new(
+            server,
+            forward,
+            Segment { from, to, sequence, is_reset: false },
+            &mut self.links,
+            mac,
+        )?;
         let socket = match self.socket.take() {
             Some(socket) => socket,
             None => ReplySocket::open()?,
@@ -291,7 +332,9 @@ impl Exchange {
         };
         let netlink = self.netlink.insert(netlink);
         if self.links_read_at.is_none_or(|read| read.elapsed() >= ADDRESS_CACHE_TTL) {
-            self.links = LocalLinks::new(netlink.list().await.map_err(system)?.into_iter().filter(is_own).collect());
+            self.links = LocalLinks::new(
+                netlink.list().await.map_err(system)?.into_iter().filter(is_own).collect(),
+            );
             self.links_read_at = Some(Instant::now());
         }
         let PathProbe { server, forward, .. } = *probe;

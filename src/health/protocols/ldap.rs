@@ -1,6 +1,6 @@
 //! LDAP: a simple bind (RFC 4511 §4.2), anonymous without a user.
 
-use super::conversation::{Conversation, Login, Action};
+use super::conversation::{Action, Conversation, Login};
 use lvs_model::check::protocol::ProtocolCheck;
 use yasna::Tag;
 
@@ -68,7 +68,9 @@ fn bind((user, password): Login<'_>) -> Vec<u8> {
                 bind.write_sequence(|bind| {
                     bind.next().write_u32(3);
                     bind.next().write_bytes(user.as_bytes());
-                    bind.next().write_tagged_implicit(Tag::context(0), |simple| simple.write_bytes(password));
+                    bind.next().write_tagged_implicit(Tag::context(0), |simple| {
+                        simple.write_bytes(password)
+                    });
                 });
             });
         });
@@ -88,9 +90,14 @@ fn result(message: &[u8]) -> Option<(u8, u8, &[u8])> {
 /// Splits off the first BER element as tag, content and remainder. `None` if it is incomplete.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let [tag, first, rest @ ..] = bytes else { return None };
-    let (digits, rest) =
-        if *first < 0x80 { (std::slice::from_ref(first), rest) } else { rest.split_at_checked(usize::from(first & 0x7f))? };
-    let length = digits.iter().try_fold(0_usize, |length, digit| length.checked_mul(256)?.checked_add(usize::from(*digit)))?;
+    let (digits, rest) = if *first < 0x80 {
+        (std::slice::from_ref(first), rest)
+    } else {
+        rest.split_at_checked(usize::from(first & 0x7f))?
+    };
+    let length = digits.iter().try_fold(0_usize, |length, digit| {
+        length.checked_mul(256)?.checked_add(usize::from(*digit))
+    })?;
     let (content, rest) = rest.split_at_checked(length)?;
     Some((*tag, content, rest))
 }

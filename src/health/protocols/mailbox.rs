@@ -1,6 +1,6 @@
 //! POP3 (RFC 1939, RFC 2595) and IMAP (RFC 9051).
 
-use super::conversation::{Conversation, Login, Action, begins, command, last_line, through_line};
+use super::conversation::{Action, Conversation, Login, begins, command, last_line, through_line};
 use lvs_model::check::protocol::{AppProtocol, ProtocolCheck};
 use std::collections::VecDeque;
 
@@ -37,14 +37,22 @@ impl Awaited {
 impl<'a> Mailbox<'a> {
     pub(super) fn new(check: &ProtocolCheck, login: Option<Login<'a>>) -> Self {
         let is_imap = check.protocol == AppProtocol::Imap;
-        Self { is_imap, login, needs_tls: check.starttls, awaited: Awaited::Greeting, login_lines: VecDeque::new() }
+        Self {
+            is_imap,
+            login,
+            needs_tls: check.starttls,
+            awaited: Awaited::Greeting,
+            login_lines: VecDeque::new(),
+        }
     }
 
     /// Sends the next pending step: STARTTLS, login or logout.
     fn proceed(&mut self) -> Action {
         if let Some((user, password)) = self.login.take() {
-            let pop3 = || [[b"USER ", user.as_bytes()].concat(), [b"PASS ", password].concat()].into();
-            self.login_lines = if self.is_imap { imap_login([user.as_bytes(), password]) } else { pop3() };
+            let pop3 =
+                || [[b"USER ", user.as_bytes()].concat(), [b"PASS ", password].concat()].into();
+            self.login_lines =
+                if self.is_imap { imap_login([user.as_bytes(), password]) } else { pop3() };
         }
         if self.needs_tls {
             self.awaited = Awaited::StartTls;
@@ -114,7 +122,9 @@ fn imap_login(words: [&[u8]; 2]) -> VecDeque<Vec<u8>> {
     let (mut lines, mut line) = (VecDeque::new(), b"a2 LOGIN".to_vec());
     for word in words {
         if word.is_ascii() {
-            let escaped = word.iter().flat_map(|byte| matches!(byte, b'"' | b'\\').then_some(b'\\').into_iter().chain([*byte]));
+            let escaped = word.iter().flat_map(|byte| {
+                matches!(byte, b'"' | b'\\').then_some(b'\\').into_iter().chain([*byte])
+            });
             line.extend(b" \"".iter().copied().chain(escaped).chain([b'"']));
         } else {
             line.extend(format!(" {{{}}}", word.len()).bytes());

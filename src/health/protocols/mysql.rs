@@ -5,7 +5,7 @@
 
 use super::{
     CLIENT_NAME, ProbeParams,
-    conversation::{Conversation, NO_ROW, NO_TLS, Action},
+    conversation::{Action, Conversation, NO_ROW, NO_TLS},
 };
 use lvs_model::check::protocol::ProtocolCheck;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
@@ -83,14 +83,27 @@ impl<'a> Mysql<'a> {
             (None, 0) => CLIENT_NAME.to_owned(),
             (None, spent) => format!("{CLIENT_NAME}-{spent}"),
         };
-        let (password, tls) =
-            (params.password.unwrap_or_default(), check.starttls || (params.prefers_tls && check.user.is_some()));
-        Self { check, user, password, tls, wants_another_name: false, awaited: Awaited::Greeting, greeting: None, sequence: 0 }
+        let (password, tls) = (
+            params.password.unwrap_or_default(),
+            check.starttls || (params.prefers_tls && check.user.is_some()),
+        );
+        Self {
+            check,
+            user,
+            password,
+            tls,
+            wants_another_name: false,
+            awaited: Awaited::Greeting,
+            greeting: None,
+            sequence: 0,
+        }
     }
 
     /// Prefixes the packet header.
     fn packet(&mut self, content: &[u8]) -> Vec<u8> {
-        let length = u32::try_from(content.len()).expect("names, passwords and queries are a few thousand bytes").to_le_bytes();
+        let length = u32::try_from(content.len())
+            .expect("names, passwords and queries are a few thousand bytes")
+            .to_le_bytes();
         let packet = [&length[..3], &[self.sequence], content].concat();
         self.sequence = self.sequence.wrapping_add(1);
         packet
@@ -115,14 +128,21 @@ impl<'a> Mysql<'a> {
     fn client(&self) -> Vec<u8> {
         let tls = if self.tls { SSL } else { 0 };
         let database = if self.check.database.is_some() { CONNECT_WITH_DB } else { 0 };
-        let capabilities = LONG_PASSWORD | PROTOCOL_41 | SECURE_CONNECTION | MULTI_RESULTS | PLUGIN_AUTH | tls | database;
+        let capabilities = LONG_PASSWORD
+            | PROTOCOL_41
+            | SECURE_CONNECTION
+            | MULTI_RESULTS
+            | PLUGIN_AUTH
+            | tls
+            | database;
         [&capabilities.to_le_bytes()[..], &(1_u32 << 24).to_le_bytes(), &[33], &[0; 23]].concat()
     }
 
     fn log_in(&mut self, greeting: &Greeting) -> Action {
         let scrambled = greeting.plugin.scramble(self.password, &greeting.salt);
         let length = u8::try_from(scrambled.len()).expect("a digest is at most 32 bytes");
-        let mut login = [&self.client()[..], self.user.as_bytes(), &[0, length], &scrambled[..]].concat();
+        let mut login =
+            [&self.client()[..], self.user.as_bytes(), &[0, length], &scrambled[..]].concat();
         if let Some(database) = &self.check.database {
             login.extend([database.as_bytes(), &[0]].concat());
         }
@@ -180,10 +200,19 @@ impl<'a> Mysql<'a> {
     /// Handles an error packet. Except before the login, `text` starts with `#` and a
     /// five-character SQLSTATE.
     fn refused(&self, code: u16, error_text: &[u8]) -> Action {
-        if self.check.user.is_none() && self.awaited == Awaited::Login && ACCOUNT_ERRORS.contains(&code) {
+        if self.check.user.is_none()
+            && self.awaited == Awaited::Login
+            && ACCOUNT_ERRORS.contains(&code)
+        {
             return Action::Pass(Vec::new());
         }
-        Action::Refused(error_text.strip_prefix(b"#").and_then(|error_text| error_text.get(5..)).unwrap_or(error_text).to_vec())
+        Action::Refused(
+            error_text
+                .strip_prefix(b"#")
+                .and_then(|error_text| error_text.get(5..))
+                .unwrap_or(error_text)
+                .to_vec(),
+        )
     }
 }
 
@@ -198,7 +227,8 @@ impl Conversation for Mysql<'_> {
 
     fn message_length(&self, received: &[u8]) -> Option<usize> {
         let [low, middle, high, _, ..] = *received else { return None };
-        let length = HEAD_BYTES + usize::try_from(u32::from_le_bytes([low, middle, high, 0])).ok()?;
+        let length =
+            HEAD_BYTES + usize::try_from(u32::from_le_bytes([low, middle, high, 0])).ok()?;
         // The start of a row is enough, and rows can be long. An error is read completely.
         let is_row = self.awaited == Awaited::Row && received.get(HEAD_BYTES) != Some(&0xff);
         let length = if is_row { length.min(HEAD_BYTES + END_BYTES) } else { length };
@@ -211,7 +241,9 @@ impl Conversation for Mysql<'_> {
         let is_end = packet.first() == Some(&0xfe) && packet.len() < END_BYTES;
         match (self.awaited, packet) {
             (Awaited::Refusal(what), _) => Action::Unable(what),
-            (_, [0xff, low, high, error_text @ ..]) => self.refused(u16::from_le_bytes([*low, *high]), error_text),
+            (_, [0xff, low, high, error_text @ ..]) => {
+                self.refused(u16::from_le_bytes([*low, *high]), error_text)
+            }
             (Awaited::Greeting, _) => match Greeting::read(packet) {
                 Some(greeting) => self.greeted(greeting),
                 None => Action::Refused(packet.to_vec()),
@@ -260,7 +292,9 @@ impl AuthPlugin {
     }
 
     fn from_name(name: &[u8]) -> Option<Self> {
-        [AuthPlugin::Native, AuthPlugin::CachingSha2].into_iter().find(|plugin| plugin.name() == name)
+        [AuthPlugin::Native, AuthPlugin::CachingSha2]
+            .into_iter()
+            .find(|plugin| plugin.name() == name)
     }
 
     fn scramble(self, password: &[u8], salt: &[u8]) -> Vec<u8> {
@@ -294,8 +328,8 @@ fn c_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::*;
     use crate::protocols::tests::params;
-    use lvs_model::check::protocol::AppProtocol;
     use data_encoding::HEXLOWER;
+    use lvs_model::check::protocol::AppProtocol;
 
     fn packet(number: u8, content: &[u8]) -> Vec<u8> {
         [&[u8::try_from(content.len()).unwrap(), 0, 0, number][..], content].concat()
@@ -311,23 +345,42 @@ mod tests {
         let greeting =
             b"\x0a8.0\0\x08\0\0\0GQB4|:G6\0\xfe\xf7-\x02\0\xff\x81\x15\0\0\0\0\0\0\0\0\0\0y!3}?aK4akw6\0mysql_native_password\0";
         let native = HEXLOWER.decode(b"4a816acd833258f9315de92db3fae49345071ddf").unwrap();
-        let sha2 = HEXLOWER.decode(b"8f488f4fb11aba3ff19f01a27ccc2d0f5d0fb5ca0d9f087dc5af3efd0fdac9da").unwrap();
+        let sha2 = HEXLOWER
+            .decode(b"8f488f4fb11aba3ff19f01a27ccc2d0f5d0fb5ca0d9f087dc5af3efd0fdac9da")
+            .unwrap();
         let end = [0xfe, 0, 0, 2, 0];
-        for (last, expected) in [(&b"\x011"[..], Action::Pass(packet(0, &[QUIT]))), (&end[..], Action::Failed(NO_ROW))] {
+        for (last, expected) in
+            [(&b"\x011"[..], Action::Pass(packet(0, &[QUIT]))), (&end[..], Action::Failed(NO_ROW))]
+        {
             let mut mysql = Mysql::new(&check, &params(Some(b"secret")));
             assert_eq!(mysql.begin(), Action::Receive);
-            let Action::Send(login) = mysql.on_message(&packet(0, greeting)) else { panic!("expected a login packet") };
-            assert!(login.ends_with(&[&b"probe\0\x14"[..], &native[..], b"mysql_native_password\0"].concat()), "{login:?}");
-            let switch = mysql.on_message(&packet(2, b"\xfecaching_sha2_password\0GQB4|:G6y!3}?aK4akw6\0"));
+            let Action::Send(login) = mysql.on_message(&packet(0, greeting)) else {
+                panic!("expected a login packet")
+            };
+            assert!(
+                login.ends_with(
+                    &[&b"probe\0\x14"[..], &native[..], b"mysql_native_password\0"].concat()
+                ),
+                "{login:?}"
+            );
+            let switch =
+                mysql.on_message(&packet(2, b"\xfecaching_sha2_password\0GQB4|:G6y!3}?aK4akw6\0"));
             assert_eq!(switch, Action::Send(packet(3, &sha2)));
             assert_eq!(mysql.on_message(&packet(4, &[1, 3])), Action::Receive);
-            assert_eq!(mysql.on_message(&packet(5, &[0, 0, 0, 2, 0, 0, 0])), Action::Send(packet(0, b"\x03select 1")));
+            assert_eq!(
+                mysql.on_message(&packet(5, &[0, 0, 0, 2, 0, 0, 0])),
+                Action::Send(packet(0, b"\x03select 1"))
+            );
             for columns in [&[1_u8][..], b"\x03def", &end[..]] {
                 assert_eq!(mysql.on_message(&packet(1, columns)), Action::Receive);
             }
             assert_eq!(mysql.on_message(&packet(4, last)), expected);
             let long = |first: u8| [&[0, 0, 1, 4, first][..], &[b'x'; 99]].concat();
-            assert_eq!([mysql.message_length(&long(99)), mysql.message_length(&long(0xff))], [Some(13), None], "a long row is not waited for");
+            assert_eq!(
+                [mysql.message_length(&long(99)), mysql.message_length(&long(0xff))],
+                [Some(13), None],
+                "a long row is not waited for"
+            );
         }
     }
 
@@ -335,19 +388,38 @@ mod tests {
     fn any_plugin_of_an_unknown_user_passes() {
         let check = ProtocolCheck::new(AppProtocol::Mysql);
         let unknown = || Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &params(None)) };
-        assert_eq!(unknown().on_message(&packet(2, b"\xff\xf4\x05#HY000Plugin is not loaded")), Action::Pass(Vec::new()));
+        assert_eq!(
+            unknown().on_message(&packet(2, b"\xff\xf4\x05#HY000Plugin is not loaded")),
+            Action::Pass(Vec::new())
+        );
         let mut mysql = unknown();
-        assert_eq!(mysql.on_message(&packet(2, b"\xfesha256_password\0salt")), Action::Send(packet(3, &[0])));
-        assert_eq!(mysql.on_message(&packet(4, b"\xff\x15\x04#28000Access denied")), Action::Pass(Vec::new()));
+        assert_eq!(
+            mysql.on_message(&packet(2, b"\xfesha256_password\0salt")),
+            Action::Send(packet(3, &[0]))
+        );
+        assert_eq!(
+            mysql.on_message(&packet(4, b"\xff\x15\x04#28000Access denied")),
+            Action::Pass(Vec::new())
+        );
         assert!(mysql.wants_another_name());
-        assert_eq!(Mysql::new(&check, &ProbeParams { user_name_index: 1, ..params(None) }).user, "lvs-agent-1");
+        assert_eq!(
+            Mysql::new(&check, &ProbeParams { user_name_index: 1, ..params(None) }).user,
+            "lvs-agent-1"
+        );
     }
 
     #[test]
     fn unsupported_login_is_still_completed() {
-        let check = ProtocolCheck { user: Some("probe".to_owned()), ..ProtocolCheck::new(AppProtocol::Mysql) };
-        for (wanted, why) in [(&[1, 4][..], "enable TLS"), (&b"\xfeclient_ed25519\0salt"[..], "unsupported authentication plugin")] {
-            let mut mysql = Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &params(Some(b"secret"))) };
+        let check = ProtocolCheck {
+            user: Some("probe".to_owned()),
+            ..ProtocolCheck::new(AppProtocol::Mysql)
+        };
+        for (wanted, why) in [
+            (&[1, 4][..], "enable TLS"),
+            (&b"\xfeclient_ed25519\0salt"[..], "unsupported authentication plugin"),
+        ] {
+            let mut mysql =
+                Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &params(Some(b"secret"))) };
             assert_eq!(mysql.on_message(&packet(4, wanted)), Action::Send(packet(5, &[0])));
             let refused = mysql.on_message(&packet(6, b"\xff\x15\x04#28000Access denied"));
             assert!(matches!(refused, Action::Unable(reason) if reason.contains(why)), "{why}");

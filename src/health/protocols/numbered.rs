@@ -3,9 +3,12 @@
 
 use super::{
     CLIENT_NAME,
-    conversation::{Conversation, Login, Action, command, last_line, through_line},
+    conversation::{Action, Conversation, Login, command, last_line, through_line},
 };
-use lvs_model::check::protocol::{AppProtocol::{Ftp, Nntp, Smtp}, ProtocolCheck};
+use lvs_model::check::protocol::{
+    AppProtocol::{Ftp, Nntp, Smtp},
+    ProtocolCheck,
+};
 
 pub(super) struct Numbered<'a> {
     check: &'a ProtocolCheck,
@@ -70,7 +73,8 @@ impl Conversation for Numbered<'_> {
 
     fn message_length(&self, received: &[u8]) -> Option<usize> {
         // Inner lines of FTP's replies may begin with other numbers (RFC 959 §4.2).
-        let opened = code(received).filter(|_| self.check.protocol == Ftp && received.get(3) == Some(&b'-'));
+        let opened =
+            code(received).filter(|_| self.check.protocol == Ftp && received.get(3) == Some(&b'-'));
         through_line(received, |line| {
             let is_last = line.get(3).is_none_or(u8::is_ascii_whitespace);
             is_last && code(line).is_some_and(|code| opened.is_none_or(|opened| opened == code))
@@ -92,14 +96,15 @@ impl Conversation for Numbered<'_> {
                 self.login = None;
                 self.proceed()
             }
-            (Smtp, Awaited::StartTls, 220) | (Ftp, Awaited::StartTls, 234 | 334) | (Nntp, Awaited::StartTls, 382) => {
+            (Smtp, Awaited::StartTls, 220)
+            | (Ftp, Awaited::StartTls, 234 | 334)
+            | (Nntp, Awaited::StartTls, 382) => {
                 self.needs_tls = false;
                 Action::StartTls(Vec::new())
             }
             (Ftp, Awaited::User, 331) | (Nntp, Awaited::User, 381) => self.send(Awaited::Password),
-            (Ftp, Awaited::User | Awaited::Password, 200..=299) | (Nntp, Awaited::User | Awaited::Password, 281) => {
-                self.send(Awaited::Quit)
-            }
+            (Ftp, Awaited::User | Awaited::Password, 200..=299)
+            | (Nntp, Awaited::User | Awaited::Password, 281) => self.send(Awaited::Quit),
             // Clients ignore the reply to QUIT, but 400 and 421 mean that the service is going
             // down.
             (_, Awaited::Quit, code) if code != 400 && code != 421 => Action::Pass(Vec::new()),

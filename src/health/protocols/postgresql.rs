@@ -2,11 +2,11 @@
 
 use super::{
     CLIENT_NAME, ProbeParams,
-    conversation::{Conversation, NO_ROW, NO_TLS, Action},
+    conversation::{Action, Conversation, NO_ROW, NO_TLS},
     scram::{INVALID_CHALLENGE, Scram},
 };
-use lvs_model::check::protocol::ProtocolCheck;
 use data_encoding::HEXLOWER;
+use lvs_model::check::protocol::ProtocolCheck;
 use md5::{Digest, Md5};
 
 /// The message type and length.
@@ -45,8 +45,15 @@ enum Awaited {
 impl<'a> Postgresql<'a> {
     /// Logs in as the check's user if the check has a password or a query.
     pub(super) fn new(check: &'a ProtocolCheck, params: &ProbeParams<'a>) -> Self {
-        let awaited = if check.starttls || params.prefers_tls { Awaited::Tls } else { Awaited::Login };
-        Self { check, password: params.password, scram: Some(Scram::new(params.random)), awaited, has_optional_tls: false }
+        let awaited =
+            if check.starttls || params.prefers_tls { Awaited::Tls } else { Awaited::Login };
+        Self {
+            check,
+            password: params.password,
+            scram: Some(Scram::new(params.random)),
+            awaited,
+            has_optional_tls: false,
+        }
     }
 
     /// Without a login it is enough that the server accepts connections, as for `pg_isready`.
@@ -70,19 +77,27 @@ impl<'a> Postgresql<'a> {
             (5, Some(password)) => {
                 let sum = |parts: &[&[u8]]| HEXLOWER.encode(&Md5::digest(parts.concat()));
                 let stored = sum(&[password, self.user()]);
-                Action::Send(framed(PASSWORD, &[b"md5", sum(&[stored.as_bytes(), data]).as_bytes(), &[0]]))
+                Action::Send(framed(
+                    PASSWORD,
+                    &[b"md5", sum(&[stored.as_bytes(), data]).as_bytes(), &[0]],
+                ))
             }
             (10, Some(_)) if data.split(|byte| *byte == 0).any(|offered| offered == SCRAM) => {
                 let first = self.scram.as_ref().map(Scram::first).unwrap_or_default();
-                Action::Send(framed(PASSWORD, &[SCRAM, &[0], &length(first.len()), first.as_bytes()]))
+                Action::Send(framed(
+                    PASSWORD,
+                    &[SCRAM, &[0], &length(first.len()), first.as_bytes()],
+                ))
             }
-            (11, Some(password)) => match self.scram.take().and_then(|scram| scram.last(password, data)) {
-                Some(last) => Action::Send(framed(PASSWORD, &[last.as_bytes()])),
-                None => Action::Unable(INVALID_CHALLENGE),
-            },
-            (_, Some(_)) => {
-                Action::Unable("unsupported authentication method: use password, md5 or scram-sha-256")
+            (11, Some(password)) => {
+                match self.scram.take().and_then(|scram| scram.last(password, data)) {
+                    Some(last) => Action::Send(framed(PASSWORD, &[last.as_bytes()])),
+                    None => Action::Unable(INVALID_CHALLENGE),
+                }
             }
+            (_, Some(_)) => Action::Unable(
+                "unsupported authentication method: use password, md5 or scram-sha-256",
+            ),
         }
     }
 
@@ -90,7 +105,8 @@ impl<'a> Postgresql<'a> {
     /// the SQLSTATE, `M` the text. Without a login, only errors about the server itself count, not
     /// those about the user or database.
     fn refused(&self, body: &[u8]) -> Action {
-        let field = |kind: u8| body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
+        let field =
+            |kind: u8| body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
         let state = field(b'C').unwrap_or_default();
         if !self.logs_in() && state.get(..2).is_some_and(|class| !SERVER_FAULTS.contains(&class)) {
             return Action::Pass(Vec::new());
@@ -135,7 +151,10 @@ impl Conversation for Postgresql<'_> {
         if kind == b'D' {
             return Some(HEAD_BYTES);
         }
-        let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?.saturating_add(1).max(HEAD_BYTES);
+        let length = usize::try_from(u32::from_be_bytes([a, b, c, d]))
+            .ok()?
+            .saturating_add(1)
+            .max(HEAD_BYTES);
         (received.len() >= length).then_some(length)
     }
 
@@ -153,7 +172,9 @@ impl Conversation for Postgresql<'_> {
         let (head, body) = message.split_at(HEAD_BYTES);
         match (head[0], body) {
             (b'E', _) => self.refused(body),
-            (b'R', [a, b, c, d, data @ ..]) => self.authenticate(u32::from_be_bytes([*a, *b, *c, *d]), data),
+            (b'R', [a, b, c, d, data @ ..]) => {
+                self.authenticate(u32::from_be_bytes([*a, *b, *c, *d]), data)
+            }
             (b'Z', _) => self.ready(),
             (b'D', _) => Action::Pass(framed(TERMINATE, &[])),
             // Notices, parameters, the cancel key, column descriptions and command completions.
@@ -169,7 +190,9 @@ fn framed(kind: &[u8], parts: &[&[u8]]) -> Vec<u8> {
 }
 
 fn length(bytes: usize) -> [u8; 4] {
-    u32::try_from(bytes).expect("names, passwords and queries are a few thousand bytes").to_be_bytes()
+    u32::try_from(bytes)
+        .expect("names, passwords and queries are a few thousand bytes")
+        .to_be_bytes()
 }
 
 #[cfg(test)]
@@ -182,7 +205,10 @@ mod tests {
     fn without_login_it_matches_pg_isready() {
         let check = ProtocolCheck::new(AppProtocol::Postgresql);
         let react = |message: Vec<u8>| Postgresql::new(&check, &params(None)).on_message(&message);
-        assert_eq!(react(framed(b"R", &[b"\0\0\0\x0aSCRAM-SHA-256\0\0"])), Action::Pass(Vec::new()));
+        assert_eq!(
+            react(framed(b"R", &[b"\0\0\0\x0aSCRAM-SHA-256\0\0"])),
+            Action::Pass(Vec::new())
+        );
         assert_eq!(react(framed(b"E", &[b"C08P01\0Mno such user\0\0"])), Action::Pass(Vec::new()));
         assert_eq!(react(framed(b"E", &[b"C53300\0Mfull\0\0"])), Action::Refused(b"full".to_vec()));
     }
@@ -190,9 +216,13 @@ mod tests {
     #[test]
     fn optional_tls_is_dropped_where_pg_hba_refuses_it() {
         let check = ProtocolCheck::new(AppProtocol::Postgresql);
-        let mut postgresql = Postgresql::new(&check, &ProbeParams { prefers_tls: true, ..params(Some(b"secret")) });
+        let mut postgresql =
+            Postgresql::new(&check, &ProbeParams { prefers_tls: true, ..params(Some(b"secret")) });
         assert_eq!(postgresql.on_message(b"S"), Action::StartTls(Vec::new()));
-        assert_eq!(postgresql.on_message(&framed(b"E", &[b"C28000\0Mno entry\0\0"])), Action::RetryWithoutTls);
+        assert_eq!(
+            postgresql.on_message(&framed(b"E", &[b"C28000\0Mno entry\0\0"])),
+            Action::RetryWithoutTls
+        );
     }
 
     #[test]
@@ -203,22 +233,46 @@ mod tests {
             ..ProtocolCheck::new(AppProtocol::Postgresql)
         };
         let auth_request = |method: u32, data: &[u8]| framed(b"R", &[&method.to_be_bytes(), data]);
-        for (last, expected) in [(b"D", Action::Pass(framed(b"X", &[]))), (b"Z", Action::Failed(NO_ROW))] {
+        for (last, expected) in
+            [(b"D", Action::Pass(framed(b"X", &[]))), (b"Z", Action::Failed(NO_ROW))]
+        {
             let mut postgresql = Postgresql::new(&check, &params(Some(b"secret")));
-            assert_eq!(postgresql.on_message(&auth_request(3, &[])), Action::Send(framed(b"p", &[b"secret\0"])));
+            assert_eq!(
+                postgresql.on_message(&auth_request(3, &[])),
+                Action::Send(framed(b"p", &[b"secret\0"]))
+            );
             let sum = b"md5549d201a36e0ebb5f0dfdc4a36b362b2\0";
-            assert_eq!(postgresql.on_message(&auth_request(5, &[1, 2, 3, 4])), Action::Send(framed(b"p", &[sum])));
+            assert_eq!(
+                postgresql.on_message(&auth_request(5, &[1, 2, 3, 4])),
+                Action::Send(framed(b"p", &[sum]))
+            );
             let nonce = "07".repeat(16);
             let first = framed(b"p", &[b"SCRAM-SHA-256\0\0\0\0\x28n,,n=,r=", nonce.as_bytes()]);
-            assert_eq!(postgresql.on_message(&auth_request(10, b"SCRAM-SHA-256-PLUS\0SCRAM-SHA-256\0\0")), Action::Send(first));
+            assert_eq!(
+                postgresql.on_message(&auth_request(10, b"SCRAM-SHA-256-PLUS\0SCRAM-SHA-256\0\0")),
+                Action::Send(first)
+            );
             let challenge = auth_request(11, format!("r={nonce}x,s=W22Z,i=1").as_bytes());
-            assert!(matches!(postgresql.on_message(&challenge), Action::Send(proof) if proof.starts_with(b"p\0\0\0")));
-            assert_eq!(postgresql.on_message(&challenge), Action::Unable(INVALID_CHALLENGE), "one proof is enough");
+            assert!(
+                matches!(postgresql.on_message(&challenge), Action::Send(proof) if proof.starts_with(b"p\0\0\0"))
+            );
+            assert_eq!(
+                postgresql.on_message(&challenge),
+                Action::Unable(INVALID_CHALLENGE),
+                "one proof is enough"
+            );
             assert_eq!(postgresql.on_message(&auth_request(0, &[])), Action::Receive);
-            assert_eq!(postgresql.on_message(&framed(b"Z", &[b"I"])), Action::Send(framed(b"Q", &[b"select 1\0"])));
+            assert_eq!(
+                postgresql.on_message(&framed(b"Z", &[b"I"])),
+                Action::Send(framed(b"Q", &[b"select 1\0"]))
+            );
             assert_eq!(postgresql.on_message(&framed(b"T", &[])), Action::Receive);
             assert_eq!(postgresql.on_message(&framed(last, &[])), expected);
-            assert_eq!(postgresql.message_length(b"D\x01\0\0\0\0"), Some(HEAD_BYTES), "a long row is not waited for");
+            assert_eq!(
+                postgresql.message_length(b"D\x01\0\0\0\0"),
+                Some(HEAD_BYTES),
+                "a long row is not waited for"
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     CLIENT_NAME,
-    conversation::{Conversation, Action},
+    conversation::{Action, Conversation},
 };
 use hmac::{Hmac, KeyInit, Mac};
 use md5::{Digest, Md5};
@@ -52,7 +52,13 @@ impl<'a> Radius<'a> {
             let value = packet.get(at + 2..at + usize::from(length))?;
             if kind == MESSAGE_AUTHENTICATOR {
                 let after = &packet[at + usize::from(length)..];
-                let signed = [&packet[..4], &self.request[4..HEAD_BYTES], &packet[HEAD_BYTES..at + 2], &[0; 16], after];
+                let signed = [
+                    &packet[..4],
+                    &self.request[4..HEAD_BYTES],
+                    &packet[HEAD_BYTES..at + 2],
+                    &[0; 16],
+                    after,
+                ];
                 return Some(mac(self.secret, &signed.concat()) == value);
             }
             at += usize::from(length);
@@ -89,26 +95,35 @@ fn request(login: Option<(&str, &[u8])>, secret: &[u8], random: [u8; 16]) -> Vec
         None => (STATUS_SERVER, attribute(NAS_IDENTIFIER, CLIENT_NAME.as_bytes())),
         Some((user, password)) => {
             let password = attribute(USER_PASSWORD, &hidden(password, secret, random));
-            let attributes = [attribute(USER_NAME, user.as_bytes()), password, attribute(NAS_IDENTIFIER, CLIENT_NAME.as_bytes())];
+            let attributes = [
+                attribute(USER_NAME, user.as_bytes()),
+                password,
+                attribute(NAS_IDENTIFIER, CLIENT_NAME.as_bytes()),
+            ];
             (ACCESS_REQUEST, attributes.concat())
         }
     };
     let authenticator = attribute(MESSAGE_AUTHENTICATOR, &[0; 16]);
     let length = HEAD_BYTES + authenticator.len() + attributes.len();
-    let length = u16::try_from(length).expect("four attributes have a thousand bytes at most").to_be_bytes();
-    let mut packet = [&[code, random[0]][..], &length[..], &random[..], &authenticator[..], &attributes[..]].concat();
+    let length =
+        u16::try_from(length).expect("four attributes have a thousand bytes at most").to_be_bytes();
+    let mut packet =
+        [&[code, random[0]][..], &length[..], &random[..], &authenticator[..], &attributes[..]]
+            .concat();
     let mac = mac(secret, &packet);
     packet[HEAD_BYTES + 2..][..16].copy_from_slice(&mac);
     packet
 }
 
 fn mac(secret: &[u8], packet: &[u8]) -> [u8; 16] {
-    let mac = <Hmac<Md5> as KeyInit>::new_from_slice(secret).expect("HMAC takes keys of any length");
+    let mac =
+        <Hmac<Md5> as KeyInit>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.chain_update(packet).finalize().into_bytes().into()
 }
 
 fn attribute(kind: u8, value: &[u8]) -> Vec<u8> {
-    let length = u8::try_from(value.len() + 2).expect("the cluster file limits names to 253 bytes, and passwords are cut");
+    let length = u8::try_from(value.len() + 2)
+        .expect("the cluster file limits names to 253 bytes, and passwords are cut");
     [&[kind, length][..], value].concat()
 }
 
@@ -143,10 +158,16 @@ mod tests {
     fn status_server_accepts_any_authentic_response() {
         let mut radius = Radius::new(None, b"s", [7; 16]);
         let head = [ACCESS_REJECT, 7, 0, 38];
-        let right = mac(b"s", &[&head[..], &[7; 16], &attribute(MESSAGE_AUTHENTICATOR, &[0; 16])].concat());
+        let right =
+            mac(b"s", &[&head[..], &[7; 16], &attribute(MESSAGE_AUTHENTICATOR, &[0; 16])].concat());
         for (mac, expected) in [(right, Action::Pass(Vec::new())), ([0; 16], Action::Receive)] {
             let attribute = attribute(MESSAGE_AUTHENTICATOR, &mac);
-            assert_eq!(radius.on_message(&[&head[..], &sum(&[&head, &[7; 16], &attribute, b"s"]), &attribute].concat()), expected);
+            assert_eq!(
+                radius.on_message(
+                    &[&head[..], &sum(&[&head, &[7; 16], &attribute, b"s"]), &attribute].concat()
+                ),
+                expected
+            );
         }
     }
 
@@ -159,8 +180,14 @@ mod tests {
         let mut radius = Radius::new(Some(("nemo", &b"arctangent"[..])), b"xyzzy5461", [7; 16]);
         let accepted = answer(ACCESS_ACCEPT, b"xyzzy5461", [7; 16]);
         assert_eq!(radius.on_message(&accepted), Action::Pass(Vec::new()));
-        assert_eq!(radius.on_message(&answer(ACCESS_REJECT, b"xyzzy5461", [7; 16])), Action::Refused(b"Access-Reject".to_vec()));
-        let (wrong_secret, wrong_request) = (answer(ACCESS_ACCEPT, b"another", [7; 16]), answer(ACCESS_ACCEPT, b"xyzzy5461", [8; 16]));
+        assert_eq!(
+            radius.on_message(&answer(ACCESS_REJECT, b"xyzzy5461", [7; 16])),
+            Action::Refused(b"Access-Reject".to_vec())
+        );
+        let (wrong_secret, wrong_request) = (
+            answer(ACCESS_ACCEPT, b"another", [7; 16]),
+            answer(ACCESS_ACCEPT, b"xyzzy5461", [8; 16]),
+        );
         for invalid in [&wrong_secret[..], &wrong_request[..], &accepted[..19], &[]] {
             assert_eq!(radius.on_message(invalid), Action::Receive, "{invalid:?}");
         }

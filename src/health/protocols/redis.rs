@@ -1,6 +1,6 @@
 //! Redis: AUTH and PING. A server that still loads its data responds with an error.
 
-use super::conversation::{Conversation, Action, begins, through_line};
+use super::conversation::{Action, Conversation, begins, through_line};
 use lvs_model::check::protocol::ProtocolCheck;
 
 pub(super) struct Redis<'a> {

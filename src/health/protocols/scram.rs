@@ -10,7 +10,8 @@ use std::num::NonZeroU32;
 
 /// Maximum iteration count. Every probe pays it, and this many take about 10 ms.
 const MAX_ROUNDS: u32 = 32_768;
-pub(super) const INVALID_CHALLENGE: &str = "the server's SCRAM challenge is invalid or has more than 32768 iterations";
+pub(super) const INVALID_CHALLENGE: &str =
+    "the server's SCRAM challenge is invalid or has more than 32768 iterations";
 
 /// One login. The server's proof is not verified; its certificate identifies it.
 pub(super) struct Scram {
@@ -37,10 +38,13 @@ impl Scram {
         let value = |key: &str| challenge.split(',').find_map(|part| part.strip_prefix(key));
         let nonce = value("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = BASE64.decode(value("s=")?.as_bytes()).ok()?;
-        let rounds = value("i=")?.parse::<NonZeroU32>().ok().filter(|rounds| rounds.get() <= MAX_ROUNDS)?;
+        let rounds =
+            value("i=")?.parse::<NonZeroU32>().ok().filter(|rounds| rounds.get() <= MAX_ROUNDS)?;
         // Like libpq, take a password as it is if SASLprep (RFC 4013) refuses it.
-        let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
-        let password = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
+        let prepared =
+            std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
+        let password =
+            prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
         let mut salted = [0; 32];
         pbkdf2::derive(PBKDF2_HMAC_SHA256, rounds, &salt, password, &mut salted);
         let key = sign(&Key::new(HMAC_SHA256, &salted), b"Client Key");
@@ -48,7 +52,12 @@ impl Scram {
         let last = format!("c=biws,r={nonce}");
         let signed = format!("{},{challenge},{last}", self.bare());
         let signature = sign(&Key::new(HMAC_SHA256, stored.as_ref()), signed.as_bytes());
-        let proof: Vec<u8> = key.as_ref().iter().zip(signature.as_ref()).map(|(key, signature)| key ^ signature).collect();
+        let proof: Vec<u8> = key
+            .as_ref()
+            .iter()
+            .zip(signature.as_ref())
+            .map(|(key, signature)| key ^ signature)
+            .collect();
         Some(format!("{last},p={}", BASE64.encode(&proof)))
     }
 }
@@ -62,11 +71,19 @@ mod tests {
     fn proof_matches_the_reference() {
         let scram = Scram { nonce: "rOprNGfwEbeRWgbNEkqO".to_owned() };
         let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        let expected =
-            "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=qvT2SWdEH5Q06albL+hjSYuUhCG7VndFyzIb7CK4n9k=";
+        let expected = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=qvT2SWdEH5Q06albL+hjSYuUhCG7VndFyzIb7CK4n9k=";
         assert_eq!(scram.last(b"pencil", challenge.as_bytes()).unwrap(), expected);
-        assert_eq!(scram.last("\u{ff50}en\u{ad}cil".as_bytes(), challenge.as_bytes()).unwrap(), expected, "SASLprep");
-        for wrong in ["i=4096,s=,r=stranger", "r=rOprNGfwEbeRWgbNEkqO,s=W22Z,i=32769", "r=rOprNGfwEbeRWgbNEkqO,s=W22Z,i=0", ""] {
+        assert_eq!(
+            scram.last("\u{ff50}en\u{ad}cil".as_bytes(), challenge.as_bytes()).unwrap(),
+            expected,
+            "SASLprep"
+        );
+        for wrong in [
+            "i=4096,s=,r=stranger",
+            "r=rOprNGfwEbeRWgbNEkqO,s=W22Z,i=32769",
+            "r=rOprNGfwEbeRWgbNEkqO,s=W22Z,i=0",
+            "",
+        ] {
             assert_eq!(scram.last(b"pencil", wrong.as_bytes()), None, "{wrong}");
         }
     }

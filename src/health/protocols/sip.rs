@@ -2,7 +2,7 @@
 
 use super::{
     CLIENT_NAME, ProbeParams,
-    conversation::{Conversation, Action, begins, last_line, through_line},
+    conversation::{Action, Conversation, begins, last_line, through_line},
 };
 use lvs_model::check::{protocol::ProtocolCheck, steps::Transport};
 

@@ -1,8 +1,14 @@
 //! Tests of the health task in virtual time, with three nodes, one server and delayed gossip.
 
 use super::*;
-use crate::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms, path_probe::packets::ProbeDestination};
-use lvs_model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight, verdict::{HealthState, ObserverReport}};
+use crate::{
+    in_path::InPath, io::probe_queue::MAX_PROBES, path_probe::packets::ProbeDestination,
+    peer_alarms,
+};
+use lvs_model::{
+    Check, CheckKind, ForwardMethod, NodeName, VipName, Weight,
+    verdict::{HealthState, ObserverReport},
+};
 use std::{
     net::SocketAddr,
     sync::{
@@ -41,14 +47,32 @@ impl Prober for Server {
         self.probes.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(1)).await;
         match self.crashed.load(Ordering::Relaxed) {
-            false => ProbeResult { outcome: ProbeOutcome::Passed, reason: "200".into(), weight: None, took: Duration::from_millis(1) },
-            true => ProbeResult { outcome: ProbeOutcome::Failed, reason: "connection refused".into(), weight: None, took: Duration::ZERO },
+            false => ProbeResult {
+                outcome: ProbeOutcome::Passed,
+                reason: "200".into(),
+                weight: None,
+                took: Duration::from_millis(1),
+            },
+            true => ProbeResult {
+                outcome: ProbeOutcome::Failed,
+                reason: "connection refused".into(),
+                weight: None,
+                took: Duration::ZERO,
+            },
         }
     }
 
     /// Responds only on VIPs with port 80.
-    async fn check_in_path(&self, (_, asked): &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
-        asked.vips.iter().any(|vip| matches!(vip, ProbeDestination::Connection(to) if to.port() != 80)).then(|| "no answer".into())
+    async fn check_in_path(
+        &self,
+        (_, asked): &ServerInPath,
+        _: Duration,
+    ) -> Option<lvs_model::verdict::Reason> {
+        asked
+            .vips
+            .iter()
+            .any(|vip| matches!(vip, ProbeDestination::Connection(to) if to.port() != 80))
+            .then(|| "no answer".into())
     }
 }
 
@@ -62,11 +86,24 @@ fn assignment(server: &str, position: usize) -> Assignment {
     let port = server[1..].parse().unwrap();
     let (address, fingerprint) = (SocketAddr::from(([10, 0, 0, 1], port)), port.into());
     let (check, weight, further) = (check.into(), Weight(1), Vec::new());
-    Assignment { address, fingerprint, check, position, observer_count: 3, node: None, in_path: None, weight, further }
+    Assignment {
+        address,
+        fingerprint,
+        check,
+        position,
+        observer_count: 3,
+        node: None,
+        in_path: None,
+        weight,
+        further,
+    }
 }
 
 fn inputs(targets: &[(&str, usize)]) -> HealthInputs {
-    let assignments = targets.iter().map(|(server, position)| (target(server), assignment(server, *position).into())).collect();
+    let assignments = targets
+        .iter()
+        .map(|(server, position)| (target(server), assignment(server, *position).into()))
+        .collect();
     HealthInputs { assignments: Arc::new(assignments), ..HealthInputs::default() }
 }
 
@@ -79,7 +116,12 @@ struct Node {
 }
 
 impl Node {
-    fn start<P: Prober>(server: P, first: HealthInputs, start: Instant, unix_error: Duration) -> Self {
+    fn start<P: Prober>(
+        server: P,
+        first: HealthInputs,
+        start: Instant,
+        unix_error: Duration,
+    ) -> Self {
         let (inputs, inputs_rx) = watch::channel(first);
         let (out, published) = watch::channel(Arc::default());
         let shutdown = CancellationToken::new();
@@ -94,14 +136,22 @@ impl Node {
 }
 
 /// Three observers of one server. Their results reach each other after `gossip`, or never.
-fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Vec<Node> {
+fn three_observers(
+    server: &Server,
+    gossip: Option<Duration>,
+    unix_errors: [Duration; 3],
+) -> Vec<Node> {
     let start = Instant::now();
-    let nodes: Vec<Node> = (0..3).map(|i| Node::start(server.clone(), inputs(&[("r1", i)]), start, unix_errors[i])).collect();
-    let gossiped: Arc<Mutex<Vec<Observations>>> = Arc::new(Mutex::new(vec![Observations::default(); 3]));
+    let nodes: Vec<Node> = (0..3)
+        .map(|i| Node::start(server.clone(), inputs(&[("r1", i)]), start, unix_errors[i]))
+        .collect();
+    let gossiped: Arc<Mutex<Vec<Observations>>> =
+        Arc::new(Mutex::new(vec![Observations::default(); 3]));
     let names: [NodeName; 3] = ["o0", "o1", "o2"].map(|name| name.parse().unwrap());
     for (from, node) in nodes.iter().enumerate() {
         let Some(delay) = gossip else { continue };
-        let (mut published, gossiped, names) = (node.published.clone(), gossiped.clone(), names.clone());
+        let (mut published, gossiped, names) =
+            (node.published.clone(), gossiped.clone(), names.clone());
         let all: Vec<_> = nodes.iter().map(|node| node.inputs.clone()).collect();
         tokio::spawn(async move {
             while published.changed().await.is_ok() {
@@ -113,10 +163,17 @@ fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Dura
                     gossiped[from] = word;
                     let words = names.iter().zip(gossiped.iter());
                     let words = words
-                        .map(|(name, word)| (name, ObserverReport { live: true, observations: word, up_bitmap: None }))
+                        .map(|(name, word)| {
+                            (
+                                name,
+                                ObserverReport { live: true, observations: word, up_bitmap: None },
+                            )
+                        })
                         .collect();
                     for (i, inputs) in all.iter().enumerate() {
-                        inputs.send_modify(|inputs| inputs.peer_alarms = peer_alarms(&names[i], &words, &inputs.assignments));
+                        inputs.send_modify(|inputs| {
+                            inputs.peer_alarms = peer_alarms(&names[i], &words, &inputs.assignments)
+                        });
                     }
                 });
             }
@@ -126,7 +183,11 @@ fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Dura
 }
 
 /// The time from a crash at `phase` of the interval until two of three observers report down.
-async fn detection_time(phase: Duration, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Duration {
+async fn detection_time(
+    phase: Duration,
+    gossip: Option<Duration>,
+    unix_errors: [Duration; 3],
+) -> Duration {
     let server = Server::default();
     let nodes = three_observers(&server, gossip, unix_errors);
     sleep(Duration::from_secs(5) + phase).await;
@@ -141,7 +202,10 @@ async fn detection_time(phase: Duration, gossip: Option<Duration>, unix_errors: 
     took
 }
 
-async fn mean_and_worst(gossip: Option<Duration>, unix_errors: [Duration; 3]) -> (Duration, Duration) {
+async fn mean_and_worst(
+    gossip: Option<Duration>,
+    unix_errors: [Duration; 3],
+) -> (Duration, Duration) {
     let mut all = Vec::new();
     for step in 0..50 {
         all.push(detection_time(Duration::from_millis(step * 20), gossip, unix_errors).await);
@@ -195,7 +259,8 @@ async fn recovery_takes_rise_probes() {
 #[tokio::test(start_paused = true)]
 async fn healthy_server_is_probed_each_interval_and_published_once() {
     let server = Server::default();
-    let mut node = Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
+    let mut node =
+        Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(100)).await;
     let asked = server.probes.load(Ordering::Relaxed);
     assert!((100..=102).contains(&asked), "{asked}");
@@ -211,7 +276,11 @@ async fn shared_probe_has_separate_in_path_checks() {
     let of = |service: &str, port: u16| {
         let vips = vec![ProbeDestination::Connection(SocketAddr::from(([192, 0, 2, 100], port)))];
         let (server, forward) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Dr);
-        let in_path = Some((server, InPath { forward, vips, must_listen: false, reported_by: None, returns_to: None }.into()));
+        let in_path = Some((
+            server,
+            InPath { forward, vips, must_listen: false, reported_by: None, returns_to: None }
+                .into(),
+        ));
         let target = Target { service: service.parse().unwrap(), server: "r1".parse().unwrap() };
         (target, Assignment { in_path, ..assignment("r1", 0) }.into())
     };
@@ -225,7 +294,8 @@ async fn shared_probe_has_separate_in_path_checks() {
     sleep(Duration::from_millis(10_300)).await;
     node.inputs.send_replace(inputs(3));
     sleep(Duration::from_secs(90)).await;
-    let state: Vec<HealthState> = all.iter().map(|(target, _)| node.published.borrow()[target].state).collect();
+    let state: Vec<HealthState> =
+        all.iter().map(|(target, _)| node.published.borrow()[target].state).collect();
     assert_eq!(state, [HealthState::Up, HealthState::Up, HealthState::Down]);
     let asked = server.probes.load(Ordering::Relaxed);
     assert!((98..=106).contains(&asked), "{asked} probes in 100 seconds");
@@ -238,12 +308,21 @@ async fn shared_probe_has_separate_in_path_checks() {
 async fn missing_nat_return_path_only_warns() {
     let own = ("front".parse::<VipName>().unwrap(), "d1".parse::<NodeName>().unwrap());
     let vips = vec![ProbeDestination::Connection("10.0.0.1:8080".parse().unwrap())];
-    let (server, forward, returns_to) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Nat, Some(own.clone()));
-    let in_path = Some((server, InPath { forward, vips, must_listen: false, reported_by: None, returns_to }.into()));
-    let assignments = Arc::new(BTreeMap::from([(target("r1"), Assignment { in_path, ..assignment("r1", 0) }.into())]));
+    let (server, forward, returns_to) =
+        ("10.0.0.1".parse().unwrap(), ForwardMethod::Nat, Some(own.clone()));
+    let in_path = Some((
+        server,
+        InPath { forward, vips, must_listen: false, reported_by: None, returns_to }.into(),
+    ));
+    let assignments = Arc::new(BTreeMap::from([(
+        target("r1"),
+        Assignment { in_path, ..assignment("r1", 0) }.into(),
+    )]));
     let held_elsewhere = HealthInputs { assignments, ..HealthInputs::default() };
-    let node = Node::start(Server::default(), held_elsewhere.clone(), Instant::now(), Duration::ZERO);
-    let published = || (node.state("r1"), node.published.borrow()[&target("r1")].reason.to_string());
+    let node =
+        Node::start(Server::default(), held_elsewhere.clone(), Instant::now(), Duration::ZERO);
+    let published =
+        || (node.state("r1"), node.published.borrow()[&target("r1")].reason.to_string());
     sleep(Duration::from_secs(2)).await;
     assert_eq!(published(), (Some(HealthState::Up), "200 in 1 ms".to_owned()));
     node.inputs.send_replace(HealthInputs { held: [own].into(), ..held_elsewhere });
@@ -254,9 +333,19 @@ async fn missing_nat_return_path_only_warns() {
 #[tokio::test(start_paused = true)]
 async fn reassignment_stops_restarts_or_keeps_observers() {
     let server = Server::default();
-    let node = Node::start(server.clone(), inputs(&[("r1", 0), ("r2", 0), ("r3", 0)]), Instant::now(), Duration::ZERO);
+    let node = Node::start(
+        server.clone(),
+        inputs(&[("r1", 0), ("r2", 0), ("r3", 0)]),
+        Instant::now(),
+        Duration::ZERO,
+    );
     sleep(Duration::from_secs(2)).await;
-    let since = |server: &str| node.published.borrow().get(&target(server)).map(|state| (state.since_unix_ms, state.fingerprint));
+    let since = |server: &str| {
+        node.published
+            .borrow()
+            .get(&target(server))
+            .map(|state| (state.since_unix_ms, state.fingerprint))
+    };
     let (before, kept) = (since("r2").unwrap(), since("r3"));
     let mut changed = inputs(&[("r2", 0), ("r3", 1)]);
     Arc::make_mut(&mut changed.assignments).get_mut(&target("r2")).unwrap().fingerprint = 22;
@@ -279,11 +368,21 @@ struct OnePort;
 
 impl Prober for OnePort {
     async fn probe(&self, _: &Target, asked: &Assignment) -> ProbeResult {
-        let grade = if asked.address.port() == 1 { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
-        ProbeResult { outcome: grade, reason: "by its port".into(), weight: None, took: Duration::ZERO }
+        let grade =
+            if asked.address.port() == 1 { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
+        ProbeResult {
+            outcome: grade,
+            reason: "by its port".into(),
+            weight: None,
+            took: Duration::ZERO,
+        }
     }
 
-    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(
+        &self,
+        _: &ServerInPath,
+        _: Duration,
+    ) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -299,7 +398,10 @@ async fn one_failing_check_keeps_the_server_down() {
     let node = Node::start(OnePort, by(both), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(5)).await;
     let published = node.published.borrow()[&target("r1")].clone();
-    assert_eq!((published.state, published.reason.to_string().as_str(), published.fingerprint), (HealthState::Down, "check 2 (tcp): by its port", 3));
+    assert_eq!(
+        (published.state, published.reason.to_string().as_str(), published.fingerprint),
+        (HealthState::Down, "check 2 (tcp): by its port", 3)
+    );
     node.inputs.send_replace(by(assignment("r1", 0)));
     sleep(Duration::from_secs(5)).await;
     assert_eq!(node.state("r1"), Some(HealthState::Up));
@@ -318,13 +420,23 @@ impl Prober for SilentButOne {
         if target.server.as_str() == "s0" {
             return self.first.probe(target, assignment).await;
         }
-        self.max_in_flight.fetch_max(self.in_flight.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+        self.max_in_flight
+            .fetch_max(self.in_flight.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
         sleep(assignment.check.timeout).await;
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
-        ProbeResult { outcome: ProbeOutcome::Failed, reason: "timeout".into(), weight: None, took: assignment.check.timeout }
+        ProbeResult {
+            outcome: ProbeOutcome::Failed,
+            reason: "timeout".into(),
+            weight: None,
+            took: assignment.check.timeout,
+        }
     }
 
-    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(
+        &self,
+        _: &ServerInPath,
+        _: Duration,
+    ) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -334,7 +446,9 @@ fn many(servers: usize) -> HealthInputs {
     let names: Vec<String> = (0..servers).map(|i| format!("s{i}")).collect();
     let mut inputs = inputs(&names.iter().map(|name| (name.as_str(), 0)).collect::<Vec<_>>());
     let assignments = Arc::make_mut(&mut inputs.assignments);
-    assignments.values_mut().for_each(|assignment| assignment.check.timeout = Duration::from_secs(1));
+    assignments
+        .values_mut()
+        .for_each(|assignment| assignment.check.timeout = Duration::from_secs(1));
     inputs
 }
 
@@ -343,7 +457,10 @@ async fn silent_servers_are_probed_with_bounded_concurrency() {
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(5000), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(12)).await;
-    assert_eq!(node.published.borrow().values().filter(|state| state.state == HealthState::Down).count(), 4999);
+    assert_eq!(
+        node.published.borrow().values().filter(|state| state.state == HealthState::Down).count(),
+        4999
+    );
     assert_eq!(servers.max_in_flight.load(Ordering::Relaxed), MAX_PROBES);
 }
 
@@ -367,10 +484,19 @@ impl Prober for Chatty {
     async fn probe(&self, _: &Target, _: &Assignment) -> ProbeResult {
         let number = self.0.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(number as u64 % 500)).await;
-        ProbeResult { outcome: ProbeOutcome::Passed, reason: format!("answer {number}").into(), weight: None, took: Duration::ZERO }
+        ProbeResult {
+            outcome: ProbeOutcome::Passed,
+            reason: format!("answer {number}").into(),
+            weight: None,
+            took: Duration::ZERO,
+        }
     }
 
-    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(
+        &self,
+        _: &ServerInPath,
+        _: Duration,
+    ) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }

@@ -24,7 +24,11 @@ impl StatusRange {
 
 impl fmt::Display for StatusRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.first == self.last { write!(f, "{}", self.first) } else { write!(f, "{}-{}", self.first, self.last) }
+        if self.first == self.last {
+            write!(f, "{}", self.first)
+        } else {
+            write!(f, "{}-{}", self.first, self.last)
+        }
     }
 }
 
@@ -116,7 +120,10 @@ impl HttpRequest {
 
     /// True if the response body must be read.
     pub fn needs_body(&self) -> bool {
-        self.body.is_some() || self.body_not.is_some() || self.md5.is_some() || self.sha256.is_some()
+        self.body.is_some()
+            || self.body_not.is_some()
+            || self.md5.is_some()
+            || self.sha256.is_some()
     }
 
     fn append_keys(&self, keys: &mut CheckKeys) {
@@ -138,8 +145,9 @@ impl HttpRequest {
     /// Appends the keys that `Display` does not spell out itself.
     fn append_extra_keys(&self, keys: &mut CheckKeys) {
         let inline = self.headers.iter().map(|(name, value)| format!("{name} = {}", quoted(value)));
-        let headers: Vec<String> =
-            inline.chain(self.header_files.iter().map(|(name, file)| format!("{name} = {file}"))).collect();
+        let headers: Vec<String> = inline
+            .chain(self.header_files.iter().map(|(name, file)| format!("{name} = {file}")))
+            .collect();
         if !headers.is_empty() {
             keys.literal("headers", format_args!("{{ {} }}", headers.join(", ")));
         }

@@ -47,7 +47,8 @@ impl CheckKeys {
 
     /// Renders an inline table: `{ path = "/up", status = [200] }`.
     pub fn as_table(&self) -> String {
-        let keys: Vec<String> = self.iter().map(|(key, value)| format!("{key} = {value}")).collect();
+        let keys: Vec<String> =
+            self.iter().map(|(key, value)| format!("{key} = {value}")).collect();
         if keys.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", keys.join(", ")) }
     }
 }
@@ -70,7 +71,9 @@ pub fn quoted(text: &str) -> String {
             '\n' => quoted.push_str("\\n"),
             '\r' => quoted.push_str("\\r"),
             '\t' => quoted.push_str("\\t"),
-            c if c.is_control() => write!(quoted, "\\u{:04X}", u32::from(c)).expect("writing to a String cannot fail"),
+            c if c.is_control() => {
+                write!(quoted, "\\u{:04X}", u32::from(c)).expect("writing to a String cannot fail")
+            }
             c => quoted.push(c),
         }
     }

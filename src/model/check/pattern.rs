@@ -37,14 +37,22 @@ pub fn compile(pattern: &str) -> Result<Pattern, String> {
         return Err(format!("regular expression is longer than {MAX_PATTERN_BYTES} bytes"));
     }
     let build = |crlf: bool| {
-        let built = RegexBuilder::new(pattern).unicode(false).multi_line(true).crlf(crlf).size_limit(MAX_COMPILED_BYTES).build();
+        let built = RegexBuilder::new(pattern)
+            .unicode(false)
+            .multi_line(true)
+            .crlf(crlf)
+            .size_limit(MAX_COMPILED_BYTES)
+            .build();
         built.map_err(|error| {
             let why = error.to_string();
             let last = why.lines().last().unwrap_or_default();
             format!("invalid regular expression: {}", last.trim_start_matches("error: "))
         })
     };
-    Ok(Pattern { lf: build(false)?, crlf: pattern.contains('$').then(|| build(true).ok()).flatten() })
+    Ok(Pattern {
+        lf: build(false)?,
+        crlf: pattern.contains('$').then(|| build(true).ok()).flatten(),
+    })
 }
 
 /// Masked bytes in hex. In `4e ?? 0?`, the second byte and the low nibble of the third are
@@ -87,13 +95,18 @@ impl FromStr for BytePattern {
         let digits: Vec<char> = text.chars().filter(|c| !c.is_ascii_whitespace()).collect();
         let nibble = |c: char| match c {
             '?' => Some((0, 0)),
-            _ => c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()).map(|digit| (digit, 0xf)),
+            _ => {
+                c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()).map(|digit| (digit, 0xf))
+            }
         };
         let byte = |pair: &[char]| match pair {
-            [high, low] => nibble(*high).zip(nibble(*low)).map(|(high, low)| (high.0 << 4 | low.0, high.1 << 4 | low.1)),
+            [high, low] => nibble(*high)
+                .zip(nibble(*low))
+                .map(|(high, low)| (high.0 << 4 | low.0, high.1 << 4 | low.1)),
             _ => None,
         };
-        let bytes: Vec<(u8, u8)> = digits.chunks(2).map(byte).collect::<Option<_>>().ok_or(InvalidHexBytes)?;
+        let bytes: Vec<(u8, u8)> =
+            digits.chunks(2).map(byte).collect::<Option<_>>().ok_or(InvalidHexBytes)?;
         if (1..=MAX_BYTES).contains(&bytes.len()) { Ok(Self(bytes)) } else { Err(InvalidHexBytes) }
     }
 }
@@ -103,7 +116,8 @@ impl fmt::Display for BytePattern {
         for (at, (value, mask)) in self.0.iter().enumerate() {
             let nibble = |shift: u8| match mask >> shift & 0xf {
                 0 => '?',
-                _ => char::from_digit(u32::from(value >> shift & 0xf), 16).expect("a nibble is one hex digit"),
+                _ => char::from_digit(u32::from(value >> shift & 0xf), 16)
+                    .expect("a nibble is one hex digit"),
             };
             write!(f, "{}{}{}", if at == 0 { "" } else { " " }, nibble(4), nibble(0))?;
         }
@@ -121,7 +135,14 @@ mod tests {
         assert_eq!(pattern.to_string(), "4e ?? 0? 01");
         assert_eq!(pattern.matches_prefix(b"\x4e\xff\x0a\x01more"), Some(true));
         assert_eq!(pattern.matches_prefix(b"\x4e\xff\x1a\x01"), Some(false));
-        assert_eq!((pattern.matches_prefix(b"\x4e\x00"), pattern.matches_prefix(b"\x4f"), pattern.matches_prefix(b"")), (None, Some(false), None));
+        assert_eq!(
+            (
+                pattern.matches_prefix(b"\x4e\x00"),
+                pattern.matches_prefix(b"\x4f"),
+                pattern.matches_prefix(b"")
+            ),
+            (None, Some(false), None)
+        );
         for wrong in ["", "4", "4e 0", "xy", "é0"] {
             assert_eq!(wrong.parse::<BytePattern>(), Err(InvalidHexBytes), "{wrong}");
         }
@@ -130,9 +151,16 @@ mod tests {
     #[test]
     fn regex_matches_lines_of_bytes_and_is_bounded() {
         let matches = |pattern: &str, bytes: &[u8]| compile(pattern).unwrap().is_match(bytes);
-        assert!(matches("^250 ", b"250-SIZE\r\n250 HELP\r\n") && !matches("^250 ", b"250-SIZE\r\n1250 x\r\n"));
+        assert!(
+            matches("^250 ", b"250-SIZE\r\n250 HELP\r\n")
+                && !matches("^250 ", b"250-SIZE\r\n1250 x\r\n")
+        );
         assert!(matches("(?i)^ok.$", b"OK\xff\n"));
-        assert!(matches("^ok$", b"ok\r\n") && matches("^ok.*\n$", b"ok\r\n") && !matches("^ok$", b"oks\r\n"));
+        assert!(
+            matches("^ok$", b"ok\r\n")
+                && matches("^ok.*\n$", b"ok\r\n")
+                && !matches("^ok$", b"oks\r\n")
+        );
         assert_eq!(compile("(").unwrap_err(), "invalid regular expression: unclosed group");
         assert!(compile("(a{999}){999}").unwrap_err().contains("size limit"));
         assert!(compile(&"a".repeat(513)).is_err());

@@ -88,7 +88,14 @@ impl AppProtocol {
 
     pub const fn has_starttls(self) -> bool {
         match self {
-            Self::Smtp | Self::Pop3 | Self::Imap | Self::Nntp | Self::Ftp | Self::Ldap | Self::Mysql | Self::Postgresql => true,
+            Self::Smtp
+            | Self::Pop3
+            | Self::Imap
+            | Self::Nntp
+            | Self::Ftp
+            | Self::Ldap
+            | Self::Mysql
+            | Self::Postgresql => true,
             Self::Redis | Self::Sip | Self::Radius | Self::Grpc => false,
         }
     }
@@ -160,7 +167,18 @@ impl ProtocolCheck {
     }
 
     pub(super) fn keys(&self) -> CheckKeys {
-        let Self { protocol, transport, tls, starttls, name, user, password_file, secret_file, database, query } = self;
+        let Self {
+            protocol,
+            transport,
+            tls,
+            starttls,
+            name,
+            user,
+            password_file,
+            secret_file,
+            database,
+            query,
+        } = self;
         let mut keys = CheckKeys::default();
         if *transport != protocol.transport() {
             keys.text("transport", &transport.to_string());

@@ -10,11 +10,14 @@ use super::{
 pub const REDACTED: &str = "<redacted>";
 
 /// Prefixes of the headers that are known to carry no credential. All others are redacted.
-const PUBLIC_HEADERS: [&str; 7] = ["accept", "cache-control", "content-", "origin", "pragma", "user-agent", "x-forwarded-pro"];
+const PUBLIC_HEADERS: [&str; 7] =
+    ["accept", "cache-control", "content-", "origin", "pragma", "user-agent", "x-forwarded-pro"];
 
 /// A query parameter whose name contains one of these is a credential.
-const SECRET_PARAMETERS: [&str; 13] =
-    ["auth", "code", "cred", "hash", "jwt", "key", "pass", "pw", "secret", "sess", "sig", "ticket", "token"];
+const SECRET_PARAMETERS: [&str; 13] = [
+    "auth", "code", "cred", "hash", "jwt", "key", "pass", "pw", "secret", "sess", "sig", "ticket",
+    "token",
+];
 
 /// A query value of this length may be a token, whatever its name.
 const TOKEN_BYTES: usize = 16;
@@ -30,10 +33,12 @@ impl CheckKind {
     /// Whether it takes a header, payload or argument from a file.
     pub fn has_secret_files(&self) -> bool {
         match self {
-            CheckKind::Http(check) => {
-                check.requests().any(|request| !request.header_files.is_empty() || request.send_file.is_some())
+            CheckKind::Http(check) => check
+                .requests()
+                .any(|request| !request.header_files.is_empty() || request.send_file.is_some()),
+            CheckKind::Steps(check) => {
+                check.steps.iter().any(|step| matches!(step, Step::SendFile(_)))
             }
-            CheckKind::Steps(check) => check.steps.iter().any(|step| matches!(step, Step::SendFile(_))),
             CheckKind::Script { arg_files, .. } => !arg_files.is_empty(),
             CheckKind::Tcp
             | CheckKind::Ping
@@ -73,7 +78,11 @@ impl CheckKind {
 
 fn redact_request(request: &mut HttpRequest) {
     request.path = redacted_path(&request.path);
-    let headers = request.headers.iter_mut().filter(|(name, _)| !is_public_header(name)).map(|(_, value)| value);
+    let headers = request
+        .headers
+        .iter_mut()
+        .filter(|(name, _)| !is_public_header(name))
+        .map(|(_, value)| value);
     headers.chain(&mut request.send).for_each(|value| *value = REDACTED.to_owned());
 }
 
@@ -103,7 +112,8 @@ pub fn redacted_path(path: &str) -> String {
         let parameter = piece.trim_end_matches(SEPARATORS);
         let (name, value) = parameter.split_at(parameter.find('=').map_or(0, |at| at + 1));
         let lower = name.to_ascii_lowercase();
-        let is_secret = value.len() >= TOKEN_BYTES || SECRET_PARAMETERS.iter().any(|word| lower.contains(word));
+        let is_secret =
+            value.len() >= TOKEN_BYTES || SECRET_PARAMETERS.iter().any(|word| lower.contains(word));
         // Base64 ends in `=`, so a bare token looks like a name without a value.
         let is_bare_token = name.len() > TOKEN_BYTES && value.trim_matches('=').is_empty();
         match (is_bare_token, is_secret) {

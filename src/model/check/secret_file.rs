@@ -29,8 +29,13 @@ impl TryFrom<String> for SecretFile {
     type Error = BadSecretFile;
 
     fn try_from(name: String) -> Result<Self, BadSecretFile> {
-        let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
-        if is_plain && (1..=63).contains(&name.len()) && !name.starts_with('.') { Ok(Self(name)) } else { Err(BadSecretFile) }
+        let is_plain =
+            name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+        if is_plain && (1..=63).contains(&name.len()) && !name.starts_with('.') {
+            Ok(Self(name))
+        } else {
+            Err(BadSecretFile)
+        }
     }
 }
 
@@ -55,8 +60,13 @@ mod tests {
 
     #[test]
     fn file_names_cannot_leave_the_directory() {
-        assert_eq!("Shop-1.token".parse::<SecretFile>().unwrap().path(), PathBuf::from(SECRETS_DIRECTORY).join("Shop-1.token"));
-        for name in ["", "..", "../agent.toml", "/etc/shadow", "a/b", ".hidden", "a\0", &"a".repeat(64)] {
+        assert_eq!(
+            "Shop-1.token".parse::<SecretFile>().unwrap().path(),
+            PathBuf::from(SECRETS_DIRECTORY).join("Shop-1.token")
+        );
+        for name in
+            ["", "..", "../agent.toml", "/etc/shadow", "a/b", ".hidden", "a\0", &"a".repeat(64)]
+        {
             assert_eq!(name.parse::<SecretFile>(), Err(BadSecretFile), "{name}");
             assert!(serde_json::from_value::<SecretFile>(name.into()).is_err(), "{name}");
         }

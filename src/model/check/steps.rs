@@ -51,8 +51,15 @@ impl Step {
         let mut keys = CheckKeys::default();
         match self {
             Step::Send(bytes) => match std::str::from_utf8(bytes) {
-                Ok(text) if text.chars().all(|c| !c.is_control() || matches!(c, '\r' | '\n' | '\t')) => keys.text("send", text),
-                _ => keys.text("send_hex", &bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ")),
+                Ok(text)
+                    if text.chars().all(|c| !c.is_control() || matches!(c, '\r' | '\n' | '\t')) =>
+                {
+                    keys.text("send", text)
+                }
+                _ => keys.text(
+                    "send_hex",
+                    &bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" "),
+                ),
             },
             Step::Expect { pattern, unless } => {
                 keys.text("expect", pattern);

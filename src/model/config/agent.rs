@@ -4,12 +4,12 @@ mod notify;
 mod track;
 
 use super::{
-    document::{Located, Decoded, Parser, Part, Table, clip, integer, other_format, parsed, text},
+    document::{Decoded, Located, Parser, Part, Table, clip, integer, other_format, parsed, text},
     problem::{ProblemCollector, Problems},
     value,
 };
-use lvs_base::text::Format;
 use crate::{MoveTarget, NodeName, NotifyTarget, Roles, TimingProfile, Track, ZoneName};
+use lvs_base::text::Format;
 use std::{
     collections::BTreeMap,
     fmt,
@@ -116,12 +116,24 @@ impl AgentConfig {
 
     /// Like [`Self::parse`], for a node that may be in a cluster. Where the file sets no `node`,
     /// the name that `member_name` finds in the data directory takes precedence over `hostname`.
-    pub(super) fn parse_on_node(file: &str, text: &str, hostname: &str, member_name: MemberName<'_>) -> Result<Self, Problems> {
+    pub(super) fn parse_on_node(
+        file: &str,
+        text: &str,
+        hostname: &str,
+        member_name: MemberName<'_>,
+    ) -> Result<Self, Problems> {
         let mut problems = ProblemCollector::new(file, text);
         let Some(whole) = Part::whole(text, &mut problems) else { return problems.finish(None) };
         let mut parser = Parser::new(text);
         let config = parser
-            .parse(&whole, |document, _| read(Table::root(document, &whole, "agent.toml"), hostname, member_name, &mut problems))
+            .parse(&whole, |document, _| {
+                read(
+                    Table::root(document, &whole, "agent.toml"),
+                    hostname,
+                    member_name,
+                    &mut problems,
+                )
+            })
             .flatten();
         parser.errors.check(file, Format::AgentFile)?;
         if config.is_none()
@@ -147,7 +159,9 @@ fn read(
     let address = table.required("address", text(value::node_address), problems);
     let interface = table.optional("interface", text(value::interface), problems);
     let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), problems);
-    let data_dir = table.optional("data_dir", text(absolute_path), problems).map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
+    let data_dir = table
+        .optional("data_dir", text(absolute_path), problems)
+        .map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
     let node = if table.has("node") {
         named.map(inner)
     } else {
@@ -190,12 +204,21 @@ fn inner<T>(at: Located<T>) -> T {
     at.value
 }
 
-fn name_from_hostname(table: &Table<'_>, hostname: &str, problems: &mut ProblemCollector<'_>) -> Option<NodeName> {
+fn name_from_hostname(
+    table: &Table<'_>,
+    hostname: &str,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<NodeName> {
     let label = hostname.split('.').next().unwrap_or_default().to_ascii_lowercase();
     match label.parse() {
         Ok(name) => Some(name),
         Err(why) => {
-            problems.add(table.at, format!("agent.toml needs `node`, because the host name is not a valid node name: {why}"));
+            problems.add(
+                table.at,
+                format!(
+                    "agent.toml needs `node`, because the host name is not a valid node name: {why}"
+                ),
+            );
             None
         }
     }
@@ -205,15 +228,25 @@ fn roles(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<R
     let listed = table.required_list("roles", text(value::role), problems)?;
     let roles = Roles::new(listed.items.iter().map(|role| role.value));
     if listed.is_empty {
-        problems.add(listed.at, "`roles`: at least one role is required: use director, real-server or witness");
+        problems.add(
+            listed.at,
+            "`roles`: at least one role is required: use director, real-server or witness",
+        );
     }
     roles
 }
 
 /// Gossip is sent from the address `own`, so it cannot reach seeds of the other family.
-fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, problems: &mut ProblemCollector<'_>) -> Vec<SocketAddr> {
-    let Some(seeds) = table.list("seeds", text(value::node_address), problems) else { return Vec::new() };
-    let is_of_other_family = |seed: &&Located<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
+fn seeds(
+    table: &mut Table<'_>,
+    own: Option<SocketAddr>,
+    problems: &mut ProblemCollector<'_>,
+) -> Vec<SocketAddr> {
+    let Some(seeds) = table.list("seeds", text(value::node_address), problems) else {
+        return Vec::new();
+    };
+    let is_of_other_family =
+        |seed: &&Located<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
     for seed in seeds.items.iter().filter(is_of_other_family) {
         problems.add(
             seed.at,
@@ -224,7 +257,8 @@ fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, problems: &mut ProblemC
         );
     }
     if seeds.items.len() > MAX_SEEDS {
-        problems.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
+        problems
+            .add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
     }
     seeds.items.into_iter().map(inner).collect()
 }
@@ -241,14 +275,16 @@ fn tls(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Tls
 fn scripts(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<ScriptsConfig> {
     let mut table = table.table("scripts", "[scripts]", problems)?;
     let user = table.required("user", script_user, problems);
-    let directory = table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), problems);
+    let directory =
+        table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), problems);
     table.finish(problems);
     Some(ScriptsConfig { user: user?.value, directory: directory? })
 }
 
 /// A user name or ID. Its existence is checked when the agent starts.
 fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
-    const ROOT: &str = "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
+    const ROOT: &str =
+        "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
     if let DeValue::Integer(_) = value {
         return match integer(0..=i64::from(u32::MAX - 1))(value)? {
             0 => Err(ROOT.to_owned()),
@@ -274,9 +310,14 @@ fn api_listen(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Opt
     listen.map(inner)
 }
 
-fn interfaces(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> BTreeMap<String, String> {
+fn interfaces(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> BTreeMap<String, String> {
     let table = table.table("interfaces", "[interfaces]", problems);
-    table.map(|table| table.each(value::interface, text(value::interface), problems)).unwrap_or_default()
+    table
+        .map(|table| table.each(value::interface, text(value::interface), problems))
+        .unwrap_or_default()
 }
 
 fn absolute_path(text: &str) -> Result<PathBuf, String> {
@@ -288,7 +329,10 @@ fn absolute_path(text: &str) -> Result<PathBuf, String> {
 
 fn socket_path(text: &str) -> Result<PathBuf, String> {
     if text.len() > SOCKET_PATH_BYTES {
-        return Err(format!("a socket path has at most {SOCKET_PATH_BYTES} bytes, but this one has {}", text.len()));
+        return Err(format!(
+            "a socket path has at most {SOCKET_PATH_BYTES} bytes, but this one has {}",
+            text.len()
+        ));
     }
     absolute_path(text)
 }
@@ -311,7 +355,9 @@ pub fn log_filter(text: &str) -> Result<String, String> {
             ));
         }
     }
-    tracing_subscriber::EnvFilter::try_new(text).map(|_| text.to_owned()).map_err(|why| why.to_string())
+    tracing_subscriber::EnvFilter::try_new(text)
+        .map(|_| text.to_owned())
+        .map_err(|why| why.to_string())
 }
 
 #[cfg(test)]

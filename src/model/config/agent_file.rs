@@ -47,7 +47,8 @@ impl AgentFile {
         let address = short_address(self.address);
         let (port, guard) = (self.address.port(), self.address.port().saturating_add(1));
         let roles: Vec<String> = self.roles.iter().map(|role| quoted(&role.to_string())).collect();
-        let seeds: Vec<String> = self.seeds.iter().map(|seed| quoted(&short_address(*seed))).collect();
+        let seeds: Vec<String> =
+            self.seeds.iter().map(|seed| quoted(&short_address(*seed))).collect();
         let seeds = Some(format!("[{}]", seeds.join(", "))).filter(|_| !self.seeds.is_empty());
         let node = self.node.as_ref().map(|node| quoted(node.as_str()));
         let zone = self.zone.as_ref().map(|zone| quoted(zone.as_str()));
@@ -73,7 +74,10 @@ impl AgentFile {
             key_or("The timing profile, used by `lvs-agent init`: fast, lan or wan.", "timing", timing, "\"lan\""),
         ];
         let text = text.join("\n");
-        format!("{text}\n{CHECKSUM}{}: shows `lvs-agent configure` whether this file was edited\n", checksum(&text))
+        format!(
+            "{text}\n{CHECKSUM}{}: shows `lvs-agent configure` whether this file was edited\n",
+            checksum(&text)
+        )
     }
 
     /// True if `config` already has all these settings. It may also set keys that are unset here.
@@ -101,16 +105,21 @@ impl FileOrigin {
 /// The top-level keys and tables of a file; `None` if it is not valid TOML.
 pub fn keys(text: &str) -> Option<BTreeSet<String>> {
     let whole = Part::whole(text, &mut ProblemCollector::new("", text))?;
-    Parser::new(text).parse(&whole, |document, _| document.iter().map(|(key, _)| key.get_ref().to_string()).collect())
+    Parser::new(text).parse(&whole, |document, _| {
+        document.iter().map(|(key, _)| key.get_ref().to_string()).collect()
+    })
 }
 
 fn checksum_matches(text: &str) -> bool {
-    let Some(at) = text.rfind(CHECKSUM).filter(|at| text[..*at].ends_with('\n')) else { return false };
+    let Some(at) = text.rfind(CHECKSUM).filter(|at| text[..*at].ends_with('\n')) else {
+        return false;
+    };
     let (before, line) = text.split_at(at);
     let line = &line[CHECKSUM.len()..];
     // The blank line before the checksum line is not part of the sum.
     let summed = &before[..before.len() - 1];
-    line.split_once(':').is_some_and(|(sum, _)| sum == checksum(summed)) && line.trim_end_matches('\n').lines().count() == 1
+    line.split_once(':').is_some_and(|(sum, _)| sum == checksum(summed))
+        && line.trim_end_matches('\n').lines().count() == 1
 }
 
 fn checksum(text: &str) -> String {

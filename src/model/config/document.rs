@@ -73,9 +73,12 @@ impl<'t> Entries<'t> {
 
     fn iter(self) -> impl Iterator<Item = (Located<&'t str>, Node<'t>)> {
         let Self(table, part) = self;
-        table
-            .iter()
-            .map(|(key, value)| (Located { value: &**key.get_ref(), at: part.in_file(key.span().start) }, Node::new(value, part)))
+        table.iter().map(|(key, value)| {
+            (
+                Located { value: &**key.get_ref(), at: part.in_file(key.span().start) },
+                Node::new(value, part),
+            )
+        })
     }
 }
 
@@ -157,13 +160,22 @@ impl<'t> Table<'t> {
                 format!("the list has {} entries: {MAX_ITEMS} at most", items.len())
             }
             DeValue::Array(items) => {
-                let read = items.iter().filter_map(|item| decode_at(key, Node::new(item, part), &decode, problems)).collect();
+                let read = items
+                    .iter()
+                    .filter_map(|item| decode_at(key, Node::new(item, part), &decode, problems))
+                    .collect();
                 return Some(List { items: read, at, is_empty: items.is_empty() });
             }
             DeValue::String(text) if looks_like_several(text, &decode) => {
                 "write a list with each value quoted separately, like [\"a\", \"b\"]".to_owned()
             }
-            _ => return Some(List { items: vec![decode_at(key, node, &decode, problems)?], at, is_empty: false }),
+            _ => {
+                return Some(List {
+                    items: vec![decode_at(key, node, &decode, problems)?],
+                    at,
+                    is_empty: false,
+                });
+            }
         };
         problems.add(at, format!("`{key}`: {fault}"));
         None
@@ -189,7 +201,10 @@ impl<'t> Table<'t> {
     ) -> Option<Table<'t>> {
         let value = self.value(key)?;
         if is_tables(value.value) {
-            problems.add(value.at, format!("write {title} with single brackets: there can be only one"));
+            problems.add(
+                value.at,
+                format!("write {title} with single brackets: there can be only one"),
+            );
             return None;
         }
         as_table(value, title, problems)
@@ -216,8 +231,9 @@ impl<'t> Table<'t> {
         problems: &mut ProblemCollector<'_>,
     ) -> BTreeMap<K, T> {
         let entries = self.user_entries(read_key, problems).into_iter();
-        let decoded =
-            entries.map(|(named, key, value)| named.zip(decode_at(key, value, &decode, problems).map(|found| found.value)));
+        let decoded = entries.map(|(named, key, value)| {
+            named.zip(decode_at(key, value, &decode, problems).map(|found| found.value))
+        });
         decoded.flatten().collect()
     }
 
@@ -229,7 +245,9 @@ impl<'t> Table<'t> {
         problems: &mut ProblemCollector<'_>,
     ) -> Vec<(K, Table<'t>)> {
         let entries = self.user_entries(read_key, problems).into_iter();
-        entries.filter_map(|(named, _, value)| named.zip(as_table(value, title, problems))).collect()
+        entries
+            .filter_map(|(named, _, value)| named.zip(as_table(value, title, problems)))
+            .collect()
     }
 
     /// The array of tables `[[… key]]`; empty if absent.
@@ -242,19 +260,36 @@ impl<'t> Table<'t> {
         let Some(Node { value, at, part }) = self.value(key) else { return Vec::new() };
         match value {
             DeValue::Array(items) => {
-                return items.iter().filter_map(|item| as_table(Node::new(item, part), title, problems)).collect();
+                return items
+                    .iter()
+                    .filter_map(|item| as_table(Node::new(item, part), title, problems))
+                    .collect();
             }
-            DeValue::Table(entries) => single_brackets(key, title, at, Entries(entries, part), problems),
+            DeValue::Table(entries) => {
+                single_brackets(key, title, at, Entries(entries, part), problems)
+            }
             other => problems.add(at, expected(&format!("tables headed {title}"), other)),
         }
         Vec::new()
     }
 
     /// Rejects an inline list `key` that the file continues with `[[…]]` headers in `more`.
-    pub(super) fn refuse_both_forms(&self, key: &str, more: Option<&Part>, problems: &mut ProblemCollector<'_>) {
-        if let (Some(Node { value: DeValue::Array(_), at, .. }), Some(more)) = (self.entries.get(key), more) {
+    pub(super) fn refuse_both_forms(
+        &self,
+        key: &str,
+        more: Option<&Part>,
+        problems: &mut ProblemCollector<'_>,
+    ) {
+        if let (Some(Node { value: DeValue::Array(_), at, .. }), Some(more)) =
+            (self.entries.get(key), more)
+        {
             let line = problems.line_of(at);
-            problems.add(more.in_file(0), format!("`{key}` is already an inline list (line {line}): write all entries in one form"));
+            problems.add(
+                more.in_file(0),
+                format!(
+                    "`{key}` is already an inline list (line {line}): write all entries in one form"
+                ),
+            );
         }
     }
 
@@ -281,17 +316,32 @@ impl<'t> Table<'t> {
     }
 
     /// Like [`Table::finish`], with `hints` for tables that belong elsewhere.
-    pub(super) fn finish_with_hints(self, hints: &[(&str, &str)], problems: &mut ProblemCollector<'_>) {
-        for (Located { value: name, at }, node) in self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value)) {
+    pub(super) fn finish_with_hints(
+        self,
+        hints: &[(&str, &str)],
+        problems: &mut ProblemCollector<'_>,
+    ) {
+        for (Located { value: name, at }, node) in
+            self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value))
+        {
             if problems.has_stopped() {
                 return;
             }
             let hints = if node.value.is_table() || is_tables(node.value) { hints } else { &[] };
-            let hint_for = |name: &str| hints.iter().find(|(key, _)| *key == name).map(|(_, hint)| (*hint).to_owned());
-            let near = || closest(name, self.known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
+            let hint_for = |name: &str| {
+                hints.iter().find(|(key, _)| *key == name).map(|(_, hint)| (*hint).to_owned())
+            };
+            let near = || {
+                closest(name, self.known.iter().copied())
+                    .map(|near| format!("did you mean `{near}`?"))
+            };
             let near_hint = || closest(name, hints.iter().map(|(key, _)| *key)).and_then(hint_for);
             let all = || format!("expected one of {}", self.known.join(", "));
-            let hint = hint_for(name).or_else(|| keepalived::keyword_hint(name)).or_else(near).or_else(near_hint).unwrap_or_else(all);
+            let hint = hint_for(name)
+                .or_else(|| keepalived::keyword_hint(name))
+                .or_else(near)
+                .or_else(near_hint)
+                .unwrap_or_else(all);
             problems.add(at, format!("{} has no key `{}`: {hint}", self.title, clip(name)));
         }
     }
@@ -305,13 +355,21 @@ impl<'t> Table<'t> {
         let (mut entries, mut spellings) = (Vec::new(), BTreeMap::new());
         for (key, value) in self.entries.iter() {
             problems.spend(key.at, VALUE_BYTES + key.value.len());
-            let named = read(key.value).map_err(|why| with_suspect(why, key.value)).and_then(|named| {
-                match spellings.insert(named.clone(), key.value) {
-                    Some(first) => Err(format!("`{}` and `{first}` are the same key: remove one", key.value)),
-                    None => Ok(named),
-                }
-            });
-            entries.push((named.map_err(|why| problems.add(key.at, format!("{}: {why}", self.title))).ok(), key.value, value));
+            let named =
+                read(key.value).map_err(|why| with_suspect(why, key.value)).and_then(|named| {
+                    match spellings.insert(named.clone(), key.value) {
+                        Some(first) => Err(format!(
+                            "`{}` and `{first}` are the same key: remove one",
+                            key.value
+                        )),
+                        None => Ok(named),
+                    }
+                });
+            entries.push((
+                named.map_err(|why| problems.add(key.at, format!("{}: {why}", self.title))).ok(),
+                key.value,
+                value,
+            ));
         }
         entries
     }
@@ -346,7 +404,8 @@ fn decode_at<T>(
 /// True if a string given for a list looks like several items, as `"-p 80"` does for `args`.
 fn looks_like_several<T>(text: &str, decode: &impl Fn(&DeValue<'_>) -> Decoded<T>) -> bool {
     let words = text.split([' ', ',']).filter(|word| !word.is_empty()).take(MAX_ITEMS);
-    words.clone().count() > 1 && words.into_iter().all(|word| decode(&DeValue::String(word.into())).is_ok())
+    words.clone().count() > 1
+        && words.into_iter().all(|word| decode(&DeValue::String(word.into())).is_ok())
 }
 
 fn as_table<'t>(
@@ -371,14 +430,24 @@ fn is_tables(value: &DeValue<'_>) -> bool {
 }
 
 /// Reports `[key]` where `[[key]]` is meant, or `[key.…]` tables that come before any.
-fn single_brackets(key: &str, title: &str, at: usize, entries: Entries<'_>, problems: &mut ProblemCollector<'_>) {
-    if entries.0.is_empty() || !entries.iter().all(|(_, node)| node.value.is_table() || is_tables(node.value)) {
-        return problems.add(at, format!("write {title} with double brackets: there may be several"));
+fn single_brackets(
+    key: &str,
+    title: &str,
+    at: usize,
+    entries: Entries<'_>,
+    problems: &mut ProblemCollector<'_>,
+) {
+    if entries.0.is_empty()
+        || !entries.iter().all(|(_, node)| node.value.is_table() || is_tables(node.value))
+    {
+        return problems
+            .add(at, format!("write {title} with double brackets: there may be several"));
     }
     for (inner, node) in entries.iter() {
         let path = format!("[{key}.{}]", clip(inner.value));
         let heading = if node.value.is_table() { path } else { format!("[{path}]") };
-        problems.add(node.at, format!("{heading} comes before any {title}: put it below its {title}"));
+        problems
+            .add(node.at, format!("{heading} comes before any {title}: put it below its {title}"));
     }
 }
 

@@ -8,8 +8,10 @@ const REACH_BYTES: usize = 80;
 /// The number of bytes before the caret that are searched for an enclosing table or list.
 const CONTEXT_BYTES: usize = 64 << 10;
 /// Parts of the keys and table names whose values may be credentials.
-const SENSITIVE: [&str; 14] =
-    ["pass", "secret", "token", "auth", "cookie", "header", "send", "step", "args", "url", "key", "query", "://", "?"];
+const SENSITIVE: [&str; 14] = [
+    "pass", "secret", "token", "auth", "cookie", "header", "send", "step", "args", "url", "key",
+    "query", "://", "?",
+];
 
 /// Returns two indented lines, or nothing for an empty line. `at` is a byte offset into `text`.
 pub(super) fn excerpt(text: &str, at: usize) -> String {
@@ -26,14 +28,24 @@ pub(super) fn excerpt(text: &str, at: usize) -> String {
     let show = |from: usize, to: usize| {
         let shown = text[from..to].char_indices().map(|(offset, c)| match c {
             '\t' => ' ',
-            _ if from + offset < hidden_from || " \"'[]{},=".contains(c) || Suspect::classify(c).is_some() => c,
+            _ if from + offset < hidden_from
+                || " \"'[]{},=".contains(c)
+                || Suspect::classify(c).is_some() =>
+            {
+                c
+            }
             _ => '*',
         });
         visible(&shown.collect::<String>()).into_owned()
     };
     let ellipsis = |is_cut| if is_cut { "…" } else { "" };
     let before = format!("{}{}", ellipsis(from > start), show(from, at).trim_start());
-    format!("    {before}{}{}\n    {}^", show(at, to).trim_end(), ellipsis(to < end), " ".repeat(before.width()))
+    format!(
+        "    {before}{}{}\n    {}^",
+        show(at, to).trim_end(),
+        ellipsis(to < end),
+        " ".repeat(before.width())
+    )
 }
 
 /// The length of the part of a line that is not a value: a table header or a key.
@@ -58,7 +70,9 @@ fn is_sensitive(context: &str) -> bool {
             || line.contains("\"\"\"")
             || line.contains("'''");
         let lower = line.to_ascii_lowercase();
-        if (back == 0 || opens || is_header(line)) && SENSITIVE.iter().any(|word| lower.contains(word)) {
+        if (back == 0 || opens || is_header(line))
+            && SENSITIVE.iter().any(|word| lower.contains(word))
+        {
             return true;
         }
         if is_header(line) {
@@ -79,7 +93,10 @@ mod tests {
 
     #[test]
     fn caret_aligns_after_wide_and_escaped_characters() {
-        assert_eq!(shown("a = 1\r\n\tb =\u{a0}\"正常\" |x\r\nc"), "    b =\\u00A0\"正常\" x\n                    ^");
+        assert_eq!(
+            shown("a = 1\r\n\tb =\u{a0}\"正常\" |x\r\nc"),
+            "    b =\\u00A0\"正常\" x\n                    ^"
+        );
         assert_eq!(shown("a = 1\n|\n"), "");
     }
 
@@ -101,8 +118,15 @@ mod tests {
             "send = \"\"\"\nLOGIN |hunter2\x01",
             "check = { type = |tcp, send = \"hunter2\" }",
         ] {
-            assert!(shown(text).contains("*******") && !shown(text).contains("hunter"), "{}", shown(text));
+            assert!(
+                shown(text).contains("*******") && !shown(text).contains("hunter"),
+                "{}",
+                shown(text)
+            );
         }
-        assert!(shown("[service.check]\nheaders = { a = \"b\" }\ninterval = |5").starts_with("    interval = 5\n"));
+        assert!(
+            shown("[service.check]\nheaders = { a = \"b\" }\ninterval = |5")
+                .starts_with("    interval = 5\n")
+        );
     }
 }

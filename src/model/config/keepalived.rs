@@ -15,9 +15,17 @@ const KEYWORDS: [(&[&str], &str, &str); 29] = [
     (&["uthreshold"], "upper_threshold", "[[service.server]]"),
     (&["lthreshold"], "lower_threshold", "[[service.server]]"),
     (&["virtual_server"], "port", "[[service]]"),
-    (&["tcp_check", "http_get", "ssl_get", "smtp_check", "dns_check", "misc_check", "checktype"], "type", "[service.check]"),
+    (
+        &["tcp_check", "http_get", "ssl_get", "smtp_check", "dns_check", "misc_check", "checktype"],
+        "type",
+        "[service.check]",
+    ),
     (&["delay_loop", "checkinterval"], "interval", "[service.check]"),
-    (&["connect_timeout", "misc_timeout", "checktimeout", "negotiatetimeout"], "timeout", "[service.check]"),
+    (
+        &["connect_timeout", "misc_timeout", "checktimeout", "negotiatetimeout"],
+        "timeout",
+        "[service.check]",
+    ),
     (&["connect_port", "checkport"], "port", "[service.check]"),
     (&["connect_ip"], "connect_address", "[service.check]"),
     (&["nb_get_retry", "failurecount"], "fall", "[service.check]"),
@@ -34,7 +42,8 @@ const KEYWORDS: [(&[&str], &str, &str); 29] = [
 ];
 
 pub(super) fn keyword_hint(word: &str) -> Option<String> {
-    let matches_word = |keywords: &[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word));
+    let matches_word =
+        |keywords: &[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word));
     let (_, key, table) = KEYWORDS.iter().find(|(keywords, ..)| matches_word(keywords))?;
     Some(format!("that is a keepalived or ldirectord keyword: did you mean `{key}` in {table}?"))
 }

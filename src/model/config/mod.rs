@@ -1,8 +1,6 @@
 //! Parsers for `agent.toml` and the cluster file. They are strict, and report all errors at once
 //! with line and column.
 
-mod name_args;
-pub mod mysql_port;
 pub mod agent;
 pub mod agent_file;
 pub mod cluster;
@@ -10,6 +8,8 @@ mod document;
 mod excerpt;
 mod io;
 mod keepalived;
+pub mod mysql_port;
+mod name_args;
 mod problem;
 pub mod value;
 

@@ -1,24 +1,42 @@
 //! Warns about checks that make MySQL block the checker.
 
-use crate::{state::{MAX_EXAMINED, RuleSet, Warning}, Check, CheckKind, RealServer, Service, check::{protocol::MYSQL_PORT, steps::{Step, Transport}}, verdict::check_address};
+use crate::{
+    Check, CheckKind, RealServer, Service,
+    check::{
+        protocol::MYSQL_PORT,
+        steps::{Step, Transport},
+    },
+    state::{MAX_EXAMINED, RuleSet, Warning},
+    verdict::check_address,
+};
 
 /// One warning for each service that connects to MySQL's port without logging in.
 pub fn bare_checks(rules: &RuleSet) -> impl Iterator<Item = Warning> {
     let is_affected = |service: &Service, server: &RealServer| {
         // Behind NAT the servers of such a service may listen on another port.
-        let serves_mysql = |check: &Check| check.port.is_none() && service.listener.first_port() == Some(MYSQL_PORT);
+        let serves_mysql = |check: &Check| {
+            check.port.is_none() && service.listener.first_port() == Some(MYSQL_PORT)
+        };
         let mut bare = service.checks_of(server).filter(|check| sends_nothing(&check.kind));
-        bare.any(|check| check_address(service, server, check).port() == MYSQL_PORT || serves_mysql(check))
+        bare.any(|check| {
+            check_address(service, server, check).port() == MYSQL_PORT || serves_mysql(check)
+        })
     };
-    let affected =
-        rules.services.values().filter(move |service| service.servers.values().any(|server| is_affected(service, server)));
-    affected.map(|service| Warning::TcpCheckOfMysql { service: service.name.clone() }).take(MAX_EXAMINED)
+    let affected = rules
+        .services
+        .values()
+        .filter(move |service| service.servers.values().any(|server| is_affected(service, server)));
+    affected
+        .map(|service| Warning::TcpCheckOfMysql { service: service.name.clone() })
+        .take(MAX_EXAMINED)
 }
 
 fn sends_nothing(kind: &CheckKind) -> bool {
     let sends = |step: &Step| matches!(step, Step::Send(_) | Step::SendFile(_));
     match kind {
-        CheckKind::Steps(check) => check.transport == Transport::Tcp && !check.steps.iter().any(sends),
+        CheckKind::Steps(check) => {
+            check.transport == Transport::Tcp && !check.steps.iter().any(sends)
+        }
         other => *other == CheckKind::Tcp,
     }
 }
@@ -44,7 +62,11 @@ mod tests {
                 "vip = [{{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }}]\n[[service]]\nname = 's'\nvip = 'v'\n\
                  forward = 'nat'\nport = {port}\ncheck = {{ {check} }}\nserver = [{{ name = 'r', address = '10.0.0.1'{server} }}]"
             );
-            assert_eq!(bare_checks(&parse("c.toml", &text).unwrap()).count(), usize::from(warns), "{text}");
+            assert_eq!(
+                bare_checks(&parse("c.toml", &text).unwrap()).count(),
+                usize::from(warns),
+                "{text}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Makes arguments case-insensitive for names that are stored in lower case.
 
-use crate::{config::value, IdentityName, NodeName, ZoneName};
+use crate::{IdentityName, NodeName, ZoneName, config::value};
 use clap::builder::{ValueParser, ValueParserFactory};
 
 impl ValueParserFactory for NodeName {

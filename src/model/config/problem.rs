@@ -52,7 +52,11 @@ impl Problems {
         let place = |p: &Problem| format!("{}:{}:{}: {}", self.file, p.line, p.column, p.message);
         let mut lines: Vec<String> = self.list.iter().take(MAX_SHOWN).map(place).collect();
         if self.list.len() > MAX_SHOWN {
-            lines.push(format!("{}: … and {} more problems", self.file, self.list.len() - MAX_SHOWN));
+            lines.push(format!(
+                "{}: … and {} more problems",
+                self.file,
+                self.list.len() - MAX_SHOWN
+            ));
         }
         lines
     }
@@ -60,7 +64,9 @@ impl Problems {
     /// Like [`Self::lines`], with each problem's excerpt below its message.
     pub fn details(&self) -> Vec<String> {
         let mut details = self.lines();
-        for (detail, problem) in details.iter_mut().zip(&self.list).filter(|(_, problem)| !problem.excerpt.is_empty()) {
+        for (detail, problem) in
+            details.iter_mut().zip(&self.list).filter(|(_, problem)| !problem.excerpt.is_empty())
+        {
             *detail = format!("{detail}\n{}", problem.excerpt);
         }
         details
@@ -118,7 +124,12 @@ impl<'s> ProblemCollector<'s> {
         if self.spent_bytes + bytes > VALUE_BUDGET_BYTES {
             let limit = VALUE_BUDGET_BYTES >> 20;
             let remedy = "use fewer address ranges and fewer per-server checks";
-            self.add(at, format!("the configuration up to here expands beyond the limit of {limit} MiB: {remedy}"));
+            self.add(
+                at,
+                format!(
+                    "the configuration up to here expands beyond the limit of {limit} MiB: {remedy}"
+                ),
+            );
         }
         self.spent_bytes += bytes;
     }
@@ -160,6 +171,9 @@ impl<'s> ProblemCollector<'s> {
             let excerpt = if number < MAX_SHOWN { excerpt(self.text, *at) } else { String::new() };
             Problem { line, column, message: visible(message).into_owned(), excerpt }
         };
-        Problems { file: self.file.to_owned(), list: self.found.iter().enumerate().map(problem).collect() }
+        Problems {
+            file: self.file.to_owned(),
+            list: self.found.iter().enumerate().map(problem).collect(),
+        }
     }
 }

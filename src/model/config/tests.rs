@@ -44,7 +44,11 @@ fn blocks(text: &str) -> Vec<String> {
     while let Some(line) = lines.next() {
         if let Some(indent) = line.strip_suffix("```toml") {
             let inside = lines.by_ref().take_while(|line| line.trim() != "```");
-            blocks.push(inside.map(|line| line.strip_prefix(indent).unwrap_or(line).to_owned() + "\n").collect());
+            blocks.push(
+                inside
+                    .map(|line| line.strip_prefix(indent).unwrap_or(line).to_owned() + "\n")
+                    .collect(),
+            );
         }
     }
     blocks
@@ -67,7 +71,8 @@ fn every_example_is_valid() {
     }
     for (kind, path) in examples {
         let text = fs::read_to_string(&path).unwrap();
-        read(kind, &path.display().to_string(), &text).unwrap_or_else(|problems| panic!("{}", problems.lines().join("\n")));
+        read(kind, &path.display().to_string(), &text)
+            .unwrap_or_else(|problems| panic!("{}", problems.lines().join("\n")));
     }
 }
 
@@ -80,7 +85,11 @@ fn example_scripts_exist() {
             if let CheckKind::Script { script, .. } = &check.kind {
                 found += 1;
                 let file = root().join("examples/checks").join(script.as_str());
-                assert!(file.is_file(), "{} names {script}, which is not in examples/checks", path.display());
+                assert!(
+                    file.is_file(),
+                    "{} names {script}, which is not in examples/checks",
+                    path.display()
+                );
             }
         }
     }
@@ -95,12 +104,16 @@ fn documented_checks_are_valid_and_cover_all_types() {
     for block in blocks(&fs::read_to_string(root().join("docs/checks.md")).unwrap()) {
         let servers = if block.contains("[[service.server]]") { "" } else { servers };
         let rules = cluster::parse("docs/checks.md", &format!("{service}{servers}{block}"));
-        let rules = rules.unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
+        let rules =
+            rules.unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
         let checks = rules.services.values().flat_map(|service| service.all_checks());
         shown.extend(checks.map(|check| check.kind.keys().0));
     }
     let protocols = AppProtocol::ALL.map(AppProtocol::name);
-    for wanted in ["ping", "tcp", "udp", "http", "dns", "process", "script", "file"].into_iter().chain(protocols) {
+    for wanted in ["ping", "tcp", "udp", "http", "dns", "process", "script", "file"]
+        .into_iter()
+        .chain(protocols)
+    {
         assert!(shown.contains(wanted), "docs/checks.md has no example of {wanted}");
     }
 }
@@ -108,11 +121,14 @@ fn documented_checks_are_valid_and_cover_all_types() {
 #[test]
 fn documented_files_are_valid() {
     let mut found = Vec::new();
-    for place in ["README.md", "docs/configuration.md", "docs/cluster-file.md", "docs/forwarding.md"] {
+    for place in
+        ["README.md", "docs/configuration.md", "docs/cluster-file.md", "docs/forwarding.md"]
+    {
         for block in blocks(&fs::read_to_string(root().join(place)).unwrap()) {
             if let Some(kind) = kind_of(&block) {
                 found.push(kind);
-                read(kind, place, &block).unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
+                read(kind, place, &block)
+                    .unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
             }
         }
     }

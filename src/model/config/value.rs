@@ -4,7 +4,10 @@ use super::{
     document::{Decoded, clip},
     problem::ProblemCollector,
 };
-use crate::{BadName, DurationText, NodeName, Role, ZoneName, check::process::MAX_PROCESS_NAME_BYTES, host_prefix};
+use crate::{
+    BadName, DurationText, NodeName, Role, ZoneName, check::process::MAX_PROCESS_NAME_BYTES,
+    host_prefix,
+};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     ops::RangeInclusive,
@@ -30,7 +33,10 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     let address = match text.parse::<SocketAddr>() {
         Ok(address) => address,
         Err(_) => {
-            let ip = in_brackets.map_or_else(|| text.parse::<IpAddr>(), |ip| ip.parse::<Ipv6Addr>().map(IpAddr::V6));
+            let ip = in_brackets.map_or_else(
+                || text.parse::<IpAddr>(),
+                |ip| ip.parse::<Ipv6Addr>().map(IpAddr::V6),
+            );
             SocketAddr::new(ip.map_err(|_| not_an_address(text))?, DEFAULT_PORT)
         }
     };
@@ -47,9 +53,10 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
         }
     }
     match address.port() {
-        0 | u16::MAX => {
-            Err(format!("port {} cannot be used: use 1 to 65534 (the guard listens on the next one)", address.port()))
-        }
+        0 | u16::MAX => Err(format!(
+            "port {} cannot be used: use 1 to 65534 (the guard listens on the next one)",
+            address.port()
+        )),
         _ => Ok(address),
     }
 }
@@ -59,7 +66,9 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
 /// # Errors
 /// A description of the problem.
 pub fn socket_address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| format!("`{}` is not an address with a port: write one like 10.0.0.11:7443", clip(text)))
+    text.parse().map_err(|_| {
+        format!("`{}` is not an address with a port: write one like 10.0.0.11:7443", clip(text))
+    })
 }
 
 fn link_local_error(address: &str) -> String {
@@ -67,7 +76,10 @@ fn link_local_error(address: &str) -> String {
 }
 
 fn not_an_address(text: &str) -> String {
-    format!("`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)", clip(text))
+    format!(
+        "`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
+        clip(text)
+    )
 }
 
 /// Validates an interface name like Linux's `dev_valid_name` (`net/core/dev.c`).
@@ -76,8 +88,12 @@ fn not_an_address(text: &str) -> String {
 /// A description of the problem.
 pub fn interface(text: &str) -> Result<String, String> {
     let legal = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | ':');
-    if text.is_empty() || text.len() > 15 || matches!(text, "." | "..") || !text.chars().all(legal) {
-        return Err(format!("`{}` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`", clip(text)));
+    if text.is_empty() || text.len() > 15 || matches!(text, "." | "..") || !text.chars().all(legal)
+    {
+        return Err(format!(
+            "`{}` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`",
+            clip(text)
+        ));
     }
     if text == "lo" {
         return Err("VIPs go on the directors' network interface, not on `lo` (real servers use `lo` automatically)".to_owned());
@@ -112,7 +128,10 @@ pub fn zone(text: &str) -> Result<ZoneName, String> {
 /// The text is not a role.
 pub fn role(text: &str) -> Result<Role, String> {
     let letters = |text: &str| text.replace(['-', '_', ' '], "").to_ascii_lowercase();
-    Role::ALL.into_iter().find(|role| letters(&role.to_string()) == letters(text)).map_or_else(|| clip(text).parse(), Ok)
+    Role::ALL
+        .into_iter()
+        .find(|role| letters(&role.to_string()) == letters(text))
+        .map_or_else(|| clip(text).parse(), Ok)
 }
 
 /// Parses an IP address, optionally in brackets or with a host prefix length.
@@ -120,13 +139,21 @@ pub fn role(text: &str) -> Result<Role, String> {
 /// # Errors
 /// A description of the problem.
 pub fn ip_address(text: &str) -> Result<IpAddr, String> {
-    let (address, length) = text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
+    let (address, length) =
+        text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
     let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
     match bare.parse::<IpAddr>() {
         Ok(ip) if length.is_none_or(|length| length.parse() == Ok(host_prefix(&ip))) => Ok(ip),
-        Ok(_) => Err(format!("`{}`: omit the prefix length: this must be a host address, not a network", clip(text))),
-        Err(_) if text.parse::<SocketAddr>().is_ok() => Err(format!("`{}`: put the port in `port`", clip(text))),
-        Err(_) => Err(format!("`{}` is not an address like 10.0.0.100 or 2001:db8::100", clip(text))),
+        Ok(_) => Err(format!(
+            "`{}`: omit the prefix length: this must be a host address, not a network",
+            clip(text)
+        )),
+        Err(_) if text.parse::<SocketAddr>().is_ok() => {
+            Err(format!("`{}`: put the port in `port`", clip(text)))
+        }
+        Err(_) => {
+            Err(format!("`{}` is not an address like 10.0.0.100 or 2001:db8::100", clip(text)))
+        }
     }
 }
 
@@ -157,16 +184,21 @@ pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
     // Take one extra to detect overflow. Reserved blocks are larger than the limit, so valid ends
     // imply a valid range.
     let all: Vec<IpAddr> = match (host_address(first.trim())?, host_address(last.trim())?) {
-        (IpAddr::V4(first), IpAddr::V4(last)) => {
-            (first.to_bits()..=last.to_bits()).take(MAX_VRRP_ADDRESSES + 1).map(|bits| Ipv4Addr::from_bits(bits).into()).collect()
-        }
-        (IpAddr::V6(first), IpAddr::V6(last)) => {
-            (first.to_bits()..=last.to_bits()).take(MAX_VRRP_ADDRESSES + 1).map(|bits| Ipv6Addr::from_bits(bits).into()).collect()
-        }
+        (IpAddr::V4(first), IpAddr::V4(last)) => (first.to_bits()..=last.to_bits())
+            .take(MAX_VRRP_ADDRESSES + 1)
+            .map(|bits| Ipv4Addr::from_bits(bits).into())
+            .collect(),
+        (IpAddr::V6(first), IpAddr::V6(last)) => (first.to_bits()..=last.to_bits())
+            .take(MAX_VRRP_ADDRESSES + 1)
+            .map(|bits| Ipv6Addr::from_bits(bits).into())
+            .collect(),
         _ => Vec::new(),
     };
     match all.len() {
-        0 => Err(format!("`{}` is not a range: write two addresses of one family, lowest first", clip(text))),
+        0 => Err(format!(
+            "`{}` is not a range: write two addresses of one family, lowest first",
+            clip(text)
+        )),
         1..=MAX_VRRP_ADDRESSES => Ok(all),
         _ => Err(format!(
             "`{}` has too many addresses: a VIP group has at most {MAX_ADDRESSES}, or {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
@@ -185,7 +217,9 @@ pub(super) fn spend_range(at: usize, addresses: &[IpAddr], problems: &mut Proble
 /// eth1`.
 pub(super) fn addresses_with_interface(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
     match text.split_once(" dev ") {
-        Some((addresses, on)) => Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?))),
+        Some((addresses, on)) => {
+            Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?)))
+        }
         None => Ok((host_addresses(text)?, None)),
     }
 }

@@ -14,7 +14,9 @@ thread_local! {
 pub(super) fn record_layout(container: Container, names: &'static [&'static str]) {
     SEEN.with_borrow_mut(|seen| {
         let Some(seen) = seen else { return };
-        let name = container.variant.map_or(container.name.to_owned(), |variant| format!("{}::{variant}", container.name));
+        let name = container
+            .variant
+            .map_or(container.name.to_owned(), |variant| format!("{}::{variant}", container.name));
         seen.entry(name).or_insert_with(|| names.to_vec());
     });
 }

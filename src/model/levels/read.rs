@@ -2,7 +2,8 @@
 
 use super::{Container, Schema};
 use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
+    DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
 };
 use std::fmt;
 
@@ -59,14 +60,28 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Reader<'_, D> {
         self.0.is_human_readable()
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, name: &'static str, names: Names, visitor: V) -> Result<V::Value, D::Error> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
         let fields = Fields::new(visitor, Container::named(name), names, self.1);
         self.0.deserialize_tuple(fields.max_elements(), fields)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, names: Names, visitor: V) -> Result<V::Value, D::Error> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
         self.1.record_layout(Container::named(name), names);
-        self.0.deserialize_enum(name, names, Variants { inner: visitor, name, names, schema: self.1 })
+        self.0.deserialize_enum(
+            name,
+            names,
+            Variants { inner: visitor, name, names, schema: self.1 },
+        )
     }
 }
 
@@ -89,7 +104,10 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Reader<'_, V> {
         self.0.visit_some(Reader(deserializer, self.1))
     }
 
-    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<V::Value, D::Error> {
+    fn visit_newtype_struct<D: Deserializer<'de>>(
+        self,
+        deserializer: D,
+    ) -> Result<V::Value, D::Error> {
         self.0.visit_newtype_struct(Reader(deserializer, self.1))
     }
 
@@ -105,7 +123,10 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Reader<'_, V> {
 impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Reader<'_, A> {
     type Error = A::Error;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, A::Error> {
         self.0.next_element_seed(Reader(seed, self.1))
     }
 
@@ -117,7 +138,10 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Reader<'_, A> {
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Reader<'_, A> {
     type Error = A::Error;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, A::Error> {
         self.0.next_key_seed(Reader(seed, self.1))
     }
 
@@ -168,11 +192,16 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Fields<'_, A> {
     type Error = A::Error;
 
     /// For `None`, a derived visitor takes the field's `#[serde(default)]` and goes on to the next.
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, A::Error> {
         let Some(name) = self.names.split_off_first() else { return Ok(None) };
         let is_set = match self.schema.find(self.container, name) {
             None => true,
-            Some(added) => added.level <= self.schema.level && self.inner.next_element()? == Some(true),
+            Some(added) => {
+                added.level <= self.schema.level && self.inner.next_element()? == Some(true)
+            }
         };
         if is_set { self.inner.next_element_seed(Reader(seed, self.schema)) } else { Ok(None) }
     }
@@ -203,7 +232,10 @@ impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for Variants<'a, A> {
     type Error = A::Error;
     type Variant = Content<'a, A::Variant>;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self::Variant), A::Error> {
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> Result<(S::Value, Self::Variant), A::Error> {
         let Self { inner, name, names, schema } = self;
         let (index, inner): (u32, _) = inner.variant()?;
         let variant = usize::try_from(index).ok().and_then(|index| names.get(index)).copied();
@@ -237,7 +269,11 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Content<'_, A> {
         self.inner.tuple_variant(len, Reader(visitor, self.schema))
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, names: Names, visitor: V) -> Result<V::Value, A::Error> {
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value, A::Error> {
         let fields = Fields::new(visitor, self.container, names, self.schema);
         self.inner.tuple_variant(fields.max_elements(), fields)
     }

@@ -1,7 +1,12 @@
 //! Tests of the adapters, using an old and a new version of the same types.
 
 use super::*;
-use crate::{config::cluster, codec::{self, CodecError}, ServerSelector, VipName, level::is_default};
+use crate::{
+    ServerSelector, VipName,
+    codec::{self, CodecError},
+    config::cluster,
+    level::is_default,
+};
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,13 +58,15 @@ fn schema(level: u16) -> Schema {
 
 fn encode(pool: &Pool, level: u16) -> Result<Vec<u8>, &'static str> {
     let schema = schema(level);
-    bincode::serde::encode_to_vec(Writer(pool, &schema), bincode::config::standard()).map_err(|_| schema.refused().unwrap().key)
+    bincode::serde::encode_to_vec(Writer(pool, &schema), bincode::config::standard())
+        .map_err(|_| schema.refused().unwrap().key)
 }
 
 fn decode(bytes: &[u8], level: u16) -> Option<Pool> {
     let schema = schema(level);
     let seed = Reader(std::marker::PhantomData, &schema);
-    let (pool, used) = bincode::serde::seed_decode_from_slice(seed, bytes, bincode::config::standard()).ok()?;
+    let (pool, used) =
+        bincode::serde::seed_decode_from_slice(seed, bytes, bincode::config::standard()).ok()?;
     (used == bytes.len()).then_some(pool)
 }
 
@@ -102,11 +109,16 @@ fn a_newer_variant_is_refused_both_ways() {
 fn capitals_in_names_need_level_3() {
     let name: VipName = "VI_1".parse().unwrap();
     let refused = codec::encode_at(&name, Level(2), 100).unwrap_err().to_string();
-    assert_eq!(refused, "`a name with capital letters` needs cluster level 3, and the cluster is at level 2");
+    assert_eq!(
+        refused,
+        "`a name with capital letters` needs cluster level 3, and the cluster is at level 2"
+    );
     let plain = codec::encode(&"VI_1", 100).unwrap();
     assert_eq!(codec::encode_at(&name, Level(3), 100).unwrap(), plain);
     assert_eq!(codec::encode(&name, 100).unwrap(), plain, "leases name their group");
-    let passes = |text: &str| codec::encode_at(&text.parse::<ServerSelector>().unwrap(), Level(2), 100).is_ok();
+    let passes = |text: &str| {
+        codec::encode_at(&text.parse::<ServerSelector>().unwrap(), Level(2), 100).is_ok()
+    };
     assert_eq!(["http/r1", "2001:DB8::1", "HTTP/r1", "R1"].map(passes), [true, true, false, false]);
 }
 
@@ -134,9 +146,15 @@ fn new_keys_of_checks_need_level_3() {
         "type = 'script', script = 'a', args = ['-p', { file = 'a' }]",
     ] {
         let vip = "vip = [{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }]";
-        let text = format!("{vip}\nservice = [{{ name = 's', vip = 'v', port = 80, check = {{ {keys} }} }}]");
+        let text = format!(
+            "{vip}\nservice = [{{ name = 's', vip = 'v', port = 80, check = {{ {keys} }} }}]"
+        );
         let rules = cluster::parse("c.toml", &text).unwrap();
         assert_eq!(cluster::parse("c.toml", &cluster::to_toml(&rules)).unwrap(), rules);
-        assert_eq!([2, 3].map(|level| codec::encode_at(&rules, Level(level), 1 << 20).is_ok()), [false, true], "{keys}");
+        assert_eq!(
+            [2, 3].map(|level| codec::encode_at(&rules, Level(level), 1 << 20).is_ok()),
+            [false, true],
+            "{keys}"
+        );
     }
 }

@@ -4,8 +4,8 @@ use super::{Container, Schema};
 use serde::{
     Serialize, Serializer,
     ser::{
-        Error, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple, SerializeTupleStruct,
-        SerializeTupleVariant,
+        Error, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
+        SerializeTupleStruct, SerializeTupleVariant,
     },
 };
 
@@ -66,7 +66,11 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         self.0.serialize_some(&Writer(value, self.1))
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result<S::Ok, S::Error> {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<S::Ok, S::Error> {
         self.1.allow_newtype(name).map_err(S::Error::custom)?;
         self.0.serialize_newtype_struct(name, &Writer(value, self.1))
     }
@@ -79,7 +83,11 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         Ok(Writer(self.0.serialize_tuple(len)?, self.1))
     }
 
-    fn serialize_tuple_struct(self, name: &'static str, len: usize) -> Result<Self::SerializeTupleStruct, S::Error> {
+    fn serialize_tuple_struct(
+        self,
+        name: &'static str,
+        len: usize,
+    ) -> Result<Self::SerializeTupleStruct, S::Error> {
         Ok(Writer(self.0.serialize_tuple_struct(name, len)?, self.1))
     }
 
@@ -87,11 +95,24 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         Ok(Writer(self.0.serialize_map(len)?, self.1))
     }
 
-    fn serialize_struct(self, name: &'static str, len: usize) -> Result<Self::SerializeStruct, S::Error> {
-        Ok(Fields { inner: self.0.serialize_struct(name, len)?, container: Container::named(name), schema: self.1 })
+    fn serialize_struct(
+        self,
+        name: &'static str,
+        len: usize,
+    ) -> Result<Self::SerializeStruct, S::Error> {
+        Ok(Fields {
+            inner: self.0.serialize_struct(name, len)?,
+            container: Container::named(name),
+            schema: self.1,
+        })
     }
 
-    fn serialize_unit_variant(self, name: &'static str, index: u32, variant: &'static str) -> Result<S::Ok, S::Error> {
+    fn serialize_unit_variant(
+        self,
+        name: &'static str,
+        index: u32,
+        variant: &'static str,
+    ) -> Result<S::Ok, S::Error> {
         self.allow_variant(name, variant)?;
         self.0.serialize_unit_variant(name, index, variant)
     }

@@ -1,9 +1,20 @@
 //! Applies commands to the replicated state, with the same result on every node.
 
-use super::{command::{Command, Joining}, edit::RulesEdit, security::{Founding, Security, SecurityRefusal}, state::{ClusterState, RuleSet, Target, Verdict, VerdictReason}};
-use crate::{shared::Shared, NodeId, NodeName, NodeRecord, Role, Roles, ServerSelector, TimingProfile, tables::fill};
+use super::{
+    command::{Command, Joining},
+    edit::RulesEdit,
+    security::{Founding, Security, SecurityRefusal},
+    state::{ClusterState, RuleSet, Target, Verdict, VerdictReason},
+};
+use crate::{
+    NodeId, NodeName, NodeRecord, Role, Roles, ServerSelector, TimingProfile, shared::Shared,
+    tables::fill,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, net::{IpAddr, SocketAddr}};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 /// With this many members the gossip digest still fits in one chitchat message, even if each has
 /// the longest name and appears with two generations.
@@ -13,28 +24,20 @@ pub const MAX_MEMBERS: usize = 280;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum CommandRefusal {
     /// The configuration changed after the command was prepared.
-    #[error("the configuration is now at revision {current}, but the change was made for revision {base}: run `lvs-agent plan` again")]
-    Stale {
-        base: u64,
-        current: u64,
-    },
+    #[error(
+        "the configuration is now at revision {current}, but the change was made for revision {base}: run `lvs-agent plan` again"
+    )]
+    Stale { base: u64, current: u64 },
     /// The address belongs to another member.
     #[error(
         "address {addr} already belongs to node {owner}: give this node another `address`, or remove the old node (`lvs-agent leave` on it, or `lvs-agent node remove {owner}` on a director)"
     )]
-    AddressTaken {
-        addr: String,
-        owner: NodeName,
-    },
+    AddressTaken { addr: String, owner: NodeName },
     /// The address family differs from that of the existing members.
     #[error(
         "{address} is not in the same address family as {other} (node {owner}): all nodes must use IPv4 or all IPv6, so set another `address` in this node's agent.toml"
     )]
-    OtherFamily {
-        address: IpAddr,
-        other: IpAddr,
-        owner: NodeName,
-    },
+    OtherFamily { address: IpAddr, other: IpAddr, owner: NodeName },
     #[error("no node is named {0}")]
     NoSuchNode(NodeName),
     #[error("no service has a server {0}: see `lvs-agent status`")]
@@ -43,10 +46,7 @@ pub enum CommandRefusal {
     #[error(
         "{address} is both a VIP and the address of node {node}: change the node's `address` in agent.toml, or the VIP in the cluster file"
     )]
-    VipIsNode {
-        address: IpAddr,
-        node: NodeName,
-    },
+    VipIsNode { address: IpAddr, node: NodeName },
     #[error(transparent)]
     Security(#[from] SecurityRefusal),
     #[error("the cluster is already initialised")]
@@ -100,17 +100,27 @@ impl ClusterState {
     ///
     /// # Errors
     /// On a [`CommandRefusal`] the state is unchanged.
-    pub fn apply_at(&mut self, change: &Command, unix_s: u64) -> Result<Option<NodeId>, CommandRefusal> {
+    pub fn apply_at(
+        &mut self,
+        change: &Command,
+        unix_s: u64,
+    ) -> Result<Option<NodeId>, CommandRefusal> {
         let node_id = match change {
-            Command::Init { cluster_id, timing, founding } => self.init(cluster_id, *timing, founding)?,
+            Command::Init { cluster_id, timing, founding } => {
+                self.init(cluster_id, *timing, founding)?
+            }
             // Applying it as an edit keeps unchanged services shared, so later stages only see the
             // difference.
             Command::Apply { base_revision, rules } => {
                 self.edit(*base_revision, &RulesEdit::between(&self.rules, rules), unix_s)?
             }
-            Command::Edit { base_revision, edit } => self.edit(Some(*base_revision), edit, unix_s)?,
+            Command::Edit { base_revision, edit } => {
+                self.edit(Some(*base_revision), edit, unix_s)?
+            }
             Command::Verdicts(changes) => {
-                self.record_verdicts(changes.iter().map(|change| (&change.target, change.to, &change.why)));
+                self.record_verdicts(
+                    changes.iter().map(|change| (&change.target, change.to, &change.why)),
+                );
                 None
             }
             Command::NodeJoined(joining) => Some(self.join(joining)?),
@@ -126,11 +136,15 @@ impl ClusterState {
                 self.security.apply(change)?;
                 None
             }
-            Command::Maintenance { of, change, at_unix_s } => self.maintain(of, *change, *at_unix_s).map(|()| None)?,
+            Command::Maintenance { of, change, at_unix_s } => {
+                self.maintain(of, *change, *at_unix_s).map(|()| None)?
+            }
             Command::NodeMaintenance { name, on: true, force, at_unix_s } => {
                 Some(self.begin_maintenance(name, *force, *at_unix_s)?)
             }
-            Command::NodeMaintenance { name, on: false, force: _, at_unix_s } => Some(self.end_maintenance(name, *at_unix_s)?),
+            Command::NodeMaintenance { name, on: false, force: _, at_unix_s } => {
+                Some(self.end_maintenance(name, *at_unix_s)?)
+            }
         };
         self.update_pool_quorums(change);
         Ok(node_id)
@@ -152,7 +166,14 @@ impl ClusterState {
         if replaces {
             self.security.keyring.record_departure();
         }
-        let record = NodeRecord { id, name: name.clone(), roles: roles.clone(), addr: *addr, zone: zone.clone(), key: *key };
+        let record = NodeRecord {
+            id,
+            name: name.clone(),
+            roles: roles.clone(),
+            addr: *addr,
+            zone: zone.clone(),
+            key: *key,
+        };
         self.nodes.insert(name.clone(), record);
         Ok(id)
     }
@@ -166,13 +187,24 @@ impl ClusterState {
         if self.security.barred.contains(name) {
             return Err(CommandRefusal::Barred(name.clone()));
         }
-        if let Some(owner) = self.nodes.values().find(|node| node.name != *name && is_same_machine(node.addr, *addr)) {
-            return Err(CommandRefusal::AddressTaken { addr: addr.to_string(), owner: owner.name.clone() });
+        if let Some(owner) =
+            self.nodes.values().find(|node| node.name != *name && is_same_machine(node.addr, *addr))
+        {
+            return Err(CommandRefusal::AddressTaken {
+                addr: addr.to_string(),
+                owner: owner.name.clone(),
+            });
         }
         let ip = addr.ip().to_canonical();
         let mut others = self.nodes.values().filter(|node| node.name != *name);
-        if let Some(owner) = others.find(|node| node.addr.ip().to_canonical().is_ipv4() != ip.is_ipv4()) {
-            return Err(CommandRefusal::OtherFamily { address: ip, other: owner.addr.ip(), owner: owner.name.clone() });
+        if let Some(owner) =
+            others.find(|node| node.addr.ip().to_canonical().is_ipv4() != ip.is_ipv4())
+        {
+            return Err(CommandRefusal::OtherFamily {
+                address: ip,
+                other: owner.addr.ip(),
+                owner: owner.name.clone(),
+            });
         }
         if self.rules.vips.values().any(|group| group.addresses.contains(&ip)) {
             return Err(CommandRefusal::VipIsNode { address: ip, node: name.clone() });
@@ -183,7 +215,9 @@ impl ClusterState {
         if let Some(token) = token {
             let token = self.security.check_token(token, roles)?;
             let replaced = self.nodes.get(name).filter(|known| known.key != *key);
-            if let Some(known) = replaced.filter(|known| !known.roles.iter().all(|role| token.roles.has(role))) {
+            if let Some(known) =
+                replaced.filter(|known| !known.roles.iter().all(|role| token.roles.has(role)))
+            {
                 let has: Vec<String> = known.roles.iter().map(|role| role.to_string()).collect();
                 return Err(CommandRefusal::Replaces { name: name.clone(), has: has.join(",") });
             }
@@ -196,7 +230,8 @@ impl ClusterState {
             return Err(CommandRefusal::RolesFromCertificate(name.clone()));
         }
         self.check_directors(name, Some(roles))?;
-        let node = self.nodes.get_mut(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
+        let node =
+            self.nodes.get_mut(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
         node.roles = roles.clone();
         Ok(node.id)
     }
@@ -207,7 +242,8 @@ impl ClusterState {
             // Otherwise its servers would stay drained forever. Enabling them records no timestamp.
             self.end_maintenance(name, 0)?;
         }
-        let node = self.nodes.remove(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
+        let node =
+            self.nodes.remove(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
         self.security.keyring.record_departure();
         Ok(node.id)
     }
@@ -224,19 +260,33 @@ impl ClusterState {
 
     /// Checks that the other members keep a director, and one in service if this one is in service.
     /// The very last member may leave. `after` holds the future roles of `name`.
-    fn check_directors(&self, name: &NodeName, after: Option<&Roles>) -> Result<(), CommandRefusal> {
+    fn check_directors(
+        &self,
+        name: &NodeName,
+        after: Option<&Roles>,
+    ) -> Result<(), CommandRefusal> {
         let is_director = |roles: &Roles| roles.has(Role::Director);
         let is_director_now = self.nodes.get(name).is_some_and(|node| is_director(&node.roles));
         let mut others = self.nodes.values().filter(|node| node.name != *name).peekable();
         let is_last = after.is_none() && others.peek().is_none();
-        let replaces = |node: &NodeRecord| self.is_in_maintenance(name) || !self.is_in_maintenance(&node.name);
-        if !is_director_now || is_last || after.is_some_and(is_director) || others.any(|node| is_director(&node.roles) && replaces(node)) {
+        let replaces =
+            |node: &NodeRecord| self.is_in_maintenance(name) || !self.is_in_maintenance(&node.name);
+        if !is_director_now
+            || is_last
+            || after.is_some_and(is_director)
+            || others.any(|node| is_director(&node.roles) && replaces(node))
+        {
             return Ok(());
         }
         Err(CommandRefusal::OnlyDirector(name.clone()))
     }
 
-    fn init(&mut self, cluster_id: &str, timing: TimingProfile, founding: &Founding) -> Result<Option<NodeId>, CommandRefusal> {
+    fn init(
+        &mut self,
+        cluster_id: &str,
+        timing: TimingProfile,
+        founding: &Founding,
+    ) -> Result<Option<NodeId>, CommandRefusal> {
         if !self.cluster_id.is_empty() {
             return Err(CommandRefusal::Initialised);
         }
@@ -251,7 +301,12 @@ impl ClusterState {
         NodeId(self.next_node)
     }
 
-    fn edit(&mut self, base: Option<u64>, edit: &RulesEdit, unix_s: u64) -> Result<Option<NodeId>, CommandRefusal> {
+    fn edit(
+        &mut self,
+        base: Option<u64>,
+        edit: &RulesEdit,
+        unix_s: u64,
+    ) -> Result<Option<NodeId>, CommandRefusal> {
         if let Some(base) = base.filter(|base| *base != self.revision) {
             return Err(CommandRefusal::Stale { base, current: self.revision });
         }
@@ -260,9 +315,13 @@ impl ClusterState {
         }
         let mut rules = self.rules.clone();
         edit.apply_to(&mut rules);
-        let vips: BTreeSet<IpAddr> = rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
+        let vips: BTreeSet<IpAddr> =
+            rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
         if let Some(node) = self.nodes.values().find(|node| vips.contains(&node.addr.ip())) {
-            return Err(CommandRefusal::VipIsNode { address: node.addr.ip(), node: node.name.clone() });
+            return Err(CommandRefusal::VipIsNode {
+                address: node.addr.ip(),
+                node: node.name.clone(),
+            });
         }
         let before = std::mem::replace(&mut self.rules, rules);
         self.revision += 1;
@@ -270,7 +329,11 @@ impl ClusterState {
         // its check.
         let checked_endpoint = |rules: &RuleSet, target: &Target| {
             let service = rules.services.get(&target.service)?;
-            service.servers.get(&target.server).filter(|server| service.is_checked(server)).map(|server| service.endpoint(server))
+            service
+                .servers
+                .get(&target.server)
+                .filter(|server| service.is_checked(server))
+                .map(|server| service.endpoint(server))
         };
         let is_stale = |target: &&Target| {
             edit.touches(&target.service) && {
@@ -292,11 +355,16 @@ impl ClusterState {
     #[must_use]
     pub fn deduplicated(mut self) -> Self {
         let verdicts = std::mem::take(&mut self.verdicts);
-        self.record_verdicts(verdicts.iter().map(|(target, (verdict, why))| (target, *verdict, &**why)));
+        self.record_verdicts(
+            verdicts.iter().map(|(target, (verdict, why))| (target, *verdict, &**why)),
+        );
         self
     }
 
-    fn record_verdicts<'a>(&mut self, changes: impl Iterator<Item = (&'a Target, Verdict, &'a VerdictReason)>) {
+    fn record_verdicts<'a>(
+        &mut self,
+        changes: impl Iterator<Item = (&'a Target, Verdict, &'a VerdictReason)>,
+    ) {
         let (before, mut last) = (self.verdicts.len(), Shared::<VerdictReason>::default());
         for (target, to, why) in changes {
             let Some(service) = self.rules.services.get(&target.service) else { continue };

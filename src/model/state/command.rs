@@ -1,7 +1,14 @@
 //! Commands: the Raft log entries that change the replicated state.
 
-use super::{edit::RulesEdit, security::{Founding, SecurityChange, Token, TokenUse}, state::{RuleSet, Target, Verdict, VerdictReason}};
-use crate::{shared::Shared, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
+use super::{
+    edit::RulesEdit,
+    security::{Founding, SecurityChange, Token, TokenUse},
+    state::{RuleSet, Target, Verdict, VerdictReason},
+};
+use crate::{
+    Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName,
+    shared::Shared,
+};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
@@ -100,7 +107,8 @@ impl Command {
         match self {
             Command::Security(SecurityChange::TokenMade { id, token, at_unix_s }) => {
                 let lifetime_s = token.expires_unix_s.saturating_sub(at_unix_s);
-                let token = Token { expires_unix_s: now_unix_s.saturating_add(lifetime_s), ..token };
+                let token =
+                    Token { expires_unix_s: now_unix_s.saturating_add(lifetime_s), ..token };
                 Command::Security(SecurityChange::TokenMade { id, token, at_unix_s: now_unix_s })
             }
             other => other,

@@ -1,7 +1,11 @@
 //! The differences between two rule sets, for `lvs-agent plan`.
 
 use super::state::RuleSet;
-use crate::{DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer, ServerName, Service, ServiceName, Thresholds, VipGroup, check::describe_checks, vip::describe_address};
+use crate::{
+    DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer,
+    ServerName, Service, ServiceName, Thresholds, VipGroup, check::describe_checks,
+    vip::describe_address,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
@@ -22,11 +26,7 @@ pub enum Difference {
         what: String,
     },
     /// In both, but different.
-    Change {
-        what: String,
-        from: String,
-        to: String,
-    },
+    Change { what: String, from: String, to: String },
 }
 
 impl fmt::Display for Difference {
@@ -44,7 +44,8 @@ impl fmt::Display for Difference {
 ///
 /// Unchanged items are compared but never formatted, since there may be 250,000 servers.
 pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
-    let mut differences = diff_maps(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
+    let mut differences =
+        diff_maps(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
     differences.extend(diff_maps(
         &old.services,
         &new.services,
@@ -60,7 +61,13 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         |server| server_line(server),
         |old, new| old.checks != new.checks,
     ));
-    differences.extend(diff_maps(&settings(old), &settings(new), Clone::clone, Clone::clone, |_, _| false));
+    differences.extend(diff_maps(
+        &settings(old),
+        &settings(new),
+        Clone::clone,
+        Clone::clone,
+        |_, _| false,
+    ));
     differences
 }
 
@@ -73,7 +80,10 @@ fn diff_maps<K: Ord, V: PartialEq>(
     line: impl Fn(&V) -> String,
     checks_differ: impl Fn(&V, &V) -> bool,
 ) -> Vec<Difference> {
-    let removed = old.keys().filter(|key| !new.contains_key(key)).map(|key| Difference::Remove { what: named(key) });
+    let removed = old
+        .keys()
+        .filter(|key| !new.contains_key(key))
+        .map(|key| Difference::Remove { what: named(key) });
     let others = new.iter().filter_map(|(key, value)| match old.get(key) {
         None => Some(Difference::Add { what: named(key), details: line(value) }),
         Some(before) if before == value => None,
@@ -93,30 +103,45 @@ type Servers<'a> = BTreeMap<(&'a ServiceName, &'a ServerName), &'a RealServer>;
 /// The servers of all changed services, before and after.
 fn changed_servers<'a>(old: &'a RuleSet, new: &'a RuleSet) -> (Servers<'a>, Servers<'a>) {
     let servers = |rules: &'a RuleSet, others: &RuleSet| {
-        let changed = rules.services.values().filter(|service| others.services.get(&service.name) != Some(*service));
-        changed.flat_map(|service| service.servers.values().map(|server| ((&service.name, &server.name), server))).collect()
+        let changed = rules
+            .services
+            .values()
+            .filter(|service| others.services.get(&service.name) != Some(*service));
+        changed
+            .flat_map(|service| {
+                service.servers.values().map(|server| ((&service.name, &server.name), server))
+            })
+            .collect()
     };
     (servers(old, new), servers(new, old))
 }
 
 fn settings(rules: &RuleSet) -> BTreeMap<String, String> {
-    let rebalance = rules.rebalance.after.map(|after| ("placement rebalance".to_owned(), DurationText(after).to_string()));
-    let expiry =
-        rules.remove_servers_after.map(|after| ("nodes remove_servers_after".to_owned(), DurationText(after).to_string()));
+    let rebalance = rules
+        .rebalance
+        .after
+        .map(|after| ("placement rebalance".to_owned(), DurationText(after).to_string()));
+    let expiry = rules
+        .remove_servers_after
+        .map(|after| ("nodes remove_servers_after".to_owned(), DurationText(after).to_string()));
     ipvs_lines(&rules.ipvs).into_iter().chain(rebalance).chain(expiry).collect()
 }
 
 fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {
     let all = settings.all.iter().map(|(name, value)| (format!("ipvs {name}"), value.clone()));
     let of_node = |(node, values): (&NodeName, &IpvsValues)| {
-        values.iter().map(|(name, value)| (format!("ipvs {name} on {node}"), value.clone())).collect::<Vec<_>>()
+        values
+            .iter()
+            .map(|(name, value)| (format!("ipvs {name} on {node}"), value.clone()))
+            .collect::<Vec<_>>()
     };
     let sync = settings.sync.iter().map(|sync| ("ipvs sync".to_owned(), sync.to_string()));
     all.chain(settings.nodes.iter().flat_map(of_node)).chain(sync).collect()
 }
 
 fn vip_line(vip: &VipGroup) -> String {
-    let addresses: Vec<String> = vip.addresses.iter().map(|address| describe_address(address, &vip.elsewhere)).collect();
+    let addresses: Vec<String> =
+        vip.addresses.iter().map(|address| describe_address(address, &vip.elsewhere)).collect();
     let without_quorum = match vip.on_quorum_loss {
         OnQuorumLoss::Fallback => "",
         OnQuorumLoss::Release => ", released on quorum loss",
@@ -130,7 +155,17 @@ fn vip_line(vip: &VipGroup) -> String {
 }
 
 fn service_line(service: &Service) -> String {
-    let Service { vip, addresses, listener, scheduler, scheduler_flags, persistence, one_packet, when_down, .. } = service;
+    let Service {
+        vip,
+        addresses,
+        listener,
+        scheduler,
+        scheduler_flags,
+        persistence,
+        one_packet,
+        when_down,
+        ..
+    } = service;
     let mut line = format!("{listener} on vip {vip}");
     if !addresses.is_empty() {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -174,7 +209,10 @@ fn service_line(service: &Service) -> String {
 }
 
 fn server_line(server: &RealServer) -> String {
-    let place = server.port.map_or_else(|| server.address.to_string(), |port| SocketAddr::new(server.address, port).to_string());
+    let place = server.port.map_or_else(
+        || server.address.to_string(),
+        |port| SocketAddr::new(server.address, port).to_string(),
+    );
     let node = server.node.as_ref().map_or_else(String::new, |node| format!(" on node {node},"));
     let mut line = format!("{place}{node} {} weight {}", server.forward, server.weight.0);
     let Thresholds { upper, lower } = server.thresholds;

@@ -2,9 +2,15 @@
 //! however large the configuration is.
 
 use super::state::RuleSet;
-use crate::{shared::Shared, IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName, level::is_default};
+use crate::{
+    IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName,
+    level::is_default, shared::Shared,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Maximum services named in an edit's summary.
 const MAX_SUMMARY_SERVICES: usize = 8;
@@ -41,16 +47,18 @@ impl RulesEdit {
     pub fn between(old: &RuleSet, new: &RuleSet) -> Self {
         let gone = old.services.keys().filter(|name| !new.services.contains_key(*name));
         let gone = gone.map(|name| (name.clone(), ServiceEdit::Removed));
-        let others = new.services.iter().filter_map(|(name, service)| match old.services.get(name) {
-            Some(previous) if previous == service => None,
-            previous => Some((name.clone(), ServiceEdit::between(previous, service))),
-        });
+        let others =
+            new.services.iter().filter_map(|(name, service)| match old.services.get(name) {
+                Some(previous) if previous == service => None,
+                previous => Some((name.clone(), ServiceEdit::between(previous, service))),
+            });
         Self {
             vips: (old.vips != new.vips).then(|| new.vips.clone()),
             ipvs: (old.ipvs != new.ipvs).then(|| new.ipvs.clone()),
             rebalance: (old.rebalance != new.rebalance).then_some(new.rebalance),
             services: gone.chain(others).collect(),
-            remove_servers_after: (old.remove_servers_after != new.remove_servers_after).then_some(new.remove_servers_after),
+            remove_servers_after: (old.remove_servers_after != new.remove_servers_after)
+                .then_some(new.remove_servers_after),
         }
     }
 
@@ -68,7 +76,9 @@ impl RulesEdit {
         for (name, edit) in services {
             match edit {
                 ServiceEdit::Removed => drop(rules.services.remove(name)),
-                ServiceEdit::Whole(service) => drop(rules.services.insert(name.clone(), service.clone())),
+                ServiceEdit::Whole(service) => {
+                    drop(rules.services.insert(name.clone(), service.clone()))
+                }
                 ServiceEdit::Servers { put, removed } => {
                     let Some(service) = rules.services.get_mut(name) else { continue };
                     service.servers.retain(|server, _| !removed.contains(server));
@@ -87,15 +97,23 @@ impl RulesEdit {
 
     /// A one-line summary such as `services http, mail and 3 more; VIP groups`.
     pub(super) fn summary(&self) -> String {
-        let names: Vec<&str> = self.services.keys().take(MAX_SUMMARY_SERVICES).map(ServiceName::as_str).collect();
+        let names: Vec<&str> =
+            self.services.keys().take(MAX_SUMMARY_SERVICES).map(ServiceName::as_str).collect();
         let more = self.services.len() - names.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let services = (!names.is_empty()).then(|| format!("services {}{more}", names.join(", ")));
         let vips = self.vips.is_some().then(|| "VIP groups".to_owned());
         let ipvs = self.ipvs.is_some().then(|| "IPVS settings".to_owned());
         let rebalance = self.rebalance.is_some().then(|| "VIP rebalancing".to_owned());
-        let nodes = self.remove_servers_after.is_some().then(|| "removal of unreachable servers".to_owned());
-        [services, vips, ipvs, rebalance, nodes].into_iter().flatten().collect::<Vec<_>>().join("; ")
+        let nodes = self
+            .remove_servers_after
+            .is_some()
+            .then(|| "removal of unreachable servers".to_owned());
+        [services, vips, ipvs, rebalance, nodes]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     pub(super) fn touches(&self, service: &ServiceName) -> bool {
@@ -105,11 +123,18 @@ impl RulesEdit {
 
 impl ServiceEdit {
     fn between(previous: Option<&Shared<Service>>, service: &Shared<Service>) -> Self {
-        let Some(previous) = previous.filter(|previous| differ_in_servers_only(previous, service)) else {
+        let Some(previous) = previous.filter(|previous| differ_in_servers_only(previous, service))
+        else {
             return Self::Whole(service.clone());
         };
-        let is_new = |(name, server): &(&ServerName, &RealServer)| previous.servers.get(*name) != Some(*server);
-        let put = service.servers.iter().filter(is_new).map(|(name, server)| (name.clone(), server.clone()));
+        let is_new = |(name, server): &(&ServerName, &RealServer)| {
+            previous.servers.get(*name) != Some(*server)
+        };
+        let put = service
+            .servers
+            .iter()
+            .filter(is_new)
+            .map(|(name, server)| (name.clone(), server.clone()));
         let removed = previous.servers.keys().filter(|name| !service.servers.contains_key(*name));
         Self::Servers { put: put.collect(), removed: removed.cloned().collect() }
     }
@@ -149,7 +174,13 @@ fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{state::{strategies::arb_rules, fixture::{name, server_of, web}}, Weight};
+    use crate::{
+        Weight,
+        state::{
+            fixture::{name, server_of, web},
+            strategies::arb_rules,
+        },
+    };
     use proptest::prelude::*;
 
     proptest! {
@@ -173,8 +204,14 @@ mod tests {
         let mut new = old.clone();
         server_of(&mut new, "r2").weight = Weight(7);
         let edit = RulesEdit::between(&old, &new);
-        let expected = ServiceEdit::Servers { put: [(name("r2"), server_of(&mut new, "r2").clone())].into(), removed: [].into() };
-        assert_eq!(edit, RulesEdit { services: [(name("http"), expected)].into(), ..RulesEdit::default() });
+        let expected = ServiceEdit::Servers {
+            put: [(name("r2"), server_of(&mut new, "r2").clone())].into(),
+            removed: [].into(),
+        };
+        assert_eq!(
+            edit,
+            RulesEdit { services: [(name("http"), expected)].into(), ..RulesEdit::default() }
+        );
         let mut rules = old.clone();
         edit.apply_to(&mut rules);
         assert!(rules.services[&name("other")].is_same(&old.services[&name("other")]));

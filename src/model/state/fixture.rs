@@ -5,7 +5,11 @@ use super::{
     security::{Authorities, Founding},
     state::{ClusterState, RuleSet, Target, Verdict},
 };
-use crate::{Check, CheckKind, Fingerprint, ForwardMethod, IpvsSettings, Listener, OnQuorumLoss, Ports, Protocol, PublicKey, RealServer, Role, Roles, Scheduler, SchedulerFlags, Secret, ServerName, Service, Thresholds, TimingProfile, VipGroup, Weight, check::http::HttpRequest};
+use crate::{
+    Check, CheckKind, Fingerprint, ForwardMethod, IpvsSettings, Listener, OnQuorumLoss, Ports,
+    Protocol, PublicKey, RealServer, Role, Roles, Scheduler, SchedulerFlags, Secret, ServerName,
+    Service, Thresholds, TimingProfile, VipGroup, Weight, check::http::HttpRequest,
+};
 use std::{collections::BTreeMap, net::IpAddr};
 
 pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
@@ -127,7 +131,11 @@ pub fn server_of<'a>(rules: &'a mut RuleSet, server: &str) -> &'a mut RealServer
 /// [`web`] applied in a cluster of directors d1, d2 (n1, n2) and real servers r1, r2 (n3, n4).
 pub fn cluster() -> ClusterState {
     let (director, real) = (Role::Director, Role::RealServer);
-    let init = Command::Init { cluster_id: "test".to_owned(), timing: TimingProfile::Lan, founding: founding() };
+    let init = Command::Init {
+        cluster_id: "test".to_owned(),
+        timing: TimingProfile::Lan,
+        founding: founding(),
+    };
     let nodes = [("d1", 11, director), ("d2", 12, director), ("r1", 21, real), ("r2", 22, real)];
     let nodes = nodes.map(|(node, number, role)| joined(node, number, role));
     let apply = Command::Apply { base_revision: None, rules: web().into() };

@@ -5,7 +5,10 @@ use super::{
     edit::RulesEdit,
     state::{ClusterState, Target, Verdict},
 };
-use crate::{shared::Shared, Event, EventKind, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector, ServiceName};
+use crate::{
+    Event, EventKind, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector,
+    ServiceName, shared::Shared,
+};
 use lvs_base::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -58,20 +61,28 @@ impl<'a> EventBaseline<'a> {
     pub fn capture(state: &ClusterState, command: &'a Command) -> Self {
         let node = |name: &NodeName| Captured::Node(state.nodes.get(name).cloned());
         let captured = match command {
-            Command::Apply { rules, .. } => Captured::Rules(RulesEdit::between(&state.rules, rules), state.revision),
+            Command::Apply { rules, .. } => {
+                Captured::Rules(RulesEdit::between(&state.rules, rules), state.revision)
+            }
             Command::Edit { edit, .. } => Captured::Rules(edit.clone(), state.revision),
             Command::Verdicts(changes) => {
-                let verdict = |change: &VerdictChange| state.verdicts.get(&change.target).map(|(verdict, _)| *verdict);
+                let verdict = |change: &VerdictChange| {
+                    state.verdicts.get(&change.target).map(|(verdict, _)| *verdict)
+                };
                 Captured::Verdicts(changes.iter().map(verdict).collect())
             }
             Command::Maintenance { .. } => Captured::Maintenance(state.maintenance.clone()),
-            Command::NodeMaintenance { name, .. } => Captured::NodeMaintenance(state.is_in_maintenance(name)),
+            Command::NodeMaintenance { name, .. } => {
+                Captured::NodeMaintenance(state.is_in_maintenance(name))
+            }
             Command::NodeJoined(Joining { name, .. })
             | Command::NodeRoles { name, .. }
             | Command::NodeLeft(name)
             | Command::ServerExpired(name)
             | Command::NodeRemoved(name) => node(name),
-            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => Captured::Nothing,
+            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => {
+                Captured::Nothing
+            }
         };
         Self { command, captured, without_quorum: state.without_quorum.clone() }
     }
@@ -79,31 +90,56 @@ impl<'a> EventBaseline<'a> {
     /// The events for the command. `state` is the state after it, and `index` its log index.
     pub fn events(self, state: &ClusterState, index: u64, origin: &Origin) -> Vec<Event> {
         let mut entries: Vec<(EventKind, String, String)> = match (self.command, self.captured) {
-            (Command::Apply { .. } | Command::Edit { .. }, Captured::Rules(edit, revision)) if state.revision != revision => {
+            (Command::Apply { .. } | Command::Edit { .. }, Captured::Rules(edit, revision))
+                if state.revision != revision =>
+            {
                 let text = format!("applied on {}: {} changed", origin.node, edit.summary());
                 vec![(EventKind::RulesApplied, format!("revision {}", state.revision), text)]
             }
-            (Command::Verdicts(changes), Captured::Verdicts(before)) => verdicts(state, changes, &before),
-            (Command::Maintenance { of, change, .. }, Captured::Maintenance(before)) if state.maintenance != before => {
-                vec![(EventKind::ServerMaintained, of.to_string(), maintenance_text(state, of, *change, &origin.node))]
+            (Command::Verdicts(changes), Captured::Verdicts(before)) => {
+                verdicts(state, changes, &before)
             }
-            (Command::NodeMaintenance { name, on, .. }, Captured::NodeMaintenance(before)) if *on != before => {
-                let text =
-                    if *on { "entered maintenance: it holds no VIPs and gets no new connections" } else { "is back in service" };
+            (Command::Maintenance { of, change, .. }, Captured::Maintenance(before))
+                if state.maintenance != before =>
+            {
+                vec![(
+                    EventKind::ServerMaintained,
+                    of.to_string(),
+                    maintenance_text(state, of, *change, &origin.node),
+                )]
+            }
+            (Command::NodeMaintenance { name, on, .. }, Captured::NodeMaintenance(before))
+                if *on != before =>
+            {
+                let text = if *on {
+                    "entered maintenance: it holds no VIPs and gets no new connections"
+                } else {
+                    "is back in service"
+                };
                 vec![(
                     EventKind::NodeMaintained,
                     name.to_string(),
                     format!("{text} (requested on {})", origin.node),
                 )]
             }
-            (Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. }, Captured::Node(before)) => {
-                state.nodes.get(name).and_then(|now| member_event(before.as_ref(), now)).into_iter().collect()
-            }
+            (
+                Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. },
+                Captured::Node(before),
+            ) => state
+                .nodes
+                .get(name)
+                .and_then(|now| member_event(before.as_ref(), now))
+                .into_iter()
+                .collect(),
             (Command::NodeLeft(name), Captured::Node(Some(_))) => {
                 vec![(EventKind::NodeLeft, name.to_string(), "has left the cluster".to_owned())]
             }
             (Command::NodeRemoved(name), Captured::Node(Some(_))) => {
-                vec![(EventKind::NodeRemoved, name.to_string(), format!("was removed by an administrator on {}", origin.node))]
+                vec![(
+                    EventKind::NodeRemoved,
+                    name.to_string(),
+                    format!("was removed by an administrator on {}", origin.node),
+                )]
             }
             (Command::ServerExpired(name), Captured::Node(Some(_))) => {
                 let text = "was removed: it was unreachable for longer than `remove_servers_after`";
@@ -114,38 +150,64 @@ impl<'a> EventBaseline<'a> {
         entries.extend(quorum_events(state, &self.without_quorum));
         let event = |(number, (kind, subject, text)): (usize, (EventKind, String, String))| {
             // Zero padding makes IDs sort chronologically.
-            Event::new(format!("log/{index:012}/{number:02}"), origin.unix_ms, &origin.node, kind, &subject, &text)
+            Event::new(
+                format!("log/{index:012}/{number:02}"),
+                origin.unix_ms,
+                &origin.node,
+                kind,
+                &subject,
+                &text,
+            )
         };
         entries.into_iter().enumerate().map(event).collect()
     }
 }
 
 /// A new server's first `Up` verdict produces no event.
-fn verdicts(state: &ClusterState, changes: &[VerdictChange], before: &[Option<Verdict>]) -> Vec<(EventKind, String, String)> {
+fn verdicts(
+    state: &ClusterState,
+    changes: &[VerdictChange],
+    before: &[Option<Verdict>],
+) -> Vec<(EventKind, String, String)> {
     let edges = changes.iter().zip(before).filter(|(change, before)| {
-        let is_current = state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
+        let is_current =
+            state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
         is_current && before.unwrap_or(Verdict::Up) != change.to
     });
     let mut entries: Vec<_> = edges
         .map(|(change, _)| match change.to {
-            Verdict::Up => (EventKind::ServerUp, change.target.to_string(), format!("is up ({})", change.why)),
-            Verdict::Down => (EventKind::ServerDown, change.target.to_string(), format!("is down ({})", change.why)),
+            Verdict::Up => {
+                (EventKind::ServerUp, change.target.to_string(), format!("is up ({})", change.why))
+            }
+            Verdict::Down => (
+                EventKind::ServerDown,
+                change.target.to_string(),
+                format!("is down ({})", change.why),
+            ),
         })
         .collect();
     let more = entries.split_off(entries.len().min(MAX_SERVER_EVENTS));
     for kind in [EventKind::ServerDown, EventKind::ServerUp] {
         let count = more.iter().filter(|(of, ..)| *of == kind).count();
         let state_name = if kind == EventKind::ServerUp { "up" } else { "down" };
-        entries.extend((count > 0).then(|| (kind, format!("{count} more servers"), format!("are {state_name} at the same time"))));
+        entries.extend((count > 0).then(|| {
+            (kind, format!("{count} more servers"), format!("are {state_name} at the same time"))
+        }));
     }
     entries
 }
 
-fn quorum_events(state: &ClusterState, before: &Shared<BTreeSet<ServiceName>>) -> Vec<(EventKind, String, String)> {
+fn quorum_events(
+    state: &ClusterState,
+    before: &Shared<BTreeSet<ServiceName>>,
+) -> Vec<(EventKind, String, String)> {
     if state.without_quorum.is_same(before) {
         return Vec::new();
     }
-    let differs = state.without_quorum.symmetric_difference(before).filter_map(|name| state.rules.services.get(name));
+    let differs = state
+        .without_quorum
+        .symmetric_difference(before)
+        .filter_map(|name| state.rules.services.get(name));
     let entries = differs.filter_map(|service| {
         let is_lost = state.without_quorum.contains(&service.name);
         let kind = if is_lost { EventKind::ServiceShort } else { EventKind::ServiceRestored };
@@ -154,7 +216,12 @@ fn quorum_events(state: &ClusterState, before: &Shared<BTreeSet<ServiceName>>) -
     entries.take(MAX_SERVICE_EVENTS).collect()
 }
 
-fn maintenance_text(state: &ClusterState, of: &ServerSelector, change: MaintenanceChange, by: &NodeName) -> String {
+fn maintenance_text(
+    state: &ClusterState,
+    of: &ServerSelector,
+    change: MaintenanceChange,
+    by: &NodeName,
+) -> String {
     let count = state.rules.select(of).count();
     let scope = if count > 1 { format!(", in {count} services") } else { String::new() };
     let done = match change {
@@ -167,14 +234,23 @@ fn maintenance_text(state: &ClusterState, of: &ServerSelector, change: Maintenan
     format!("{done} by an administrator on {by}{scope}")
 }
 
-fn member_event(before: Option<&NodeRecord>, now: &NodeRecord) -> Option<(EventKind, String, String)> {
+fn member_event(
+    before: Option<&NodeRecord>,
+    now: &NodeRecord,
+) -> Option<(EventKind, String, String)> {
     let subject = now.name.to_string();
     let Some(before) = before.filter(|before| before.id == now.id) else {
         let again = if before.is_some() { " again, with an empty disk" } else { "" };
-        return Some((EventKind::NodeJoined, subject, format!("has joined{again}, as {} at {}", now.roles, now.addr)));
+        return Some((
+            EventKind::NodeJoined,
+            subject,
+            format!("has joined{again}, as {} at {}", now.roles, now.addr),
+        ));
     };
-    let roles = (before.roles != now.roles).then(|| format!("is now {} (was {})", now.roles, before.roles));
-    let moved = (before.addr != now.addr).then(|| format!("is now at {} (was {})", now.addr, before.addr));
+    let roles =
+        (before.roles != now.roles).then(|| format!("is now {} (was {})", now.roles, before.roles));
+    let moved =
+        (before.addr != now.addr).then(|| format!("is now at {} (was {})", now.addr, before.addr));
     let zone = (before.zone != now.zone).then(|| "changed its zone".to_owned());
     let changed: Vec<String> = [roles, moved, zone].into_iter().flatten().collect();
     (!changed.is_empty()).then(|| (EventKind::NodeChanged, subject, changed.join("; ")))

@@ -1,17 +1,15 @@
 //! The replicated cluster state and the Raft commands that change it. Deterministic: no clock, no
 //! randomness.
 
-#[cfg(test)]
-mod strategies;
 mod apply;
 mod barred;
 mod command;
 mod diff;
 mod edit;
-mod node_maintenance;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 mod history;
+mod node_maintenance;
 mod note;
 mod overrides;
 mod quorum;
@@ -19,6 +17,8 @@ mod removals;
 pub mod rotation;
 pub mod security;
 mod state;
+#[cfg(test)]
+mod strategies;
 mod warning;
 
 pub use apply::{CommandRefusal, MAX_MEMBERS};
@@ -29,5 +29,7 @@ pub use edit::RulesEdit;
 pub use history::{EventBaseline, Origin};
 pub use removals::removals;
 pub use security::{Security, SecurityChange, SecurityRefusal};
-pub use state::{ClusterState, NodeMaintenance, RemovedServer, RuleSet, Target, Verdict, VerdictReason, Verdicts};
+pub use state::{
+    ClusterState, NodeMaintenance, RemovedServer, RuleSet, Target, Verdict, VerdictReason, Verdicts,
+};
 pub use warning::{MAX_EXAMINED, MissingInterface, Warning, join_abbreviated};

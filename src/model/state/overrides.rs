@@ -46,7 +46,8 @@ impl ClusterState {
             return Err(CommandRefusal::NoSuchServer(selector.clone()));
         }
         targets.iter().for_each(|target| self.set_override(target, change, unix_s));
-        let is_weight = matches!(change, MaintenanceChange::Weight(_) | MaintenanceChange::ResetWeight);
+        let is_weight =
+            matches!(change, MaintenanceChange::Weight(_) | MaintenanceChange::ResetWeight);
         if self.level >= FOLLOWS_FROM && !is_weight {
             // An explicit drain outlasts the node's maintenance, and that outlasts an `enable`.
             for target in &targets {
@@ -77,7 +78,8 @@ impl ClusterState {
             }
             return;
         }
-        self.removed_servers.retain(|_, removed| unix_s.saturating_sub(removed.unix_s) < REMEMBERED_S);
+        self.removed_servers
+            .retain(|_, removed| unix_s.saturating_sub(removed.unix_s) < REMEMBERED_S);
         self.remember_departures(before, unix_s);
         if !self.removed_servers.is_empty() {
             self.restore_arrivals(before);
@@ -85,16 +87,22 @@ impl ClusterState {
     }
 
     fn remember_departures(&mut self, before: &RuleSet, unix_s: u64) {
-        let departed = self.maintenance.keys().filter(|target| endpoint(before, target) != endpoint(&self.rules, target));
+        let departed = self
+            .maintenance
+            .keys()
+            .filter(|target| endpoint(before, target) != endpoint(&self.rules, target));
         for target in departed.cloned().collect::<Vec<_>>() {
             let mut overrides = self.maintenance.remove(&target).unwrap_or_default();
             // The node drains the server again if it returns during the maintenance.
             if self.take_node_drain(&target) {
                 overrides.halt.take_if(|halt| halt.value == Halt::Drained);
             }
-            if let Some((service, server)) = before.server(&target).filter(|_| !overrides.is_empty()) {
+            if let Some((service, server)) =
+                before.server(&target).filter(|_| !overrides.is_empty())
+            {
                 let (listener, endpoint) = (service.listener.clone(), service.endpoint(server));
-                self.removed_servers.insert(target, RemovedServer { listener, endpoint, overrides, unix_s });
+                self.removed_servers
+                    .insert(target, RemovedServer { listener, endpoint, overrides, unix_s });
             }
         }
     }
@@ -102,10 +110,15 @@ impl ClusterState {
     fn restore_arrivals(&mut self, before: &RuleSet) {
         let rules = self.rules.clone();
         let arrival = |(target, service, server): (Target, _, &RealServer)| {
-            let (now, is_service_new) = (Service::endpoint(service, server), !before.services.contains_key(&target.service));
-            (endpoint(before, &target) != Some(now)).then_some((target, Arrival { service, endpoint: now, is_service_new }))
+            let (now, is_service_new) = (
+                Service::endpoint(service, server),
+                !before.services.contains_key(&target.service),
+            );
+            (endpoint(before, &target) != Some(now))
+                .then_some((target, Arrival { service, endpoint: now, is_service_new }))
         };
-        let mut arrivals: BTreeMap<Target, Arrival<'_>> = rules.targets().filter_map(arrival).collect();
+        let mut arrivals: BTreeMap<Target, Arrival<'_>> =
+            rules.targets().filter_map(arrival).collect();
         let mut by_endpoint = BTreeMap::<SocketAddr, Vec<Target>>::new();
         for (target, arrival) in &arrivals {
             by_endpoint.entry(arrival.endpoint).or_default().push(target.clone());
@@ -114,16 +127,22 @@ impl ClusterState {
             self.removed_servers.retain(|former, removed| {
                 let is_match = |target: &&Target| {
                     arrivals.get(*target).is_some_and(|arrival| match rule {
-                        MatchRule::Endpoint => target.service == former.service && arrival.endpoint == removed.endpoint,
+                        MatchRule::Endpoint => {
+                            target.service == former.service && arrival.endpoint == removed.endpoint
+                        }
                         MatchRule::Name => *target == former,
                         MatchRule::RenamedService => {
-                            let is_renamed = arrival.is_service_new && !rules.services.contains_key(&former.service);
+                            let is_renamed = arrival.is_service_new
+                                && !rules.services.contains_key(&former.service);
                             is_renamed && arrival.service.listener == removed.listener
                         }
                     })
                 };
-                let candidates = by_endpoint.get(&removed.endpoint).into_iter().flatten().chain([former]);
-                let Some(target) = candidates.into_iter().find(is_match).cloned() else { return true };
+                let candidates =
+                    by_endpoint.get(&removed.endpoint).into_iter().flatten().chain([former]);
+                let Some(target) = candidates.into_iter().find(is_match).cloned() else {
+                    return true;
+                };
                 arrivals.remove(&target);
                 self.maintenance.insert(target, removed.overrides);
                 false

@@ -51,7 +51,10 @@ impl RotationStage {
     }
 
     /// The members that the stage waits for.
-    pub fn pending_members(self, live: &BTreeMap<NodeName, KeyInventory>) -> impl Iterator<Item = &NodeName> {
+    pub fn pending_members(
+        self,
+        live: &BTreeMap<NodeName, KeyInventory>,
+    ) -> impl Iterator<Item = &NodeName> {
         live.iter().filter(move |(_, inventory)| !self.is_done_by(inventory)).map(|(name, _)| name)
     }
 
@@ -64,7 +67,10 @@ impl RotationStage {
             Self::Key(id) => inventory.keys.contains(&id),
             Self::Authority(ca) => inventory.authorities.contains(&ca),
             // A certificate of an external CA does not depend on the cluster's CAs.
-            Self::Certificates(ca) => inventory.authorities.contains(&ca) && inventory.issuer.is_none_or(|issuer| issuer == ca),
+            Self::Certificates(ca) => {
+                inventory.authorities.contains(&ca)
+                    && inventory.issuer.is_none_or(|issuer| issuer == ca)
+            }
         }
     }
 }
@@ -115,7 +121,9 @@ pub fn next(input: &RotationInput) -> Option<RotationStep> {
 fn key(input: &RotationInput, ring: &KeyRing) -> Option<RotationStep> {
     let primary = ring.primary?;
     if let Some(next) = ring.next() {
-        return RotationStage::Key(next).is_done(input.live).then_some(RotationStep::PromoteKey(next));
+        return RotationStage::Key(next)
+            .is_done(input.live)
+            .then_some(RotationStep::PromoteKey(next));
     }
     let may_drop = input.key_age >= DROP_AFTER && RotationStage::Key(primary).is_done(input.live);
     let old_key = ring.keys.keys().copied().find(|id| *id != primary).filter(|_| may_drop);
@@ -126,14 +134,16 @@ fn key(input: &RotationInput, ring: &KeyRing) -> Option<RotationStep> {
 fn authority(input: &RotationInput, authorities: &Authorities) -> Option<RotationStep> {
     let issuing = authorities.issuing?;
     // A CA whose private key no member has cannot sign certificates.
-    let has_signer = |ca: Fingerprint| input.live.values().any(|inventory| inventory.signs.contains(&ca));
+    let has_signer =
+        |ca: Fingerprint| input.live.values().any(|inventory| inventory.signs.contains(&ca));
     if let Some(upcoming) = authorities.upcoming
         && RotationStage::Authority(upcoming).is_done(input.live)
         && has_signer(upcoming)
     {
         return Some(RotationStep::PromoteAuthority(upcoming));
     }
-    if input.authority_age < DROP_AFTER || !RotationStage::Certificates(issuing).is_done(input.live) {
+    if input.authority_age < DROP_AFTER || !RotationStage::Certificates(issuing).is_done(input.live)
+    {
         return None;
     }
     let is_old = |ca: &Fingerprint| *ca != issuing && authorities.upcoming != Some(*ca);

@@ -1,7 +1,9 @@
 //! The security part of the replicated state: CAs, the gossip keyring, join tokens, remote identities, barred names.
 
 use super::barred::Barred;
-use crate::{Access, Fingerprint, IdentityName, KeyId, NodeId, NodeName, PublicKey, Roles, Secret, TokenId};
+use crate::{
+    Access, Fingerprint, IdentityName, KeyId, NodeId, NodeName, PublicKey, Roles, Secret, TokenId,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -142,7 +144,8 @@ impl Security {
             None => Authorities::default(),
         };
         let keys = BTreeMap::from([(first, founding.key.clone())]);
-        let keyring = KeyRing { primary: Some(first), keys, last: first.0, stale: false, departures: 0 };
+        let keyring =
+            KeyRing { primary: Some(first), keys, last: first.0, stale: false, departures: 0 };
         Self { authorities, keyring, ..Self::default() }
     }
 
@@ -152,13 +155,21 @@ impl Security {
 
     pub(super) fn apply(&mut self, change: &SecurityChange) -> Result<(), SecurityRefusal> {
         match change {
-            SecurityChange::TokenMade { id, token, at_unix_s } => self.create_token(*id, token, *at_unix_s),
-            SecurityChange::TokenRevoked(id) => self.tokens.remove(id).map(|_| ()).ok_or(SecurityRefusal::NotThere(*id)),
+            SecurityChange::TokenMade { id, token, at_unix_s } => {
+                self.create_token(*id, token, *at_unix_s)
+            }
+            SecurityChange::TokenRevoked(id) => {
+                self.tokens.remove(id).map(|_| ()).ok_or(SecurityRefusal::NotThere(*id))
+            }
             SecurityChange::KeyAdded { key, departures } => self.keyring.add(key, *departures),
             SecurityChange::KeyPromoted(id) => self.keyring.promote(*id),
             SecurityChange::KeyDropped(id) => self.keyring.drop_key(*id),
-            SecurityChange::AuthorityAdded { fingerprint, der } => self.authorities.add(*fingerprint, der),
-            SecurityChange::AuthorityPromoted(fingerprint) => self.authorities.promote(*fingerprint),
+            SecurityChange::AuthorityAdded { fingerprint, der } => {
+                self.authorities.add(*fingerprint, der)
+            }
+            SecurityChange::AuthorityPromoted(fingerprint) => {
+                self.authorities.promote(*fingerprint)
+            }
             SecurityChange::AuthorityDropped(fingerprint) => {
                 self.authorities.drop_authority(*fingerprint)?;
                 self.tokens.retain(|_, token| token.authority != *fingerprint);
@@ -168,22 +179,33 @@ impl Security {
             SecurityChange::IdentityAdded { name, identity } => {
                 self.authorities.check(identity.authority)?;
                 if self.identities.len() >= MAX_IDENTITIES && !self.identities.contains_key(name) {
-                    return Err(SecurityRefusal::TooMany(MAX_IDENTITIES, "remote identities".to_owned()));
+                    return Err(SecurityRefusal::TooMany(
+                        MAX_IDENTITIES,
+                        "remote identities".to_owned(),
+                    ));
                 }
                 self.identities.insert(name.clone(), identity.clone());
                 Ok(())
             }
-            SecurityChange::IdentityRevoked(name) => {
-                self.identities.remove(name).map(|_| ()).ok_or_else(|| SecurityRefusal::NoSuchIdentity(name.clone()))
-            }
+            SecurityChange::IdentityRevoked(name) => self
+                .identities
+                .remove(name)
+                .map(|_| ())
+                .ok_or_else(|| SecurityRefusal::NoSuchIdentity(name.clone())),
             SecurityChange::NodeAllowed(name) if self.uses_external_ca() => self.barred.lift(name),
             SecurityChange::NodeAllowed(name) => Err(SecurityRefusal::NeedsToken(name.clone())),
         }
     }
 
-    fn create_token(&mut self, id: TokenId, token: &Token, now: u64) -> Result<(), SecurityRefusal> {
+    fn create_token(
+        &mut self,
+        id: TokenId,
+        token: &Token,
+        now: u64,
+    ) -> Result<(), SecurityRefusal> {
         self.authorities.check(token.authority)?;
-        let is_expired = |token: &Token, for_s: u64| token.expires_unix_s.saturating_add(for_s) <= now;
+        let is_expired =
+            |token: &Token, for_s: u64| token.expires_unix_s.saturating_add(for_s) <= now;
         if self.tokens.values().filter(|token| !is_expired(token, 0)).count() >= MAX_TOKENS {
             return Err(SecurityRefusal::TooMany(MAX_TOKENS, "tokens".to_owned()));
         }
@@ -212,7 +234,11 @@ impl Security {
         Ok(known)
     }
 
-    pub(super) fn use_token(&mut self, token: &TokenUse, roles: &Roles) -> Result<(), SecurityRefusal> {
+    pub(super) fn use_token(
+        &mut self,
+        token: &TokenUse,
+        roles: &Roles,
+    ) -> Result<(), SecurityRefusal> {
         let left = self.check_token(token, roles)?.uses_left.saturating_sub(1);
         if left == 0 {
             self.tokens.remove(&token.id);

@@ -1,9 +1,18 @@
 //! The replicated state: members, configuration and committed verdicts.
 
 use super::security::Security;
-use crate::{shared::Shared, IpvsSettings, Level, Listener, Maintenance, NodeId, NodeName, NodeRecord, RealServer, Rebalance, Role, ServerName, ServerSelector, Service, ServiceName, TimingProfile, VipGroup, VipName, VrrpHmac, level::is_default};
+use crate::{
+    IpvsSettings, Level, Listener, Maintenance, NodeId, NodeName, NodeRecord, RealServer,
+    Rebalance, Role, ServerName, ServerSelector, Service, ServiceName, TimingProfile, VipGroup,
+    VipName, VrrpHmac, level::is_default, shared::Shared,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, fmt, net::{IpAddr, SocketAddr}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 /// One real server of one service: the unit of health checks and verdicts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -58,7 +67,11 @@ impl RuleSet {
     /// The addresses on which a service is served.
     pub fn addresses_of(&self, service: &Service) -> BTreeSet<IpAddr> {
         let Some(group) = self.vips.get(&service.vip) else { return BTreeSet::new() };
-        if service.addresses.is_empty() { group.addresses.clone() } else { &group.addresses & &service.addresses }
+        if service.addresses.is_empty() {
+            group.addresses.clone()
+        } else {
+            &group.addresses & &service.addresses
+        }
     }
 
     /// The service and the server that `target` names.
@@ -74,8 +87,9 @@ impl RuleSet {
 
     /// The servers that `selector` matches.
     pub fn select<'a>(&'a self, selector: &'a ServerSelector) -> impl Iterator<Item = Target> + 'a {
-        let services =
-            self.services.values().filter(|service| selector.service.as_ref().is_none_or(|wanted| wanted.matches(&service.name)));
+        let services = self.services.values().filter(|service| {
+            selector.service.as_ref().is_none_or(|wanted| wanted.matches(&service.name))
+        });
         let servers = services.flat_map(|service| targets_of(service));
         let is_selected = |(_, service, server): &(Target, &Service, &RealServer)| {
             selector.matches(&service.name, &server.name, server.address)
@@ -85,7 +99,9 @@ impl RuleSet {
 
     /// Every real server that has a check.
     pub fn checked_targets(&self) -> impl Iterator<Item = (Target, &Service, &RealServer)> {
-        self.services.values().flat_map(|service| service.checked_servers().map(move |server| target_of(service, server)))
+        self.services.values().flat_map(|service| {
+            service.checked_servers().map(move |server| target_of(service, server))
+        })
     }
 }
 
@@ -93,7 +109,10 @@ fn targets_of(service: &Service) -> impl Iterator<Item = (Target, &Service, &Rea
     service.servers.values().map(move |server| target_of(service, server))
 }
 
-fn target_of<'a>(service: &'a Service, server: &'a RealServer) -> (Target, &'a Service, &'a RealServer) {
+fn target_of<'a>(
+    service: &'a Service,
+    server: &'a RealServer,
+) -> (Target, &'a Service, &'a RealServer) {
     (Target { service: service.name.clone(), server: server.name.clone() }, service, server)
 }
 

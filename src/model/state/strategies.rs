@@ -1,9 +1,20 @@
 //! Proptest strategies for rule sets.
 
-use super::{RuleSet, fixture::{check, host, http, name, script, server, service, web}};
-use crate::{Check, CheckKind, ConnectionSync, IpvsSettings, Listener, OnQuorumLoss, Ports, Preference, Protocol, RealServer, Rebalance, Scheduler, Service, VipGroup, VipRouting, VipRule, VrrpInstance, Weight};
+use super::{
+    RuleSet,
+    fixture::{check, host, http, name, script, server, service, web},
+};
+use crate::{
+    Check, CheckKind, ConnectionSync, IpvsSettings, Listener, OnQuorumLoss, Ports, Preference,
+    Protocol, RealServer, Rebalance, Scheduler, Service, VipGroup, VipRouting, VipRule,
+    VrrpInstance, Weight,
+};
 use proptest::prelude::*;
-use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 prop_compose! {
     fn arb_server()(n in 1_u8..4, address in 1_u8..4, weight in 0_u16..3, agentless: bool, checks in prop::collection::vec(arb_check(), 0..2)) -> RealServer {

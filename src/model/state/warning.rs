@@ -12,18 +12,9 @@ const MAX_LISTED: usize = 8;
 #[serde(tag = "warning", rename_all = "kebab-case")]
 pub enum Warning {
     /// No member has a server's address, and the server is not marked as agentless.
-    ServerIsNoMember {
-        service: ServiceName,
-        server: ServerName,
-        address: IpAddr,
-    },
+    ServerIsNoMember { service: ServiceName, server: ServerName, address: IpAddr },
     /// The member at a server's address lacks the real-server role.
-    ServerHasOtherRoles {
-        service: ServiceName,
-        server: ServerName,
-        node: NodeName,
-        roles: Roles,
-    },
+    ServerHasOtherRoles { service: ServiceName, server: ServerName, node: NodeName, roles: Roles },
     /// No reachable director has a group's interface.
     NoDirectorHasInterface {
         vip: VipName,
@@ -84,11 +75,7 @@ pub enum Warning {
         decided: bool,
     },
     /// Some directors lack the interface that a service's check must use.
-    ObserversLackInterface {
-        service: ServiceName,
-        interface: String,
-        nodes: Vec<NodeName>,
-    },
+    ObserversLackInterface { service: ServiceName, interface: String, nodes: Vec<NodeName> },
     /// Some observers lack the source address that a service's check needs.
     ObserversLackAddress {
         service: ServiceName,
@@ -118,11 +105,7 @@ pub enum Warning {
         networks: Vec<String>,
     },
     /// A VIP is a member's own address.
-    VipIsAHostsAddress {
-        vip: VipName,
-        address: IpAddr,
-        node: NodeName,
-    },
+    VipIsAHostsAddress { vip: VipName, address: IpAddr, node: NodeName },
     /// A non-member answers for a VIP.
     VipAnswers {
         vip: VipName,
@@ -135,13 +118,9 @@ pub enum Warning {
         seen_by: NodeName,
     },
     /// IPVS cannot translate the responses of a service with `one_packet`.
-    OnePacketWithNat {
-        service: ServiceName,
-    },
+    OnePacketWithNat { service: ServiceName },
     /// A check connects to MySQL's port without logging in.
-    TcpCheckOfMysql {
-        service: ServiceName,
-    },
+    TcpCheckOfMysql { service: ServiceName },
     /// A VIP is in a VRF, and a server is on none of the director's networks.
     ServerIsBeyondVrf {
         service: ServiceName,
@@ -153,13 +132,9 @@ pub enum Warning {
         interface: String,
     },
     /// Services that have servers now are missing from the file.
-    ServicesAreRemoved {
-        services: Vec<ServiceName>,
-    },
+    ServicesAreRemoved { services: Vec<ServiceName> },
     /// A service is new or has servers now, and has none in the file.
-    ServiceHasNoServers {
-        service: ServiceName,
-    },
+    ServiceHasNoServers { service: ServiceName },
 }
 
 /// A director that lacks a group's interface.
@@ -195,14 +170,24 @@ impl Warning {
     /// The next step, for warnings that `status` also reports. The others include it in their text.
     pub fn fix(&self) -> Option<String> {
         Some(match self {
-            Warning::NoDirectorHasInterface { .. } => "correct `interface`, or create that interface".to_owned(),
-            Warning::SomeDirectorsLackInterface { .. } => {
-                "correct `interface`, create that interface, or map it in that node's agent.toml".to_owned()
+            Warning::NoDirectorHasInterface { .. } => {
+                "correct `interface`, or create that interface".to_owned()
             }
-            Warning::DirectorsLackSyncInterface { .. } => "set `interface` in [ipvs.sync]".to_owned(),
-            Warning::NodesLackModule { .. } => format!("install the kernel modules package there ({MODULE_PACKAGES})"),
+            Warning::SomeDirectorsLackInterface { .. } => {
+                "correct `interface`, create that interface, or map it in that node's agent.toml"
+                    .to_owned()
+            }
+            Warning::DirectorsLackSyncInterface { .. } => {
+                "set `interface` in [ipvs.sync]".to_owned()
+            }
+            Warning::NodesLackModule { .. } => {
+                format!("install the kernel modules package there ({MODULE_PACKAGES})")
+            }
             Warning::DirectorsLackSysctl { near, .. } => {
-                format!("correct the name{}, or use a newer kernel there", suggestion(near.as_deref()))
+                format!(
+                    "correct the name{}, or use a newer kernel there",
+                    suggestion(near.as_deref())
+                )
             }
             Warning::VipIsAHostsAddress { .. } => "use an unused address".to_owned(),
             _ => return None,
@@ -226,12 +211,18 @@ impl Warning {
                 roles.to_string().replace(' ', "")
             ),
             Warning::NoDirectorHasInterface { vip, holder, directors, unknown } => {
-                write!(f, "vip {vip}: no reachable director has its interface: {}", describe_missing(directors))?;
+                write!(
+                    f,
+                    "vip {vip}: no reachable director has its interface: {}",
+                    describe_missing(directors)
+                )?;
                 if !unknown.is_empty() {
                     write!(f, "; unknown for {}", join_abbreviated(unknown))?;
                 }
                 match holder {
-                    Some(holder) => write!(f, "; {holder} will release it, leaving no active director")?,
+                    Some(holder) => {
+                        write!(f, "; {holder} will release it, leaving no active director")?
+                    }
                     None => write!(f, "; no director can hold it")?,
                 }
                 Ok(())
@@ -258,10 +249,18 @@ impl Warning {
                 join_abbreviated(nodes)
             ),
             Warning::NodesLackModule { module, service, nodes } => {
-                write!(f, "service {service}: needs the kernel module {module}, which {} cannot load", join_abbreviated(nodes))
+                write!(
+                    f,
+                    "service {service}: needs the kernel module {module}, which {} cannot load",
+                    join_abbreviated(nodes)
+                )
             }
             Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
-                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there", join_abbreviated(nodes))
+                write!(
+                    f,
+                    "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there",
+                    join_abbreviated(nodes)
+                )
             }
             Warning::IpvsNamesNoDirector { node, near } => write!(
                 f,
@@ -288,10 +287,12 @@ impl Warning {
                 "service {service}: its check needs a source address ({from}), which is missing on {}; add one there, or correct the check",
                 join_abbreviated(nodes)
             ),
-            Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => write!(
-                f,
-                "server {service}/{server}: large tunnelled packets will be dropped: the MTU is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces the same MTU (`ip link`)"
-            ),
+            Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => {
+                write!(
+                    f,
+                    "server {service}/{server}: large tunnelled packets will be dropped: the MTU is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces the same MTU (`ip link`)"
+                )
+            }
             Warning::OnePacketWithNat { service } => write!(
                 f,
                 "service {service}: with `one_packet` the kernel does not translate responses, so clients get none; \
@@ -307,21 +308,32 @@ impl Warning {
                  make sure that there is one (`ip route get {server}` on each director)"
             ),
             Warning::ServicesAreRemoved { services } => {
-                write!(f, "service {} would be removed; check that the file is complete, or pass --prune", join_abbreviated(services))
+                write!(
+                    f,
+                    "service {} would be removed; check that the file is complete, or pass --prune",
+                    join_abbreviated(services)
+                )
             }
             Warning::ServiceHasNoServers { service } => {
-                write!(f, "service {service} would have no servers; check that the file is complete, or pass --prune")
+                write!(
+                    f,
+                    "service {service} would have no servers; check that the file is complete, or pass --prune"
+                )
             }
             Warning::VipIsOutside { vip, address, node, interface, networks } => {
                 let none = if address.is_ipv4() { "no IPv4 network" } else { "no IPv6 network" };
-                let networks = if networks.is_empty() { none.to_owned() } else { join_abbreviated(networks) };
+                let networks =
+                    if networks.is_empty() { none.to_owned() } else { join_abbreviated(networks) };
                 write!(
                     f,
                     "vip {vip}: {address} is outside the networks of {interface} on {node} ({networks}), so neighbours will not find it; correct the address or the interface, or route it to that network"
                 )
             }
             Warning::VipIsAHostsAddress { vip, address, node } => {
-                write!(f, "vip {vip}: {address} is the address of {node}, which would lose its traffic to the active director")
+                write!(
+                    f,
+                    "vip {vip}: {address} is the address of {node}, which would lose its traffic to the active director"
+                )
             }
             Warning::VipAnswers { vip, address, hardware_address, interface, seen_by } => {
                 let by = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };

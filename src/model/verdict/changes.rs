@@ -5,8 +5,11 @@ use super::{
     fingerprint::{fingerprint_or_zero, target_fingerprint},
     summary,
 };
+use crate::{
+    NodeName, RealServer, Service,
+    state::{ClusterState, Target, VerdictChange, Verdicts},
+};
 use lvs_base::clock::unix_ms;
-use crate::{NodeName, RealServer, Service, state::{ClusterState, Target, VerdictChange, Verdicts}};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
@@ -36,17 +39,28 @@ pub fn verdict_changes(
 /// Drops changes for servers whose check differs between `before`, from which the changes were
 /// computed, and `now`. A verdict on an old address or check would otherwise stand until the
 /// observers agree on a different one.
-pub fn drop_stale_changes(mut changes: Vec<VerdictChange>, before: &ClusterState, now: &ClusterState) -> Vec<VerdictChange> {
+pub fn drop_stale_changes(
+    mut changes: Vec<VerdictChange>,
+    before: &ClusterState,
+    now: &ClusterState,
+) -> Vec<VerdictChange> {
     if before.revision != now.revision {
-        changes.retain(|change| target_fingerprint(before, &change.target) == target_fingerprint(now, &change.target));
+        changes.retain(|change| {
+            target_fingerprint(before, &change.target) == target_fingerprint(now, &change.target)
+        });
     }
     changes
 }
 
 /// Sets the start time of each verdict. A change of reason alone keeps the old time.
-pub fn with_start_times(mut changes: Vec<VerdictChange>, state: &ClusterState, unix_now: Duration) -> Vec<VerdictChange> {
+pub fn with_start_times(
+    mut changes: Vec<VerdictChange>,
+    state: &ClusterState,
+    unix_now: Duration,
+) -> Vec<VerdictChange> {
     for change in &mut changes {
-        let current = state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
+        let current =
+            state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
         change.why.since_unix_ms = current.map_or(unix_ms(unix_now), |(_, why)| why.since_unix_ms);
     }
     changes
@@ -67,9 +81,12 @@ pub fn local_verdicts(
     reports: &ObserverReports<'_>,
     observers: &TargetObservers,
 ) -> LocalVerdicts {
-    let is_readable = |observer: &NodeName| reports.get(observer).is_none_or(|report| report.is_readable());
+    let is_readable =
+        |observer: &NodeName| reports.get(observer).is_none_or(|report| report.is_readable());
     let decide_by = |ballots: &[Ballot<'_>], counts: &dyn Fn(&Ballot<'_>) -> bool| {
-        let votes = |ballot: &Ballot<'_>| ballot.vote().is_some() && is_readable(&ballot.observer) && counts(ballot);
+        let votes = |ballot: &Ballot<'_>| {
+            ballot.vote().is_some() && is_readable(&ballot.observer) && counts(ballot)
+        };
         let counted = ballots.iter().filter(|ballot| ballot.is_self_report || votes(ballot));
         decide(&counted.cloned().collect::<Vec<_>>())
     };
@@ -77,8 +94,12 @@ pub fn local_verdicts(
         VoteOutcome::Undecided => decide_by(ballots, &|ballot| ballot.observer == *me),
         decided @ VoteOutcome::Decided(_) => decided,
     });
-    let differs = |change: &VerdictChange| state.verdicts.get(&change.target).is_none_or(|(verdict, _)| *verdict != change.to);
-    let labelled = |VerdictChange { target, to, why }| (target, (to, format!("{why}; decided without a leader").into()));
+    let differs = |change: &VerdictChange| {
+        state.verdicts.get(&change.target).is_none_or(|(verdict, _)| *verdict != change.to)
+    };
+    let labelled = |VerdictChange { target, to, why }| {
+        (target, (to, format!("{why}; decided without a leader").into()))
+    };
     found.into_iter().filter(differs).map(labelled).collect()
 }
 
@@ -97,8 +118,15 @@ fn changes(
             ballots.extend(self_reports.get(&target).cloned());
             let VoteOutcome::Decided(to) = decide(&ballots) else { return None };
             // A damped server gets a fresh reason when damping ends, even if it is down by then.
-            let current = state.verdicts.get(&target).is_some_and(|(known, why)| *known == to && why.held_back.is_none());
-            (!current).then(|| VerdictChange { target, to, why: summary(to, &ballots).unwrap_or_default().into() })
+            let current = state
+                .verdicts
+                .get(&target)
+                .is_some_and(|(known, why)| *known == to && why.held_back.is_none());
+            (!current).then(|| VerdictChange {
+                target,
+                to,
+                why: summary(to, &ballots).unwrap_or_default().into(),
+            })
         })
         .collect()
 }
@@ -128,28 +156,53 @@ fn unsolicited<'a>(
     server: &RealServer,
 ) -> Option<Ballot<'a>> {
     let own = state.node_of(server).filter(|_| !server.agentless)?;
-    let reported = reports.get(&own.name).filter(|report| report.live)?.observation(target, fingerprint_or_zero(service, server))?;
-    Some(Ballot { is_self_report: true, observer: own.name.clone(), reachable: true, observation: Some(reported) })
+    let reported = reports
+        .get(&own.name)
+        .filter(|report| report.live)?
+        .observation(target, fingerprint_or_zero(service, server))?;
+    Some(Ballot {
+        is_self_report: true,
+        observer: own.name.clone(),
+        reachable: true,
+        observation: Some(reported),
+    })
 }
 
 /// All reports by agents that a server on their own node is down.
-fn self_reports<'a>(state: &ClusterState, reports: &ObserverReports<'a>, observers: &TargetObservers) -> BTreeMap<Target, Ballot<'a>> {
+fn self_reports<'a>(
+    state: &ClusterState,
+    reports: &ObserverReports<'a>,
+    observers: &TargetObservers,
+) -> BTreeMap<Target, Ballot<'a>> {
     let live = reports.iter().filter(|(_, report)| report.live);
-    let reported = live.flat_map(|(node, report)| report.observations.iter().map(move |(target, reported)| (*node, target, reported)));
+    let reported = live.flat_map(|(node, report)| {
+        report.observations.iter().map(move |(target, reported)| (*node, target, reported))
+    });
     // Nodes rarely report on targets they do not observe, so filter by that before the costlier
     // lookup of the server's node.
     let unsolicited = reported.filter(|(node, target, reported)| {
-        let is_unsolicited = |chosen: &ChosenObservers| chosen.fingerprint == reported.fingerprint && !chosen.names.contains(*node);
+        let is_unsolicited = |chosen: &ChosenObservers| {
+            chosen.fingerprint == reported.fingerprint && !chosen.names.contains(*node)
+        };
         reported.state == HealthState::Down && observers.get(*target).is_some_and(is_unsolicited)
     });
     let about_own_server = unsolicited.filter(|(node, target, _)| {
         state.rules.server(target).is_some_and(|(service, server)| {
-            state.node_of(server).is_some_and(|own| own.name == **node) && !service.needs_process(server)
+            state.node_of(server).is_some_and(|own| own.name == **node)
+                && !service.needs_process(server)
         })
     });
     about_own_server
         .map(|(node, target, reported)| {
-            (target.clone(), Ballot { is_self_report: true, observer: node.clone(), reachable: true, observation: Some(Cow::Borrowed(reported)) })
+            (
+                target.clone(),
+                Ballot {
+                    is_self_report: true,
+                    observer: node.clone(),
+                    reachable: true,
+                    observation: Some(Cow::Borrowed(reported)),
+                },
+            )
         })
         .collect()
 }
@@ -162,12 +215,23 @@ fn collect_ballots<'a>(
     service: &Service,
     server: &RealServer,
 ) -> Vec<Ballot<'a>> {
-    let Some(ChosenObservers { fingerprint: asked, names }) = observers.get(target) else { return Vec::new() };
+    let Some(ChosenObservers { fingerprint: asked, names }) = observers.get(target) else {
+        return Vec::new();
+    };
     let ballot = |observer: &NodeName, is_own| {
         let report = reports.get(observer);
         let observation = report.and_then(|report| report.observation(target, *asked));
-        Ballot { is_self_report: is_own, reachable: report.is_some_and(|report| report.live), observer: observer.clone(), observation }
+        Ballot {
+            is_self_report: is_own,
+            reachable: report.is_some_and(|report| report.live),
+            observer: observer.clone(),
+            observation,
+        }
     };
     let own = if service.needs_process(server) { state.node_of(server) } else { None };
-    names.iter().map(|observer| ballot(observer, false)).chain(own.map(|own| ballot(&own.name, true))).collect()
+    names
+        .iter()
+        .map(|observer| ballot(observer, false))
+        .chain(own.map(|own| ballot(&own.name, true)))
+        .collect()
 }

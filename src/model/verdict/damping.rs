@@ -2,7 +2,11 @@
 //! costs client connections.
 
 use super::{fingerprint::target_fingerprint, summary::held_back_reason};
-use crate::{shared::Shared, ServiceName, state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts}};
+use crate::{
+    ServiceName,
+    shared::Shared,
+    state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts},
+};
 use lvs_base::clock::BootInstant;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +18,8 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Required uptime before a server returns, by the number of verdict changes in the window. Removal
 /// is never delayed, so the counts are odd. At three changes the server has already returned once
 /// without delay.
-const REQUIRED_UPTIME: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
+const REQUIRED_UPTIME: [(usize, Duration); 3] =
+    [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
 /// Interval at which the reason of a damped server that is down is re-evaluated.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -40,14 +45,26 @@ impl Damping {
     /// Records the verdict changes since the last call. A server's first verdict does not count.
     pub fn record(&mut self, state: &ClusterState, now: BootInstant) {
         if std::mem::replace(&mut self.revision, state.revision) != state.revision {
-            self.changes.retain(|target, changes| changes.fingerprint == target_fingerprint(state, target));
+            self.changes
+                .retain(|target, changes| changes.fingerprint == target_fingerprint(state, target));
         }
         let verdicts = &state.verdicts;
-        let previous = self.seen.replace(verdicts.clone()).filter(|previous| !previous.is_same(verdicts));
+        let previous =
+            self.seen.replace(verdicts.clone()).filter(|previous| !previous.is_same(verdicts));
         for (target, (verdict, _)) in previous.iter().flat_map(|_| verdicts.iter()) {
-            if previous.as_ref().and_then(|previous| previous.get(target)).is_some_and(|(before, _)| before != verdict) {
+            if previous
+                .as_ref()
+                .and_then(|previous| previous.get(target))
+                .is_some_and(|(before, _)| before != verdict)
+            {
                 let changes = self.changes.entry(target.clone());
-                changes.or_insert_with(|| Changes { fingerprint: target_fingerprint(state, target), at: Vec::new() }).at.push(now);
+                changes
+                    .or_insert_with(|| Changes {
+                        fingerprint: target_fingerprint(state, target),
+                        at: Vec::new(),
+                    })
+                    .at
+                    .push(now);
             }
         }
         self.changes.retain(|_, changes| {
@@ -77,8 +94,11 @@ impl Damping {
         short: &BTreeSet<ServiceName>,
         now: BootInstant,
     ) -> (Vec<VerdictChange>, Option<BootInstant>) {
-        let rising: BTreeSet<&Target> =
-            due.iter().filter(|change| change.to == Verdict::Up).map(|change| &change.target).collect();
+        let rising: BTreeSet<&Target> = due
+            .iter()
+            .filter(|change| change.to == Verdict::Up)
+            .map(|change| &change.target)
+            .collect();
         self.up_since.retain(|target, _| rising.contains(target));
         let (mut next_due, mut admitted) = (None::<BootInstant>, Vec::new());
         for change in due {
@@ -87,9 +107,13 @@ impl Damping {
             let until = match (change.to, uptime) {
                 (_, None) => None,
                 (Verdict::Up, Some(_)) if short.contains(&change.target.service) => None,
-                (Verdict::Up, Some(uptime)) => Some(*self.up_since.entry(change.target.clone()).or_insert(now) + uptime),
+                (Verdict::Up, Some(uptime)) => {
+                    Some(*self.up_since.entry(change.target.clone()).or_insert(now) + uptime)
+                }
                 // Already out of rotation; its reason would otherwise change with every flap.
-                (Verdict::Down, Some(_)) => current.filter(|(verdict, _)| *verdict == Verdict::Down).map(|_| now + RECHECK_INTERVAL),
+                (Verdict::Down, Some(_)) => current
+                    .filter(|(verdict, _)| *verdict == Verdict::Down)
+                    .map(|_| now + RECHECK_INTERVAL),
             };
             let Some(until) = until.filter(|until| *until > now) else {
                 admitted.push(change);
@@ -109,7 +133,10 @@ impl Damping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CheckKind, state::fixture::{cluster, target, verdict_change}};
+    use crate::{
+        CheckKind,
+        state::fixture::{cluster, target, verdict_change},
+    };
     use proptest::prelude::*;
 
     /// Feeds one result per second and returns the verdict changes. The check is edited at second
@@ -117,13 +144,18 @@ mod tests {
     fn changes(results: impl Iterator<Item = bool>, edited_at: Option<u64>) -> Vec<(u64, Verdict)> {
         let (mut damping, mut state) = (Damping::default(), cluster());
         let target = target("http", "r1");
-        state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
+        state.verdicts =
+            BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
         let mut changed = Vec::new();
         for (second, is_up) in (0..).zip(results) {
             let now = BootInstant::from_boot(Duration::from_secs(1000 + second));
             if edited_at == Some(second) {
                 state.revision += 1;
-                state.rules.services.values_mut().for_each(|service| service.check.as_mut().unwrap().kind = CheckKind::Ping);
+                state
+                    .rules
+                    .services
+                    .values_mut()
+                    .for_each(|service| service.check.as_mut().unwrap().kind = CheckKind::Ping);
             }
             damping.record(&state, now);
             let to = if is_up { Verdict::Up } else { Verdict::Down };
@@ -142,8 +174,14 @@ mod tests {
     #[test]
     fn flapping_server_stays_out_until_stable() {
         use Verdict::{Down, Up};
-        assert_eq!(changes((0..60).map(|second| !(10..20).contains(&second)), None), [(10, Down), (20, Up)]);
-        let restarted_twice = changes((0..60).map(|second| !(10..12).contains(&second) && !(20..22).contains(&second)), None);
+        assert_eq!(
+            changes((0..60).map(|second| !(10..20).contains(&second)), None),
+            [(10, Down), (20, Up)]
+        );
+        let restarted_twice = changes(
+            (0..60).map(|second| !(10..12).contains(&second) && !(20..22).contains(&second)),
+            None,
+        );
         assert_eq!(restarted_twice, [(10, Down), (12, Up), (20, Down), (32, Up)]);
         let flapping = changes((0..60).map(|second| second >= 50 || second / 2 % 2 == 0), None);
         assert_eq!(flapping, [(2, Down), (4, Up), (6, Down), (58, Up)]);
@@ -152,12 +190,16 @@ mod tests {
     #[test]
     fn reason_states_required_uptime() {
         let (mut damping, mut state) = (Damping::default(), cluster());
-        let (target, now) = (target("http", "r1"), BootInstant::from_boot(Duration::from_secs(1000)));
-        state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
+        let (target, now) =
+            (target("http", "r1"), BootInstant::from_boot(Duration::from_secs(1000)));
+        state.verdicts =
+            BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
         let holds = [Verdict::Down, Verdict::Up, Verdict::Down, Verdict::Up].map(|to| {
             damping.record(&state, now);
             let due = vec![verdict_change("http", "r1", to, "votes")];
-            for VerdictChange { target, to, why } in damping.admit(due, &state.verdicts, &BTreeSet::new(), now).0 {
+            for VerdictChange { target, to, why } in
+                damping.admit(due, &state.verdicts, &BTreeSet::new(), now).0
+            {
                 state.verdicts.insert(target, (to, why.into()));
             }
             state.verdicts[&target].1.held_back

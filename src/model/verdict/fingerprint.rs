@@ -1,6 +1,9 @@
 //! Check fingerprints: a hash of exactly what is probed, identical on every agent.
 
-use crate::{Check, CheckKind, ProbeSource, RealServer, Service, state::{ClusterState, Target}};
+use crate::{
+    Check, CheckKind, ProbeSource, RealServer, Service,
+    state::{ClusterState, Target},
+};
 use std::net::SocketAddr;
 
 /// The address and port at which a server is probed.
@@ -35,8 +38,13 @@ pub fn single_check_fingerprint(service: &Service, server: &RealServer, check: &
 /// The combined fingerprint of all checks of a server, or `None` if it has none. With a single
 /// check it equals that check's fingerprint.
 pub fn server_fingerprint(service: &Service, server: &RealServer) -> Option<u32> {
-    let each = service.checks_of(server).map(|check| single_check_fingerprint(service, server, check));
-    each.reduce(|all, next| upper_half(StableHash::default().update(&all.to_be_bytes()).update(&next.to_be_bytes()).finish()))
+    let each =
+        service.checks_of(server).map(|check| single_check_fingerprint(service, server, check));
+    each.reduce(|all, next| {
+        upper_half(
+            StableHash::default().update(&all.to_be_bytes()).update(&next.to_be_bytes()).finish(),
+        )
+    })
 }
 
 /// Like [`server_fingerprint`], but 0 for an unchecked server.
@@ -66,7 +74,11 @@ impl Default for StableHash {
 
 impl StableHash {
     pub(super) fn update(self, bytes: &[u8]) -> Self {
-        Self(bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)))
+        Self(
+            bytes
+                .iter()
+                .fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)),
+        )
     }
 
     pub(super) const fn finish(self) -> u64 {
@@ -80,7 +92,15 @@ impl StableHash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ServerName, StatusRange, check::{http::HttpRequest, process::ProcessCheck, protocol::{AppProtocol, ProtocolCheck}}, state::{RuleSet, fixture}};
+    use crate::{
+        ServerName, StatusRange,
+        check::{
+            http::HttpRequest,
+            process::ProcessCheck,
+            protocol::{AppProtocol, ProtocolCheck},
+        },
+        state::{RuleSet, fixture},
+    };
     use std::collections::BTreeSet;
 
     #[test]
@@ -95,7 +115,10 @@ mod tests {
         let mut rules = fixture::web();
         let fingerprints = |rules: &mut RuleSet| {
             let service = fixture::service(rules);
-            ["r1", "r2"].map(|server| server_fingerprint(service, &service.servers[&fixture::name::<ServerName>(server)]).unwrap())
+            ["r1", "r2"].map(|server| {
+                server_fingerprint(service, &service.servers[&fixture::name::<ServerName>(server)])
+                    .unwrap()
+            })
         };
         let mut seen = BTreeSet::from(fingerprints(&mut rules));
         fixture::service(&mut rules).further_checks = vec![Check::new(CheckKind::Ping)];
@@ -103,14 +126,21 @@ mod tests {
         fixture::service(&mut rules).further_checks.push(Check::new(CheckKind::Tcp));
         seen.extend(fingerprints(&mut rules));
         assert_eq!(seen.len(), 6);
-        fixture::server_of(&mut rules, "r1").checks = vec![Check { port: Some(81), ..Check::new(CheckKind::Tcp) }];
+        fixture::server_of(&mut rules, "r1").checks =
+            vec![Check { port: Some(81), ..Check::new(CheckKind::Tcp) }];
         let [r1, r2] = fingerprints(&mut rules);
         assert!(!seen.contains(&r1) && seen.contains(&r2));
         let service = fixture::service(&mut rules);
         service.check = None;
         service.further_checks.clear();
-        assert_eq!(server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r1")]), Some(r1));
-        assert_eq!(server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r2")]), None);
+        assert_eq!(
+            server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r1")]),
+            Some(r1)
+        );
+        assert_eq!(
+            server_fingerprint(service, &service.servers[&fixture::name::<ServerName>("r2")]),
+            None
+        );
     }
 
     #[test]
@@ -121,7 +151,11 @@ mod tests {
             CheckKind::Http(request.into())
         };
         let script = |script: &str, args: &[&str]| {
-            CheckKind::script(script.parse().unwrap(), args.iter().map(|arg| (*arg).to_owned()).collect(), false)
+            CheckKind::script(
+                script.parse().unwrap(),
+                args.iter().map(|arg| (*arg).to_owned()).collect(),
+                false,
+            )
         };
         let kinds = [
             CheckKind::Tcp,
@@ -151,8 +185,12 @@ mod tests {
             ProbeSource { mark: Some(1), ..Default::default() },
             ProbeSource { leaves_out_vip: true, ..Default::default() },
         ];
-        let ways = [here, there].into_iter().flat_map(|address| sources.iter().map(move |source| (address, source)));
-        let all = ways.flat_map(|(address, source)| kinds.iter().map(move |kind| check_fingerprint(address, kind, source)));
+        let ways = [here, there]
+            .into_iter()
+            .flat_map(|address| sources.iter().map(move |source| (address, source)));
+        let all = ways.flat_map(|(address, source)| {
+            kinds.iter().map(move |kind| check_fingerprint(address, kind, source))
+        });
         let all: Vec<u32> = all.collect();
         let different: BTreeSet<u32> = all.iter().copied().collect();
         assert_eq!((different.len(), all.len()), (kinds.len() * 6, kinds.len() * 6));

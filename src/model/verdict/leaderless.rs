@@ -24,13 +24,22 @@ pub struct Leaderless {
 impl Leaderless {
     /// Records whether there is a leader with a quorum.
     pub fn step(&mut self, has_leader: bool, now: BootInstant) {
-        if self.leadership.is_none_or(|(had_leader, since)| had_leader && since + LEADER_SETTLE_TIME <= now) {
+        if self
+            .leadership
+            .is_none_or(|(had_leader, since)| had_leader && since + LEADER_SETTLE_TIME <= now)
+        {
             self.last_stable = now;
         }
-        let since = self.leadership.filter(|(before, _)| *before == has_leader).map_or(now, |(_, since)| since);
+        let since = self
+            .leadership
+            .filter(|(before, _)| *before == has_leader)
+            .map_or(now, |(_, since)| since);
         self.leadership = Some((has_leader, since));
-        self.use_local_verdicts =
-            if has_leader { self.use_local_verdicts && now < since + LEADER_SETTLE_TIME } else { self.use_local_verdicts || self.last_stable + LEADERLESS_TIMEOUT <= now };
+        self.use_local_verdicts = if has_leader {
+            self.use_local_verdicts && now < since + LEADER_SETTLE_TIME
+        } else {
+            self.use_local_verdicts || self.last_stable + LEADERLESS_TIMEOUT <= now
+        };
     }
 
     /// Returns true if this node should use locally computed verdicts.
@@ -40,8 +49,13 @@ impl Leaderless {
 
     /// The next time at which [`Leaderless::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
-        let (has_leader, since) = self.leadership.filter(|(has_leader, _)| *has_leader == self.use_local_verdicts)?;
-        Some(if has_leader { since + LEADER_SETTLE_TIME } else { self.last_stable + LEADERLESS_TIMEOUT })
+        let (has_leader, since) =
+            self.leadership.filter(|(has_leader, _)| *has_leader == self.use_local_verdicts)?;
+        Some(if has_leader {
+            since + LEADER_SETTLE_TIME
+        } else {
+            self.last_stable + LEADERLESS_TIMEOUT
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Tracks the observers that have had no results for so long that the others decide without them.
 
 use super::ObserverReports;
-use lvs_base::clock::BootInstant;
 use crate::{NodeName, state::ClusterState};
+use lvs_base::clock::BootInstant;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -22,9 +22,18 @@ pub struct LostObservers {
 impl LostObservers {
     /// Updates the timers. They run only while this node has a Raft quorum: a node that returns
     /// from a partition must wait for gossip before it counts the others as lost.
-    pub fn update(&mut self, state: &ClusterState, reports: &ObserverReports<'_>, has_quorum: bool, now: BootInstant) {
-        let is_missing = |node: &&NodeName| has_quorum && !reports.get(*node).is_some_and(|report| report.has_results());
-        let since = |node: &NodeName| (node.clone(), self.missing_since.get(node).copied().unwrap_or(now));
+    pub fn update(
+        &mut self,
+        state: &ClusterState,
+        reports: &ObserverReports<'_>,
+        has_quorum: bool,
+        now: BootInstant,
+    ) {
+        let is_missing = |node: &&NodeName| {
+            has_quorum && !reports.get(*node).is_some_and(|report| report.has_results())
+        };
+        let since =
+            |node: &NodeName| (node.clone(), self.missing_since.get(node).copied().unwrap_or(now));
         self.missing_since = state.nodes.keys().filter(is_missing).map(since).collect();
         let lost = self.missing_since.iter().filter(|(_, since)| **since + LOST_AFTER <= now);
         self.lost = lost.map(|(node, _)| node.clone()).collect();
@@ -37,6 +46,10 @@ impl LostObservers {
 
     /// The time at which the next member is lost.
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.missing_since.iter().filter(|(node, _)| !self.lost.contains(*node)).map(|(_, since)| *since + LOST_AFTER).min()
+        self.missing_since
+            .iter()
+            .filter(|(node, _)| !self.lost.contains(*node))
+            .map(|(_, since)| *since + LOST_AFTER)
+            .min()
     }
 }

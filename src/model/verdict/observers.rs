@@ -5,7 +5,10 @@ use super::{
     ObserverReports,
     fingerprint::{StableHash, fingerprint_or_zero},
 };
-use crate::{NodeName, NodeRecord, Preference, RealServer, Role, Service, state::{ClusterState, RuleSet}};
+use crate::{
+    NodeName, NodeRecord, Preference, RealServer, Role, Service,
+    state::{ClusterState, RuleSet},
+};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +32,12 @@ pub struct ObserverCriteria<'a> {
 
 impl<'a> ObserverCriteria<'a> {
     /// Describes a server of `rules`, which may differ from the committed configuration.
-    pub fn for_server(state: &'a ClusterState, rules: &'a RuleSet, service: &Service, server: &RealServer) -> Self {
+    pub fn for_server(
+        state: &'a ClusterState,
+        rules: &'a RuleSet,
+        service: &Service,
+        server: &RealServer,
+    ) -> Self {
         Self {
             own_node: state.node_of(server).map(|node| &node.name),
             preference: rules.vips.get(&service.vip).map(|group| &group.preference),
@@ -40,7 +48,8 @@ impl<'a> ObserverCriteria<'a> {
 
     /// Returns true if `node` is a director that may hold the VIP.
     pub fn is_eligible_director(&self, node: &NodeRecord) -> bool {
-        node.roles.has(Role::Director) && self.preference.is_none_or(|preference| preference.allows(&node.name))
+        node.roles.has(Role::Director)
+            && self.preference.is_none_or(|preference| preference.allows(&node.name))
     }
 }
 
@@ -66,7 +75,8 @@ pub fn observers(
     let eligible = nodes.values().filter(|node| Some(&node.name) != target.own_node);
     let mut candidates: Vec<_> = eligible
         .map(|node| {
-            let (name, is_director, is_live) = (&node.name, target.is_eligible_director(node), live.contains(&node.name));
+            let (name, is_director, is_live) =
+                (&node.name, target.is_eligible_director(node), live.contains(&node.name));
             directors += usize::from(is_director);
             let may_vote = is_director || is_live;
             let hash = Reverse(hash.update(name.as_str().as_bytes()).finish());
@@ -83,8 +93,15 @@ pub fn observers(
 
 /// Returns true if enough other members are reachable to observe every target without `me`.
 /// `max_observers` is the largest number of observers of any target.
-pub fn others_suffice(me: &NodeName, nodes: &BTreeMap<NodeName, NodeRecord>, reports: &ObserverReports<'_>, max_observers: usize) -> bool {
-    let others = nodes.keys().filter(|name| *name != me && reports.get(name).is_some_and(|report| report.live));
+pub fn others_suffice(
+    me: &NodeName,
+    nodes: &BTreeMap<NodeName, NodeRecord>,
+    reports: &ObserverReports<'_>,
+    max_observers: usize,
+) -> bool {
+    let others = nodes
+        .keys()
+        .filter(|name| *name != me && reports.get(name).is_some_and(|report| report.live));
     // One of them may be the server's own node, which cannot observe it.
     others.count() > max_observers
 }

@@ -84,7 +84,9 @@ impl Reason {
     /// The innermost causes, without labels and durations.
     pub fn causes(&self) -> Vec<&Cause> {
         match self.cause() {
-            Cause::Labelled(_, inner) | Cause::PassedIn(inner, _) | Cause::FailedAfter(inner, _) => inner.causes(),
+            Cause::Labelled(_, inner)
+            | Cause::PassedIn(inner, _)
+            | Cause::FailedAfter(inner, _) => inner.causes(),
             Cause::All(reasons) => reasons.iter().flat_map(Self::causes).collect(),
             cause => vec![cause],
         }
@@ -96,8 +98,12 @@ impl Reason {
             Cause::Certificate(end) => Notes { certificate: Some(*end), no_return_path: false },
             Cause::NoReturnPath => Notes { certificate: None, no_return_path: true },
             Cause::Gossiped(_, notes) => *notes,
-            Cause::Labelled(_, inner) | Cause::PassedIn(inner, _) | Cause::FailedAfter(inner, _) => inner.notes(),
-            Cause::All(reasons) => reasons.iter().map(Self::notes).fold(Notes::default(), Notes::merge),
+            Cause::Labelled(_, inner)
+            | Cause::PassedIn(inner, _)
+            | Cause::FailedAfter(inner, _) => inner.notes(),
+            Cause::All(reasons) => {
+                reasons.iter().map(Self::notes).fold(Notes::default(), Notes::merge)
+            }
             _ => Notes::default(),
         }
     }
@@ -147,7 +153,10 @@ impl FromIterator<Reason> for Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cause() {
-            Cause::Passed(text) | Cause::BadResponse(text) | Cause::Text(text) | Cause::Gossiped(text, _) => f.write_str(text),
+            Cause::Passed(text)
+            | Cause::BadResponse(text)
+            | Cause::Text(text)
+            | Cause::Gossiped(text, _) => f.write_str(text),
             Cause::Timeout { after_ms, detail } => write!(f, "timeout after {after_ms} ms{detail}"),
             Cause::Refused => f.write_str("connection refused"),
             Cause::Reset => f.write_str("connection reset"),
@@ -162,9 +171,9 @@ impl fmt::Display for Reason {
             Cause::Labelled(label, inner) => write!(f, "{label}: {inner}"),
             Cause::PassedIn(inner, ms) => write!(f, "{inner} in {ms} ms"),
             Cause::FailedAfter(inner, ms) => write!(f, "{inner} (after {ms} ms)"),
-            Cause::All(reasons) => {
-                reasons.iter().enumerate().try_for_each(|(nth, reason)| write!(f, "{}{reason}", if nth == 0 { "" } else { "; " }))
-            }
+            Cause::All(reasons) => reasons.iter().enumerate().try_for_each(|(nth, reason)| {
+                write!(f, "{}{reason}", if nth == 0 { "" } else { "; " })
+            }),
         }
     }
 }
@@ -199,15 +208,28 @@ mod tests {
 
     #[test]
     fn nested_reasons_render_and_keep_the_earliest_certificate() {
-        let checks = [expiring(20).labelled("a"), Reason::from(Cause::PassedIn(expiring(3), 7)).labelled("b")];
+        let checks = [
+            expiring(20).labelled("a"),
+            Reason::from(Cause::PassedIn(expiring(3), 7)).labelled("b"),
+        ];
         let reason: Reason = checks.into_iter().collect();
-        assert_eq!(reason, "a: 200; certificate expires in 20 days; b: 200; certificate expires in 3 days in 7 ms");
-        assert_eq!(reason.notes(), Notes { certificate: Some(CertificateExpiry::InDays(3)), no_return_path: false });
+        assert_eq!(
+            reason,
+            "a: 200; certificate expires in 20 days; b: 200; certificate expires in 3 days in 7 ms"
+        );
+        assert_eq!(
+            reason.notes(),
+            Notes { certificate: Some(CertificateExpiry::InDays(3)), no_return_path: false }
+        );
     }
 
     #[test]
     fn server_text_cannot_pose_as_a_note() {
-        let echoed = Reason::from(Cause::BadResponse(format!("{} in 1 ms; {}", expiring(3), Reason::from(Cause::NoRoute))));
+        let echoed = Reason::from(Cause::BadResponse(format!(
+            "{} in 1 ms; {}",
+            expiring(3),
+            Reason::from(Cause::NoRoute)
+        )));
         assert!(echoed.notes().is_empty() && !echoed.causes().contains(&&Cause::NoRoute));
     }
 }

@@ -1,7 +1,10 @@
 //! Summarizes the votes on a server as one reason, for `status`, `explain`, events and the log.
 
 use super::{Ballot, HealthState, VoteOutcome, decide};
-use crate::{DurationText, state::{Verdict, VerdictReason, join_abbreviated}};
+use crate::{
+    DurationText,
+    state::{Verdict, VerdictReason, join_abbreviated},
+};
 use std::time::Duration;
 
 /// Longest probe result in a summary, which goes into the Raft log.
@@ -11,15 +14,30 @@ const REASON_CHARS: usize = 120;
 /// supports it.
 pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
     let agrees = |ballot: &&Ballot<'_>| ballot.vote() == Some(verdict);
-    if let Some(own) = ballots.iter().filter(agrees).find(|ballot| ballot.is_self_report && verdict == Verdict::Down) {
+    if let Some(own) = ballots
+        .iter()
+        .filter(agrees)
+        .find(|ballot| ballot.is_self_report && verdict == Verdict::Down)
+    {
         return Some(format!("its agent on {}: {}", own.observer, commonest_result(&[own])?));
     }
     let checkers: Vec<&Ballot<'_>> = ballots.iter().filter(|ballot| ballot.counts()).collect();
     let agreeing: Vec<&Ballot<'_>> = checkers.iter().copied().filter(agrees).collect();
     let plural = if checkers.len() == 1 { "" } else { "s" };
-    let mut text = format!("{} of {} checker{plural}: {}", agreeing.len(), checkers.len(), commonest_result(&agreeing)?);
-    for (vote, label) in [(Some(Verdict::Up), "up for"), (Some(Verdict::Down), "down for"), (None, "no result from")] {
-        let names: Vec<_> = checkers.iter().filter(|ballot| ballot.vote() == vote).map(|ballot| &ballot.observer).collect();
+    let mut text = format!(
+        "{} of {} checker{plural}: {}",
+        agreeing.len(),
+        checkers.len(),
+        commonest_result(&agreeing)?
+    );
+    for (vote, label) in
+        [(Some(Verdict::Up), "up for"), (Some(Verdict::Down), "down for"), (None, "no result from")]
+    {
+        let names: Vec<_> = checkers
+            .iter()
+            .filter(|ballot| ballot.vote() == vote)
+            .map(|ballot| &ballot.observer)
+            .collect();
         if vote != Some(verdict) && !names.is_empty() {
             text += &format!("; {label} {}", join_abbreviated(&names));
         }
@@ -30,13 +48,23 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
 /// Explains why a server with the committed verdict "down" is out of rotation now. `committed` has
 /// the votes from the time of the verdict, and is only a fallback.
 pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) -> String {
-    let voting: Vec<Ballot<'_>> = ballots.iter().filter(|ballot| ballot.is_self_report || ballot.vote().is_some()).cloned().collect();
+    let voting: Vec<Ballot<'_>> = ballots
+        .iter()
+        .filter(|ballot| ballot.is_self_report || ballot.vote().is_some())
+        .cloned()
+        .collect();
     let current = match decide(&voting) {
-        VoteOutcome::Decided(Verdict::Up) => summary(Verdict::Up, ballots).map(|up| match committed.held_back {
-            Some(time) => held_back_reason(time, &up),
-            None => format!("passes its check again, and waits for the cluster's verdict; {up}"),
-        }),
-        VoteOutcome::Decided(Verdict::Down) | VoteOutcome::Undecided => summary(Verdict::Down, ballots),
+        VoteOutcome::Decided(Verdict::Up) => {
+            summary(Verdict::Up, ballots).map(|up| match committed.held_back {
+                Some(time) => held_back_reason(time, &up),
+                None => {
+                    format!("passes its check again, and waits for the cluster's verdict; {up}")
+                }
+            })
+        }
+        VoteOutcome::Decided(Verdict::Down) | VoteOutcome::Undecided => {
+            summary(Verdict::Down, ballots)
+        }
     };
     current.unwrap_or_else(|| format!("no current result; at the last verdict: {committed}"))
 }
@@ -50,9 +78,11 @@ pub(super) fn held_back_reason(time: Duration, votes: &str) -> String {
 fn commonest_result(ballots: &[&Ballot<'_>]) -> Option<String> {
     let all = ballots.iter().filter_map(|ballot| ballot.observation.as_deref());
     // A suspicion is a vote for "up", but its text describes a failure.
-    let best = all
-        .clone()
-        .rev()
-        .max_by_key(|one| (one.state != HealthState::Suspect, all.clone().filter(|other| other.reason == one.reason).count()))?;
+    let best = all.clone().rev().max_by_key(|one| {
+        (
+            one.state != HealthState::Suspect,
+            all.clone().filter(|other| other.reason == one.reason).count(),
+        )
+    })?;
     Some(best.reason.to_string().chars().take(REASON_CHARS).collect())
 }

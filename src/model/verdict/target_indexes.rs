@@ -33,7 +33,11 @@ pub struct TargetIndexes {
 
 impl Default for TargetIndexes {
     fn default() -> Self {
-        Self { revision: None, known: vec![(BootInstant::from_boot(Duration::ZERO), Arc::default())], published: 0 }
+        Self {
+            revision: None,
+            known: vec![(BootInstant::from_boot(Duration::ZERO), Arc::default())],
+            published: 0,
+        }
     }
 }
 
@@ -74,7 +78,10 @@ impl TargetIndexes {
             // Nothing was published with an empty index, so switch immediately.
             self.known.len() - 1
         } else {
-            self.later().take_while(|(due, _)| *due <= now).last().map_or(previous, |(_, position)| position)
+            self.later()
+                .take_while(|(due, _)| *due <= now)
+                .last()
+                .map_or(previous, |(_, position)| position)
         };
         self.published != previous
     }
@@ -101,7 +108,10 @@ impl TargetIndexes {
 
     /// Looks up the index that another node's bitmap refers to.
     pub fn get(&self, id: u64) -> Option<&Arc<TargetIndex>> {
-        self.known.iter().map(|(_, known)| known).find(|known| known.id() == id && !known.is_empty())
+        self.known
+            .iter()
+            .map(|(_, known)| known)
+            .find(|known| known.id() == id && !known.is_empty())
     }
 }
 
@@ -150,13 +160,18 @@ mod tests {
         let changes: Vec<(u16, u64)> = (0..30).map(|n| (100 + n, 2000 * u64::from(n))).collect();
         let (old, young) = (after(&changes), after(&changes[26..]));
         assert_eq!(*old.published(), index(126));
-        assert_eq!(old.published(), young.published(), "a node that just started can read the others");
+        assert_eq!(
+            old.published(),
+            young.published(),
+            "a node that just started can read the others"
+        );
         assert_eq!(old.known.len(), MAX_INDEXES);
     }
 
     #[test]
     fn brief_configuration_is_skipped() {
-        let (all, skipped) = (after(&[(81, 0), (82, 9000), (83, 9100)]), after(&[(81, 0), (83, 9100)]));
+        let (all, skipped) =
+            (after(&[(81, 0), (82, 9000), (83, 9100)]), after(&[(81, 0), (83, 9100)]));
         assert_eq!((all.deadline(), all.known.len()), (skipped.deadline(), skipped.known.len()));
         // A change that is reverted at once has no effect.
         assert_eq!(after(&[(81, 0), (82, 9000), (81, 9100)]).deadline(), None);
@@ -166,7 +181,10 @@ mod tests {
     fn borderline_configuration_is_not_published() {
         // The second configuration lasted just over a second on one node and just under on the
         // other.
-        let (mut one, other) = (after(&[(81, 0), (82, 9000), (83, 10_100)]), after(&[(81, 0), (82, 9200), (83, 10_100)]));
+        let (mut one, other) = (
+            after(&[(81, 0), (82, 9000), (83, 10_100)]),
+            after(&[(81, 0), (82, 9200), (83, 10_100)]),
+        );
         for (ms, port) in [(14_000, 81), (15_099, 81), (15_100, 83)] {
             one.step(at(ms));
             assert_eq!(*one.published(), index(port), "after {ms} ms");

@@ -6,7 +6,11 @@ use super::{
     fingerprint::target_fingerprint,
     observers::{ObserverCriteria, observers},
 };
-use crate::{shared::Shared, NodeName, NodeRecord, RealServer, Service, state::{ClusterState, Target}};
+use crate::{
+    NodeName, NodeRecord, RealServer, Service,
+    shared::Shared,
+    state::{ClusterState, Target},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -37,12 +41,15 @@ pub struct ObserverPool {
 impl ObserverPool {
     /// Builds the pool from gossip, ignoring observations of outdated checks.
     pub fn from_reports(state: &ClusterState, heard: &ObserverReports<'_>) -> Self {
-        let (mut live, mut unable) = (BTreeSet::new(), BTreeMap::<Target, BTreeSet<NodeName>>::new());
+        let (mut live, mut unable) =
+            (BTreeSet::new(), BTreeMap::<Target, BTreeSet<NodeName>>::new());
         for (node, report) in heard.iter().filter(|(_, report)| report.live) {
             live.insert((*node).clone());
             for (target, observation) in report.observations {
-                let has_no_vote = matches!(observation.state, HealthState::Unable | HealthState::Late);
-                if has_no_vote && target_fingerprint(state, target) == Some(observation.fingerprint) {
+                let has_no_vote =
+                    matches!(observation.state, HealthState::Unable | HealthState::Late);
+                if has_no_vote && target_fingerprint(state, target) == Some(observation.fingerprint)
+                {
                     unable.entry(target.clone()).or_default().insert((*node).clone());
                 }
             }
@@ -74,7 +81,12 @@ pub fn max_observers(observers: &TargetObservers) -> usize {
 ///
 /// They keep probing, so that they return as soon as possible. This includes a replacement that is
 /// itself unable: if it stopped reporting that, it would be chosen again in an endless cycle.
-pub fn replaced_observers(state: &ClusterState, pool: &ObserverPool, observers: &TargetObservers, target: &Target) -> BTreeSet<NodeName> {
+pub fn replaced_observers(
+    state: &ClusterState,
+    pool: &ObserverPool,
+    observers: &TargetObservers,
+    target: &Target,
+) -> BTreeSet<NodeName> {
     let unable = pool.unable.get(target).into_iter().flatten();
     unable.filter(|node| is_replaced(state, pool, observers, target, node)).cloned().collect()
 }
@@ -94,7 +106,8 @@ pub fn is_replaced(
     });
     let (Some(unable), Some(observed)) = (pool.unable.get(target), observed) else { return false };
     let is_current = observers.get(target).is_some_and(|chosen| chosen.names.contains(node));
-    let others: BTreeSet<NodeName> = unable.iter().filter(|other| *other != node).cloned().collect();
+    let others: BTreeSet<NodeName> =
+        unable.iter().filter(|other| *other != node).cloned().collect();
     let chosen = || super::observers(&observed, &state.nodes, &pool.live, &others);
     unable.contains(node) && !is_current && chosen().contains(node)
 }
@@ -117,13 +130,24 @@ impl ObserverCache {
     /// Returns the cached observers if the inputs are unchanged. Within a cluster, equal revisions
     /// mean equal configurations.
     pub fn get(&self, state: &ClusterState, pool: &ObserverPool) -> Option<Arc<TargetObservers>> {
-        let is_current = |from: &&CacheKey| from.revision == state.revision && from.pool == *pool && from.nodes == state.nodes;
+        let is_current = |from: &&CacheKey| {
+            from.revision == state.revision && from.pool == *pool && from.nodes == state.nodes
+        };
         self.key.as_ref().filter(is_current).map(|_| self.observers.clone())
     }
 
     /// Stores the result of [`observers_of_targets`] for these inputs.
-    pub fn put(&mut self, state: &ClusterState, pool: &ObserverPool, observers: TargetObservers) -> Arc<TargetObservers> {
-        self.key = Some(CacheKey { revision: state.revision, nodes: state.nodes.clone(), pool: pool.clone() });
+    pub fn put(
+        &mut self,
+        state: &ClusterState,
+        pool: &ObserverPool,
+        observers: TargetObservers,
+    ) -> Arc<TargetObservers> {
+        self.key = Some(CacheKey {
+            revision: state.revision,
+            nodes: state.nodes.clone(),
+            pool: pool.clone(),
+        });
         self.observers = Arc::new(observers);
         self.observers.clone()
     }
@@ -132,7 +156,10 @@ impl ObserverCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Verdict, fixture::{cluster, name}};
+    use crate::state::{
+        Verdict,
+        fixture::{cluster, name},
+    };
 
     #[test]
     fn cache_is_invalidated_by_inputs_but_not_by_verdicts() {
@@ -144,7 +171,10 @@ mod tests {
         fewer.rules.services.values_mut().for_each(|service| drop(service.servers.pop_first()));
         let mut smaller = first.clone();
         smaller.nodes.pop_last();
-        let heard = |names: &[&str]| ObserverPool { live: names.iter().map(|node| name(node)).collect(), ..ObserverPool::default() };
+        let heard = |names: &[&str]| ObserverPool {
+            live: names.iter().map(|node| name(node)).collect(),
+            ..ObserverPool::default()
+        };
         let (all, some) = (heard(&["d1", "d2", "r1", "r2"]), heard(&["d1", "r2"]));
         let mut known = ObserverCache::default();
         assert_eq!(known.get(&first, &all), None);

@@ -1,7 +1,10 @@
 //! Tests of votes, observer choice and verdict changes, partly against a naive reference model.
 
 use super::*;
-use crate::{Check, CheckKind, NodeId, NodeRecord, Preference, RealServer, Role, Roles, Service, VipName, state::{ClusterState, Target, VerdictReason, fixture}};
+use crate::{
+    Check, CheckKind, NodeId, NodeRecord, Preference, RealServer, Role, Roles, Service, VipName,
+    state::{ClusterState, Target, VerdictReason, fixture},
+};
 use proptest::prelude::*;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,8 +30,13 @@ fn ballot(observer: &str, letter: char) -> Ballot<'static> {
         _ => None,
     };
     let reason = if seen == Some(HealthState::Up) { "200 in 1 ms" } else { "connection refused" };
-    let observation =
-        seen.map(|seen| Observation { state: seen, reason: reason.into(), weight: None, since_unix_ms: 0, fingerprint: 0 });
+    let observation = seen.map(|seen| Observation {
+        state: seen,
+        reason: reason.into(),
+        weight: None,
+        since_unix_ms: 0,
+        fingerprint: 0,
+    });
     Ballot {
         is_self_report: false,
         observer: name(observer),
@@ -62,10 +70,16 @@ fn others_suffice_only_with_enough_reachable_members() {
     let is_needed = |state: &ClusterState, silent: &str| {
         let (me, none) = (name("d1"), BTreeMap::new());
         let most = max_observers(&observers_of_targets(state, &ObserverPool::default()));
-        let reports = state
-            .nodes
-            .keys()
-            .map(|node| (node, ObserverReport { live: node.as_str() != silent, observations: &none, up_bitmap: None }));
+        let reports = state.nodes.keys().map(|node| {
+            (
+                node,
+                ObserverReport {
+                    live: node.as_str() != silent,
+                    observations: &none,
+                    up_bitmap: None,
+                },
+            )
+        });
         let reports_by_node: ObserverReports<'_> = reports.collect();
         !others_suffice(&me, &state.nodes, &reports_by_node, most)
     };
@@ -165,7 +179,12 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
         let nodes = members(nodes);
         let own = own.map(name::<NodeName>);
         let live = nodes.keys().cloned().collect();
-        let chosen = observers(&ObserverCriteria { own_node: own.as_ref(), ..observed(7) }, &nodes, &live, &BTreeSet::new());
+        let chosen = observers(
+            &ObserverCriteria { own_node: own.as_ref(), ..observed(7) },
+            &nodes,
+            &live,
+            &BTreeSet::new(),
+        );
         assert_eq!(chosen.len(), size, "{chosen:?} of {:?}", nodes.keys());
         for node in nodes.values().filter(|node| node.roles.has(Role::Director)) {
             assert_eq!(chosen.contains(&node.name), Some(&node.name) != own.as_ref(), "{chosen:?}");
@@ -178,12 +197,19 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
 fn only_and_witnesses_change_the_observer_count() {
     let nodes = members("d1 d2 d3 d4 r1 r2 r3 r4");
     let (live, none) = (nodes.keys().cloned().collect(), BTreeSet::new());
-    let size = |witnesses| observers(&ObserverCriteria { witnesses, ..observed(7) }, &nodes, &live, &none).len();
+    let size = |witnesses| {
+        observers(&ObserverCriteria { witnesses, ..observed(7) }, &nodes, &live, &none).len()
+    };
     assert_eq!([0, 1, 2, 3, 9].map(size), [5, 5, 7, 7, 8]);
     let only = Preference { only: ["d1", "d2"].map(name).into(), ..Preference::default() };
     let (mut sizes, mut others) = (BTreeSet::new(), BTreeSet::new());
     for fingerprint in 0..100 {
-        let observers = observers(&ObserverCriteria { preference: Some(&only), ..observed(fingerprint) }, &nodes, &live, &none);
+        let observers = observers(
+            &ObserverCriteria { preference: Some(&only), ..observed(fingerprint) },
+            &nodes,
+            &live,
+            &none,
+        );
         assert!(only.only.is_subset(&observers), "{observers:?}");
         sizes.insert(observers.len());
         others.extend(&observers - &only.only);
@@ -203,7 +229,10 @@ fn witnesses_are_spread_over_the_nodes() {
     }
     for (node, count) in &load {
         let director = node.as_str().starts_with('d');
-        assert!(if director { *count == 800 } else { (60..=140).contains(count) }, "{node} observes {count} of 800");
+        assert!(
+            if director { *count == 800 } else { (60..=140).contains(count) },
+            "{node} observes {count} of 800"
+        );
     }
 }
 
@@ -261,7 +290,8 @@ proptest! {
 
 fn web(check: bool) -> ClusterState {
     let server = |text: &str, ip: &str| {
-        let server = RealServer { name: name(text), address: ip.parse().unwrap(), ..fixture::server(1) };
+        let server =
+            RealServer { name: name(text), address: ip.parse().unwrap(), ..fixture::server(1) };
         (server.name.clone(), server)
     };
     let check = check.then(|| Check { fall: 3, ..Check::new(CheckKind::Tcp) });
@@ -280,9 +310,14 @@ fn web(check: bool) -> ClusterState {
 
 /// Calls `make` with reports on r1 and r2 of `web`, written as `d1:du` (down, up). Capitals mean
 /// that the node is unreachable.
-fn with_reports<T>(state: &ClusterState, spec: &str, make: impl FnOnce(&ObserverReports<'_>, &TargetObservers) -> T) -> T {
-    let fingerprints = ["10.0.0.3:80", "10.0.0.4:80"]
-        .map(|address| check_fingerprint(address.parse().unwrap(), &CheckKind::Tcp, &Default::default()));
+fn with_reports<T>(
+    state: &ClusterState,
+    spec: &str,
+    make: impl FnOnce(&ObserverReports<'_>, &TargetObservers) -> T,
+) -> T {
+    let fingerprints = ["10.0.0.3:80", "10.0.0.4:80"].map(|address| {
+        check_fingerprint(address.parse().unwrap(), &CheckKind::Tcp, &Default::default())
+    });
     let said = |letters: &str| -> (bool, BTreeMap<Target, Observation>) {
         let live = !letters.contains(|letter: char| letter.is_ascii_uppercase());
         let about = |(i, letter): (usize, char)| {
@@ -292,17 +327,27 @@ fn with_reports<T>(state: &ClusterState, spec: &str, make: impl FnOnce(&Observer
         };
         (live, letters.chars().enumerate().filter_map(about).collect())
     };
-    let reports_by_node: BTreeMap<NodeName, (bool, BTreeMap<Target, Observation>)> =
-        spec.split_whitespace().map(|word| word.split_once(':').unwrap()).map(|(node, l)| (name(node), said(l))).collect();
+    let reports_by_node: BTreeMap<NodeName, (bool, BTreeMap<Target, Observation>)> = spec
+        .split_whitespace()
+        .map(|word| word.split_once(':').unwrap())
+        .map(|(node, l)| (name(node), said(l)))
+        .collect();
     let reports_by_node = reports_by_node
         .iter()
-        .map(|(node, (live, observations))| (node, ObserverReport { live: *live, observations, up_bitmap: None }))
+        .map(|(node, (live, observations))| {
+            (node, ObserverReport { live: *live, observations, up_bitmap: None })
+        })
         .collect();
-    make(&reports_by_node, &observers_of_targets(state, &ObserverPool::from_reports(state, &reports_by_node)))
+    make(
+        &reports_by_node,
+        &observers_of_targets(state, &ObserverPool::from_reports(state, &reports_by_node)),
+    )
 }
 
 fn changes_for(state: &ClusterState, spec: &str) -> Vec<String> {
-    let edges = with_reports(state, spec, |reports_by_node, observers| verdict_changes(state, reports_by_node, observers, &BTreeSet::new()));
+    let edges = with_reports(state, spec, |reports_by_node, observers| {
+        verdict_changes(state, reports_by_node, observers, &BTreeSet::new())
+    });
     edges.into_iter().map(|edge| format!("{} {:?}", edge.target, edge.to)).collect()
 }
 
@@ -327,8 +372,11 @@ fn local_verdicts_follow_reachable_observers() {
         // The server's own agent overrides the observers.
         ("d1:uu d2:uu r1:du r2:u?", &["web/r1 Down", "web/r2 Up"]),
     ] {
-        let found = with_reports(&state, spec, |reports_by_node, observers| local_verdicts(&d1, &state, reports_by_node, observers));
-        let found: Vec<String> = found.into_iter().map(|(target, (to, _))| format!("{target} {to:?}")).collect();
+        let found = with_reports(&state, spec, |reports_by_node, observers| {
+            local_verdicts(&d1, &state, reports_by_node, observers)
+        });
+        let found: Vec<String> =
+            found.into_iter().map(|(target, (to, _))| format!("{target} {to:?}")).collect();
         assert_eq!(found, expected, "{spec}");
     }
 }
@@ -350,10 +398,16 @@ fn result_for_old_address_is_no_vote() {
 fn new_reason_keeps_start_time() {
     let mut state = web(true);
     for (server, to) in [("r1", Verdict::Down), ("r2", Verdict::Up)] {
-        state.verdicts.insert(target("web", server), (to, VerdictReason { since_unix_ms: 7, ..VerdictReason::default() }.into()));
+        state.verdicts.insert(
+            target("web", server),
+            (to, VerdictReason { since_unix_ms: 7, ..VerdictReason::default() }.into()),
+        );
     }
-    let due = ["r1", "r2", "r3"].map(|server| fixture::verdict_change("web", server, Verdict::Down, "votes"));
-    let since = with_start_times(due.into(), &state, std::time::Duration::from_secs(2)).into_iter().map(|change| change.why.since_unix_ms);
+    let due = ["r1", "r2", "r3"]
+        .map(|server| fixture::verdict_change("web", server, Verdict::Down, "votes"));
+    let since = with_start_times(due.into(), &state, std::time::Duration::from_secs(2))
+        .into_iter()
+        .map(|change| change.why.since_unix_ms);
     assert_eq!(since.collect::<Vec<_>>(), [7, 2000, 2000]);
 }
 
@@ -364,7 +418,10 @@ fn stale_changes_are_dropped() {
         verdict_changes(&before, reports_by_node, observers, &BTreeSet::new())
     });
     let left = |now: &ClusterState| -> Vec<String> {
-        drop_stale_changes(due.clone(), &before, now).iter().map(|change| change.target.to_string()).collect()
+        drop_stale_changes(due.clone(), &before, now)
+            .iter()
+            .map(|change| change.target.to_string())
+            .collect()
     };
     now.revision += 1;
     let service = now.rules.services.get_mut(&name("web")).unwrap();

@@ -23,10 +23,14 @@ pub struct TargetIndex {
 impl TargetIndex {
     pub fn from_rules(rules: &RuleSet) -> Self {
         let checked = rules.checked_targets();
-        let mut targets: Vec<u64> =
-            checked.map(|(target, service, server)| hash(&target, fingerprint_or_zero(service, server))).collect();
+        let mut targets: Vec<u64> = checked
+            .map(|(target, service, server)| hash(&target, fingerprint_or_zero(service, server)))
+            .collect();
         targets.sort_unstable();
-        let id = targets.iter().fold(StableHash::default(), |id, target| id.update(&target.to_be_bytes())).finish();
+        let id = targets
+            .iter()
+            .fold(StableHash::default(), |id, target| id.update(&target.to_be_bytes()))
+            .finish();
         Self { id, targets }
     }
 
@@ -70,7 +74,8 @@ impl UpBitmap {
     pub fn insert(&mut self, index: &TargetIndex, target: &Target, fingerprint: u32) -> bool {
         let Some(position) = index.position(target, fingerprint) else { return false };
         self.index_id = index.id;
-        let block = self.blocks.entry(position / BLOCK_BITS).or_insert_with(|| vec![0; BLOCK_BITS / 8]);
+        let block =
+            self.blocks.entry(position / BLOCK_BITS).or_insert_with(|| vec![0; BLOCK_BITS / 8]);
         block[position % BLOCK_BITS / 8] |= 1 << (position % 8);
         true
     }
@@ -78,7 +83,10 @@ impl UpBitmap {
     /// Returns true if the bit of this target and fingerprint is set.
     pub fn contains(&self, index: &TargetIndex, target: &Target, fingerprint: u32) -> bool {
         let is_set = |position: usize| {
-            let byte = self.blocks.get(&(position / BLOCK_BITS)).and_then(|block| block.get(position % BLOCK_BITS / 8));
+            let byte = self
+                .blocks
+                .get(&(position / BLOCK_BITS))
+                .and_then(|block| block.get(position % BLOCK_BITS / 8));
             byte.is_some_and(|byte| (byte >> (position % 8)) & 1 == 1)
         };
         self.index_id == index.id && index.position(target, fingerprint).is_some_and(is_set)
@@ -103,10 +111,14 @@ mod tests {
     #[test]
     fn bit_identifies_target_and_check() {
         let rules = cluster().rules;
-        let (index, r1, r2) = (TargetIndex::from_rules(&rules), target("http", "r1"), target("http", "r2"));
+        let (index, r1, r2) =
+            (TargetIndex::from_rules(&rules), target("http", "r1"), target("http", "r2"));
         let mut bitmap = UpBitmap::default();
         assert!(bitmap.insert(&index, &r1, fingerprint(&rules, "r1")));
-        assert!(!bitmap.insert(&index, &r2, fingerprint(&rules, "r2") + 1), "that check is not in the index");
+        assert!(
+            !bitmap.insert(&index, &r2, fingerprint(&rules, "r2") + 1),
+            "that check is not in the index"
+        );
         assert!(!bitmap.insert(&index, &target("http", "r9"), fingerprint(&rules, "r1")));
         assert!(bitmap.contains(&index, &r1, fingerprint(&rules, "r1")));
         assert!(!bitmap.contains(&index, &r1, fingerprint(&rules, "r1") + 1));
@@ -117,13 +129,18 @@ mod tests {
     #[test]
     fn other_index_reads_nothing_and_weights_keep_the_index() {
         let rules = cluster().rules;
-        let (index, mut heavier, mut moved) = (TargetIndex::from_rules(&rules), rules.clone(), rules.clone());
+        let (index, mut heavier, mut moved) =
+            (TargetIndex::from_rules(&rules), rules.clone(), rules.clone());
         server_of(&mut heavier, "r1").weight = crate::Weight(77);
         assert_eq!(TargetIndex::from_rules(&heavier), index);
         server_of(&mut moved, "r2").port = Some(81);
         let (other, mut bitmap) = (TargetIndex::from_rules(&moved), UpBitmap::default());
         assert!(bitmap.insert(&index, &target("http", "r1"), fingerprint(&rules, "r1")));
         assert!(!bitmap.contains(&other, &target("http", "r1"), fingerprint(&rules, "r1")));
-        assert!(!bitmap.contains(&TargetIndex::default(), &target("http", "r1"), fingerprint(&rules, "r1")));
+        assert!(!bitmap.contains(
+            &TargetIndex::default(),
+            &target("http", "r1"),
+            fingerprint(&rules, "r1")
+        ));
     }
 }

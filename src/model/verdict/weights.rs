@@ -1,7 +1,10 @@
 //! Computes dynamic server weights from check results and from the servers' own agents.
 
 use super::{ChosenObservers, HealthState, ObserverReports, TargetObservers, fingerprint_or_zero};
-use crate::{RealServer, Service, Weight, state::{ClusterState, Target}};
+use crate::{
+    RealServer, Service, Weight,
+    state::{ClusterState, Target},
+};
 use std::collections::BTreeMap;
 
 /// Weights that override a server's configured weight.
@@ -20,29 +23,49 @@ pub type DynamicWeights = BTreeMap<Target, DynamicWeight>;
 /// Computes each server's weight as the median (the lower one of an even number) of the observers
 /// that find it up, so that one wrong observer has no effect. An observer that reports no weight
 /// votes for the configured one. Every node derives this from gossip; nothing is committed.
-pub fn dynamic_weights(state: &ClusterState, reports_by_node: &ObserverReports<'_>, observers: &TargetObservers) -> DynamicWeights {
+pub fn dynamic_weights(
+    state: &ClusterState,
+    reports_by_node: &ObserverReports<'_>,
+    observers: &TargetObservers,
+) -> DynamicWeights {
     let services = state.rules.services.values();
-    let servers = services.flat_map(|service| service.checked_servers().map(move |server| (service, server)));
-    let weighted = servers.filter(|(service, server)| service.checks_of(server).any(|check| check.kind.reports_weight()));
-    let checked = weighted.filter_map(|(service, server)| median_weight(reports_by_node, observers, service, server));
-    let mut result: DynamicWeights =
-        checked.map(|(target, weight)| (target, DynamicWeight { by_checks: Some(weight), by_own_agent: None })).collect();
+    let servers =
+        services.flat_map(|service| service.checked_servers().map(move |server| (service, server)));
+    let weighted = servers.filter(|(service, server)| {
+        service.checks_of(server).any(|check| check.kind.reports_weight())
+    });
+    let checked = weighted
+        .filter_map(|(service, server)| median_weight(reports_by_node, observers, service, server));
+    let mut result: DynamicWeights = checked
+        .map(|(target, weight)| {
+            (target, DynamicWeight { by_checks: Some(weight), by_own_agent: None })
+        })
+        .collect();
     for (target, weight) in self_reported_weights(state, reports_by_node) {
         result.entry(target).or_default().by_own_agent = Some(weight);
     }
     result
 }
 
-fn self_reported_weights<'a>(state: &'a ClusterState, reports_by_node: &'a ObserverReports<'a>) -> impl Iterator<Item = (Target, Weight)> + 'a {
+fn self_reported_weights<'a>(
+    state: &'a ClusterState,
+    reports_by_node: &'a ObserverReports<'a>,
+) -> impl Iterator<Item = (Target, Weight)> + 'a {
     let live = reports_by_node.iter().filter(|(_, report)| report.live);
-    let members = live.filter_map(move |(node, report)| Some((state.nodes.get(*node)?.addr.ip(), report)));
+    let members =
+        live.filter_map(move |(node, report)| Some((state.nodes.get(*node)?.addr.ip(), report)));
     members.flat_map(move |(own, report)| {
         // An agent that is unable to run a process check can still report a weight.
-        let weighed = report.observations.iter().filter(|(_, observed)| matches!(observed.state, HealthState::Up | HealthState::Unable));
+        let weighed = report.observations.iter().filter(|(_, observed)| {
+            matches!(observed.state, HealthState::Up | HealthState::Unable)
+        });
         weighed.filter_map(move |(target, observed)| {
             let weight = observed.weight?;
             let service = state.rules.services.get(&target.service)?;
-            let server = service.servers.get(&target.server).filter(|server| !server.agentless && state.is_server_at(server, own))?;
+            let server = service
+                .servers
+                .get(&target.server)
+                .filter(|server| !server.agentless && state.is_server_at(server, own))?;
             let is_current = fingerprint_or_zero(service, server) == observed.fingerprint;
             is_current.then(|| (target.clone(), weight))
         })
@@ -58,9 +81,13 @@ fn median_weight(
     let target = Target { service: service.name.clone(), server: server.name.clone() };
     let ChosenObservers { fingerprint: asked, names } = observers.get(&target)?;
     let reports = names.iter().filter_map(|observer| reports_by_node.get(observer));
-    let observed = reports.filter(|report| report.live).filter_map(|report| report.observation(&target, *asked));
-    let up = observed.filter(|observed| matches!(observed.state, HealthState::Up | HealthState::Suspect));
-    let mut weights: Vec<Weight> = up.map(|observed| observed.weight.unwrap_or(server.weight)).collect();
+    let observed = reports
+        .filter(|report| report.live)
+        .filter_map(|report| report.observation(&target, *asked));
+    let up = observed
+        .filter(|observed| matches!(observed.state, HealthState::Up | HealthState::Suspect));
+    let mut weights: Vec<Weight> =
+        up.map(|observed| observed.weight.unwrap_or(server.weight)).collect();
     weights.sort_unstable();
     let middle = weights.len().checked_sub(1)? / 2;
     Some((target, weights[middle]))
@@ -69,7 +96,11 @@ fn median_weight(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CheckKind, NodeName, state::fixture::{cluster, name, server_of, service, target}, verdict::{Observation, ObserverReport}};
+    use crate::{
+        CheckKind, NodeName,
+        state::fixture::{cluster, name, server_of, service, target},
+        verdict::{Observation, ObserverReport},
+    };
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
@@ -87,12 +118,23 @@ mod tests {
         let http = &state.rules.services[&name("http")];
         let fingerprint = fingerprint_or_zero(http, &http.servers[&name("r1")]);
         let observations = observed.iter().map(|(seen, weight)| {
-            let observation = Observation { state: *seen, reason: "".into(), weight: weight.map(Weight), since_unix_ms: 0, fingerprint };
+            let observation = Observation {
+                state: *seen,
+                reason: "".into(),
+                weight: weight.map(Weight),
+                since_unix_ms: 0,
+                fingerprint,
+            };
             BTreeMap::from([(target("http", "r1"), observation)])
         });
         let observations: Vec<_> = observations.collect();
-        let names: Vec<NodeName> = (0..observed.len()).map(|number| name(&format!("o{number}"))).collect();
-        let reports = observations.iter().map(|observations| ObserverReport { live: true, observations, up_bitmap: None });
+        let names: Vec<NodeName> =
+            (0..observed.len()).map(|number| name(&format!("o{number}"))).collect();
+        let reports = observations.iter().map(|observations| ObserverReport {
+            live: true,
+            observations,
+            up_bitmap: None,
+        });
         let chosen: BTreeSet<NodeName> = names.iter().take(observers).cloned().collect();
         let chosen = ChosenObservers { fingerprint, names: chosen.into() };
         let observers = TargetObservers::from([(target("http", "r1"), chosen)]);
@@ -119,7 +161,12 @@ mod tests {
 
     #[test]
     fn non_observers_are_ignored() {
-        let observed = [(HealthState::Up, Some(9)), (HealthState::Up, Some(9)), (HealthState::Up, Some(0)), (HealthState::Up, Some(0))];
+        let observed = [
+            (HealthState::Up, Some(9)),
+            (HealthState::Up, Some(9)),
+            (HealthState::Up, Some(0)),
+            (HealthState::Up, Some(0)),
+        ];
         assert_eq!((weight_by(&observed, 2), weight(&observed)), (Some(9), Some(0)));
     }
 
@@ -127,11 +174,20 @@ mod tests {
     fn own_agent_sets_weight_of_its_server_only() {
         let mut state = cluster();
         service(&mut state.rules).check = None;
-        let observation =
-            Observation { state: HealthState::Up, reason: "".into(), weight: Some(Weight(0)), since_unix_ms: 0, fingerprint: 0 };
-        let observations = BTreeMap::from([(target("http", "r1"), observation.clone()), (target("http", "r2"), observation)]);
+        let observation = Observation {
+            state: HealthState::Up,
+            reason: "".into(),
+            weight: Some(Weight(0)),
+            since_unix_ms: 0,
+            fingerprint: 0,
+        };
+        let observations = BTreeMap::from([
+            (target("http", "r1"), observation.clone()),
+            (target("http", "r2"), observation),
+        ]);
         let result = |live| {
-            let (node, report) = (name("r1"), ObserverReport { live, observations: &observations, up_bitmap: None });
+            let (node, report) =
+                (name("r1"), ObserverReport { live, observations: &observations, up_bitmap: None });
             dynamic_weights(&state, &BTreeMap::from([(&node, report)]), &TargetObservers::new())
         };
         let expected = DynamicWeight { by_own_agent: Some(Weight(0)), by_checks: None };

@@ -32,7 +32,9 @@ pub struct RouterSettings {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SettingsError {
-    #[error("virtual router id is 0; use 1 to 255, the same on all routers that share the addresses")]
+    #[error(
+        "virtual router id is 0; use 1 to 255, the same on all routers that share the addresses"
+    )]
     Vrid,
     /// Priority 0 is reserved for resigning.
     #[error("priority is 0; use 1 to 254, or 255 for the router that owns the addresses")]
@@ -41,18 +43,19 @@ pub enum SettingsError {
     #[error("advertisement interval is {0:?}; VRRP version 2 sends whole seconds from 1 to 255")]
     Seconds(Duration),
     /// The version 3 field has 12 bits.
-    #[error("advertisement interval is {0:?}; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s")]
+    #[error(
+        "advertisement interval is {0:?}; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s"
+    )]
     Centiseconds(Duration),
     #[error("preemption delay is {0:?}; the maximum is 1000s")]
     PreemptDelay(Duration),
     #[error("virtual router has {0} addresses; an advertisement carries 1 to 255 (IPv6: 1 to 89)")]
     AddressCount(usize),
     /// Each family needs its own virtual router (RFC 9568 §1).
-    #[error("virtual router has {first} and {other}; use one virtual router for IPv4 and one for IPv6")]
-    Families {
-        first: IpAddr,
-        other: IpAddr,
-    },
+    #[error(
+        "virtual router has {first} and {other}; use one virtual router for IPv4 and one for IPv6"
+    )]
+    Families { first: IpAddr, other: IpAddr },
     #[error("virtual router has {0}, but VRRP version 2 is for IPv4 only; use version 3")]
     Version(Ipv6Addr),
 }
@@ -62,12 +65,21 @@ impl RouterSettings {
     ///
     /// `vrid` is 1 to 255. There must be 1 to 255 `addresses` (IPv6: 1 to 89) of one family. RFC
     /// 9568 §5.2.9 requires a link-local address first for IPv6; like keepalived, this does not.
-    pub fn new(version: VrrpVersion, vrid: u8, addresses: Vec<IpAddr>) -> Result<Self, SettingsError> {
-        let limit = |first: &IpAddr| if first.is_ipv4() { MAX_ADDRESSES } else { MAX_IPV6_ADDRESSES };
-        let Some(first) = addresses.first().copied().filter(|first| addresses.len() <= limit(first)) else {
+    pub fn new(
+        version: VrrpVersion,
+        vrid: u8,
+        addresses: Vec<IpAddr>,
+    ) -> Result<Self, SettingsError> {
+        let limit =
+            |first: &IpAddr| if first.is_ipv4() { MAX_ADDRESSES } else { MAX_IPV6_ADDRESSES };
+        let Some(first) =
+            addresses.first().copied().filter(|first| addresses.len() <= limit(first))
+        else {
             return Err(SettingsError::AddressCount(addresses.len()));
         };
-        if let Some(other) = addresses.iter().copied().find(|address| address.is_ipv4() != first.is_ipv4()) {
+        if let Some(other) =
+            addresses.iter().copied().find(|address| address.is_ipv4() != first.is_ipv4())
+        {
             return Err(SettingsError::Families { first, other });
         }
         match (version, first) {
@@ -76,7 +88,15 @@ impl RouterSettings {
             (VrrpVersion::V2(_) | VrrpVersion::V3, _) => {}
         }
         let (priority, interval) = (DEFAULT_PRIORITY, DEFAULT_INTERVAL);
-        Ok(Self { version, vrid, priority, interval, preempts: true, preempt_delay: Duration::ZERO, addresses })
+        Ok(Self {
+            version,
+            vrid,
+            priority,
+            interval,
+            preempts: true,
+            preempt_delay: Duration::ZERO,
+            addresses,
+        })
     }
 
     /// Sets the priority: 1 to 254, or 255 ([`OWNER`]) for the address owner.
@@ -89,9 +109,12 @@ impl RouterSettings {
     pub fn with_interval(self, interval: Duration) -> Result<Self, SettingsError> {
         let (step, count, error) = match self.version {
             VrrpVersion::V2(_) => (Duration::from_secs(1), 255, SettingsError::Seconds(interval)),
-            VrrpVersion::V3 => (Duration::from_millis(10), 4095, SettingsError::Centiseconds(interval)),
+            VrrpVersion::V3 => {
+                (Duration::from_millis(10), 4095, SettingsError::Centiseconds(interval))
+            }
         };
-        let fits = (step..=step * count).contains(&interval) && interval.as_nanos().is_multiple_of(step.as_nanos());
+        let fits = (step..=step * count).contains(&interval)
+            && interval.as_nanos().is_multiple_of(step.as_nanos());
         if fits { Ok(Self { interval, ..self }) } else { Err(error) }
     }
 
@@ -104,7 +127,11 @@ impl RouterSettings {
     /// `preempt_delay`). An owner does not wait.
     pub fn with_preempt_delay(self, preempt_delay: Duration) -> Result<Self, SettingsError> {
         let fits = preempt_delay <= MAX_PREEMPT_DELAY;
-        if fits { Ok(Self { preempt_delay, ..self }) } else { Err(SettingsError::PreemptDelay(preempt_delay)) }
+        if fits {
+            Ok(Self { preempt_delay, ..self })
+        } else {
+            Err(SettingsError::PreemptDelay(preempt_delay))
+        }
     }
 
     pub fn vrid(&self) -> u8 {

@@ -10,7 +10,12 @@ const NOW: Duration = Duration::from_secs(1_800_000_000);
 
 fn sign(ca: &Authority, key: &NodeKey, now: Duration) -> Certificate {
     let (name, roles) = ("d1".parse().unwrap(), Roles::new([Role::Director]).unwrap());
-    ca.sign_node(&request(key), &NodeSubject { cluster_id: "c1", name: &name, id: NodeId(1), roles: &roles }, now).unwrap()
+    ca.sign_node(
+        &request(key),
+        &NodeSubject { cluster_id: "c1", name: &name, id: NodeId(1), roles: &roles },
+        now,
+    )
+    .unwrap()
 }
 
 #[test]
@@ -45,7 +50,10 @@ fn ca_signs_only_leaves_and_lasts_ten_years() {
     let constraints = x509.basic_constraints().unwrap().unwrap();
     assert!(constraints.critical && constraints.value.ca);
     assert_eq!(constraints.value.path_len_constraint, Some(0));
-    assert_eq!(x509.validity().not_after.timestamp(), (NOW + AUTHORITY_LIFETIME).as_secs().cast_signed());
+    assert_eq!(
+        x509.validity().not_after.timestamp(),
+        (NOW + AUTHORITY_LIFETIME).as_secs().cast_signed()
+    );
     // Two CAs of one cluster have different names.
     let other = Authority::generate("c1", NOW);
     assert_ne!(x509.subject(), X509Certificate::from_der(other.certificate()).unwrap().1.subject());
@@ -68,7 +76,9 @@ fn node_certificate_is_dual_use_and_backdated() {
 #[test]
 fn remote_identity_is_client_only() {
     let ca = Authority::generate("c1", NOW);
-    let (made, _) = ca.issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, NODE_LIFETIME, NOW).unwrap();
+    let (made, _) = ca
+        .issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, NODE_LIFETIME, NOW)
+        .unwrap();
     let (_, x509) = X509Certificate::from_der(&made.der).unwrap();
     let usage = x509.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.client_auth && !usage.server_auth && !usage.any);
@@ -100,7 +110,12 @@ fn request_must_be_signed_by_its_key() {
     assert!(requested_key(elliptic.der()).unwrap_err().to_string().contains("not an Ed25519 key"));
 
     assert!(requested_key(&[csr.as_slice(), &[0]].concat()).is_err());
-    assert!(requested_key(&vec![0x30; MAX_REQUEST_BYTES + 1]).unwrap_err().to_string().contains("too long"));
+    assert!(
+        requested_key(&vec![0x30; MAX_REQUEST_BYTES + 1])
+            .unwrap_err()
+            .to_string()
+            .contains("too long")
+    );
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! Tests of parsing built-in, external and malformed certificates.
 
 use super::*;
-use crate::{authority::{Authority, NodeSubject, request}, node_key::NodeKey};
+use crate::{
+    authority::{Authority, NodeSubject, request},
+    node_key::NodeKey,
+};
 use proptest::prelude::*;
 use rustls::pki_types::pem::PemObject;
 use std::time::Duration;
@@ -9,21 +12,28 @@ use std::time::Duration;
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
 fn pem_to_der(pem: &str) -> Vec<Vec<u8>> {
-    rustls::pki_types::CertificateDer::pem_slice_iter(pem.as_bytes()).map(|der| der.unwrap().to_vec()).collect()
+    rustls::pki_types::CertificateDer::pem_slice_iter(pem.as_bytes())
+        .map(|der| der.unwrap().to_vec())
+        .collect()
 }
 
 fn built_in_certificate(roles: &Roles) -> Certificate {
     let (ca, key) = (Authority::generate("c1", NOW), NodeKey::generate());
-    let subject = NodeSubject { cluster_id: "c1", name: &"d1".parse().unwrap(), id: NodeId(7), roles };
+    let subject =
+        NodeSubject { cluster_id: "c1", name: &"d1".parse().unwrap(), id: NodeId(7), roles };
     ca.sign_node(&request(&key), &subject, NOW).unwrap()
 }
 
 #[test]
 fn all_role_combinations_round_trip() {
     for bits in 1..8 {
-        let roles = Roles::new((0..3).filter(|bit| bits >> bit & 1 == 1).map(|bit| Role::ALL[bit])).unwrap();
+        let roles = Roles::new((0..3).filter(|bit| bits >> bit & 1 == 1).map(|bit| Role::ALL[bit]))
+            .unwrap();
         let certificate = built_in_certificate(&roles);
-        assert_eq!(certificate.subject, Subject::Node { name: "d1".parse().unwrap(), roles, id: Some(NodeId(7)) });
+        assert_eq!(
+            certificate.subject,
+            Subject::Node { name: "d1".parse().unwrap(), roles, id: Some(NodeId(7)) }
+        );
         assert_eq!(certificate.cluster_id.as_deref(), Some("c1"));
         assert_eq!(Certificate::parse(&certificate.der), Ok(certificate));
     }
@@ -34,7 +44,8 @@ fn remote_identities_round_trip() {
     let ca = Authority::generate("c1", NOW);
     for access in [Access::ReadOnly, Access::Admin] {
         let name: IdentityName = "alice".parse().unwrap();
-        let (certificate, key) = ca.issue_identity("c1", &name, access, Duration::from_secs(60), NOW).unwrap();
+        let (certificate, key) =
+            ca.issue_identity("c1", &name, access, Duration::from_secs(60), NOW).unwrap();
         assert_eq!(certificate.subject, Subject::Identity { name, access });
         assert_eq!(certificate.cluster_id.as_deref(), Some("c1"));
         assert_eq!(certificate.key, Some(NodeKey::from_pkcs8(&key).unwrap().public()));
@@ -56,7 +67,10 @@ fn openssl_certificates_have_no_cluster_or_node_id() {
     assert_eq!(w1.subject, Subject::Node { name: "w1".parse().unwrap(), roles, id: None });
 
     let alice = read(include_str!("../testdata/ed25519.pem"));
-    assert_eq!(alice.subject, Subject::Identity { name: "alice".parse().unwrap(), access: Access::Admin });
+    assert_eq!(
+        alice.subject,
+        Subject::Identity { name: "alice".parse().unwrap(), access: Access::Admin }
+    );
     assert!(alice.key.is_some());
 }
 
@@ -84,7 +98,10 @@ fn bad_subject_is_rejected_with_reason() {
 
 #[test]
 fn ca_certificate_has_no_subject() {
-    assert!(matches!(Certificate::parse(Authority::generate("c1", NOW).certificate()), Err(BadCertificate::Subject(_))));
+    assert!(matches!(
+        Certificate::parse(Authority::generate("c1", NOW).certificate()),
+        Err(BadCertificate::Subject(_))
+    ));
 }
 
 #[test]
@@ -93,7 +110,12 @@ fn oversized_or_trailing_data_is_rejected() {
     der.push(0);
     assert!(matches!(Certificate::parse(&der), Err(BadCertificate::Unreadable(_))));
     der.resize(MAX_CERTIFICATE_BYTES + 1, 0);
-    assert!(Certificate::parse(&der).unwrap_err().to_string().contains("16385 bytes exceed the limit of 16384"));
+    assert!(
+        Certificate::parse(&der)
+            .unwrap_err()
+            .to_string()
+            .contains("16385 bytes exceed the limit of 16384")
+    );
 }
 
 proptest! {

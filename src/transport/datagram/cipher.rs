@@ -32,19 +32,43 @@ pub(super) struct Endpoint {
 
 impl Cipher {
     /// The cipher for one sender's signed datagrams. Any member can derive it.
-    pub fn for_sender(secret: &Secret, cluster_id: &str, kind: Kind, sender: NodeId, session: u64) -> Self {
+    pub fn for_sender(
+        secret: &Secret,
+        cluster_id: &str,
+        kind: Kind,
+        sender: NodeId,
+        session: u64,
+    ) -> Self {
         let prk = extract(cluster_id, secret.expose());
-        Self::expand(&prk, &[b"lvs-agent datagram 3", &[kind.code()], &sender.0.to_be_bytes(), &session.to_be_bytes()])
+        Self::expand(
+            &prk,
+            &[
+                b"lvs-agent datagram 3",
+                &[kind.code()],
+                &sender.0.to_be_bytes(),
+                &session.to_be_bytes(),
+            ],
+        )
     }
 
     /// The ciphers for paired datagrams: from `here` to `there`, and back. Only the two ends know
     /// `shared`. The gossip key is mixed in so that a node without a current ring key is rejected.
-    pub fn for_pair(secret: &Secret, shared: &PairSecret, cluster_id: &str, kind: Kind, [local, remote]: [Endpoint; 2]) -> [Self; 2] {
+    pub fn for_pair(
+        secret: &Secret,
+        shared: &PairSecret,
+        cluster_id: &str,
+        kind: Kind,
+        [local, remote]: [Endpoint; 2],
+    ) -> [Self; 2] {
         let both = Zeroizing::new([&secret.expose()[..], shared.expose()].concat());
         let prk = extract(cluster_id, &both);
         [[local, remote], [remote, local]].map(|[from, to]| {
-            let numbers = [from.node.0, from.session, to.node.0, to.session].map(u64::to_be_bytes).concat();
-            Self::expand(&prk, &[b"lvs-agent pair 3", &[kind.code()], &numbers, &from.public, &to.public])
+            let numbers =
+                [from.node.0, from.session, to.node.0, to.session].map(u64::to_be_bytes).concat();
+            Self::expand(
+                &prk,
+                &[b"lvs-agent pair 3", &[kind.code()], &numbers, &from.public, &to.public],
+            )
         })
     }
 
@@ -61,8 +85,17 @@ impl Cipher {
     }
 
     /// Decrypts in place a datagram addressed to `to`.
-    pub fn open(&self, to: NodeId, header: &Header, header_bytes: &[u8], sealed: &mut [u8]) -> Result<(), DecryptError> {
-        self.0.open_in_place(nonce(header), associated_data(to, header_bytes), sealed).map(|_| ()).map_err(|_| DecryptError)
+    pub fn open(
+        &self,
+        to: NodeId,
+        header: &Header,
+        header_bytes: &[u8],
+        sealed: &mut [u8],
+    ) -> Result<(), DecryptError> {
+        self.0
+            .open_in_place(nonce(header), associated_data(to, header_bytes), sealed)
+            .map(|_| ())
+            .map_err(|_| DecryptError)
     }
 }
 

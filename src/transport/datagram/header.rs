@@ -117,7 +117,9 @@ impl Fields {
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&[VERSION, kind.code() | form.code()]);
         bytes.extend_from_slice(&key.0.to_be_bytes());
-        for number in [cluster_tag, header.sender.0, header.session, header.sequence, header.to_session] {
+        for number in
+            [cluster_tag, header.sender.0, header.session, header.sequence, header.to_session]
+        {
             bytes.extend_from_slice(&number.to_be_bytes());
         }
         bytes.extend_from_slice(&length.to_be_bytes());
@@ -136,7 +138,9 @@ impl Fields {
         if version != VERSION {
             return Err(Rejected::Version(version));
         }
-        let form = Form::from_code(code).filter(|_| code & !Form::MASK == kind.code()).ok_or(Rejected::Kind(code))?;
+        let form = Form::from_code(code)
+            .filter(|_| code & !Form::MASK == kind.code())
+            .ok_or(Rejected::Kind(code))?;
         let key = KeyId(u16::from_be_bytes(rest.take()?));
         if rest.number()? != cluster_tag {
             return Err(Rejected::Cluster);

@@ -83,7 +83,11 @@ impl Session {
     }
 
     /// Returns the ciphers for a ring key, calling `derive` on first use.
-    pub fn ciphers(&mut self, key: KeyId, derive: impl FnOnce(&PairSecret) -> PairCiphers) -> &PairCiphers {
+    pub fn ciphers(
+        &mut self,
+        key: KeyId,
+        derive: impl FnOnce(&PairSecret) -> PairCiphers,
+    ) -> &PairCiphers {
         let known = self.ciphers.iter().position(|(id, _)| *id == key).unwrap_or_else(|| {
             if self.ciphers.len() >= MAX_KEYS {
                 self.ciphers.clear();
@@ -111,8 +115,12 @@ impl Peer {
     /// The datagram is from an old session or was already received.
     pub fn check_replay(&self, header: &Header) -> Result<(), Rejected> {
         match &self.session {
-            Some(present) if header.session < present.number => Err(Rejected::OldSession(header.sender)),
-            Some(present) if header.session == present.number && !present.window.is_new(header.sequence) => {
+            Some(present) if header.session < present.number => {
+                Err(Rejected::OldSession(header.sender))
+            }
+            Some(present)
+                if header.session == present.number && !present.window.is_new(header.sequence) =>
+            {
                 Err(Rejected::Replayed(header.sender))
             }
             // 0 means "unknown" and is never a real session.
@@ -124,13 +132,18 @@ impl Peer {
     /// True if the datagram is newer than all received from this peer.
     pub fn is_latest(&self, header: &Header) -> bool {
         self.session.as_ref().is_none_or(|present| {
-            header.session > present.number || (header.session == present.number && present.window.is_latest(header.sequence))
+            header.session > present.number
+                || (header.session == present.number && present.window.is_latest(header.sequence))
         })
     }
 
     /// The form to use for the next message.
     pub fn form(&self) -> Form {
-        if self.session.as_ref().is_some_and(|session| session.has_our_session) { Form::Paired } else { Form::Signed }
+        if self.session.as_ref().is_some_and(|session| session.has_our_session) {
+            Form::Paired
+        } else {
+            Form::Signed
+        }
     }
 
     /// Drops cached ciphers after the key ring has changed.
@@ -141,7 +154,8 @@ impl Peer {
     /// Keeps a sent message for retransmission.
     pub fn record_sent(&mut self, body: &[u8], form: Form) {
         let to_session = self.session();
-        let last = self.last_sent.get_or_insert_with(|| LastSent { body: Vec::new(), to_session, form });
+        let last =
+            self.last_sent.get_or_insert_with(|| LastSent { body: Vec::new(), to_session, form });
         (last.to_session, last.form) = (to_session, form);
         last.body.clear();
         last.body.extend_from_slice(body);
@@ -153,7 +167,10 @@ impl Peer {
     pub fn take_retransmission(&mut self) -> Option<&[u8]> {
         let present = self.session.as_ref()?;
         let unread = |last: &LastSent| last.form == Form::Paired && !present.has_our_session;
-        let last = self.last_sent.as_mut().filter(|last| last.to_session != present.number || unread(last))?;
+        let last = self
+            .last_sent
+            .as_mut()
+            .filter(|last| last.to_session != present.number || unread(last))?;
         (last.to_session, last.form) = (present.number, Form::Signed);
         Some(&last.body)
     }
@@ -185,7 +202,8 @@ impl TokenBucket {
         let gained = (now - self.since).as_millis() / NOTICE_INTERVAL.as_millis();
         let gained = u32::try_from(gained).unwrap_or(NOTICE_BURST).min(NOTICE_BURST - self.left);
         self.left += gained;
-        self.since = if self.left == NOTICE_BURST { now } else { self.since + NOTICE_INTERVAL * gained };
+        self.since =
+            if self.left == NOTICE_BURST { now } else { self.since + NOTICE_INTERVAL * gained };
         let allowed = self.left > 0;
         self.left = self.left.saturating_sub(1);
         allowed

@@ -13,7 +13,9 @@ pub enum Rejected {
     Length,
     #[error("datagram is not from an lvs-agent")]
     Magic,
-    #[error("datagram has version {0}, but this agent uses version {VERSION}: upgrade the older agent")]
+    #[error(
+        "datagram has version {0}, but this agent uses version {VERSION}: upgrade the older agent"
+    )]
     Version(u8),
     /// It belongs to the other socket.
     #[error("datagram has the wrong kind ({0}): a node's gossip and guard addresses are swapped")]
@@ -27,7 +29,9 @@ pub enum Rejected {
     Address(NodeId),
     #[error("datagram is encrypted with {0}, which this node does not have")]
     Key(KeyId),
-    #[error("datagram is from an old session of {0}: it was replayed, or that node's clock and data directory were rolled back")]
+    #[error(
+        "datagram is from an old session of {0}: it was replayed, or that node's clock and data directory were rolled back"
+    )]
     OldSession(NodeId),
     /// Already received, or older than the replay window.
     #[error("datagram from {0} is a duplicate")]
@@ -120,7 +124,10 @@ impl RejectionLog {
     /// Returns the count if it should be logged now, at most once a minute.
     pub fn log_due(&mut self, why: Rejected, now: BootInstant) -> Option<u64> {
         if let Rejected::Sender(_) = why {
-            let first = self.non_member_run.filter(|(_, last)| now < *last + NON_MEMBER_RESET).map_or(now, |(first, _)| first);
+            let first = self
+                .non_member_run
+                .filter(|(_, last)| now < *last + NON_MEMBER_RESET)
+                .map_or(now, |(first, _)| first);
             self.non_member_run = Some((first, now));
             if now < first + NON_MEMBER_GRACE {
                 return None;
@@ -138,8 +145,15 @@ mod tests {
     fn non_member_is_logged_only_if_it_persists() {
         let mut refusals = RejectionLog::default();
         let begin = BootInstant::from_boot(Duration::from_secs(1000));
-        let due = |seconds| refusals.log_due(Rejected::Sender(NodeId(9)), begin + Duration::from_secs(seconds)).is_some();
+        let due = |seconds| {
+            refusals
+                .log_due(Rejected::Sender(NodeId(9)), begin + Duration::from_secs(seconds))
+                .is_some()
+        };
         // First a node that has just joined, then a persistent sender.
-        assert_eq!([0, 1, 4, 20, 24, 25, 26].map(due), [false, false, false, false, false, true, false]);
+        assert_eq!(
+            [0, 1, 4, 20, 24, 25, 26].map(due),
+            [false, false, false, false, false, true, false]
+        );
     }
 }

@@ -58,8 +58,12 @@ mod tests {
     /// RFC 7748 §6.1.
     #[test]
     fn agreement_matches_rfc_test_vector() {
-        let alice = SessionKey::from_bytes(&bytes("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a"));
-        let bob = SessionKey::from_bytes(&bytes("5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb"));
+        let alice = SessionKey::from_bytes(&bytes(
+            "77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a",
+        ));
+        let bob = SessionKey::from_bytes(&bytes(
+            "5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb",
+        ));
         let secret = bytes("4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742");
         assert_eq!(alice.agree(bob.public()).unwrap().expose(), &secret);
         assert_eq!(bob.agree(alice.public()).unwrap().expose(), &secret);

@@ -25,12 +25,15 @@ fn addr(id: u64) -> SocketAddr {
 }
 
 fn ring(keys: &[u16], primary: u16) -> KeyRing {
-    let keys = keys.iter().map(|id| (KeyId(*id), Secret::new([u8::try_from(*id).unwrap(); 32]))).collect();
+    let keys =
+        keys.iter().map(|id| (KeyId(*id), Secret::new([u8::try_from(*id).unwrap(); 32]))).collect();
     KeyRing { primary: Some(KeyId(primary)), keys, ..KeyRing::default() }
 }
 
 fn members(ids: &[u64]) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
-    ids.iter().map(|id| (NodeId(*id), (addr(*id), node_key(u8::try_from(*id).unwrap()).public()))).collect()
+    ids.iter()
+        .map(|id| (NodeId(*id), (addr(*id), node_key(u8::try_from(*id).unwrap()).public())))
+        .collect()
 }
 
 /// Node `id` of a three-node cluster, in session `session`.
@@ -45,7 +48,14 @@ fn bare_node(id: u64, session: u64, kind: Kind, cluster_id: &str) -> DatagramCip
     let [number, start] = [id, session].map(|number| u8::try_from(number % 251).unwrap());
     let mut secret = [start; 32];
     secret[7] = number;
-    DatagramCipher::with_session_key(SessionKey::from_bytes(&secret), kind, cluster_id, NodeId(id), session, node_key(number))
+    DatagramCipher::with_session_key(
+        SessionKey::from_bytes(&secret),
+        kind,
+        cluster_id,
+        NodeId(id),
+        session,
+        node_key(number),
+    )
 }
 
 /// An owned copy of `Opened`.
@@ -60,7 +70,12 @@ fn deliver(to: &DatagramCipher, from: SocketAddr, datagram: &[u8]) -> Result<Out
     deliver_at(NOW, to, from, datagram)
 }
 
-fn deliver_at(now: BootInstant, to: &DatagramCipher, from: SocketAddr, datagram: &[u8]) -> Result<Outcome, Rejected> {
+fn deliver_at(
+    now: BootInstant,
+    to: &DatagramCipher,
+    from: SocketAddr,
+    datagram: &[u8],
+) -> Result<Outcome, Rejected> {
     let mut bytes = datagram.to_vec();
     to.open(from, &mut bytes, now).map(|opened| match opened {
         Opened::Body { body, .. } => Outcome::Body(body.to_vec()),
@@ -87,7 +102,11 @@ fn paired() -> (DatagramCipher, DatagramCipher) {
 
 fn form(datagram: &[u8]) -> Form {
     let kinds = [Kind::Lease, Kind::Gossip];
-    kinds.into_iter().find_map(|kind| Fields::read(kind, cluster_tag("blue"), datagram).ok()).unwrap().form
+    kinds
+        .into_iter()
+        .find_map(|kind| Fields::read(kind, cluster_tag("blue"), datagram).ok())
+        .unwrap()
+        .form
 }
 
 #[test]
@@ -125,7 +144,10 @@ fn replay_flood_gets_bounded_replies() {
     let (a, _) = paired();
     let recorded: Vec<Vec<u8>> = (0..500).map(|_| a.seal(addr(2), b"ask").unwrap()).collect();
     let restarted = node(2, 21);
-    let answers = recorded.iter().filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Outcome::Reply(_)))).count();
+    let answers = recorded
+        .iter()
+        .filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Outcome::Reply(_))))
+        .count();
     assert_eq!(answers, 10);
     // After 100 ms the genuine datagram gets a notice, and all replays are rejected without
     // decryption.
@@ -144,7 +166,8 @@ fn replay_flood_gets_bounded_replies() {
 #[test]
 fn redundant_notice_is_not_answered() {
     let (a, b) = paired();
-    let notice = |seal: &DatagramCipher| seal.inner().envelope(Form::Notice, NodeId(1), &[]).unwrap();
+    let notice =
+        |seal: &DatagramCipher| seal.inner().envelope(Form::Notice, NodeId(1), &[]).unwrap();
     assert_eq!(deliver(&a, addr(2), &notice(&b)), Ok(Outcome::Nothing));
     // Notices for an old session of node 1, from node 2's current session and from an unknown one.
     for session in [20, 21] {
@@ -206,9 +229,12 @@ fn wrong_receiver_kind_or_cluster_is_rejected() {
     deliver(&a, addr(2), &b.seal(addr(1), b"hello").unwrap()).unwrap();
     let signed = a.seal(addr(2), b"ask").unwrap();
     let (c, d) = paired();
-    for (good, what) in [(&signed, Form::Signed), (&c.seal(addr(2), b"ask").unwrap(), Form::Paired)] {
+    for (good, what) in [(&signed, Form::Signed), (&c.seal(addr(2), b"ask").unwrap(), Form::Paired)]
+    {
         assert_eq!(form(good), what);
-        for (kind, cluster, why) in [(Kind::Gossip, "blue", Rejected::Kind(2)), (Kind::Lease, "green", Rejected::Cluster)] {
+        for (kind, cluster, why) in
+            [(Kind::Gossip, "blue", Rejected::Kind(2)), (Kind::Lease, "green", Rejected::Cluster)]
+        {
             let other = bare_node(2, 20, kind, cluster);
             other.update(&ring(&[1], 1), &members(&[1, 2]));
             let code = good[5];
@@ -220,7 +246,9 @@ fn wrong_receiver_kind_or_cluster_is_rejected() {
     assert_eq!(deliver(&node(3, 20), addr(1), &signed), Err(Rejected::Forged(NodeId(1))));
     // A member decrypts it and re-encrypts it, including the signature, for another node.
     let mut opened = signed.clone();
-    let Ok(Opened::Body { header, .. }) = b.open(addr(1), &mut opened, NOW) else { panic!("it is for node 2") };
+    let Ok(Opened::Body { header, .. }) = b.open(addr(1), &mut opened, NOW) else {
+        panic!("it is for node 2")
+    };
     opened.truncate(opened.len() - TAG_BYTES);
     let cipher = Cipher::for_sender(&Secret::new([1; 32]), "blue", Kind::Lease, NodeId(1), 10);
     cipher.seal(NodeId(3), &header, HEADER_BYTES, &mut opened);
@@ -309,7 +337,10 @@ fn body_size_limit_is_exact() {
     let bytes = a.seal(addr(2), &body).unwrap();
     assert_eq!(bytes.len(), MAX_DATAGRAM_BYTES - 96);
     assert_eq!(deliver(&b, addr(1), &bytes), Ok(Outcome::Body(body)));
-    assert_eq!(a.seal(addr(2), &vec![1; MAX_BODY_BYTES + 1]), Err(SendError::TooLong(MAX_BODY_BYTES + 1)));
+    assert_eq!(
+        a.seal(addr(2), &vec![1; MAX_BODY_BYTES + 1]),
+        Err(SendError::TooLong(MAX_BODY_BYTES + 1))
+    );
 }
 
 #[test]
@@ -334,9 +365,19 @@ fn wire_layout_is_stable() {
     let notice = a.inner().envelope(Form::Notice, NodeId(2), b"").unwrap();
     let paired = a.seal(addr(2), b"hi").unwrap();
     let found = [signed, notice, paired].map(|bytes| data_encoding::HEXLOWER.encode(&bytes));
-    let expected = [("42", "02", "02", SIGNED), ("82", "03", "00", NOTICE), ("02", "04", "02", PAIRED)];
+    let expected =
+        [("42", "02", "02", SIGNED), ("82", "03", "00", NOTICE), ("02", "04", "02", PAIRED)];
     let expected = expected.map(|(code, sequence, length, sealed)| {
-        let header = ["6c767341", "06", code, "0001", "16477688c0e00699", "0000000000000001", "000000000000000a"].concat();
+        let header = [
+            "6c767341",
+            "06",
+            code,
+            "0001",
+            "16477688c0e00699",
+            "0000000000000001",
+            "000000000000000a",
+        ]
+        .concat();
         format!("{header}00000000000000{sequence}000000000000001400{length}{sealed}")
     });
     assert_eq!(found, expected);

@@ -31,7 +31,8 @@ impl ReplayWindow {
     pub fn mark(&mut self, sequence: u64) {
         if self.is_latest(sequence) {
             let by = (sequence - self.next).saturating_add(1);
-            self.seen = u32::try_from(by).ok().and_then(|by| self.seen.checked_shl(by)).unwrap_or(0) | 1;
+            self.seen =
+                u32::try_from(by).ok().and_then(|by| self.seen.checked_shl(by)).unwrap_or(0) | 1;
             self.next = sequence.saturating_add(1);
         } else if let behind @ 1..=WIDTH = self.next - sequence {
             self.seen |= 1 << (behind - 1);

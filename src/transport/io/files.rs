@@ -18,8 +18,8 @@ mod store;
 
 pub use external::{ChainAndKey, external, external_authorities};
 
-use lvs_base::io::durable::{self, FileIoError};
 use crate::{authority::Authority, node_key::NodeKey};
+use lvs_base::io::durable::{self, FileIoError};
 use lvs_model::Fingerprint;
 use std::{
     ffi::OsStr,
@@ -46,13 +46,13 @@ const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
 const KEY_HINT: &str = "restore it from a backup; or stop the agent, move it, node.crt, identity.json and raft.redb out of the data directory, start the agent, and run `lvs-agent join SEED --token T` with a token for all of the node's roles";
-const CERTIFICATE_HINT: &str = "remove it and restart lvs-agent, which then requests a new certificate";
+const CERTIFICATE_HINT: &str =
+    "remove it and restart lvs-agent, which then requests a new certificate";
 const TRUSTED_HINT: &str = "remove it and restart lvs-agent, which restores the CAs from the cluster state; if that fails, run `lvs-agent join SEED --token TOKEN`";
-const ADOPTED_HINT: &str =
-    "remove it; if `lvs-agent status` then reports that no member trusts this node, run `lvs-agent join SEED --token TOKEN` again";
-const AUTHORITY_HINT: &str =
-    "remove it and restart lvs-agent, which fetches it from another director; if no director has it, run `lvs-agent ca rotate`";
-const SESSION_HINT: &str = "check this machine's clock, then remove the file; numbering resumes from the current time";
+const ADOPTED_HINT: &str = "remove it; if `lvs-agent status` then reports that no member trusts this node, run `lvs-agent join SEED --token TOKEN` again";
+const AUTHORITY_HINT: &str = "remove it and restart lvs-agent, which fetches it from another director; if no director has it, run `lvs-agent ca rotate`";
+const SESSION_HINT: &str =
+    "check this machine's clock, then remove the file; numbering resumes from the current time";
 
 /// Errors accessing a file in the data directory.
 #[derive(Debug, thiserror::Error)]
@@ -78,10 +78,7 @@ pub enum FileError {
         path.display(),
         revocation_hint(path)
     )]
-    Exposed {
-        path: PathBuf,
-        mode: u32,
-    },
+    Exposed { path: PathBuf, mode: u32 },
     /// A file named in `[tls]` is invalid.
     #[error("{} cannot be used: {why}; {hint}", path.display())]
     Invalid {
@@ -120,7 +117,8 @@ pub fn node_key(data_dir: &Path) -> Result<NodeKey, FileError> {
         durable::write(&path, &pem::encode(pem::PRIVATE_KEY, &[key.pkcs8()]))?;
         return Ok(key);
     };
-    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: KEY_HINT };
+    let damaged =
+        |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: KEY_HINT };
     let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key"))?;
     NodeKey::from_pkcs8(&der).map_err(|error| damaged(&error.to_string()))
 }
@@ -172,8 +170,10 @@ fn save_authorities(path: &Path, authorities: &[Vec<u8>]) -> Result<(), FileErro
 pub fn authority(data_dir: &Path, certificate: &[u8]) -> Result<Option<Authority>, FileError> {
     let path = data_dir.join(authority_file(&crate::fingerprint::fingerprint(certificate)));
     let Some(text) = store::read_secret(&path)? else { return Ok(None) };
-    let damaged = |why: String| FileError::Damaged { path: path.clone(), why, hint: AUTHORITY_HINT };
-    let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key".to_owned()))?;
+    let damaged =
+        |why: String| FileError::Damaged { path: path.clone(), why, hint: AUTHORITY_HINT };
+    let der = pem::decode_secret(&text)
+        .ok_or_else(|| damaged("it contains no PEM private key".to_owned()))?;
     Authority::from_parts(certificate, &der).map(Some).map_err(|error| damaged(error.to_string()))
 }
 
@@ -187,7 +187,11 @@ pub fn save_authority(data_dir: &Path, authority: &Authority) -> Result<(), File
 pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), FileError> {
     let kept: Vec<String> = kept.iter().map(authority_file).collect();
     let listed = fs::read_dir(data_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    for entry in listed.map_err(|source| FileError::Io { path: data_dir.to_owned(), doing: "read", source })? {
+    for entry in listed.map_err(|source| FileError::Io {
+        path: data_dir.to_owned(),
+        doing: "read",
+        source,
+    })? {
         let name = entry.file_name();
         if is_authority_file(&name) && !kept.iter().any(|kept| name == kept.as_str()) {
             store::wipe(&entry.path())?;
@@ -203,21 +207,33 @@ pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), F
 /// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.
 pub fn next_session(data_dir: &Path, process: &str, unix_ms: u64) -> Result<u64, FileError> {
     let path = data_dir.join(format!("{SESSION}{process}"));
-    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: SESSION_HINT };
+    let damaged = |why: &str| FileError::Damaged {
+        path: path.clone(),
+        why: why.to_owned(),
+        hint: SESSION_HINT,
+    };
     let last = match store::read(&path)? {
         Some(bytes) => {
             let text = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
-            text.and_then(|text| text.parse().ok()).ok_or_else(|| damaged("it does not contain a number"))?
+            text.and_then(|text| text.parse().ok())
+                .ok_or_else(|| damaged("it does not contain a number"))?
         }
         None => 0,
     };
-    let next = unix_ms.max(last).checked_add(1).ok_or_else(|| damaged("the number cannot be incremented"))?;
+    let next = unix_ms
+        .max(last)
+        .checked_add(1)
+        .ok_or_else(|| damaged("the number cannot be incremented"))?;
     durable::write(&path, format!("{next}\n").as_bytes())?;
     Ok(next)
 }
 
 /// Builds a self-contained PEM bundle for a remote identity: private key, certificate, trusted CAs.
-pub fn identity_bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroizing<String> {
+pub fn identity_bundle(
+    key: &[u8],
+    certificate: &[u8],
+    authorities: &[Vec<u8>],
+) -> Zeroizing<String> {
     let parts = [
         pem::encode(pem::PRIVATE_KEY, &[key]),
         pem::encode(pem::CERTIFICATE, &[certificate]),
@@ -260,7 +276,11 @@ fn certificates(path: &Path, hint: &'static str) -> Result<Option<Vec<Vec<u8>>>,
     let Some(text) = store::read(path)? else { return Ok(None) };
     match pem::certificates(&text) {
         Some(found) if !found.is_empty() => Ok(Some(found)),
-        _ => Err(FileError::Damaged { path: path.to_owned(), why: "it contains no PEM certificates".to_owned(), hint }),
+        _ => Err(FileError::Damaged {
+            path: path.to_owned(),
+            why: "it contains no PEM certificates".to_owned(),
+            hint,
+        }),
     }
 }
 

@@ -16,10 +16,7 @@ pub enum FrameError {
     Stream(#[source] std::io::Error),
     /// The peer announced a frame above the limit.
     #[error("frame of {bytes} bytes is longer than the limit of {limit}")]
-    TooLong {
-        bytes: usize,
-        limit: usize,
-    },
+    TooLong { bytes: usize, limit: usize },
     /// The frame cannot be decoded, or the encoded value is too long.
     #[error("invalid frame")]
     Codec(#[source] CodecError),
@@ -57,7 +54,9 @@ pub async fn write_frame<T: Serialize>(
     value: &T,
     limit: usize,
 ) -> Result<(), FrameError> {
-    let body = Zeroizing::new(codec::encode_at(value, LEVEL, limit.min(u32::MAX as usize)).map_err(FrameError::Codec)?);
+    let body = Zeroizing::new(
+        codec::encode_at(value, LEVEL, limit.min(u32::MAX as usize)).map_err(FrameError::Codec)?,
+    );
     let length = u32::try_from(body.len()).expect("the encoder enforced this limit");
     // A single write keeps the length prefix out of a packet of its own.
     let mut frame = Zeroizing::new(Vec::with_capacity(4 + body.len()));
@@ -81,7 +80,10 @@ async fn read_length(reader: &mut (impl AsyncRead + Unpin)) -> Result<Option<usi
 }
 
 fn ended_inside_a_frame() -> FrameError {
-    FrameError::Stream(std::io::Error::new(std::io::ErrorKind::UnexpectedEof, "stream ended inside a frame"))
+    FrameError::Stream(std::io::Error::new(
+        std::io::ErrorKind::UnexpectedEof,
+        "stream ended inside a frame",
+    ))
 }
 
 #[cfg(test)]
@@ -108,7 +110,10 @@ mod tests {
         let bytes = written("hello").await;
         for end in 1..bytes.len() {
             let mut reader = &bytes[..end];
-            assert!(matches!(read_frame::<String>(&mut reader, 1000).await, Err(FrameError::Stream(_))), "{end} bytes");
+            assert!(
+                matches!(read_frame::<String>(&mut reader, 1000).await, Err(FrameError::Stream(_))),
+                "{end} bytes"
+            );
         }
     }
 
@@ -116,13 +121,19 @@ mod tests {
     async fn oversized_length_is_rejected_unread() {
         let bytes = 1001_u32.to_be_bytes();
         let mut reader = &bytes[..];
-        assert!(matches!(read_frame::<String>(&mut reader, 1000).await, Err(FrameError::TooLong { bytes: 1001, limit: 1000 })));
+        assert!(matches!(
+            read_frame::<String>(&mut reader, 1000).await,
+            Err(FrameError::TooLong { bytes: 1001, limit: 1000 })
+        ));
     }
 
     #[tokio::test]
     async fn oversized_value_is_not_written() {
         let mut bytes = Vec::new();
-        assert!(matches!(write_frame(&mut bytes, &"hello", 3).await, Err(FrameError::Codec(CodecError::TooLong { .. }))));
+        assert!(matches!(
+            write_frame(&mut bytes, &"hello", 3).await,
+            Err(FrameError::Codec(CodecError::TooLong { .. }))
+        ));
         assert!(bytes.is_empty());
     }
 }

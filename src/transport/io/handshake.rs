@@ -1,6 +1,9 @@
 //! TLS handshakes over TCP, with readable errors. The caller sets the timeout.
 
-use crate::{certificate::Certificate, tls::{Credentials, NotPinned, PeerLeaf}};
+use crate::{
+    certificate::Certificate,
+    tls::{Credentials, NotPinned, PeerLeaf},
+};
 use rustls::{AlertDescription, CertificateError, Error, pki_types::ServerName};
 use std::{io, sync::Arc};
 use time::OffsetDateTime;
@@ -16,11 +19,15 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 ///
 /// # Errors
 /// A handshake failure, with its cause: an unknown CA, an expired certificate, a wrong clock.
-pub async fn connect(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Certificate)> {
+pub async fn connect(
+    stream: TcpStream,
+    credentials: &Credentials,
+) -> io::Result<(TlsStream, Certificate)> {
     let leaf = Arc::new(PeerLeaf::default());
     let name = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
     let connector = TlsConnector::from(credentials.client_recording(&leaf));
-    let stream = connector.connect(name, stream).await.map_err(|error| explain_with_leaf(error, &leaf))?;
+    let stream =
+        connector.connect(name, stream).await.map_err(|error| explain_with_leaf(error, &leaf))?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = peer.ok_or_else(|| unidentified_peer("it presented no certificate"))?;
     let peer = Certificate::parse(peer).map_err(|error| unidentified_peer(&error.to_string()))?;
@@ -28,12 +35,18 @@ pub async fn connect(stream: TcpStream, credentials: &Credentials) -> io::Result
 }
 
 /// Accepts as a server. Returns the client's certificate, if it presented one.
-pub async fn accept(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Option<Certificate>)> {
+pub async fn accept(
+    stream: TcpStream,
+    credentials: &Credentials,
+) -> io::Result<(TlsStream, Option<Certificate>)> {
     let leaf = Arc::new(PeerLeaf::default());
     let acceptor = TlsAcceptor::from(credentials.server_recording(&leaf));
     let stream = acceptor.accept(stream).await.map_err(|error| explain_with_leaf(error, &leaf))?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let peer = peer.map(|der| Certificate::parse(der)).transpose().map_err(|error| unidentified_peer(&error.to_string()))?;
+    let peer = peer
+        .map(|der| Certificate::parse(der))
+        .transpose()
+        .map_err(|error| unidentified_peer(&error.to_string()))?;
     Ok((stream.into(), peer))
 }
 
@@ -66,9 +79,14 @@ fn describe_error(error: &Error, leaf: &PeerLeaf) -> String {
     match error {
         Error::InvalidCertificate(why) => describe_rejection(why, leaf),
         Error::AlertReceived(alert) => describe_alert(*alert),
-        Error::InvalidMessage(_) => "the peer does not use TLS: this is another program's port, or an older lvs-agent".to_owned(),
+        Error::InvalidMessage(_) => {
+            "the peer does not use TLS: this is another program's port, or an older lvs-agent"
+                .to_owned()
+        }
         Error::PeerIncompatible(_) => "the peer does not support TLS 1.3".to_owned(),
-        Error::General(why) if why.contains("no server certificate") => "this node has no certificate yet".to_owned(),
+        Error::General(why) if why.contains("no server certificate") => {
+            "this node has no certificate yet".to_owned()
+        }
         other => format!("TLS error: {other}"),
     }
 }
@@ -78,7 +96,9 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
     let shown = leaf.describe();
     match why {
         CertificateError::UnknownIssuer => {
-            format!("its certificate was issued by another cluster's CA, or by one that is not trusted any more ({shown})")
+            format!(
+                "its certificate was issued by another cluster's CA, or by one that is not trusted any more ({shown})"
+            )
         }
         CertificateError::ExpiredContext { time, not_after } => {
             let (now, end) = (format_time(time.as_secs()), format_time(not_after.as_secs()));
@@ -91,13 +111,19 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            format!("its certificate has the wrong key usage: a node needs the extended key usages serverAuth and clientAuth ({shown})")
+            format!(
+                "its certificate has the wrong key usage: a node needs the extended key usages serverAuth and clientAuth ({shown})"
+            )
         }
         CertificateError::BadSignature => {
-            format!("its certificate is not signed by the CA that it names, or the peer lacks the matching key ({shown})")
+            format!(
+                "its certificate is not signed by the CA that it names, or the peer lacks the matching key ({shown})"
+            )
         }
         CertificateError::Other(other) if other.0.is::<NotPinned>() => {
-            format!("it is not in the cluster that issued the join token: it has a different CA ({shown})")
+            format!(
+                "it is not in the cluster that issued the join token: it has a different CA ({shown})"
+            )
         }
         other => format!("its certificate cannot be used: {other} ({shown})"),
     }
@@ -127,10 +153,18 @@ fn describe_alert(alert: AlertDescription) -> String {
 
 /// Formats Unix time to the minute.
 fn format_time(unix_s: u64) -> String {
-    match i64::try_from(unix_s).ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()) {
+    match i64::try_from(unix_s)
+        .ok()
+        .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok())
+    {
         Some(at) => {
             let (year, month, day) = at.to_calendar_date();
-            format!("{year:04}-{:02}-{day:02} {:02}:{:02} UTC", u8::from(month), at.hour(), at.minute())
+            format!(
+                "{year:04}-{:02}-{day:02} {:02}:{:02} UTC",
+                u8::from(month),
+                at.hour(),
+                at.minute()
+            )
         }
         None => format!("{unix_s} s after 1970"),
     }

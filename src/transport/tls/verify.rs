@@ -1,14 +1,20 @@
 //! Verifies the peer in a TLS handshake, and keeps its certificate for error messages.
 
 use super::error::TlsError;
-use crate::{certificate::{self, BadCertificate, Certificate, Subject}, fingerprint::fingerprint};
+use crate::{
+    certificate::{self, BadCertificate, Certificate, Subject},
+    fingerprint::fingerprint,
+};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
-    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
+    crypto::{
+        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    },
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ParsedCertificate, WebPkiClientVerifier,
@@ -33,29 +39,33 @@ pub(super) enum Anchors {
 }
 
 impl Anchors {
-    pub(super) fn roots(roots: RootCertStore, provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
+    pub(super) fn roots(
+        roots: RootCertStore,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, TlsError> {
         let servers = Arc::new(roots);
         if servers.is_empty() {
             return Ok(Anchors::Roots { servers, clients: None });
         }
-        let clients = WebPkiClientVerifier::builder_with_provider(servers.clone(), provider.clone())
-            .allow_unauthenticated()
-            // Do not reveal the trusted CAs to every client. Clients have only one certificate
-            // anyway.
-            .clear_root_hint_subjects()
-            .build()
-            .map_err(|error| TlsError(error.to_string()))?;
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(servers.clone(), provider.clone())
+                .allow_unauthenticated()
+                // Do not reveal the trusted CAs to every client. Clients have only one certificate
+                // anyway.
+                .clear_root_hint_subjects()
+                .build()
+                .map_err(|error| TlsError(error.to_string()))?;
         Ok(Anchors::Roots { servers, clients: Some(clients) })
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("no CA in the presented chain matches the join token")]
-pub(in crate) struct NotPinned;
+pub(crate) struct NotPinned;
 
 /// The leaf certificate that the peer presented in one handshake, trusted or not.
 #[derive(Debug, Default)]
-pub(in crate) struct PeerLeaf(OnceLock<Result<Certificate, BadCertificate>>);
+pub(crate) struct PeerLeaf(OnceLock<Result<Certificate, BadCertificate>>);
 
 impl PeerLeaf {
     fn record(&self, leaf: &[u8]) {
@@ -63,7 +73,7 @@ impl PeerLeaf {
     }
 
     /// Describes the unverified certificate.
-    pub(in crate) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self.0.get() {
             None => "it presented no certificate".to_owned(),
             Some(Err(error)) => error.to_string(),
@@ -72,7 +82,11 @@ impl PeerLeaf {
                     Subject::Node { name, .. } => format!("node {name}"),
                     Subject::Identity { name, .. } => format!("remote identity {name}"),
                 };
-                let cluster = shown.cluster_id.as_ref().map(|id| format!(" of cluster {id}")).unwrap_or_default();
+                let cluster = shown
+                    .cluster_id
+                    .as_ref()
+                    .map(|id| format!(" of cluster {id}"))
+                    .unwrap_or_default();
                 format!("it claims to be {owner}{cluster}, fingerprint {}", shown.fingerprint)
             }
         }
@@ -102,7 +116,13 @@ impl ServerCertVerifier for Verifier {
             Anchors::Pinned(pin) => Arc::new(pinned(intermediates, pin)?),
         };
         let leaf = ParsedCertificate::try_from(leaf)?;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, self.algorithms.all)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &leaf,
+            &roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        )?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -140,7 +160,9 @@ impl Verifier {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
         let any_name = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
         let server = self.verify_server_cert(leaf, intermediates, &any_name, &[], now).map(|_| ());
-        server.and_then(|()| self.verify_client_cert(leaf, intermediates, now).map(|_| ())).map_err(|error| TlsError(describe_error(&error)))
+        server
+            .and_then(|()| self.verify_client_cert(leaf, intermediates, now).map(|_| ()))
+            .map_err(|error| TlsError(describe_error(&error)))
     }
 
     fn clients(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
@@ -205,12 +227,15 @@ fn describe_error(error: &Error) -> String {
     let Error::InvalidCertificate(why) = error else { return error.to_string() };
     match why {
         CertificateError::UnknownIssuer => "it is not signed by a trusted CA".to_owned(),
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired, by this machine's clock".to_owned(),
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "it has expired, by this machine's clock".to_owned()
+        }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet, by this machine's clock".to_owned()
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "it lacks the extended key usages serverAuth and clientAuth, which a node needs".to_owned()
+            "it lacks the extended key usages serverAuth and clientAuth, which a node needs"
+                .to_owned()
         }
         other => other.to_string(),
     }
@@ -219,9 +244,11 @@ fn describe_error(error: &Error) -> String {
 /// Finds the pinned CA in the server's chain and returns it as the only root.
 fn pinned(presented: &[CertificateDer<'_>], pin: &[u8; 16]) -> Result<RootCertStore, Error> {
     let is_pinned = |der: &&CertificateDer<'_>| {
-        fingerprint(der).0.starts_with(pin) && certificate::parse_x509(der).is_ok_and(|x509| certificate::is_authority(&x509))
+        fingerprint(der).0.starts_with(pin)
+            && certificate::parse_x509(der).is_ok_and(|x509| certificate::is_authority(&x509))
     };
-    let not_pinned = || Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(NotPinned))));
+    let not_pinned =
+        || Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(NotPinned))));
     let authority = presented.iter().find(is_pinned).ok_or_else(not_pinned)?;
     let mut roots = RootCertStore::empty();
     roots.add(authority.clone().into_owned()).map_err(|_| not_pinned())?;

@@ -40,7 +40,8 @@ impl Announcements {
     pub fn push<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         for (interface, vip) in places {
             let queue = self.0.entry(interface.clone()).or_default();
-            let to = if queue.announced.contains(vip) { &mut queue.repeats } else { &mut queue.new };
+            let to =
+                if queue.announced.contains(vip) { &mut queue.repeats } else { &mut queue.new };
             to.insert(*vip);
         }
     }
@@ -59,7 +60,9 @@ impl Announcements {
     /// Returns the VIPs to announce now, by interface, and marks them as announced.
     pub fn take_due(&mut self, now: BootInstant) -> Vec<(String, Vec<IpAddr>)> {
         let due = self.0.iter_mut().map(|(interface, queue)| (interface, queue.take_due(now)));
-        due.filter(|(_, vips)| !vips.is_empty()).map(|(interface, vips)| (interface.clone(), vips)).collect()
+        due.filter(|(_, vips)| !vips.is_empty())
+            .map(|(interface, vips)| (interface.clone(), vips))
+            .collect()
     }
 
     /// Time of the next due announcement, if any is pending.
@@ -84,7 +87,9 @@ impl Queue {
             return due;
         }
         while self.refilled_at.saturating_since(now) + INTERVAL <= INTERVAL * BURST {
-            let Some(vip) = self.new.pop_first().or_else(|| self.repeats.pop_first()) else { break };
+            let Some(vip) = self.new.pop_first().or_else(|| self.repeats.pop_first()) else {
+                break;
+            };
             self.announced.insert(vip);
             self.refilled_at = self.refilled_at.max(now) + INTERVAL;
             due.push(vip);
@@ -136,9 +141,15 @@ mod tests {
             queue.push(&on("eth0", 0..count));
             let log = drain(&mut queue, 0);
             assert!(log.last().unwrap().0 <= limit, "{count}: {log:?}");
-            assert_eq!(log.iter().flat_map(|(_, vips)| vips).copied().collect::<Vec<_>>(), vips(0..count));
+            assert_eq!(
+                log.iter().flat_map(|(_, vips)| vips).copied().collect::<Vec<_>>(),
+                vips(0..count)
+            );
             assert!(log[1..].iter().all(|(_, vips)| vips.len() <= 8));
-            assert!(log.windows(2).all(|pair| pair[0].0 + 1000 <= pair[1].0 || pair[1].1.len() < 8), "{log:?}");
+            assert!(
+                log.windows(2).all(|pair| pair[0].0 + 1000 <= pair[1].0 || pair[1].1.len() < 8),
+                "{log:?}"
+            );
         }
     }
 
@@ -149,13 +160,18 @@ mod tests {
         assert_eq!(queue.take_due(at(0)).len(), 1);
         queue.push(&on("eth0", 0..10));
         queue.push(&on("eth0", 100..110));
-        let released = vips(105..107).into_iter().chain(vips(3..4)).map(|vip| ("eth0".to_owned(), vip));
+        let released =
+            vips(105..107).into_iter().chain(vips(3..4)).map(|vip| ("eth0".to_owned(), vip));
         queue.cancel(&released.collect::<Vec<_>>());
-        let sent: Vec<IpAddr> = drain(&mut queue, 0).into_iter().flat_map(|(_, vips)| vips).collect();
+        let sent: Vec<IpAddr> =
+            drain(&mut queue, 0).into_iter().flat_map(|(_, vips)| vips).collect();
         assert_eq!(sent, [vips(100..105), vips(107..110), vips(0..3), vips(4..10)].concat());
         // A reinstalled VIP counts as new.
         queue.push(&on("eth0", 0..4));
-        assert_eq!(queue.take_due(at(20_000)), [("eth0".to_owned(), [vips(3..4), vips(0..3)].concat())]);
+        assert_eq!(
+            queue.take_due(at(20_000)),
+            [("eth0".to_owned(), [vips(3..4), vips(0..3)].concat())]
+        );
     }
 
     #[test]
@@ -163,7 +179,8 @@ mod tests {
         let mut queue = Announcements::default();
         queue.push(&on("eth0", 0..100));
         queue.push(&on("eth1", 0..100));
-        let sent: Vec<usize> = queue.take_due(at(0)).into_iter().map(|(_, vips)| vips.len()).collect();
+        let sent: Vec<usize> =
+            queue.take_due(at(0)).into_iter().map(|(_, vips)| vips.len()).collect();
         assert_eq!((sent, queue.take_due(at(0)).len()), (vec![64, 64], 0));
     }
 }

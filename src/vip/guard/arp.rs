@@ -1,8 +1,8 @@
 //! Builds and parses ARP frames (RFC 826, RFC 5227), and schedules gratuitous ARP.
 
+use crate::lease::ArpKind;
 use lvs_base::clock::BootInstant;
 use lvs_model::Mac;
-use crate::lease::ArpKind;
 use std::{net::Ipv4Addr, time::Duration};
 
 pub const FRAME_BYTES: usize = 42;
@@ -54,9 +54,23 @@ pub fn classify(frame: &[u8]) -> Option<(Ipv4Addr, Mac, ArpKind)> {
 /// EtherType ARP, hardware type Ethernet, protocol IPv4, and their address lengths.
 const HEADER: [u8; 8] = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4];
 
-fn frame(operation: u16, mac: Mac, own: Ipv4Addr, target: Mac, wanted: Ipv4Addr) -> [u8; FRAME_BYTES] {
-    let fields: [&[u8]; 8] =
-        [&BROADCAST.0, &mac.0, &HEADER, &operation.to_be_bytes(), &mac.0, &own.octets(), &target.0, &wanted.octets()];
+fn frame(
+    operation: u16,
+    mac: Mac,
+    own: Ipv4Addr,
+    target: Mac,
+    wanted: Ipv4Addr,
+) -> [u8; FRAME_BYTES] {
+    let fields: [&[u8]; 8] = [
+        &BROADCAST.0,
+        &mac.0,
+        &HEADER,
+        &operation.to_be_bytes(),
+        &mac.0,
+        &own.octets(),
+        &target.0,
+        &wanted.octets(),
+    ];
     fields.concat().try_into().expect("the fields of an ARP frame are 42 bytes")
 }
 
@@ -119,26 +133,46 @@ mod tests {
     fn announcements_match_rfc_layout() {
         let [request, reply] = announcements(Mac([2, 0, 0, 0, 0, 1]), Ipv4Addr::new(192, 0, 2, 10));
         let hex = |frame: [u8; FRAME_BYTES]| frame.map(|byte| format!("{byte:02x}")).concat();
-        let ethernet = "ffffffffffff".to_owned() + "020000000001" + "0806" + "0001" + "0800" + "06" + "04";
-        assert_eq!(hex(request), ethernet.clone() + "0001" + "020000000001" + "c000020a" + "000000000000" + "c000020a");
-        assert_eq!(hex(reply), ethernet + "0002" + "020000000001" + "c000020a" + "020000000001" + "c000020a");
+        let ethernet =
+            "ffffffffffff".to_owned() + "020000000001" + "0806" + "0001" + "0800" + "06" + "04";
+        assert_eq!(
+            hex(request),
+            ethernet.clone() + "0001" + "020000000001" + "c000020a" + "000000000000" + "c000020a"
+        );
+        assert_eq!(
+            hex(reply),
+            ethernet + "0002" + "020000000001" + "c000020a" + "020000000001" + "c000020a"
+        );
     }
 
     #[test]
     fn probes_queries_and_claims_are_classified() {
-        let (me, other, vip) = (Mac([2, 0, 0, 0, 0, 1]), Mac([2, 0, 0, 0, 0, 2]), Ipv4Addr::new(192, 0, 2, 10));
+        let (me, other, vip) =
+            (Mac([2, 0, 0, 0, 0, 1]), Mac([2, 0, 0, 0, 0, 2]), Ipv4Addr::new(192, 0, 2, 10));
         let probe = probe(me, vip);
         assert_eq!(probe[20..42], [&[0, 1][..], &me.0, &[0; 4], &[0; 6], &vip.octets()].concat());
         assert_eq!(sender(&probe), None);
         let answer = frame(REPLY, other, vip, me, Ipv4Addr::UNSPECIFIED);
         assert_eq!(sender(&answer), Some((vip, other)));
-        assert_eq!(sender(&[&answer[..], &[0; 18]].concat()), Some((vip, other)), "padded to the minimum frame size");
+        assert_eq!(
+            sender(&[&answer[..], &[0; 18]].concat()),
+            Some((vip, other)),
+            "padded to the minimum frame size"
+        );
         assert_eq!(sender(&answer[..41]), None);
         assert_eq!(classify(&probe), Some((vip, me, ArpKind::Probe)));
         assert_eq!(classify(&answer), Some((vip, other, ArpKind::Claim)));
-        assert_eq!(classify(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)), None, "only a request can be a probe");
+        assert_eq!(
+            classify(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)),
+            None,
+            "only a request can be a probe"
+        );
         assert_eq!(classify(&probe[..41]), None);
-        assert_eq!((sender(&query(me, vip)), classify(&query(me, vip))), (None, None), "a query is neither a claim nor a probe");
+        assert_eq!(
+            (sender(&query(me, vip)), classify(&query(me, vip))),
+            (None, None),
+            "a query is neither a claim nor a probe"
+        );
         let mut other_type = answer;
         other_type[13] = 0;
         assert_eq!(sender(&other_type), None);

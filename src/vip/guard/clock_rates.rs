@@ -100,11 +100,19 @@ impl ClockRates {
     }
 
     /// Records a datagram's timestamps. Returns true if any assessment changed.
-    pub fn record(&mut self, from: NodeId, session: u64, stamp: ClockStamp, now: BootInstant) -> bool {
+    pub fn record(
+        &mut self,
+        from: NodeId,
+        session: u64,
+        stamp: ClockStamp,
+        now: BootInstant,
+    ) -> bool {
         let not_before = BootInstant::from_boot(Duration::from_nanos(stamp.heard_ns));
         let is_known = self.peers.contains_key(&from) || self.peers.len() < MAX_PEERS;
-        let (earlier, read) = (Duration::from_nanos(stamp.heard_at_ns), Duration::from_nanos(stamp.read_ns));
-        if stamp.heard_ns == 0 || not_before > now || earlier > read || from == self.me || !is_known {
+        let (earlier, read) =
+            (Duration::from_nanos(stamp.heard_at_ns), Duration::from_nanos(stamp.read_ns));
+        if stamp.heard_ns == 0 || not_before > now || earlier > read || from == self.me || !is_known
+        {
             return false;
         }
         let sample = Sample { earlier, not_before, read, not_after: now };
@@ -179,9 +187,12 @@ impl Peer {
     /// Two consecutive windows must agree. A clock that only jumped, after a suspend or pause,
     /// deviates in just one.
     fn estimate(&self, now: BootInstant) -> Rate {
-        let is_silent = self.samples.back().is_none_or(|newest| now - newest.not_after >= PEER_TIMEOUT);
+        let is_silent =
+            self.samples.back().is_none_or(|newest| now - newest.not_after >= PEER_TIMEOUT);
         // Skip the newest sample: a more precise one may still arrive in its second.
-        let Some(last) = self.samples.iter().rev().nth(1).filter(|_| !is_silent) else { return Rate::Unknown };
+        let Some(last) = self.samples.iter().rev().nth(1).filter(|_| !is_silent) else {
+            return Rate::Unknown;
+        };
         let Some((middle, later)) = self.window_ending_at(last) else { return self.rate };
         let Some((_, earlier)) = self.window_ending_at(middle) else { return self.rate };
         Rate::from_windows([earlier, later]).unwrap_or(self.rate)
@@ -189,7 +200,11 @@ impl Peer {
 
     /// The latest sample before `end` that bounds the rate tightly enough.
     fn window_ending_at(&self, end: &Sample) -> Option<(&Sample, Bounds)> {
-        let in_time = self.samples.iter().rev().skip_while(|begin| begin.not_after + MIN_WINDOW > end.not_before);
+        let in_time = self
+            .samples
+            .iter()
+            .rev()
+            .skip_while(|begin| begin.not_after + MIN_WINDOW > end.not_before);
         in_time
             .take_while(|begin| begin.not_after + MAX_WINDOW >= end.not_before)
             .find_map(|begin| Some((begin, bounds(begin, end)?)))
@@ -205,7 +220,9 @@ fn bounds(begin: &Sample, end: &Sample) -> Option<Bounds> {
     let min_ppm = faster_ppm(begin.earlier, end.read, end.not_after - begin.not_before)?;
     let max_ppm = faster_ppm(begin.read, end.earlier, end.not_before - begin.not_after)?;
     // Forged timestamps can put the upper bound below the lower one.
-    (0..=MAX_UNCERTAINTY_PPM).contains(&max_ppm.saturating_sub(min_ppm)).then_some(Bounds { min_ppm, max_ppm })
+    (0..=MAX_UNCERTAINTY_PPM)
+        .contains(&max_ppm.saturating_sub(min_ppm))
+        .then_some(Bounds { min_ppm, max_ppm })
 }
 
 #[cfg(test)]

@@ -16,7 +16,11 @@ pub struct ClockMonitor {
 
 impl ClockMonitor {
     pub fn new(me: NodeId) -> Self {
-        Self { rates: ClockRates::new(me), reported_peers: BTreeMap::new(), reported_own: OwnClock::Good }
+        Self {
+            rates: ClockRates::new(me),
+            reported_peers: BTreeMap::new(),
+            reported_own: OwnClock::Good,
+        }
     }
 
     /// Current clock problems. If the local clock is wrong, peers that differ from it are not
@@ -25,8 +29,9 @@ impl ClockMonitor {
         match self.reported_own.deviation() {
             Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
             None => {
-                let of_peer =
-                    |(node, rate): (&NodeId, &Rate)| Some(GuardProblem::PeerClock { node: *node, deviation: describe(*rate)? });
+                let of_peer = |(node, rate): (&NodeId, &Rate)| {
+                    Some(GuardProblem::PeerClock { node: *node, deviation: describe(*rate)? })
+                };
                 self.reported_peers.iter().filter_map(of_peer).collect()
             }
         }
@@ -39,7 +44,9 @@ impl ClockMonitor {
             let before = self.reported_peers.insert(node, rate).unwrap_or(Rate::Unknown);
             match describe(rate) {
                 _ if rate.same_kind(before) => (),
-                Some(rate) => tracing::warn!(%node, rate, "peer clock rate differs from the local clock"),
+                Some(rate) => {
+                    tracing::warn!(%node, rate, "peer clock rate differs from the local clock")
+                }
                 None if rate == Rate::Within && describe(before).is_some() => {
                     tracing::info!(%node, "peer clock rate is back to normal");
                 }
@@ -48,7 +55,9 @@ impl ClockMonitor {
         }
         let changed = !own.same_kind(std::mem::replace(&mut self.reported_own, own));
         match own.problem() {
-            Some(why) if changed => tracing::error!(why, "local clock rate is wrong; releasing VIPs to other directors"),
+            Some(why) if changed => {
+                tracing::error!(why, "local clock rate is wrong; releasing VIPs to other directors")
+            }
             None if changed => tracing::info!("local clock rate is back to normal"),
             _ => (),
         }

@@ -1,10 +1,13 @@
 //! Effects of `Leases`, which the executor applies.
 
 use super::placement::{Placement, VirtualLink};
+use crate::{
+    lease::LeaseMessage,
+    vrrp::{ChecksumForm, Trailer},
+};
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
 use lvs_model::{VipName, vrrp_router::Advertisement};
-use crate::{lease::LeaseMessage, vrrp::{ChecksumForm, Trailer}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -25,10 +28,7 @@ pub enum HeldBy {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a lease message.
-    Send {
-        to: SocketAddr,
-        message: LeaseMessage,
-    },
+    Send { to: SocketAddr, message: LeaseMessage },
     /// Add or refresh addresses for the duration of the lease. Emitted on a renewal only if their
     /// kernel lifetime would end too early.
     Install {
@@ -68,10 +68,7 @@ pub enum Effect {
     },
     /// Close the fence for ARP and neighbour discovery and stop announcing, but keep forwarding
     /// packets. Confirm with `LeaseEvent::Closed` or `LeaseEvent::Unfenced`.
-    Close {
-        group: VipName,
-        places: BTreeSet<Placement>,
-    },
+    Close { group: VipName, places: BTreeSet<Placement> },
     /// Probe for other owners of these addresses. Report `LeaseEvent::ProbeFailed` if that fails or
     /// there is nothing to probe.
     Probe {
@@ -91,18 +88,21 @@ pub enum Effect {
         checksum: ChecksumForm,
     },
     /// Announce the VIPs by gratuitous ARP or neighbour advertisement.
-    Announce {
-        group: VipName,
-        places: BTreeSet<Placement>,
-    },
+    Announce { group: VipName, places: BTreeSet<Placement> },
 }
 
 impl Effect {
     /// Returns true for effects of ordinary renewals, which change no reported state.
     pub fn is_routine(&self) -> bool {
         match self {
-            Effect::Send { .. } | Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => true,
-            Effect::Install { .. } | Effect::Remove { .. } | Effect::Close { .. } | Effect::Announce { .. } => false,
+            Effect::Send { .. }
+            | Effect::Extend { .. }
+            | Effect::Probe { .. }
+            | Effect::Advertise { .. } => true,
+            Effect::Install { .. }
+            | Effect::Remove { .. }
+            | Effect::Close { .. }
+            | Effect::Announce { .. } => false,
         }
     }
 }

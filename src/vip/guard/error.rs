@@ -30,20 +30,16 @@ pub enum GuardError {
     )]
     ThreadBlocked(&'static str),
     #[error("cannot listen on {listen} (udp): is another lvs-agent running?")]
-    Listen {
-        listen: SocketAddr,
-        source: std::io::Error,
-    },
+    Listen { listen: SocketAddr, source: std::io::Error },
     /// Leftover addresses could not be listed or removed. The guard does not start if a VIP might
     /// remain.
     #[error("cannot remove VIPs left by a previous run")]
     Sweep(#[source] AddressError),
     /// The record of installed addresses is unreadable.
-    #[error("cannot read {path}: if it is corrupt, remove the addresses it lists by hand and then delete it")]
-    VipFile {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    #[error(
+        "cannot read {path}: if it is corrupt, remove the addresses it lists by hand and then delete it"
+    )]
+    VipFile { path: PathBuf, source: std::io::Error },
 }
 
 /// An error that keeps the guard from signing datagrams as this node.

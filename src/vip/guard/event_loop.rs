@@ -18,20 +18,24 @@ use super::{
     group_state::FallbackRole,
     identity::Identity,
     io::{
-        environment::OtherBuild, kernel_thread::Completion, notify::ServiceManager, socket::Incoming, timer::BootTimer,
-        vip_file::VipFile, watch::InterfaceWatcher, worker::WorkerActivity, workers::Workers,
+        environment::OtherBuild, kernel_thread::Completion, notify::ServiceManager,
+        socket::Incoming, timer::BootTimer, vip_file::VipFile, watch::InterfaceWatcher,
+        worker::WorkerActivity, workers::Workers,
     },
     leases::{LeaseEvent, Leases, Moment},
     options::GuardOptions,
     other_routers::OtherRouters,
     protocol::{PREPARE_STOP, ToWorker},
     report::StatusReporter,
-    supervisor::{Supervisor, WorkerEvent, SupervisorEffect},
+    supervisor::{Supervisor, SupervisorEffect, WorkerEvent},
     switchover::{SwitchoverTimer, arp_interest},
     wakeup::{Stopping, Wakeup},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}};
-use lvs_model::{Holding, HoldBlockers, Ownership, PublicKey, VipName};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    errors::with_sources,
+};
+use lvs_model::{HoldBlockers, Holding, Ownership, PublicKey, VipName};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -86,7 +90,11 @@ pub(super) struct EventLoop {
 }
 
 impl EventLoop {
-    pub(super) fn new(options: GuardOptions, executor: Executor, vip_file: VipFile) -> std::io::Result<Self> {
+    pub(super) fn new(
+        options: GuardOptions,
+        executor: Executor,
+        vip_file: VipFile,
+    ) -> std::io::Result<Self> {
         let started = BootClock.now();
         let manager = ServiceManager::from_environment();
         Ok(Self {
@@ -133,7 +141,11 @@ impl EventLoop {
             let wakeup = self.wait(signals).await?;
             self.netlink_was_last = matches!(wakeup, Wakeup::Network);
             self.dirty |= match &wakeup {
-                Wakeup::Datagram(_) | Wakeup::Deadline | Wakeup::Network | Wakeup::Arp | Wakeup::Vrrp => false,
+                Wakeup::Datagram(_)
+                | Wakeup::Deadline
+                | Wakeup::Network
+                | Wakeup::Arp
+                | Wakeup::Vrrp => false,
                 Wakeup::Kernel(Completion::Effect { is_routine, .. }) => !is_routine,
                 Wakeup::Terminate | Wakeup::Reload | Wakeup::Worker(_) | Wakeup::Kernel(_) => true,
             };
@@ -165,7 +177,10 @@ impl EventLoop {
     /// Waits for the next event. All arms are cancel-safe and ordered by urgency: a removed VIP is
     /// released first, a datagram flood delays neither deadlines nor the worker, and a netlink
     /// flood delays a datagram by at most one turn.
-    async fn wait(&mut self, [terminate, interrupt, hang_up]: &mut [Signal; 3]) -> Result<Wakeup, GuardError> {
+    async fn wait(
+        &mut self,
+        [terminate, interrupt, hang_up]: &mut [Signal; 3],
+    ) -> Result<Wakeup, GuardError> {
         let deadline = self.deadline();
         Ok(tokio::select! {
             biased;
@@ -186,14 +201,25 @@ impl EventLoop {
     fn deadline(&self) -> Option<BootInstant> {
         let leases = self.leases.as_ref().and_then(Leases::deadline);
         let watch = self.watch.deadline(self.executor.is_busy());
-        [leases, self.executor.announcer.deadline(), watch, self.slow_deadline()].into_iter().flatten().min()
+        [leases, self.executor.announcer.deadline(), watch, self.slow_deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Deadlines that may change the reported state. Leases and the interface watcher set `dirty`
     /// themselves.
     fn slow_deadline(&self) -> Option<BootInstant> {
-        let retired_by = self.stopping.filter(|stopping| !stopping.worker_stopping).map(|stopping| stopping.retired_by);
-        let rare = [self.executor.deadline(), self.supervisor.deadline(), retired_by, self.report.deadline()];
+        let retired_by = self
+            .stopping
+            .filter(|stopping| !stopping.worker_stopping)
+            .map(|stopping| stopping.retired_by);
+        let rare = [
+            self.executor.deadline(),
+            self.supervisor.deadline(),
+            retired_by,
+            self.report.deadline(),
+        ];
         rare.into_iter().flatten().min()
     }
 
@@ -214,7 +240,10 @@ impl EventLoop {
         if self.supervisor.deadline().is_some_and(|deadline| deadline <= now) {
             self.worker_event(WorkerEvent::Tick);
         }
-        if self.stopping.is_some_and(|stopping| now >= stopping.retired_by || !self.supervisor.is_running()) {
+        if self
+            .stopping
+            .is_some_and(|stopping| now >= stopping.retired_by || !self.supervisor.is_running())
+        {
             self.retire_to_stop();
         }
         let all_retired = self.leases.as_ref().is_none_or(Leases::all_retired);
@@ -236,9 +265,20 @@ impl EventLoop {
     fn begin_stopping(&mut self) {
         tracing::info!("guard shutting down");
         self.manager.stopping();
-        self.stopping = Some(Stopping { is_preparing: true, retired_by: BootClock.now() + PREPARE_STOP, worker_stopping: false });
-        let holds = self.leases.as_ref().is_some_and(|leases| leases.ownership().values().any(Holding::is_held));
-        if holds && self.greeted && self.not_started.is_none() { self.send(ToWorker::AboutToStop) } else { self.retire_to_stop() }
+        self.stopping = Some(Stopping {
+            is_preparing: true,
+            retired_by: BootClock.now() + PREPARE_STOP,
+            worker_stopping: false,
+        });
+        let holds = self
+            .leases
+            .as_ref()
+            .is_some_and(|leases| leases.ownership().values().any(Holding::is_held));
+        if holds && self.greeted && self.not_started.is_none() {
+            self.send(ToWorker::AboutToStop)
+        } else {
+            self.retire_to_stop()
+        }
     }
 
     fn retire_to_stop(&mut self) {
@@ -265,7 +305,9 @@ impl EventLoop {
         leases.step(event, current_moment(), &mut self.effects);
         while let Some(effect) = self.effects.pop_front() {
             self.dirty |= !effect.is_routine();
-            self.switchover.iter_mut().for_each(|switchover| switchover.observe_effect(&effect, BootClock.now()));
+            self.switchover
+                .iter_mut()
+                .for_each(|switchover| switchover.observe_effect(&effect, BootClock.now()));
             let Some(result) = self.executor.perform(effect) else { continue };
             // A failed effect may need reporting.
             self.dirty = true;
@@ -283,9 +325,15 @@ impl EventLoop {
         let is_listed = matches!(done, Completion::Listed(_));
         match &done {
             Completion::Listed(listed) => self.watch.finish_dump(listed.clone(), BootClock.now()),
-            Completion::UnexpectedRemoved(stray, result) => self.on_unexpected_removed(stray, result.clone()),
+            Completion::UnexpectedRemoved(stray, result) => {
+                self.on_unexpected_removed(stray, result.clone())
+            }
             Completion::Restored(drift) => self.send_drift(drift.clone()),
-            Completion::Effect { .. } | Completion::Fence(_) | Completion::FenceFallback(_) | Completion::Closed(_) | Completion::Died(_) => {}
+            Completion::Effect { .. }
+            | Completion::Fence(_)
+            | Completion::FenceFallback(_)
+            | Completion::Closed(_)
+            | Completion::Died(_) => {}
         }
         if let Some(event) = self.executor.complete(done)? {
             self.lease_event(event);
@@ -314,9 +362,12 @@ impl EventLoop {
                     }
                 }
                 // Outside a cluster the worker never gets a configuration.
-                SupervisorEffect::BecomeLastResort | SupervisorEffect::BecomeHealthy if self.leases.is_none() => {}
+                SupervisorEffect::BecomeLastResort | SupervisorEffect::BecomeHealthy
+                    if self.leases.is_none() => {}
                 SupervisorEffect::BecomeLastResort => {
-                    tracing::warn!("worker down for too long; handing VIPs to directors with a running worker");
+                    tracing::warn!(
+                        "worker down for too long; handing VIPs to directors with a running worker"
+                    );
                     self.lease_event(LeaseEvent::WorkerAlive(false));
                 }
                 SupervisorEffect::BecomeHealthy => self.lease_event(LeaseEvent::WorkerAlive(true)),
@@ -344,8 +395,11 @@ impl EventLoop {
                 self.worker_event(WorkerEvent::ProtocolError);
             }
             WorkerActivity::Exited(status) => {
-                self.other_build = status.as_ref().is_ok_and(|status| status.code() == Some(OtherBuild::EXIT.into()));
-                let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
+                self.other_build = status
+                    .as_ref()
+                    .is_ok_and(|status| status.code() == Some(OtherBuild::EXIT.into()));
+                let status =
+                    status.map_or_else(|error| error.to_string(), |status| status.to_string());
                 if self.stopping.is_some() {
                     tracing::info!(status, "worker exited");
                 } else {

@@ -10,7 +10,7 @@ use super::{
         announce::Announcer,
         arp_watch::ArpWatch,
         fence_thread::FenceThread,
-        kernel_thread::{Completions, Completion},
+        kernel_thread::{Completion, Completions},
         mailbox::Mailbox,
         outbox::Outbox,
         socket::LeaseSocket,
@@ -23,8 +23,17 @@ use super::{
     problem::GuardProblem,
     unexpected_addresses::UnexpectedAddress,
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}};
-use lvs_dataplane::kernel::{fence::Packets, io::{address::{AddressError, Addresses}, fence}};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    errors::with_sources,
+};
+use lvs_dataplane::kernel::{
+    fence::Packets,
+    io::{
+        address::{AddressError, Addresses},
+        fence,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::ErrorKind,
@@ -90,13 +99,17 @@ pub(super) struct Executor {
 impl Executor {
     /// Starts the threads, which inherit the calling thread's capabilities and priority.
     pub(super) fn start(socket: LeaseSocket, recorded: Placed) -> Result<Self, GuardError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(GuardError::Runtime)?;
         let addresses = {
             let _within = runtime.enter();
             Addresses::open().map_err(GuardError::Sweep)?
         };
         let (sender, completion) = Completions::channel();
-        let addresses = start_addresses(runtime, addresses, sender.clone()).map_err(GuardError::Runtime)?;
+        let addresses =
+            start_addresses(runtime, addresses, sender.clone()).map_err(GuardError::Runtime)?;
         let fence = FenceThread::start(sender, addresses.clone()).map_err(GuardError::Runtime)?;
         Ok(Self {
             addresses,
@@ -123,7 +136,9 @@ impl Executor {
     /// Binding comes first, so that a second agent on this machine fails before it removes the
     /// first one's VIPs. Nothing is sent before the sweep.
     pub(super) async fn listen(&mut self) -> Result<bool, GuardError> {
-        let (listen, Some(startup)) = (self.socket.listen, &mut self.startup) else { return Ok(true) };
+        let (listen, Some(startup)) = (self.socket.listen, &mut self.startup) else {
+            return Ok(true);
+        };
         match self.socket.bind() {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
                 if startup.next.replace(BootClock.now() + ADDRESS_POLL_INTERVAL).is_none() {
@@ -135,7 +150,9 @@ impl Executor {
         }
         let recorded = startup.recorded.clone();
         let has_recorded = !recorded.is_empty();
-        self.wait_for(|answer| Request::Sweep(recorded, answer)).await?.map_err(GuardError::Sweep)?;
+        self.wait_for(|answer| Request::Sweep(recorded, answer))
+            .await?
+            .map_err(GuardError::Sweep)?;
         if has_recorded {
             // Blocking is harmless here: there are no leases or votes yet.
             fence::remove_stale_fence();
@@ -160,7 +177,9 @@ impl Executor {
 
     /// Describes what startup is waiting for, if anything.
     pub(super) fn waits_for(&self) -> Option<String> {
-        self.startup.as_ref().map(|_| format!("waiting for address {} to appear on this machine", self.socket.listen.ip()))
+        self.startup.as_ref().map(|_| {
+            format!("waiting for address {} to appear on this machine", self.socket.listen.ip())
+        })
     }
 
     /// Applies or queues one effect, and returns any immediate result for the leases. Address
@@ -174,13 +193,29 @@ impl Executor {
                 self.outbox.push(to, &message);
                 None
             }
-            Effect::Install { ref group, ref places, ref link, ref kept, ref stale, until, packets, .. } => {
+            Effect::Install {
+                ref group,
+                ref places,
+                ref link,
+                ref kept,
+                ref stale,
+                until,
+                packets,
+                ..
+            } => {
                 self.last_request += 1;
                 self.announcer.set_macs(places, link.as_ref());
                 self.announcer.queue.cancel(stale);
                 let extra_lifetime = self.extra_lifetime();
-                let (group, after) = (group.clone(), self.open_fence(places, kept, (until, extra_lifetime), packets));
-                self.submit(|queue, request| queue.install(group, after, request), effect, extra_lifetime);
+                let (group, after) = (
+                    group.clone(),
+                    self.open_fence(places, kept, (until, extra_lifetime), packets),
+                );
+                self.submit(
+                    |queue, request| queue.install(group, after, request),
+                    effect,
+                    extra_lifetime,
+                );
                 None
             }
             Effect::Extend { until } => {
@@ -193,23 +228,42 @@ impl Executor {
                 places.iter().for_each(|(_, vip)| self.fence.close(*vip));
                 self.announcer.queue.cancel(places);
                 let group = group.clone();
-                self.pending -= self.submit(|queue, request| queue.remove(Some(&group), request), effect, Duration::ZERO);
+                self.pending -= self.submit(
+                    |queue, request| queue.remove(Some(&group), request),
+                    effect,
+                    Duration::ZERO,
+                );
                 None
             }
             Effect::Close { group, places } => {
                 self.announcer.queue.cancel(&places);
-                let is_fenced = self.fence_error.is_none() && places.iter().all(|(_, vip)| self.opened.contains_key(vip));
+                let is_fenced = self.fence_error.is_none()
+                    && places.iter().all(|(_, vip)| self.opened.contains_key(vip));
                 if is_fenced {
                     self.fence.hand_over(group, places.into_iter().map(|(_, vip)| vip));
                 }
                 (!is_fenced).then_some(LeaseEvent::Unfenced)
             }
             Effect::Probe { group, vips } => {
-                let probed = vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
+                let probed =
+                    vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
                 (probed == 0 || probed < vips.len()).then_some(LeaseEvent::ProbeFailed(group))
             }
-            Effect::Advertise { group, interface, source, to, advertisement, trailer, checksum } => {
-                let unsent = self.vrrp.send(interface, source, &to, (&advertisement, trailer.as_ref(), checksum));
+            Effect::Advertise {
+                group,
+                interface,
+                source,
+                to,
+                advertisement,
+                trailer,
+                checksum,
+            } => {
+                let unsent = self.vrrp.send(
+                    interface,
+                    source,
+                    &to,
+                    (&advertisement, trailer.as_ref(), checksum),
+                );
                 unsent.map(|(to, why)| LeaseEvent::AdvertFailed { group, to, why })
             }
             Effect::Announce { places, .. } => {
@@ -224,7 +278,10 @@ impl Executor {
     ///
     /// # Errors
     /// Fails if a thread has exited.
-    pub(super) fn complete(&mut self, completion: Completion) -> Result<Option<LeaseEvent>, GuardError> {
+    pub(super) fn complete(
+        &mut self,
+        completion: Completion,
+    ) -> Result<Option<LeaseEvent>, GuardError> {
         match completion {
             Completion::Effect { number, event, gone, .. } => {
                 self.pending -= 1;
@@ -282,8 +339,12 @@ impl Executor {
         match self.wait_for(|answer| Request::RemoveRemaining(places, answer)).await {
             Ok(Ok(())) => self.fence.end().await,
             // Leave the fence in place until its elements expire.
-            Ok(Err(error)) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
-            Err(error) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
+            Ok(Err(error)) => {
+                tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires")
+            }
+            Err(error) => {
+                tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires")
+            }
         }
     }
 
@@ -298,7 +359,12 @@ impl Executor {
         self.addresses.change(|queue| queue.push(Request::List));
     }
 
-    fn submit<R>(&mut self, enqueue: impl FnOnce(&mut KernelQueue<Request>, Request) -> R, effect: Effect, extra_lifetime: Duration) -> R {
+    fn submit<R>(
+        &mut self,
+        enqueue: impl FnOnce(&mut KernelQueue<Request>, Request) -> R,
+        effect: Effect,
+        extra_lifetime: Duration,
+    ) -> R {
         self.pending += 1;
         let request = Request::Effect { number: self.last_request, effect, extra_lifetime };
         self.addresses.change(|queue| enqueue(queue, request))
@@ -321,8 +387,13 @@ impl Executor {
     /// Extra address lifetime beyond the lease. Grows with the number of addresses to limit the
     /// refresh rate.
     fn extra_lifetime(&self) -> Duration {
-        let refreshes = u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MAX_REFRESHES_PER_SECOND;
-        if self.fence_error.is_some() { Duration::ZERO } else { EXTRA_LIFETIME.max(Duration::from_secs(1) * refreshes) }
+        let refreshes =
+            u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MAX_REFRESHES_PER_SECOND;
+        if self.fence_error.is_some() {
+            Duration::ZERO
+        } else {
+            EXTRA_LIFETIME.max(Duration::from_secs(1) * refreshes)
+        }
     }
 
     /// Opens the fence for addresses about to be added. Returns the fence change that the

@@ -7,24 +7,27 @@ use super::{
     placement::{Placement, VirtualLink},
     protocol::GroupSpec,
 };
+use crate::{
+    lease::{Fallback, Holder, HolderEffect, HolderState, LeaseMessage},
+    vrrp::RouterState,
+};
 use lvs_base::clock::{BootInstant, unix_ms};
 use lvs_dataplane::kernel::RoutingEntry;
 use lvs_model::{Holding, NodeId, VipName};
-use crate::{lease::{Fallback, Holder, HolderEffect, HolderState, LeaseMessage}, vrrp::RouterState};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 mod fallback;
-mod transfer;
-mod release;
-mod places;
 mod pending;
+mod places;
+mod release;
+mod transfer;
 mod virtual_router;
 mod vrrp;
 
 pub use fallback::FallbackRole;
 pub use release::LINGER_TIME;
 use virtual_router::VirtualRouter;
-pub use virtual_router::{ReceivedAdvertisement, Participation, VrrpEvent};
+pub use virtual_router::{Participation, ReceivedAdvertisement, VrrpEvent};
 
 /// Retry interval for a failed removal. Nothing is released until it succeeds; the address lifetime
 /// runs out meanwhile.
@@ -160,7 +163,8 @@ impl GroupState {
     pub fn set_spec(&mut self, spec: GroupSpec) {
         if self.spec.group != spec.group {
             self.install_error = None;
-            self.needs_install |= self.held.is_some() && self.spec.group.routing != spec.group.routing;
+            self.needs_install |=
+                self.held.is_some() && self.spec.group.routing != spec.group.routing;
         }
         self.fallback.set_candidates(spec.candidates.clone());
         self.virtual_router.iter_mut().for_each(|router| router.set_spec(&spec));
@@ -196,7 +200,10 @@ impl GroupState {
 
     /// Placements that this group may legitimately occupy. Empty while it is idle.
     pub fn claims(&self) -> BTreeSet<Placement> {
-        let is_idle = self.held.is_none() && self.installing.is_none() && self.removing.is_none() && self.placed.is_empty();
+        let is_idle = self.held.is_none()
+            && self.installing.is_none()
+            && self.removing.is_none()
+            && self.placed.is_empty();
         if is_idle { BTreeSet::new() } else { self.places() }
     }
 
@@ -216,14 +223,24 @@ impl GroupState {
     pub fn holding(&self) -> Holding {
         if let Some((priority, state, master, rivals)) = self.vrrp_status() {
             return match (self.held, state) {
-                (Some(Held { since_unix_ms, .. }), _) => Holding::Master { since_unix_ms, priority, rivals },
-                (None, RouterState::Backup) if self.install_error.is_none() => Holding::Backup { priority, master },
-                (None, RouterState::Backup | RouterState::Down | RouterState::Master) => Holding::NotHeld,
+                (Some(Held { since_unix_ms, .. }), _) => {
+                    Holding::Master { since_unix_ms, priority, rivals }
+                }
+                (None, RouterState::Backup) if self.install_error.is_none() => {
+                    Holding::Backup { priority, master }
+                }
+                (None, RouterState::Backup | RouterState::Down | RouterState::Master) => {
+                    Holding::NotHeld
+                }
             };
         }
         match self.held {
-            Some(Held { epoch, since_unix_ms, by_lease: true, .. }) => Holding::Held { epoch, since_unix_ms },
-            Some(Held { since_unix_ms, by_lease: false, .. }) => Holding::Fallback { since_unix_ms },
+            Some(Held { epoch, since_unix_ms, by_lease: true, .. }) => {
+                Holding::Held { epoch, since_unix_ms }
+            }
+            Some(Held { since_unix_ms, by_lease: false, .. }) => {
+                Holding::Fallback { since_unix_ms }
+            }
             None => Holding::NotHeld,
         }
     }
@@ -238,10 +255,17 @@ impl GroupState {
         let retry = self.removing.and_then(|removing| removing.retry_at);
         let announcement = self.held.map(|held| held.schedule.deadline());
         let install = self.install_due().or(self.install_deadline());
-        [self.holder_mut.deadline(), self.fallback.deadline(), self.vrrp_deadline(), retry, install, announcement]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.holder_mut.deadline(),
+            self.fallback.deadline(),
+            self.vrrp_deadline(),
+            retry,
+            install,
+            announcement,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Returns a due removal retry, installation or announcement.
@@ -257,7 +281,10 @@ impl GroupState {
         }
         let held = self.held.as_mut()?;
         // A group without addresses has nothing to announce.
-        held.schedule.take_due(now).then(|| self.announce_effect()).filter(|_| !self.placed.is_empty())
+        held.schedule
+            .take_due(now)
+            .then(|| self.announce_effect())
+            .filter(|_| !self.placed.is_empty())
     }
 
     /// Translates a holder effect into a message or a kernel effect.
@@ -265,21 +292,24 @@ impl GroupState {
         match effect {
             HolderEffect::Send { to, message } => Some(GroupEffect::Send(to, message)),
             HolderEffect::Extend { until, .. } if self.is_settled_until(until) => None,
-            HolderEffect::Extend { until, epoch } => self.translate(HolderEffect::Install { until, fresh: false, epoch }),
+            HolderEffect::Extend { until, epoch } => {
+                self.translate(HolderEffect::Install { until, fresh: false, epoch })
+            }
             HolderEffect::Install { until, fresh, epoch } if self.is_pending() => {
                 let upgraded = fresh && self.upgrade_to_lease(epoch);
                 self.install_later(until, upgraded, epoch);
                 None
             }
-            HolderEffect::Install { until, .. } if self.is_lingering() => self.restart_after_linger(until),
+            HolderEffect::Install { until, .. } if self.is_lingering() => {
+                self.restart_after_linger(until)
+            }
             HolderEffect::Install { until, fresh: true, epoch } if self.upgrade_to_lease(epoch) => {
                 Some(GroupEffect::Effect(self.install_and_announce(until, epoch)))
             }
             // A renewal within the address lifetimes needs only `Effect::Extend`, which covers all
             // groups.
-            HolderEffect::Install { until, fresh, epoch } => {
-                (fresh || !self.outlasts(until)).then(|| GroupEffect::Effect(self.install_effect(until, fresh, epoch)))
-            }
+            HolderEffect::Install { until, fresh, epoch } => (fresh || !self.outlasts(until))
+                .then(|| GroupEffect::Effect(self.install_effect(until, fresh, epoch))),
             HolderEffect::Remove { why } => self.release(why, None),
             HolderEffect::HandOver { why, by } => self.release(why, Some(by)),
         }
@@ -287,14 +317,25 @@ impl GroupState {
 
     /// Completes [`Effect::Install`]. The kernel keeps the addresses until at least `valid_until`,
     /// and failed to remove those in `left`.
-    pub fn installed(&mut self, now: BootInstant, unix: Duration, valid_until: BootInstant, left: BTreeSet<Placement>) {
-        let Some(Installing { epoch, by_lease, announce, stale, until }) = self.installing.take() else { return };
+    pub fn installed(
+        &mut self,
+        now: BootInstant,
+        unix: Duration,
+        valid_until: BootInstant,
+        left: BTreeSet<Placement>,
+    ) {
+        let Some(Installing { epoch, by_lease, announce, stale, until }) = self.installing.take()
+        else {
+            return;
+        };
         self.install_error = None;
-        let margin = if valid_until > until + STALL_MARGIN { STALL_MARGIN } else { LIFETIME_MARGIN };
+        let margin =
+            if valid_until > until + STALL_MARGIN { STALL_MARGIN } else { LIFETIME_MARGIN };
         self.valid_until = Some(valid_until.saturating_sub(margin));
         self.placed.retain(|place| !stale.contains(place) || left.contains(place));
         // The configuration may have changed in the meantime.
-        self.stale_due = self.has_stale().then(|| if left.is_empty() { now } else { now + REMOVAL_RETRY });
+        self.stale_due =
+            self.has_stale().then(|| if left.is_empty() { now } else { now + REMOVAL_RETRY });
         let schedule = AnnounceSchedule::start(now);
         match &mut self.held {
             None => {
@@ -344,16 +385,22 @@ impl GroupState {
     fn install_effect(&mut self, until: BootInstant, fresh: bool, epoch: u64) -> Effect {
         let places: BTreeSet<Placement> = self.wanted().collect();
         let stale: BTreeSet<Placement> = self.placed.difference(&places).cloned().collect();
-        let kept =
-            if fresh || self.held.is_none() { BTreeSet::new() } else { self.placed.intersection(&places).cloned().collect() };
+        let kept = if fresh || self.held.is_none() {
+            BTreeSet::new()
+        } else {
+            self.placed.intersection(&places).cloned().collect()
+        };
         let by_lease = self.holds();
         // Cancel any scheduled removal.
         self.removing = None;
         let announce = fresh || !places.is_subset(&self.placed);
-        self.installing = Some(Installing { epoch, by_lease, announce, stale: stale.clone(), until });
+        self.installing =
+            Some(Installing { epoch, by_lease, announce, stale: stale.clone(), until });
         // They may be present from now on, even if the installation fails.
         self.placed.extend(places.iter().cloned());
-        let routing = RoutingEntry::for_group(&self.spec.group, |address| places.iter().any(|(_, placed)| *placed == address));
+        let routing = RoutingEntry::for_group(&self.spec.group, |address| {
+            places.iter().any(|(_, placed)| *placed == address)
+        });
         Effect::Install {
             group: self.name(),
             places,
@@ -383,6 +430,9 @@ impl GroupState {
     }
 
     fn announce_effect(&self) -> Effect {
-        Effect::Announce { group: self.name(), places: self.configured_places().filter(|place| self.may_have(place.1)).collect() }
+        Effect::Announce {
+            group: self.name(),
+            places: self.configured_places().filter(|place| self.may_have(place.1)).collect(),
+        }
     }
 }

@@ -9,8 +9,12 @@ use super::{
     unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
 };
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::io::{address::LOOPBACK, changes::{Change, LinkState}, parent_index};
-use lvs_model::{NodeId, HoldBlockers, VipName, host_prefix};
+use lvs_dataplane::kernel::io::{
+    address::LOOPBACK,
+    changes::{Change, LinkState},
+    parent_index,
+};
+use lvs_model::{HoldBlockers, NodeId, VipName, host_prefix};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -132,7 +136,9 @@ impl InterfaceMonitor {
     /// dump.
     pub fn apply_event(&mut self, change: Change, now: BootInstant) -> bool {
         let known = match &change {
-            Change::Address { index, gone, .. } => *gone || self.links.name(*index).is_some() || self.virtual_links.contains_key(index),
+            Change::Address { index, gone, .. } => {
+                *gone || self.links.name(*index).is_some() || self.virtual_links.contains_key(index)
+            }
             Change::Link { .. } | Change::LinkGone { .. } => true,
         };
         self.apply(change, true, now);
@@ -170,13 +176,22 @@ impl InterfaceMonitor {
     pub fn set_groups(&mut self, specs: &[GroupSpec], me: NodeId) {
         (self.changed, self.links_changed) = (true, true);
         let addresses = |spec: &GroupSpec| {
-            spec.group.addresses.iter().map(|address| (*address, spec.group.name.clone())).collect::<Vec<_>>()
+            spec.group
+                .addresses
+                .iter()
+                .map(|address| (*address, spec.group.name.clone()))
+                .collect::<Vec<_>>()
         };
         self.groups = specs.iter().flat_map(addresses).collect();
-        self.silent = specs.iter().filter(|spec| spec.is_silent).map(|spec| spec.group.name.clone()).collect();
+        self.silent = specs
+            .iter()
+            .filter(|spec| spec.is_silent)
+            .map(|spec| spec.group.name.clone())
+            .collect();
         self.vrrp_bindings = specs.iter().filter_map(Self::vrrp_binding).collect();
         let eligible = specs.iter().filter(|spec| spec.candidates.contains(&me));
-        let interfaces = |spec: &GroupSpec| spec.group.interfaces().into_iter().map(str::to_owned).collect();
+        let interfaces =
+            |spec: &GroupSpec| spec.group.interfaces().into_iter().map(str::to_owned).collect();
         self.eligible = eligible.map(|spec| (spec.group.name.clone(), interfaces(spec))).collect();
     }
 
@@ -195,7 +210,9 @@ impl InterfaceMonitor {
         let unusable = |(group, interfaces): (&VipName, &BTreeSet<String>)| {
             let was = claims.held.contains_key(group) && !before.contains_key(group);
             let mut each = interfaces.iter();
-            let why = each.find_map(|interface| Some((interface.clone(), self.links.usable(interface, was, now).err()?)))?;
+            let why = each.find_map(|interface| {
+                Some((interface.clone(), self.links.usable(interface, was, now).err()?))
+            })?;
             Some((group.clone(), why))
         };
         self.blocked = self.eligible.iter().filter_map(unusable).collect();
@@ -204,7 +221,11 @@ impl InterfaceMonitor {
         }
         let to_restore = self.groups_to_restore(claims, now);
         let found = self.find_unexpected(&claims.ours);
-        Assessment { blocked: self.blockers(), to_restore, unexpected: self.unexpected.update(&found, now) }
+        Assessment {
+            blocked: self.blockers(),
+            to_restore,
+            unexpected: self.unexpected.update(&found, now),
+        }
     }
 
     /// Held groups with a missing address, or whose link flapped briefly, so that neighbours and
@@ -214,7 +235,9 @@ impl InterfaceMonitor {
         self.restored_at.retain(|group, _| claims.held.contains_key(group));
         self.next_restore = None;
         let mut to_restore = Vec::new();
-        for (group, places) in claims.held.iter().filter(|(group, _)| !self.blocked.contains_key(*group)) {
+        for (group, places) in
+            claims.held.iter().filter(|(group, _)| !self.blocked.contains_key(*group))
+        {
             let needs_restore = |(interface, address): &Placement| {
                 let index = self.links.index(interface);
                 index.is_some_and(|index| flapped.contains(&index) || !self.has(index, *address))
@@ -222,7 +245,12 @@ impl InterfaceMonitor {
             if !places.iter().any(needs_restore) {
                 continue;
             }
-            match self.restored_at.get(group).map(|last| *last + RESTORE_INTERVAL).filter(|next| now < *next) {
+            match self
+                .restored_at
+                .get(group)
+                .map(|last| *last + RESTORE_INTERVAL)
+                .filter(|next| now < *next)
+            {
                 Some(next) => self.next_restore = self.next_restore.into_iter().chain([next]).min(),
                 None => {
                     self.restored_at.insert(group.clone(), now);
@@ -236,22 +264,26 @@ impl InterfaceMonitor {
     /// Returns true if the VIP is on the interface or on one of its virtual links.
     fn has(&self, interface: u32, vip: IpAddr) -> bool {
         let is_on = |index: u32| self.addresses.contains(&(index, vip, host_prefix(&vip)));
-        is_on(interface) || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
+        is_on(interface)
+            || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }
 
     /// Finds VIPs that the leases did not install. `lo` belongs to the real-server role. A real
     /// server may also keep them on a dummy interface or tunnel, where nothing answers ARP. An
     /// address with a network prefix is still unexpected there, because it blackholes that network.
     fn find_unexpected(&self, ours: &BTreeSet<Placement>) -> Vec<UnexpectedAddress> {
-        let ours: BTreeSet<(u32, IpAddr)> =
-            ours.iter().filter_map(|(interface, address)| Some((self.links.index(interface)?, *address))).collect();
+        let ours: BTreeSet<(u32, IpAddr)> = ours
+            .iter()
+            .filter_map(|(interface, address)| Some((self.links.index(interface)?, *address)))
+            .collect();
         let found = self.addresses.iter().filter_map(|(index, address, prefix)| {
             let group = self.groups.get(address)?.clone();
             let above = self.virtual_links.get(index).map(|(name, over)| (name.as_str(), *over));
             let (interface, over) = above.or_else(|| Some((self.links.name(*index)?, *index)))?;
             let is_alone = *prefix == host_prefix(address) && self.without_arp.contains(index);
             let is_harmless = interface == LOOPBACK || is_alone && self.silent.contains(&group);
-            let is_unexpected = !is_harmless && *address != self.own && !ours.contains(&(over, *address));
+            let is_unexpected =
+                !is_harmless && *address != self.own && !ours.contains(&(over, *address));
             let interface = interface.to_owned();
             is_unexpected.then_some(UnexpectedAddress { group, address: *address, interface })
         });
@@ -259,7 +291,12 @@ impl InterfaceMonitor {
     }
 
     /// Records the result of a removal and returns the number of attempts so far.
-    pub fn record_removal(&mut self, address: &UnexpectedAddress, result: Result<(), String>, now: BootInstant) -> u32 {
+    pub fn record_removal(
+        &mut self,
+        address: &UnexpectedAddress,
+        result: Result<(), String>,
+        now: BootInstant,
+    ) -> u32 {
         self.unexpected.record_removal(address, result, now)
     }
 
@@ -267,7 +304,8 @@ impl InterfaceMonitor {
     pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
         let settling = self.blocked.values().filter(|(_, why)| *why == Unusable::Settling);
         let steady = settling.filter_map(|(interface, _)| self.links.usable_at(interface));
-        let of_addresses = self.unexpected.deadline().into_iter().chain(self.next_restore).filter(|_| !is_busy);
+        let of_addresses =
+            self.unexpected.deadline().into_iter().chain(self.next_restore).filter(|_| !is_busy);
         steady.chain(of_addresses).min()
     }
 
@@ -276,7 +314,11 @@ impl InterfaceMonitor {
         let blocked = self.blocked.iter().filter_map(|(group, (interface, why))| {
             // The worker reports missing interfaces.
             let state = Some(describe(*why)).filter(|_| *why != Unusable::Absent)?.to_owned();
-            Some(GuardProblem::InterfaceDown { group: group.clone(), interface: interface.clone(), state })
+            Some(GuardProblem::InterfaceDown {
+                group: group.clone(),
+                interface: interface.clone(),
+                state,
+            })
         });
         blocked.chain(self.unexpected.problems()).take(MAX_PROBLEMS).collect()
     }
@@ -284,7 +326,9 @@ impl InterfaceMonitor {
     fn blockers(&self) -> HoldBlockers {
         let why = |(interface, why): &(String, Unusable)| match why {
             Unusable::Absent => format!("no interface {interface}"),
-            Unusable::Down(_) | Unusable::Settling => format!("its interface {interface} {}", describe(*why)),
+            Unusable::Down(_) | Unusable::Settling => {
+                format!("its interface {interface} {}", describe(*why))
+            }
         };
         self.blocked.iter().map(|(group, reason)| (group.clone(), why(reason))).collect()
     }
@@ -295,7 +339,9 @@ fn describe(why: Unusable) -> &'static str {
         Unusable::Absent => "does not exist",
         Unusable::Down(LinkState::SetDown) => "is administratively down",
         Unusable::Down(LinkState::NoCarrier) => "has no carrier",
-        Unusable::Down(LinkState::NotOperational) => "is not operational (see `operstate` in `ip link`)",
+        Unusable::Down(LinkState::NotOperational) => {
+            "is not operational (see `operstate` in `ip link`)"
+        }
         Unusable::Down(LinkState::Up) | Unusable::Settling => "has been up for less than a second",
     }
 }

@@ -4,36 +4,39 @@
 use super::{
     clock_rates::OwnClock,
     effect::Effect,
-    group_state::{GroupState, ReceivedAdvertisement, VrrpEvent, GroupEffect},
+    group_state::{GroupEffect, GroupState, ReceivedAdvertisement, VrrpEvent},
     placement::Placement,
     protocol::GroupSpec,
 };
+use crate::lease::{
+    ArpKind, FallbackEvent, HolderEffect, HolderEvent, HolderIncarnation, HolderState,
+    LeaseMessage, LeaseTiming, Voter, VoterEffect, VoterEvent, rule_toggles::RuleToggles,
+};
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, NodeId, HoldBlockers, TimingProfile, VipName, LeaseMembership};
-use crate::lease::{ArpKind, FallbackEvent, HolderEffect, HolderEvent, HolderState, LeaseMessage, LeaseTiming, HolderIncarnation, Voter, VoterEffect, VoterEvent, rule_toggles::RuleToggles};
+use lvs_model::{Fitness, HoldBlockers, LeaseMembership, NodeId, TimingProfile, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
-mod peer_addresses;
 mod answers;
 mod batch;
 mod deadlines;
 mod fallback;
 mod groups;
-mod transfer;
+mod peer_addresses;
 mod readiness;
 mod reserve;
 mod simulated;
 mod sync_group;
+mod transfer;
 mod views;
 mod vrrp;
 mod work;
 
-use peer_addresses::PeerAddresses;
 pub use fallback::ArpInterest;
+use peer_addresses::PeerAddresses;
 pub use vrrp::{VrrpInterest, VrrpSources};
 use work::{Work, route};
 
@@ -117,10 +120,7 @@ pub enum LeaseEvent {
     /// The kernel fence is unavailable, so nothing is closed.
     Unfenced,
     /// An operator requested a switchover.
-    SwitchOver {
-        group: VipName,
-        to: NodeId,
-    },
+    SwitchOver { group: VipName, to: NodeId },
     /// Release every group until [`LeaseEvent::Resume`]: on shutdown, leave or withdrawal. The
     /// voter keeps running.
     RetireAll,
@@ -187,13 +187,24 @@ struct Step {
 impl Leases {
     /// Promises made before `started` may have been forgotten. `incarnation` is a random base for
     /// the holders' incarnations.
-    pub fn new(me: NodeId, timing: TimingProfile, started: BootInstant, incarnation: HolderIncarnation) -> Self {
+    pub fn new(
+        me: NodeId,
+        timing: TimingProfile,
+        started: BootInstant,
+        incarnation: HolderIncarnation,
+    ) -> Self {
         Self::with_toggles(me, timing, started, incarnation, RuleToggles::ON)
     }
 
     /// Creates leases with some safety rules disabled, for the simulation.
     #[doc(hidden)]
-    pub fn with_toggles(me: NodeId, timing: TimingProfile, started: BootInstant, incarnation: HolderIncarnation, toggles: RuleToggles) -> Self {
+    pub fn with_toggles(
+        me: NodeId,
+        timing: TimingProfile,
+        started: BootInstant,
+        incarnation: HolderIncarnation,
+        toggles: RuleToggles,
+    ) -> Self {
         Self {
             me,
             timing: LeaseTiming::from_ttl(timing.ttl()),
@@ -285,7 +296,9 @@ impl Leases {
                     self.drain_queue(step);
                 }
             }
-            LeaseEvent::Installed { group, valid_until, left } => self.on_installed(group, valid_until, left, step),
+            LeaseEvent::Installed { group, valid_until, left } => {
+                self.on_installed(group, valid_until, left, step)
+            }
             LeaseEvent::InstallExpired(group) => {
                 self.groups.get_mut(&group).into_iter().for_each(GroupState::install_expired);
             }
@@ -294,20 +307,34 @@ impl Leases {
             LeaseEvent::RemovalFailed(group) => self.on_removal_failed(&group, step.at.now),
             LeaseEvent::Closed(group) => self.on_fence_closed(group, step),
             LeaseEvent::Unfenced => self.groups.values_mut().for_each(GroupState::unfenced),
-            LeaseEvent::ProbeFailed(group) => step.queue.push_back(Work::Fallback(group, FallbackEvent::ProbeFailed)),
-            LeaseEvent::Arp(group, seen) => step.queue.push_back(Work::Fallback(group, FallbackEvent::Arp(seen))),
+            LeaseEvent::ProbeFailed(group) => {
+                step.queue.push_back(Work::Fallback(group, FallbackEvent::ProbeFailed))
+            }
+            LeaseEvent::Arp(group, seen) => {
+                step.queue.push_back(Work::Fallback(group, FallbackEvent::Arp(seen)))
+            }
             LeaseEvent::VrrpSources(sources) => self.set_vrrp_sources(sources, step),
             LeaseEvent::VrrpListeners(listeners) => self.set_vrrp_listeners(listeners, step),
             LeaseEvent::VrrpReceived(advert) => self.receive_advert(&advert, step),
-            LeaseEvent::AdvertFailed { group, to, why } => step.queue.push_back(Work::Vrrp(group, VrrpEvent::SendFailed { to, why })),
-            LeaseEvent::SwitchOver { group, to } => step.queue.push_back(self.switchover(group, to)),
+            LeaseEvent::AdvertFailed { group, to, why } => {
+                step.queue.push_back(Work::Vrrp(group, VrrpEvent::SendFailed { to, why }))
+            }
+            LeaseEvent::SwitchOver { group, to } => {
+                step.queue.push_back(self.switchover(group, to))
+            }
             LeaseEvent::RetireAll => (self.retiring, self.groups_changed) = (true, true),
             LeaseEvent::Resume => (self.retiring, self.groups_changed) = (false, true),
             LeaseEvent::Tick => self.tick(step),
         }
     }
 
-    fn receive(&mut self, from: NodeId, source: SocketAddr, message: LeaseMessage, step: &mut Step) {
+    fn receive(
+        &mut self,
+        from: NodeId,
+        source: SocketAddr,
+        message: LeaseMessage,
+        step: &mut Step,
+    ) {
         if from == self.me {
             // A spoofed or looped datagram: local messages never cross the network.
             return;
@@ -317,7 +344,8 @@ impl Leases {
     }
 
     fn broadcast(&self, event: &HolderEvent, step: &mut Step) {
-        step.queue.extend(self.groups.keys().map(|group| Work::Holder(group.clone(), event.clone())));
+        step.queue
+            .extend(self.groups.keys().map(|group| Work::Holder(group.clone(), event.clone())));
     }
 
     fn drain_queue(&mut self, step: &mut Step) {
@@ -327,15 +355,21 @@ impl Leases {
                 Work::Holder(group, event) => self.step_holder(&group, event, step),
                 Work::Fallback(group, event) => self.step_fallback(&group, event, step),
                 Work::Vrrp(group, event) => self.step_router(&group, event, step),
-                Work::BatchResponse { by, round, is_renewed } => self.on_batch_response(by, round, is_renewed, step),
+                Work::BatchResponse { by, round, is_renewed } => {
+                    self.on_batch_response(by, round, is_renewed, step)
+                }
             }
         }
     }
 
     fn step_voter(&mut self, event: VoterEvent, step: &mut Step) {
         let released = match &event {
-            VoterEvent::Received { message: LeaseMessage::Release { group, .. }, .. } => Some(group.clone()),
-            VoterEvent::Received { .. } | VoterEvent::Membership(_) | VoterEvent::Candidates(_) => None,
+            VoterEvent::Received { message: LeaseMessage::Release { group, .. }, .. } => {
+                Some(group.clone())
+            }
+            VoterEvent::Received { .. } | VoterEvent::Membership(_) | VoterEvent::Candidates(_) => {
+                None
+            }
         };
         if let Some(VoterEffect::Send { to, message }) = self.voter.step(event, step.at.now) {
             step.post(self.me, &self.peers, to, message);
@@ -352,7 +386,10 @@ impl Leases {
         self.deadlines_changed = true;
         let (from, entry) = (step.effects.len(), Self::batch_entry(state));
         for effect in state.holder_mut().step(event, step.at.now) {
-            state.translate(effect).into_iter().for_each(|action| step.apply(self.me, &self.peers, action));
+            state
+                .translate(effect)
+                .into_iter()
+                .for_each(|action| step.apply(self.me, &self.peers, action));
         }
         self.invalidate_batch_if_changed(group, &entry);
         self.review_effects(from, step);

@@ -77,9 +77,14 @@ impl Links {
     pub fn usable(&self, name: &str, was_usable: bool, now: BootInstant) -> Result<(), Unusable> {
         let link = self.index(name).and_then(|index| self.0.get(&index)).ok_or(Unusable::Absent)?;
         match (link.state, link.up_since) {
-            (LinkState::Up, Some(since)) if !was_usable && now < since + LINK_UP_DELAY => Err(Unusable::Settling),
+            (LinkState::Up, Some(since)) if !was_usable && now < since + LINK_UP_DELAY => {
+                Err(Unusable::Settling)
+            }
             (LinkState::Up, _) => Ok(()),
-            (state @ (LinkState::SetDown | LinkState::NoCarrier | LinkState::NotOperational), _) => Err(Unusable::Down(state)),
+            (
+                state @ (LinkState::SetDown | LinkState::NoCarrier | LinkState::NotOperational),
+                _,
+            ) => Err(Unusable::Down(state)),
         }
     }
 
@@ -111,8 +116,15 @@ mod tests {
         assert_eq!(links.usable("eth1", true, at(10)), Err(Unusable::Down(LinkState::NoCarrier)));
         assert!(links.set(2, named("eth1"), LinkState::Up, true, at(20)));
         assert_eq!(links.usable("eth1", false, at(1019)), Err(Unusable::Settling));
-        assert_eq!((links.usable("eth1", false, at(1020)), links.usable_at("eth1")), (Ok(()), Some(at(1020))));
-        assert_eq!(links.usable("eth1", true, at(20)), Ok(()), "an unnoticed outage needs no delay");
+        assert_eq!(
+            (links.usable("eth1", false, at(1020)), links.usable_at("eth1")),
+            (Ok(()), Some(at(1020)))
+        );
+        assert_eq!(
+            links.usable("eth1", true, at(20)),
+            Ok(()),
+            "an unnoticed outage needs no delay"
+        );
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod event_loop;
 mod executor;
 mod group_state;
 mod identity;
+mod interface_monitor;
 pub mod io;
 pub mod kernel_queue;
 pub mod leases;
@@ -26,17 +27,15 @@ mod placement;
 mod problem;
 pub mod protocol;
 pub mod report;
-mod interface_monitor;
-mod unexpected_addresses;
 mod supervisor;
 mod switchover;
+mod unexpected_addresses;
 mod wakeup;
 
-use lvs_base::io::privilege::{AGENT, drop_privileges};
-use lvs_dataplane::kernel::io::load_modules;
 pub use error::GuardError;
 use event_loop::EventLoop;
 use executor::Executor;
+pub use io::arp_probe;
 pub use io::{
     channel::{ChannelError, GUARD_FD, GuardChannel, GuardGone, GuardHandle},
     environment::{OtherBuild, guard_version, is_withdrawn},
@@ -50,9 +49,10 @@ use io::{
     socket::LeaseSocket,
     vip_file::{self, VipFile},
 };
+use lvs_base::io::privilege::{AGENT, drop_privileges};
+use lvs_dataplane::kernel::io::load_modules;
 pub use options::GuardOptions;
 pub use problem::GuardProblem;
-pub use io::arp_probe;
 
 #[cfg(feature = "testing")]
 pub use self::{group_state::LINGER_TIME, placement::Placement};
@@ -69,7 +69,10 @@ pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
     if let Some(command) = &options.runner {
         options.worker.runner = Some(Arc::new(runner::start(command)?));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(GuardError::Runtime)?;
     runtime.block_on(async {
         // Load modules for all roles, since roles can change at runtime. Do it before becoming
         // real-time, which child processes must not inherit.
@@ -98,5 +101,9 @@ async fn guard(options: GuardOptions) -> Result<(), GuardError> {
 }
 
 fn signals() -> std::io::Result<[Signal; 3]> {
-    Ok([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?])
+    Ok([
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::hangup())?,
+    ])
 }

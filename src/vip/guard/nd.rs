@@ -1,7 +1,7 @@
 //! Builds and parses IPv6 neighbour advertisements and solicitations (RFC 4861 §4.3, §4.4).
 
-use lvs_model::Mac;
 use crate::lease::ArpKind;
+use lvs_model::Mac;
 use std::net::Ipv6Addr;
 
 /// Frame length of an advertisement or a query.
@@ -26,7 +26,9 @@ pub fn announcement(mac: Mac, vip: Ipv6Addr) -> [u8; FRAME_BYTES] {
         [&head[..], &vip.octets(), &[LINK_ADDRESS_OF_TARGET, 1], &mac.0].concat()
     };
     let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-    frame((mac, vip), (ALL_NODES, to), message).try_into().expect("the fields of an advertisement are 86 bytes")
+    frame((mac, vip), (ALL_NODES, to), message)
+        .try_into()
+        .expect("the fields of an advertisement are 86 bytes")
 }
 
 /// A solicitation from `own`, by a host that does not want the address. The owner replies by
@@ -34,8 +36,12 @@ pub fn announcement(mac: Mac, vip: Ipv6Addr) -> [u8; FRAME_BYTES] {
 /// the last one.
 pub fn query(mac: Mac, own: Ipv6Addr, address: Ipv6Addr) -> [u8; FRAME_BYTES] {
     let [.., a, b, c] = address.octets();
-    let sent =
-        solicitation((mac, own), [0x33, 0x33, 0xff, a, b, c], address, &[&[LINK_ADDRESS_OF_SENDER, 1][..], &mac.0].concat());
+    let sent = solicitation(
+        (mac, own),
+        [0x33, 0x33, 0xff, a, b, c],
+        address,
+        &[&[LINK_ADDRESS_OF_SENDER, 1][..], &mac.0].concat(),
+    );
     sent.try_into().expect("a query has 86 bytes")
 }
 
@@ -49,8 +55,15 @@ pub fn probe(mac: Mac, address: Ipv6Addr) -> [u8; PROBE_BYTES] {
     sent.try_into().expect("the fields of a probe are 78 bytes")
 }
 
-fn solicitation(from: (Mac, Ipv6Addr), to_mac: [u8; 6], address: Ipv6Addr, option: &[u8]) -> Vec<u8> {
-    let message = |[high, low]: [u8; 2]| [&[SOLICITATION, 0, high, low, 0, 0, 0, 0][..], &address.octets(), option].concat();
+fn solicitation(
+    from: (Mac, Ipv6Addr),
+    to_mac: [u8; 6],
+    address: Ipv6Addr,
+    option: &[u8],
+) -> Vec<u8> {
+    let message = |[high, low]: [u8; 2]| {
+        [&[SOLICITATION, 0, high, low, 0, 0, 0, 0][..], &address.octets(), option].concat()
+    };
     // The solicited-node multicast address (RFC 4291 §2.7.1).
     let [.., a, b, c] = address.octets();
     let to = Ipv6Addr::from([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c]);
@@ -60,8 +73,10 @@ fn solicitation(from: (Mac, Ipv6Addr), to_mac: [u8; 6], address: Ipv6Addr, optio
 /// The target address and sender MAC, if the frame is an advertisement.
 pub fn sender(frame: &[u8]) -> Option<(Ipv6Addr, Mac)> {
     let target = frame.get(62..78)?;
-    let is_advertisement = frame[12..14] == [0x86, 0xdd] && frame[20] == ICMP6 && frame[54] == ADVERTISEMENT;
-    is_advertisement.then_some((Ipv6Addr::from(*target.first_chunk()?), Mac(*frame[6..].first_chunk()?)))
+    let is_advertisement =
+        frame[12..14] == [0x86, 0xdd] && frame[20] == ICMP6 && frame[54] == ADVERTISEMENT;
+    is_advertisement
+        .then_some((Ipv6Addr::from(*target.first_chunk()?), Mac(*frame[6..].first_chunk()?)))
 }
 
 /// Classifies a frame as a claim of an address or a probe for it.
@@ -70,16 +85,30 @@ pub fn classify(frame: &[u8]) -> Option<(Ipv6Addr, Mac, ArpKind)> {
         return Some((address, mac, ArpKind::Claim));
     }
     let solicitation_frame: &[u8; PROBE_BYTES] = frame.first_chunk()?;
-    let (target, mac) = (Ipv6Addr::from(*solicitation_frame[62..].first_chunk()?), Mac(*solicitation_frame[6..].first_chunk()?));
+    let (target, mac) = (
+        Ipv6Addr::from(*solicitation_frame[62..].first_chunk()?),
+        Mac(*solicitation_frame[6..].first_chunk()?),
+    );
     (*solicitation_frame == probe(mac, target)).then_some((target, mac, ArpKind::Probe))
 }
 
 /// Wraps an ICMPv6 message in IPv6 and Ethernet. `message` builds it for a given checksum.
-fn frame((mac, from): (Mac, Ipv6Addr), (to_mac, to): ([u8; 6], Ipv6Addr), message: impl Fn([u8; 2]) -> Vec<u8>) -> Vec<u8> {
+fn frame(
+    (mac, from): (Mac, Ipv6Addr),
+    (to_mac, to): ([u8; 6], Ipv6Addr),
+    message: impl Fn([u8; 2]) -> Vec<u8>,
+) -> Vec<u8> {
     let blank = message([0, 0]);
     let length = u16::try_from(blank.len()).expect("the message is a few dozen bytes");
     // The checksum includes the pseudo header (RFC 8200 §8.1).
-    let pseudo = [&from.octets()[..], &to.octets(), &u32::from(length).to_be_bytes(), &[0, 0, 0, ICMP6], &blank].concat();
+    let pseudo = [
+        &from.octets()[..],
+        &to.octets(),
+        &u32::from(length).to_be_bytes(),
+        &[0, 0, 0, ICMP6],
+        &blank,
+    ]
+    .concat();
     let [high, low] = length.to_be_bytes();
     // Version 6, no traffic class or flow label. Receivers require hop limit 255.
     let head = [0x60, 0, 0, 0, high, low, ICMP6, 255];
@@ -89,7 +118,8 @@ fn frame((mac, from): (Mac, Ipv6Addr), (to_mac, to): ([u8; 6], Ipv6Addr), messag
 
 /// The RFC 1071 checksum of an even number of bytes.
 fn checksum(bytes: &[u8]) -> u16 {
-    let sum: u32 = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+    let sum: u32 =
+        bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
     !u16::try_from((folded & 0xffff) + (folded >> 16)).unwrap_or(u16::MAX)
 }
@@ -107,7 +137,14 @@ mod tests {
         let all = "ff020000000000000000000000000001";
         assert_eq!(
             hex[..56],
-            ("333300000001".to_owned() + "020000000001" + "86dd" + "60000000" + "0020" + "3a" + "ff" + &address[..16])[..56]
+            ("333300000001".to_owned()
+                + "020000000001"
+                + "86dd"
+                + "60000000"
+                + "0020"
+                + "3a"
+                + "ff"
+                + &address[..16])[..56]
         );
         assert_eq!(hex[44..108], (address.to_owned() + all)[..]);
         assert_eq!(hex[108..112], *"8800");
@@ -119,13 +156,29 @@ mod tests {
 
     #[test]
     fn query_goes_to_solicited_node_group() {
-        let (mac, own, vip) = (Mac([2, 0, 0, 0, 0, 1]), "fe80::1".parse().unwrap(), "2001:db8::100".parse().unwrap());
+        let (mac, own, vip) =
+            (Mac([2, 0, 0, 0, 0, 1]), "fe80::1".parse().unwrap(), "2001:db8::100".parse().unwrap());
         let frame = query(mac, own, vip);
         let hex = data_encoding::HEXLOWER.encode(&frame);
-        assert_eq!(hex[..44], ("3333ff000100".to_owned() + "020000000001" + "86dd" + "60000000" + "0020" + "3a" + "ff")[..]);
-        assert_eq!(hex[44..108], ("fe800000000000000000000000000001".to_owned() + "ff0200000000000000000001ff000100")[..]);
+        assert_eq!(
+            hex[..44],
+            ("3333ff000100".to_owned()
+                + "020000000001"
+                + "86dd"
+                + "60000000"
+                + "0020"
+                + "3a"
+                + "ff")[..]
+        );
+        assert_eq!(
+            hex[44..108],
+            ("fe800000000000000000000000000001".to_owned() + "ff0200000000000000000001ff000100")[..]
+        );
         assert_eq!(hex[108..112], *"8700");
-        assert_eq!(hex[116..], "00000000".to_owned() + "20010db8000000000000000000000100" + "0101" + "020000000001");
+        assert_eq!(
+            hex[116..],
+            "00000000".to_owned() + "20010db8000000000000000000000100" + "0101" + "020000000001"
+        );
         assert_eq!((sender(&frame), sender(&frame[..60])), (None, None));
         let other = Mac([2, 0, 0, 0, 0, 2]);
         assert_eq!(sender(&announcement(other, vip)), Some((vip, other)));
@@ -135,7 +188,11 @@ mod tests {
     fn probe_is_broadcast_and_differs_from_query() {
         let (mac, vip) = (Mac([2, 0, 0, 0, 0, 1]), "2001:db8::100".parse().unwrap());
         let (probe, query) = (probe(mac, vip), query(mac, "fe80::1".parse().unwrap(), vip));
-        assert_eq!((&probe[..6], &probe[22..38]), (&[0xff; 6][..], &[0; 16][..]), "broadcast, without a source address");
+        assert_eq!(
+            (&probe[..6], &probe[22..38]),
+            (&[0xff; 6][..], &[0; 16][..]),
+            "broadcast, without a source address"
+        );
         assert_eq!(classify(&probe), Some((vip, mac, ArpKind::Probe)));
         assert_eq!(classify(&announcement(mac, vip)), Some((vip, mac, ArpKind::Claim)));
         assert_eq!((classify(&query), classify(&probe[..77])), (None, None));

@@ -43,17 +43,24 @@ impl OtherRouters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{VrrpInstance, vrrp_router::router_settings};
     use crate::vrrp::WireError;
+    use lvs_model::{VrrpInstance, vrrp_router::router_settings};
 
     fn at(seconds: u64) -> BootInstant {
         BootInstant::from_boot(Duration::from_secs(1000 + seconds))
     }
 
     fn from(host: u8, vrid: u8, priority: u8) -> ReceivedAdvertisement {
-        let settings = router_settings(&VrrpInstance::new(vrid), vec![[10, 0, 0, 99].into()]).unwrap();
+        let settings =
+            router_settings(&VrrpInstance::new(vrid), vec![[10, 0, 0, 99].into()]).unwrap();
         let decoded = Ok((settings.advertisement(priority), None));
-        ReceivedAdvertisement { interface: "eth0".to_owned(), source: [10, 0, 0, host].into(), is_multicast: true, vrid, decoded }
+        ReceivedAdvertisement {
+            interface: "eth0".to_owned(),
+            source: [10, 0, 0, host].into(),
+            is_multicast: true,
+            vrid,
+            decoded,
+        }
     }
 
     #[test]
@@ -61,19 +68,34 @@ mod tests {
         let mut others = OtherRouters::default();
         assert!(others.record(from(10, 53, 50), at(0)));
         assert!(!others.record(from(10, 53, 50), at(1)), "already known");
-        let malformed = ReceivedAdvertisement { decoded: Err(WireError::Checksum), ..from(9, 7, 50) };
+        let malformed =
+            ReceivedAdvertisement { decoded: Err(WireError::Checksum), ..from(9, 7, 50) };
         assert!(others.record(malformed, at(1)));
-        let (seven, fifty_three) = ("eth0 also has VRRP id 7, used by 10.0.0.9", "eth0 also has VRRP id 53, used by 10.0.0.10");
-        assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [seven, fifty_three]);
+        let (seven, fifty_three) = (
+            "eth0 also has VRRP id 7, used by 10.0.0.9",
+            "eth0 also has VRRP id 53, used by 10.0.0.10",
+        );
+        assert_eq!(
+            others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(),
+            [seven, fifty_three]
+        );
         assert!(others.record(from(9, 7, RESIGN_PRIORITY), at(60)));
-        assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [fifty_three]);
-        assert_eq!(others.notes(at(61)).iter().map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
+        assert_eq!(
+            others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(),
+            [fifty_three]
+        );
+        assert_eq!(
+            others.notes(at(61)).iter().map(ToString::to_string).collect::<Vec<_>>(),
+            [""; 0]
+        );
     }
 
     #[test]
     fn tracked_routers_are_bounded() {
         let mut others = OtherRouters::default();
-        let added = (0..=255).filter(|vrid| others.record(ReceivedAdvertisement { vrid: *vrid, ..from(10, 53, 50) }, at(0)));
+        let added = (0..=255).filter(|vrid| {
+            others.record(ReceivedAdvertisement { vrid: *vrid, ..from(10, 53, 50) }, at(0))
+        });
         assert_eq!(added.count(), MAX_ROUTERS);
         assert_eq!(others.notes(at(0)).len(), MAX_ROUTERS);
         assert!(!others.notes(at(0))[0].to_string().contains("id 0,"), "0 is not a valid VRID");

@@ -38,13 +38,21 @@ mod tests {
 
     #[test]
     fn link_carries_advertised_family_on_own_interface() {
-        let [v4, v6]: [IpAddr; 2] = ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap());
+        let [v4, v6]: [IpAddr; 2] =
+            ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap());
         let mut group = vip("web", 1);
         group.addresses = [v4, v6].into();
-        group.vrrp = Some(VrrpInstance { virtual_mac: true, excluded: Some(BTreeSet::from([v6])), ..VrrpInstance::new(51) });
+        group.vrrp = Some(VrrpInstance {
+            virtual_mac: true,
+            excluded: Some(BTreeSet::from([v6])),
+            ..VrrpInstance::new(51)
+        });
         let link = VirtualLink::for_group(&group).unwrap();
         let carries = |interface: &str, address| link.carries(&(interface.to_owned(), address));
-        assert_eq!((link.mac.to_string().as_str(), carries("eth0", v4)), ("00:00:5e:00:01:33", true));
+        assert_eq!(
+            (link.mac.to_string().as_str(), carries("eth0", v4)),
+            ("00:00:5e:00:01:33", true)
+        );
         assert!(!carries("eth0", v6) && !carries("eth1", v4));
         group.elsewhere = [(v4, "eth1".to_owned())].into();
         assert_eq!(VirtualLink::for_group(&group), None, "the link would be empty");

@@ -30,11 +30,22 @@ pub enum GuardProblem {
         "cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so other routers consider this node down"
     )]
     VrrpUnsent { group: VipName, interface: String, error: String },
-    #[error("VRRP router {router} on {interface} uses id {vrid} of VIP group {group} and {mismatch}")]
-    VrrpMismatch { group: VipName, interface: String, vrid: u8, router: IpAddr, mismatch: String, remedy: String },
+    #[error(
+        "VRRP router {router} on {interface} uses id {vrid} of VIP group {group} and {mismatch}"
+    )]
+    VrrpMismatch {
+        group: VipName,
+        interface: String,
+        vrid: u8,
+        router: IpAddr,
+        mismatch: String,
+        remedy: String,
+    },
     #[error("{interface} also has VRRP id {vrid}, used by {router}")]
     VrrpOtherId { interface: String, vrid: u8, router: IpAddr },
-    #[error("the fence is renewed by nftables transactions, so nft and iptables cannot list a large ruleset: {error}")]
+    #[error(
+        "the fence is renewed by nftables transactions, so nft and iptables cannot list a large ruleset: {error}"
+    )]
     FenceFallback { error: String },
 }
 
@@ -42,7 +53,9 @@ impl Problem for GuardProblem {
     fn code(&self) -> &'static str {
         match self {
             Self::InterfaceDown { .. } => "interface_down",
-            Self::StrayRemoved { .. } | Self::StrayReturns { .. } | Self::StrayStuck { .. } => "stray_vip",
+            Self::StrayRemoved { .. } | Self::StrayReturns { .. } | Self::StrayStuck { .. } => {
+                "stray_vip"
+            }
             Self::OwnClock { .. } | Self::PeerClock { .. } => "clock_rate",
             Self::VrrpUnsent { .. } => "vrrp_send_failed",
             Self::VrrpMismatch { .. } => "vrrp_mismatch",
@@ -68,25 +81,38 @@ impl Problem for GuardProblem {
             | Self::StrayStuck { group, .. }
             | Self::VrrpUnsent { group, .. }
             | Self::VrrpMismatch { group, .. } => Subject::Vip(group.clone()),
-            Self::OwnClock { .. } | Self::PeerClock { .. } | Self::VrrpOtherId { .. } | Self::FenceFallback { .. } => {
-                Subject::ThisNode
-            }
+            Self::OwnClock { .. }
+            | Self::PeerClock { .. }
+            | Self::VrrpOtherId { .. }
+            | Self::FenceFallback { .. } => Subject::ThisNode,
         }
     }
 
     fn fix(&self) -> String {
         match self {
-            Self::InterfaceDown { group, .. } => format!("bring it up; until then VIP group {group} is left to other directors"),
+            Self::InterfaceDown { group, .. } => {
+                format!("bring it up; until then VIP group {group} is left to other directors")
+            }
             Self::StrayRemoved { interface, .. } => {
-                format!("check for keepalived, or for the address in the network configuration of {interface}")
+                format!(
+                    "check for keepalived, or for the address in the network configuration of {interface}"
+                )
             }
             Self::StrayReturns { .. } => "stop that program, for example keepalived".to_owned(),
-            Self::StrayStuck { address, interface, .. } => format!("run `ip address del {address} dev {interface}`"),
-            Self::OwnClock { .. } | Self::PeerClock { .. } => "compare the nodes' clock sources".to_owned(),
+            Self::StrayStuck { address, interface, .. } => {
+                format!("run `ip address del {address} dev {interface}`")
+            }
+            Self::OwnClock { .. } | Self::PeerClock { .. } => {
+                "compare the nodes' clock sources".to_owned()
+            }
             Self::VrrpUnsent { .. } => "allow outgoing IP protocol 112 in the firewall".to_owned(),
             Self::VrrpMismatch { remedy, .. } => remedy.clone(),
-            Self::VrrpOtherId { vrid, .. } => format!("do not use id {vrid} for a VIP group unless it should share the VIP with that router"),
-            Self::FenceFallback { .. } => "bring lo up, and remove any tc filter that drops or delays its packets".to_owned(),
+            Self::VrrpOtherId { vrid, .. } => format!(
+                "do not use id {vrid} for a VIP group unless it should share the VIP with that router"
+            ),
+            Self::FenceFallback { .. } => {
+                "bring lo up, and remove any tc filter that drops or delays its packets".to_owned()
+            }
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use super::problem::GuardProblem;
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{Fitness, NodeId, HoldBlockers, Ownership, PublicKey, TimingProfile, VipGroup, VipName, VrrpPriority, state::security::KeyRing, LeaseMembership};
+use lvs_model::{
+    Fitness, HoldBlockers, LeaseMembership, NodeId, Ownership, PublicKey, TimingProfile, VipGroup,
+    VipName, VrrpPriority, state::security::KeyRing,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -89,10 +92,7 @@ pub enum ToGuard {
     Announce(BTreeSet<VipName>),
     /// Hand a held group to another director. [`ToWorker::SwitchedOver`] follows once that director
     /// announces it.
-    SwitchOver {
-        group: VipName,
-        to: NodeId,
-    },
+    SwitchOver { group: VipName, to: NodeId },
     /// Heartbeat, sent every [`HEARTBEAT_INTERVAL`]. A worker that is silent for
     /// [`HEARTBEAT_TIMEOUT`] is restarted, and its successors get a longer timeout.
     Beat,
@@ -115,17 +115,20 @@ pub enum ToWorker {
     /// The voter has the membership with this id.
     MembershipKnown(lvs_model::MembershipId),
     /// The guard's current problems. Sent on every change and after `Hello`.
-    #[serde(rename = "Remarks")] Problems(Vec<GuardProblem>),
+    #[serde(rename = "Remarks")]
+    Problems(Vec<GuardProblem>),
     /// The held groups, the blockers of others, and the fence error if any. Sent on every change
     /// and after `Hello`.
     Ownership(Ownership, HoldBlockers, Option<String>),
     /// The guard reverted an address change. Sent once, and only after `Hello`.
-    #[serde(rename = "PutBack")] Drift(AddressDrift),
+    #[serde(rename = "PutBack")]
+    Drift(AddressDrift),
     /// Another machine announced a group that was being switched over.
     SwitchedOver {
         group: VipName,
         /// The ARP gap: time since this guard stopped answering for the group.
-        #[serde(rename = "nobody_had_it")] gap: std::time::Duration,
+        #[serde(rename = "nobody_had_it")]
+        gap: std::time::Duration,
     },
     /// Response to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].
     Released,

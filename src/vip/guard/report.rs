@@ -49,7 +49,12 @@ pub struct StatusReporter {
 impl StatusReporter {
     /// `watchdog_timeout` is the service manager's, if enabled.
     pub fn new(watchdog_timeout: Option<Duration>, now: BootInstant) -> Self {
-        Self { every: watchdog_timeout.map(|watchdog_timeout| watchdog_timeout / 2), next: now, ready: false, status: String::new() }
+        Self {
+            every: watchdog_timeout.map(|watchdog_timeout| watchdog_timeout / 2),
+            next: now,
+            ready: false,
+            status: String::new(),
+        }
     }
 
     /// Latest time for the next [`StatusReporter::step`].
@@ -89,7 +94,9 @@ fn status(guard: GuardStatus<'_>) -> String {
             )
         }
         (None, None) => "not in a cluster: waiting for init or join".to_owned(),
-        (None, Some((id, cluster))) => format!("{id} of cluster {cluster}, {}", holding(guard.held)),
+        (None, Some((id, cluster))) => {
+            format!("{id} of cluster {cluster}, {}", holding(guard.held))
+        }
     };
     match (guard.other_build, guard.worker) {
         (true, _) => format!(
@@ -106,7 +113,11 @@ fn holding(ownership: &Ownership) -> String {
     let more = if names.len() > MAX_NAMES { ", …" } else { "" };
     match names.len() {
         0 => "no active VIP groups".to_owned(),
-        count => format!("active for {count} of {} VIP groups: {}{more}", ownership.len(), names[..count.min(MAX_NAMES)].join(", ")),
+        count => format!(
+            "active for {count} of {} VIP groups: {}{more}",
+            ownership.len(),
+            names[..count.min(MAX_NAMES)].join(", ")
+        ),
     }
 }
 
@@ -136,7 +147,10 @@ mod tests {
     fn ready_is_sent_once_after_worker_responds() {
         let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
         let waits = GuardStatus { served: false, node: None, ..guard(&none) };
-        assert_eq!(report.step(waits, at(0)), [SdNotify::Status("not in a cluster: waiting for init or join".to_owned())]);
+        assert_eq!(
+            report.step(waits, at(0)),
+            [SdNotify::Status("not in a cluster: waiting for init or join".to_owned())]
+        );
         assert_eq!(report.step(GuardStatus { served: true, ..waits }, at(1)), [SdNotify::Ready]);
         assert_eq!(report.step(GuardStatus { served: true, ..waits }, at(2)), []);
         assert_eq!(report.deadline(), None);
@@ -145,20 +159,35 @@ mod tests {
     #[test]
     fn status_is_sent_only_on_change() {
         let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
-        let ownership = Ownership::from([("web".parse().unwrap(), held), ("db".parse().unwrap(), Holding::NotHeld)]);
+        let ownership = Ownership::from([
+            ("web".parse().unwrap(), held),
+            ("db".parse().unwrap(), Holding::NotHeld),
+        ]);
         let mut report = StatusReporter::new(None, at(0));
-        let expected = SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
+        let expected =
+            SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
         assert_eq!(report.step(guard(&ownership), at(0)), [SdNotify::Ready, expected]);
         assert_eq!(report.step(guard(&ownership), at(1)), []);
-        let expected = SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it".to_owned());
-        assert_eq!(report.step(GuardStatus { worker: false, ..guard(&ownership) }, at(2)), [expected]);
+        let expected = SdNotify::Status(
+            "n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it"
+                .to_owned(),
+        );
+        assert_eq!(
+            report.step(GuardStatus { worker: false, ..guard(&ownership) }, at(2)),
+            [expected]
+        );
     }
 
     #[test]
     fn startup_blocker_is_one_line_and_still_ready() {
         let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
-        let waits = GuardStatus { node: None, not_started: Some("waiting for address 10.0.0.11\nREADY=0"), ..guard(&none) };
-        let expected = SdNotify::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
+        let waits = GuardStatus {
+            node: None,
+            not_started: Some("waiting for address 10.0.0.11\nREADY=0"),
+            ..guard(&none)
+        };
+        let expected =
+            SdNotify::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
         assert_eq!(report.step(waits, at(0)), [SdNotify::Ready, expected]);
         let expected = SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned());
         assert_eq!(report.step(guard(&none), at(1)), [expected]);
@@ -170,9 +199,15 @@ mod tests {
         let other = GuardStatus { other_build: true, ..guard(&none) };
         let mut report = StatusReporter::new(None, at(0));
         let expected = "n3 of cluster blue, no active VIP groups; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent";
-        assert_eq!(report.step(other, at(0)), [SdNotify::Ready, SdNotify::Status(expected.to_owned())]);
+        assert_eq!(
+            report.step(other, at(0)),
+            [SdNotify::Ready, SdNotify::Status(expected.to_owned())]
+        );
         assert_eq!(report.step(GuardStatus { worker: false, ..other }, at(1)), []);
-        assert_eq!(report.step(guard(&none), at(2)), [SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned())]);
+        assert_eq!(
+            report.step(guard(&none), at(2)),
+            [SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned())]
+        );
     }
 
     #[test]
@@ -185,8 +220,12 @@ mod tests {
     #[test]
     fn long_group_list_is_truncated() {
         let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
-        let ownership: Ownership = (0..20).map(|n| (format!("vip{n:02}").parse().unwrap(), held)).collect();
-        assert_eq!(holding(&ownership), "active for 20 of 20 VIP groups: vip00, vip01, vip02, vip03, vip04, vip05, vip06, vip07, …");
+        let ownership: Ownership =
+            (0..20).map(|n| (format!("vip{n:02}").parse().unwrap(), held)).collect();
+        assert_eq!(
+            holding(&ownership),
+            "active for 20 of 20 VIP groups: vip00, vip01, vip02, vip03, vip04, vip05, vip06, vip07, …"
+        );
     }
 
     #[test]
@@ -194,7 +233,9 @@ mod tests {
         let none = Ownership::new();
         let mut report = StatusReporter::new(Some(Duration::from_secs(10)), at(0));
         let alive = |report: &mut StatusReporter, worker_alive, now| {
-            report.step(GuardStatus { worker_alive, ..guard(&none) }, at(now)).contains(&SdNotify::Watchdog)
+            report
+                .step(GuardStatus { worker_alive, ..guard(&none) }, at(now))
+                .contains(&SdNotify::Watchdog)
         };
         assert!(alive(&mut report, true, 0));
         assert_eq!(report.deadline(), Some(at(5)));

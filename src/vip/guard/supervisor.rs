@@ -1,7 +1,7 @@
 //! The worker's supervisor state machine: start, restart with backoff, heartbeat timeout and
 //! shutdown.
 
-use super::protocol::{WORKER_GRACE, HEARTBEAT_TIMEOUT, WORKER_STOP_TIMEOUT};
+use super::protocol::{HEARTBEAT_TIMEOUT, WORKER_GRACE, WORKER_STOP_TIMEOUT};
 use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
@@ -54,14 +54,23 @@ pub enum SupervisorEffect {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// Waiting to restart.
-    Backoff { until: BootInstant },
+    Backoff {
+        until: BootInstant,
+    },
     /// Waiting for the driver to spawn the process.
     Starting,
-    Running { since: BootInstant, last_heartbeat: BootInstant },
+    Running {
+        since: BootInstant,
+        last_heartbeat: BootInstant,
+    },
     /// Killed, but not yet exited.
-    Killed { since: BootInstant },
+    Killed {
+        since: BootInstant,
+    },
     /// Asked to stop.
-    Stopping { kill_at: BootInstant },
+    Stopping {
+        kill_at: BootInstant,
+    },
     /// Killed during shutdown, but not yet exited.
     Ending,
     /// Exited during shutdown.
@@ -155,9 +164,10 @@ impl Supervisor {
     pub fn is_worker_alive(&self, now: BootInstant) -> bool {
         match self.phase {
             Phase::Stopping { .. } | Phase::Ending | Phase::Gone => true,
-            Phase::Backoff { .. } | Phase::Starting | Phase::Running { .. } | Phase::Killed { .. } => {
-                now - self.alive_at < HEARTBEAT_TIMEOUT + WORKER_GRACE
-            }
+            Phase::Backoff { .. }
+            | Phase::Starting
+            | Phase::Running { .. }
+            | Phase::Killed { .. } => now - self.alive_at < HEARTBEAT_TIMEOUT + WORKER_GRACE,
         }
     }
 
@@ -191,7 +201,9 @@ impl Supervisor {
 
     fn on_exited(&mut self, now: BootInstant) {
         match self.phase {
-            Phase::Running { since, .. } | Phase::Killed { since } => self.schedule_restart(now, Some(since)),
+            Phase::Running { since, .. } | Phase::Killed { since } => {
+                self.schedule_restart(now, Some(since))
+            }
             Phase::Stopping { .. } | Phase::Ending => self.phase = Phase::Gone,
             Phase::Backoff { .. } | Phase::Starting | Phase::Gone => {}
         }
@@ -218,7 +230,11 @@ impl Supervisor {
                 }
             }
             Phase::Stopping { .. } => self.phase = Phase::Ending,
-            Phase::Backoff { .. } | Phase::Starting | Phase::Killed { .. } | Phase::Ending | Phase::Gone => return Vec::new(),
+            Phase::Backoff { .. }
+            | Phase::Starting
+            | Phase::Killed { .. }
+            | Phase::Ending
+            | Phase::Gone => return Vec::new(),
         }
         vec![SupervisorEffect::Kill(why)]
     }
@@ -254,11 +270,15 @@ impl Supervisor {
                 self.phase = Phase::Starting;
                 effects.push(SupervisorEffect::Start);
             }
-            Phase::Running { last_heartbeat, .. } if now >= last_heartbeat + self.heartbeat_timeout => {
+            Phase::Running { last_heartbeat, .. }
+                if now >= last_heartbeat + self.heartbeat_timeout =>
+            {
                 self.heartbeat_timeout = (self.heartbeat_timeout * 2).min(MAX_HEARTBEAT_TIMEOUT);
                 effects.extend(self.kill("heartbeat timeout", now));
             }
-            Phase::Stopping { kill_at } if now >= kill_at => effects.extend(self.kill("shutdown timeout", now)),
+            Phase::Stopping { kill_at } if now >= kill_at => {
+                effects.extend(self.kill("shutdown timeout", now))
+            }
             Phase::Backoff { .. }
             | Phase::Starting
             | Phase::Running { .. }

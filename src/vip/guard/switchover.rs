@@ -5,9 +5,9 @@ use super::{
     leases::{ArpInterest, Leases},
     placement::Placement,
 };
+use crate::lease::ArpKind;
 use lvs_base::clock::BootInstant;
 use lvs_model::VipName;
-use crate::lease::ArpKind;
 use std::{collections::BTreeSet, time::Duration};
 
 /// Time to wait for the successor's announcement. Covers the offer timeout of the slowest timing
@@ -46,7 +46,9 @@ impl SwitchoverTimer {
 
     /// Returns the gap if this frame is another host's claim of the VIP.
     pub fn gap(&self, group: &VipName, kind: ArpKind, now: BootInstant) -> Option<Duration> {
-        self.since.filter(|_| *group == self.group && kind == ArpKind::Claim).map(|since| now - since)
+        self.since
+            .filter(|_| *group == self.group && kind == ArpKind::Claim)
+            .map(|since| now - since)
     }
 
     pub fn is_over(&self, now: BootInstant) -> bool {
@@ -58,7 +60,10 @@ impl SwitchoverTimer {
 pub fn arp_interest(leases: &Leases, switchover: Option<&SwitchoverTimer>) -> ArpInterest {
     let mut interest = leases.arp_interest();
     for (interface, vips) in switchover.iter().flat_map(|switchover| &switchover.vips) {
-        interest.entry(interface.clone()).or_default().extend(vips.iter().map(|(vip, group)| (*vip, group.clone())));
+        interest
+            .entry(interface.clone())
+            .or_default()
+            .extend(vips.iter().map(|(vip, group)| (*vip, group.clone())));
     }
     interest
 }
@@ -71,14 +76,27 @@ mod tests {
     fn gap_runs_from_release_to_first_foreign_claim() {
         let at = |ms| BootInstant::from_boot(Duration::from_millis(ms));
         let (web, db): (VipName, VipName) = ("web".parse().unwrap(), "db".parse().unwrap());
-        let places = ["192.0.2.10", "2001:db8::10"].map(|vip| ("eth0".to_owned(), vip.parse().unwrap()));
+        let places =
+            ["192.0.2.10", "2001:db8::10"].map(|vip| ("eth0".to_owned(), vip.parse().unwrap()));
         let mut switchover = SwitchoverTimer::new(&web, places.into(), at(1000));
         let listened: Vec<_> = switchover.vips["eth0"].keys().map(ToString::to_string).collect();
         assert_eq!(listened, ["192.0.2.10", "2001:db8::10"]);
-        assert_eq!(switchover.gap(&web, ArpKind::Claim, at(1001)), None, "the VIP is still held here");
-        let remove = |group: &VipName| Effect::Remove { group: group.clone(), places: BTreeSet::new(), why: "", epoch: None };
+        assert_eq!(
+            switchover.gap(&web, ArpKind::Claim, at(1001)),
+            None,
+            "the VIP is still held here"
+        );
+        let remove = |group: &VipName| Effect::Remove {
+            group: group.clone(),
+            places: BTreeSet::new(),
+            why: "",
+            epoch: None,
+        };
         switchover.observe_effect(&remove(&db), at(1005));
-        switchover.observe_effect(&Effect::Close { group: web.clone(), places: BTreeSet::new() }, at(1010));
+        switchover.observe_effect(
+            &Effect::Close { group: web.clone(), places: BTreeSet::new() },
+            at(1010),
+        );
         switchover.observe_effect(&remove(&web), at(1012));
         assert_eq!(switchover.gap(&db, ArpKind::Claim, at(1013)), None);
         assert_eq!(switchover.gap(&web, ArpKind::Probe, at(1013)), None);

@@ -48,7 +48,11 @@ pub struct UnexpectedAddresses(BTreeMap<UnexpectedAddress, History>);
 impl UnexpectedAddresses {
     /// Updates the set of present addresses and returns those to remove now. Report each result
     /// with [`UnexpectedAddresses::record_removal`].
-    pub fn update(&mut self, found: &[UnexpectedAddress], now: BootInstant) -> Vec<UnexpectedAddress> {
+    pub fn update(
+        &mut self,
+        found: &[UnexpectedAddress],
+        now: BootInstant,
+    ) -> Vec<UnexpectedAddress> {
         for (entry, history) in &mut self.0 {
             let is_present = found.contains(entry);
             if is_present && !history.present && now >= history.last_seen + RESET_AFTER {
@@ -63,7 +67,8 @@ impl UnexpectedAddresses {
         let mut due = Vec::new();
         for entry in found {
             self.make_room(entry);
-            let new = History { attempts: 0, next: now, last_seen: now, present: true, error: None };
+            let new =
+                History { attempts: 0, next: now, last_seen: now, present: true, error: None };
             let history = self.0.entry(entry.clone()).or_insert(new);
             if now >= history.next && due.len() < MAX_PER_TURN {
                 due.push(entry.clone());
@@ -75,7 +80,12 @@ impl UnexpectedAddresses {
     }
 
     /// Records the result of a removal and returns the number of attempts so far.
-    pub fn record_removal(&mut self, entry: &UnexpectedAddress, result: Result<(), String>, now: BootInstant) -> u32 {
+    pub fn record_removal(
+        &mut self,
+        entry: &UnexpectedAddress,
+        result: Result<(), String>,
+        now: BootInstant,
+    ) -> u32 {
         let Some(history) = self.0.get_mut(entry) else { return 1 };
         history.attempts = history.attempts.saturating_add(1);
         let doublings = history.attempts.saturating_sub(IMMEDIATE_REMOVALS);
@@ -96,7 +106,14 @@ impl UnexpectedAddresses {
 
     /// Time of the next removal or report expiry.
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.0.values().map(|history| if history.present { history.next } else { history.last_seen + REPORT_FOR }).min()
+        self.0
+            .values()
+            .map(
+                |history| {
+                    if history.present { history.next } else { history.last_seen + REPORT_FOR }
+                },
+            )
+            .min()
     }
 
     /// Current problems, for `status`.
@@ -105,9 +122,12 @@ impl UnexpectedAddresses {
             let (group, address, interface) = (group.clone(), *address, interface.clone());
             match history.error.clone() {
                 Some(error) => GuardProblem::StrayStuck { group, address, interface, error },
-                None if Self::is_recurring(history.attempts) => {
-                    GuardProblem::StrayReturns { group, address, interface, attempts: history.attempts }
-                }
+                None if Self::is_recurring(history.attempts) => GuardProblem::StrayReturns {
+                    group,
+                    address,
+                    interface,
+                    attempts: history.attempts,
+                },
                 None => GuardProblem::StrayRemoved { group, address, interface },
             }
         })
@@ -116,7 +136,11 @@ impl UnexpectedAddresses {
     /// Evicts the least recently seen entry if the table is full.
     fn make_room(&mut self, new_entry: &UnexpectedAddress) {
         if self.0.len() >= MAX_TRACKED && !self.0.contains_key(new_entry) {
-            let oldest = self.0.iter().min_by_key(|(_, history)| history.last_seen).map(|(entry, _)| entry.clone());
+            let oldest = self
+                .0
+                .iter()
+                .min_by_key(|(_, history)| history.last_seen)
+                .map(|(entry, _)| entry.clone());
             oldest.and_then(|oldest| self.0.remove(&oldest));
         }
     }
@@ -131,7 +155,11 @@ mod tests {
     }
 
     fn entry() -> UnexpectedAddress {
-        UnexpectedAddress { group: "web".parse().unwrap(), address: "192.0.2.10".parse().unwrap(), interface: "eth0".to_owned() }
+        UnexpectedAddress {
+            group: "web".parse().unwrap(),
+            address: "192.0.2.10".parse().unwrap(),
+            interface: "eth0".to_owned(),
+        }
     }
 
     #[test]
@@ -148,7 +176,11 @@ mod tests {
         }
         let seconds: Vec<u64> = removed_at.iter().map(|millis| millis / 1000).collect();
         assert_eq!(seconds, [0, 0, 0, 0, 0, 0, 1, 3, 7, 15, 31, 63, 123, 183, 243, 303, 363]);
-        assert!(tracker.problems().next().unwrap().to_string().contains("keeps adding"), "{:?}", tracker.problems().next());
+        assert!(
+            tracker.problems().next().unwrap().to_string().contains("keeps adding"),
+            "{:?}",
+            tracker.problems().next()
+        );
     }
 
     #[test]
@@ -175,7 +207,14 @@ mod tests {
         let mut tracker = UnexpectedAddresses::default();
         assert_eq!(tracker.update(&[entry()], at(0)), [entry()]);
         tracker.record_removal(&entry(), Err("not permitted".to_owned()), at(0));
-        assert!(tracker.problems().next().unwrap().to_string().ends_with("not the active director: not permitted"));
+        assert!(
+            tracker
+                .problems()
+                .next()
+                .unwrap()
+                .to_string()
+                .ends_with("not the active director: not permitted")
+        );
         assert_eq!(tracker.deadline(), Some(at(1000)));
         assert_eq!(tracker.update(&[entry()], at(999)), []);
         assert_eq!(tracker.update(&[entry()], at(1000)), [entry()]);
@@ -184,7 +223,9 @@ mod tests {
     #[test]
     fn tracking_is_bounded_but_all_are_removed() {
         let mut tracker = UnexpectedAddresses::default();
-        let many: Vec<UnexpectedAddress> = (0..100).map(|n| UnexpectedAddress { interface: format!("eth{n}"), ..entry() }).collect();
+        let many: Vec<UnexpectedAddress> = (0..100)
+            .map(|n| UnexpectedAddress { interface: format!("eth{n}"), ..entry() })
+            .collect();
         let mut left: Vec<UnexpectedAddress> = many;
         for turn in 0..10 {
             for due in tracker.update(&left, at(turn)) {

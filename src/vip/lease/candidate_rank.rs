@@ -89,7 +89,12 @@ impl CandidateRank {
         let first = self.handover.and_then(|over| over.first);
         let waited_for = match first {
             Some(first) if first == self.me => 0,
-            Some(first) => 1 + self.better().filter(|node| *node != first && !self.has_handed_over(*node, now)).count(),
+            Some(first) => {
+                1 + self
+                    .better()
+                    .filter(|node| *node != first && !self.has_handed_over(*node, now))
+                    .count()
+            }
             None => self.better().filter(|node| !self.has_handed_over(*node, now)).count(),
         };
         (now + timing.step.saturating_mul(2 * bounded(waited_for))).max(self.not_before)

@@ -12,19 +12,29 @@ mod times;
 
 use deference::Deference;
 pub use events::{ArpKind, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
-use times::{PROBES, FallbackTiming};
+use times::{FallbackTiming, PROBES};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// A majority responds, or this node is not eligible.
     Off,
     /// No majority responds. Probing starts at `next` unless a holder advertises first.
-    Standby { next: BootInstant },
+    Standby {
+        next: BootInstant,
+    },
     /// Probing for another owner of the VIP.
-    Probing { sent: u32, next: BootInstant },
-    Holding { until: BootInstant, renew_at: BootInstant },
+    Probing {
+        sent: u32,
+        next: BootInstant,
+    },
+    Holding {
+        until: BootInstant,
+        renew_at: BootInstant,
+    },
     /// Waiting for the kernel to remove the VIP.
-    Removing { voluntary: bool },
+    Removing {
+        voluntary: bool,
+    },
 }
 
 /// The fallback state machine of one group on one node.
@@ -46,7 +56,12 @@ pub struct Fallback {
 
 impl Fallback {
     pub fn new(me: NodeId, timing: LeaseTiming) -> Self {
-        let context = FallbackContext { eligible: None, lease: LeaseSide::Busy, unanswered_since: None, was_answered: false };
+        let context = FallbackContext {
+            eligible: None,
+            lease: LeaseSide::Busy,
+            unanswered_since: None,
+            was_answered: false,
+        };
         Self {
             me,
             times: FallbackTiming::new(timing),
@@ -66,7 +81,12 @@ impl Fallback {
     }
 
     /// Handles one event and returns its effects in order. `now` must be monotonic.
-    pub fn step(&mut self, event: FallbackEvent, context: FallbackContext, now: BootInstant) -> Vec<FallbackEffect> {
+    pub fn step(
+        &mut self,
+        event: FallbackEvent,
+        context: FallbackContext,
+        now: BootInstant,
+    ) -> Vec<FallbackEffect> {
         let mut effects = Vec::new();
         let before = std::mem::replace(&mut self.context, context);
         if context.lease == LeaseSide::Holds {
@@ -83,7 +103,9 @@ impl Fallback {
         match self.phase {
             Phase::Off => self.begins_at(),
             Phase::Standby { next } | Phase::Probing { next, .. } => Some(next),
-            Phase::Holding { until, renew_at } => Some(renew_at.min(until.saturating_sub(self.times.removal))),
+            Phase::Holding { until, renew_at } => {
+                Some(renew_at.min(until.saturating_sub(self.times.removal)))
+            }
             Phase::Removing { .. } => None,
         }
     }
@@ -92,7 +114,9 @@ impl Fallback {
     pub fn until(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Holding { until, .. } => Some(until),
-            Phase::Off | Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => None,
+            Phase::Off | Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => {
+                None
+            }
         }
     }
 
@@ -110,7 +134,9 @@ impl Fallback {
     /// the lease and the VIP does not move.
     pub fn pre_vote_until(&self) -> BootInstant {
         match self.phase {
-            Phase::Standby { .. } | Phase::Probing { .. } => BootInstant::from_boot(std::time::Duration::MAX),
+            Phase::Standby { .. } | Phase::Probing { .. } => {
+                BootInstant::from_boot(std::time::Duration::MAX)
+            }
             Phase::Off => self.deference.until(self.last_advert, &self.times),
             Phase::Holding { .. } | Phase::Removing { .. } => BootInstant::default(),
         }
@@ -119,7 +145,9 @@ impl Fallback {
     /// This node has the lease: the VIP stays, and any other fallback holder must release it.
     fn on_lease_held(&mut self, before: LeaseSide, effects: &mut Vec<FallbackEffect>) {
         match self.phase {
-            Phase::Holding { .. } | Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Off,
+            Phase::Holding { .. } | Phase::Standby { .. } | Phase::Probing { .. } => {
+                self.phase = Phase::Off
+            }
             // The lease side adds the VIP again after the removal.
             Phase::Removing { .. } => self.phase = Phase::Off,
             Phase::Off => {}
@@ -137,18 +165,32 @@ impl Fallback {
         }
     }
 
-    fn handle(&mut self, event: FallbackEvent, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn handle(
+        &mut self,
+        event: FallbackEvent,
+        now: BootInstant,
+        effects: &mut Vec<FallbackEffect>,
+    ) {
         match event {
-            FallbackEvent::Advert { from, state, fitness } if from != self.me && self.candidates.contains(&from) => {
+            FallbackEvent::Advert { from, state, fitness }
+                if from != self.me && self.candidates.contains(&from) =>
+            {
                 match state {
-                    AdvertState::Leased => self.yield_to("another director holds the lease", self.times.ttl * 2, now, effects),
+                    AdvertState::Leased => self.yield_to(
+                        "another director holds the lease",
+                        self.times.ttl * 2,
+                        now,
+                        effects,
+                    ),
                     AdvertState::Fallback => self.on_holder_advert(from, fitness, now, effects),
                     AdvertState::Probing => self.on_probing_advert(from, fitness, now, effects),
                     AdvertState::Released => self.on_release_advert(now),
                 }
             }
             FallbackEvent::Advert { .. } | FallbackEvent::Tick => {}
-            FallbackEvent::Arp(ArpKind::Claim) => self.yield_to("another host answers for the VIP", self.times.ttl, now, effects),
+            FallbackEvent::Arp(ArpKind::Claim) => {
+                self.yield_to("another host answers for the VIP", self.times.ttl, now, effects)
+            }
             FallbackEvent::Arp(ArpKind::Probe) => self.on_conflicting_probe(now),
             // Never claim the VIP without a successful probe.
             FallbackEvent::ProbeFailed => {
@@ -173,43 +215,73 @@ impl Fallback {
         }
     }
 
-    fn on_holder_advert(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn on_holder_advert(
+        &mut self,
+        from: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<FallbackEffect>,
+    ) {
         if self.context.lease == LeaseSide::Holds {
-            return effects.extend([FallbackEffect::Send { to: from, state: AdvertState::Leased }, FallbackEffect::Announce]);
+            return effects.extend([
+                FallbackEffect::Send { to: from, state: AdvertState::Leased },
+                FallbackEffect::Announce,
+            ]);
         }
         self.last_advert = Some(now);
         self.deference.begin(now);
         match self.phase {
-            Phase::Holding { .. } if self.is_better(from, fitness) => {
-                self.remove("a higher-ranked director holds the VIP in fallback mode", false, effects)
-            }
+            Phase::Holding { .. } if self.is_better(from, fitness) => self.remove(
+                "a higher-ranked director holds the VIP in fallback mode",
+                false,
+                effects,
+            ),
             // Tell the worse holder about this one (RFC 9568 §6.4.3).
             Phase::Holding { .. } => {
-                effects.extend([FallbackEffect::Send { to: from, state: AdvertState::Fallback }, FallbackEffect::Announce]);
+                effects.extend([
+                    FallbackEffect::Send { to: from, state: AdvertState::Fallback },
+                    FallbackEffect::Announce,
+                ]);
             }
             // No preemption: the current holder keeps the VIP.
-            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.holder_down_at(now) },
+            Phase::Standby { .. } | Phase::Probing { .. } => {
+                self.phase = Phase::Standby { next: self.holder_down_at(now) }
+            }
             Phase::Off | Phase::Removing { .. } => {}
         }
     }
 
     /// Another candidate is probing; the better one goes first. The advert can arrive before its
     /// ARP probe, or from another partition of the VIP's network.
-    fn on_probing_advert(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn on_probing_advert(
+        &mut self,
+        from: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<FallbackEffect>,
+    ) {
         if self.context.lease == LeaseSide::Holds {
             return effects.push(FallbackEffect::Send { to: from, state: AdvertState::Leased });
         }
         let back = now + self.times.probe_backoff;
         match self.phase {
-            Phase::Holding { .. } => effects.push(FallbackEffect::Send { to: from, state: AdvertState::Fallback }),
-            Phase::Standby { next } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: next.max(back) },
-            Phase::Probing { .. } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: back },
-            Phase::Standby { .. } | Phase::Probing { .. } | Phase::Off | Phase::Removing { .. } => {}
+            Phase::Holding { .. } => {
+                effects.push(FallbackEffect::Send { to: from, state: AdvertState::Fallback })
+            }
+            Phase::Standby { next } if self.is_better(from, fitness) => {
+                self.phase = Phase::Standby { next: next.max(back) }
+            }
+            Phase::Probing { .. } if self.is_better(from, fitness) => {
+                self.phase = Phase::Standby { next: back }
+            }
+            Phase::Standby { .. } | Phase::Probing { .. } | Phase::Off | Phase::Removing { .. } => {
+            }
         }
     }
 
     fn is_better(&self, other: NodeId, fitness: Fitness) -> bool {
-        (fitness, self.rank(self.me)) > (self.context.eligible.unwrap_or(Fitness::NONE), self.rank(other))
+        (fitness, self.rank(self.me))
+            > (self.context.eligible.unwrap_or(Fitness::NONE), self.rank(other))
     }
 
     fn on_release_advert(&mut self, now: BootInstant) {
@@ -222,11 +294,19 @@ impl Fallback {
 
     /// Another host has the VIP: release it (RFC 5227 §2.4 (a)) or do not claim it, and probe again
     /// after `wait`.
-    fn yield_to(&mut self, why: &'static str, wait: std::time::Duration, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn yield_to(
+        &mut self,
+        why: &'static str,
+        wait: std::time::Duration,
+        now: BootInstant,
+        effects: &mut Vec<FallbackEffect>,
+    ) {
         self.not_before = self.not_before.max(now + wait);
         match self.phase {
             Phase::Holding { .. } => self.remove(why, false, effects),
-            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.not_before + self.skew() },
+            Phase::Standby { .. } | Phase::Probing { .. } => {
+                self.phase = Phase::Standby { next: self.not_before + self.skew() }
+            }
             Phase::Off | Phase::Removing { .. } => {}
         }
     }
@@ -239,7 +319,8 @@ impl Fallback {
         match &mut self.phase {
             Phase::Standby { next } => *next = (*next).max(back),
             phase @ Phase::Probing { .. } if back > now => *phase = Phase::Standby { next: back },
-            Phase::Probing { .. } | Phase::Off | Phase::Holding { .. } | Phase::Removing { .. } => {}
+            Phase::Probing { .. } | Phase::Off | Phase::Holding { .. } | Phase::Removing { .. } => {
+            }
         }
     }
 
@@ -251,7 +332,10 @@ impl Fallback {
             }
             Phase::Holding { renew_at, .. } => self.keep_holding(renew_at, now, effects),
             Phase::Off if is_lost => {
-                let next = self.last_advert.map_or(now, |last_advert| (last_advert + self.times.master_down).max(now)) + self.skew();
+                let next = self
+                    .last_advert
+                    .map_or(now, |last_advert| (last_advert + self.times.master_down).max(now))
+                    + self.skew();
                 self.phase = Phase::Standby { next: next.max(self.not_before) };
             }
             Phase::Standby { .. } | Phase::Probing { .. } if !is_lost => {
@@ -260,7 +344,9 @@ impl Fallback {
                 self.deference.begin(now);
             }
             Phase::Standby { next } if now >= next => self.probe(0, now, effects),
-            Phase::Probing { sent, next } if now >= next && sent < PROBES => self.probe(sent, now, effects),
+            Phase::Probing { sent, next } if now >= next && sent < PROBES => {
+                self.probe(sent, now, effects)
+            }
             Phase::Probing { next, .. } if now >= next => {
                 self.answered_since = None;
                 self.extend(true, now, effects);
@@ -282,7 +368,12 @@ impl Fallback {
 
     /// Every renewal probes again, because two partitions may have merged and announcements are
     /// rare.
-    fn keep_holding(&mut self, renew_at: BootInstant, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+    fn keep_holding(
+        &mut self,
+        renew_at: BootInstant,
+        now: BootInstant,
+        effects: &mut Vec<FallbackEffect>,
+    ) {
         let is_answered = self.begins_at().is_none_or(|at| now < at);
         self.answered_since = self.answered_since.or(Some(now)).filter(|_| is_answered);
         if self.answered_since.is_some_and(|since| now >= since + self.times.lease_timeout) {
@@ -315,8 +406,14 @@ impl Fallback {
     /// not eligible.
     fn begins_at(&self) -> Option<BootInstant> {
         let FallbackContext { eligible, lease, unanswered_since, was_answered } = self.context;
-        let wait = if was_answered { self.times.quorum_timeout } else { self.times.startup_quorum_timeout };
-        unanswered_since.filter(|_| eligible.is_some() && lease == LeaseSide::Free).map(|since| since + wait)
+        let wait = if was_answered {
+            self.times.quorum_timeout
+        } else {
+            self.times.startup_quorum_timeout
+        };
+        unanswered_since
+            .filter(|_| eligible.is_some() && lease == LeaseSide::Free)
+            .map(|since| since + wait)
     }
 
     /// Time to probe if the holder that just advertised goes silent (`Active_Down_Interval`, RFC
@@ -326,7 +423,10 @@ impl Fallback {
     }
 
     fn rank(&self, node: NodeId) -> usize {
-        self.candidates.iter().position(|candidate| *candidate == node).unwrap_or(self.candidates.len())
+        self.candidates
+            .iter()
+            .position(|candidate| *candidate == node)
+            .unwrap_or(self.candidates.len())
     }
 
     /// Number of directors that go first: the better-ranked ones, plus all candidates if this node

@@ -4,7 +4,7 @@
 pub use super::holder_state::{HolderEffect, HolderEvent, HolderState, LeaseTiming};
 use super::{
     candidate_rank::CandidateRank,
-    message::{LeaseMessage, HolderIncarnation, RefusalReason, Round},
+    message::{HolderIncarnation, LeaseMessage, RefusalReason, Round},
     rounds::{KnownMembership, Rounds},
     rule_toggles::RuleToggles,
     tally::{RoundParams, RoundResult},
@@ -73,12 +73,19 @@ enum HolderPhase {
     /// Not eligible for the group.
     Idle,
     /// Eligible; sends a request at `retry_at`.
-    Waiting { retry_at: BootInstant },
+    Waiting {
+        retry_at: BootInstant,
+    },
     /// Waiting for responses to the newest open round.
     Requesting,
-    Holding { until: BootInstant, epoch: u64 },
+    Holding {
+        until: BootInstant,
+        epoch: u64,
+    },
     /// Waiting for the driver to complete [`HolderEffect::Remove`] or [`HolderEffect::HandOver`].
-    Removing { successor: Successor },
+    Removing {
+        successor: Successor,
+    },
     /// Released permanently.
     Retired,
 }
@@ -100,7 +107,13 @@ impl Holder {
     /// `first_sync_round` must exceed every round of this node's previous guards: use the Unix time in
     /// microseconds. If that clock went back, voters refuse the round and the holder skips past
     /// theirs. `incarnation` must be unique among this node's holders.
-    pub fn new(me: NodeId, group: VipName, timing: LeaseTiming, first_round: Round, incarnation: HolderIncarnation) -> Self {
+    pub fn new(
+        me: NodeId,
+        group: VipName,
+        timing: LeaseTiming,
+        first_round: Round,
+        incarnation: HolderIncarnation,
+    ) -> Self {
         Self::with_toggles(me, group, timing, first_round, incarnation, RuleToggles::ON)
     }
 
@@ -166,7 +179,9 @@ impl Holder {
             HolderPhase::New => Some(BootInstant::default()),
             HolderPhase::Waiting { retry_at } => Some(retry_at),
             HolderPhase::Requesting => Some(self.round_ends()),
-            HolderPhase::Holding { until, .. } => Some(self.next_request_at().min(until.saturating_sub(self.timing.removal))),
+            HolderPhase::Holding { until, .. } => {
+                Some(self.next_request_at().min(until.saturating_sub(self.timing.removal)))
+            }
             HolderPhase::Idle | HolderPhase::Removing { .. } | HolderPhase::Retired => None,
         }
     }
@@ -185,7 +200,9 @@ impl Holder {
     fn remove_if_expiring(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         match self.phase {
             HolderPhase::New => self.remove("guard started", Successor::Nobody, effects),
-            HolderPhase::Holding { until, .. } if now >= until.saturating_sub(self.timing.removal) => {
+            HolderPhase::Holding { until, .. }
+                if now >= until.saturating_sub(self.timing.removal) =>
+            {
                 self.silent_since = Some(self.rounds.sent_at());
                 self.remove("lease expired without renewal", Successor::Nobody, effects);
             }
@@ -206,7 +223,9 @@ impl Holder {
             }
             HolderEvent::Candidates(candidates) => self.rank.set_candidates(candidates),
             HolderEvent::Addresses(wanted) => self.set_addresses(&wanted, now, effects),
-            HolderEvent::AwaitsTransfer(awaits_transfer) => self.set_awaits_transfer(awaits_transfer, now),
+            HolderEvent::AwaitsTransfer(awaits_transfer) => {
+                self.set_awaits_transfer(awaits_transfer, now)
+            }
             HolderEvent::Ready(ready) => self.ready = ready,
             HolderEvent::Fitness(fitness) => self.set_fitness(fitness, effects),
             HolderEvent::Received { from, message } => self.receive(from, message, now, effects),
@@ -214,7 +233,8 @@ impl Holder {
             HolderEvent::Removed => self.on_removed(now, effects),
             HolderEvent::SwitchOver(to) => {
                 // Voters must have this epoch before the successor increments it.
-                self.renew_soon |= self.epoch_unknown_until.is_some() && matches!(self.phase, HolderPhase::Holding { .. });
+                self.renew_soon |= self.epoch_unknown_until.is_some()
+                    && matches!(self.phase, HolderPhase::Holding { .. });
                 self.start_switchover(to, now, effects);
             }
             HolderEvent::Retire => self.retiring = true,
@@ -231,13 +251,19 @@ impl Holder {
             return self.give_up(reason, effects);
         }
         if self.phase == HolderPhase::Idle {
-            let turn = if self.awaits_transfer { self.rank.turn_for_transfer(now) } else { self.rank.turn(now, self.timing) };
+            let turn = if self.awaits_transfer {
+                self.rank.turn_for_transfer(now)
+            } else {
+                self.rank.turn(now, self.timing)
+            };
             self.phase = HolderPhase::Waiting { retry_at: self.turn(turn) };
         }
         match self.phase {
             HolderPhase::Waiting { retry_at } if now >= retry_at => self.request(now, effects),
             HolderPhase::Requesting if now >= self.round_ends() => self.on_round_lost(now, effects),
-            HolderPhase::Holding { .. } if now >= self.next_request_at() => self.renew(now, effects),
+            HolderPhase::Holding { .. } if now >= self.next_request_at() => {
+                self.renew(now, effects)
+            }
             HolderPhase::New
             | HolderPhase::Idle
             | HolderPhase::Waiting { .. }
@@ -287,15 +313,30 @@ impl Holder {
     fn request(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let Some(membership) = self.membership.at(now) else { return };
         self.renew_soon = false;
-        let silent = self.silent_since.take().is_some_and(|since| !self.responses.has_majority_since(membership, since));
-        let pre_vote = (silent || self.silence.is_pre_vote(now)) && !matches!(self.phase, HolderPhase::Holding { .. });
+        let silent = self
+            .silent_since
+            .take()
+            .is_some_and(|since| !self.responses.has_majority_since(membership, since));
+        let pre_vote = (silent || self.silence.is_pre_vote(now))
+            && !matches!(self.phase, HolderPhase::Holding { .. });
         self.silence.on_request(now);
-        let params = RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
+        let params =
+            RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
         let tally = self.rounds.start(params, membership, now);
         let (round, ttl, epoch, membership) = (tally.round, tally.ttl, self.epoch, membership.id);
         for to in tally.voters().collect::<BTreeSet<_>>() {
-            let (group, incarnation, addresses) = (self.group.clone(), self.incarnation, tally.addresses.clone());
-            let message = LeaseMessage::Request { group, round, incarnation, membership, ttl, addresses, pre_vote, epoch };
+            let (group, incarnation, addresses) =
+                (self.group.clone(), self.incarnation, tally.addresses.clone());
+            let message = LeaseMessage::Request {
+                group,
+                round,
+                incarnation,
+                membership,
+                ttl,
+                addresses,
+                pre_vote,
+                epoch,
+            };
             effects.push(HolderEffect::Send { to, message });
         }
         if !matches!(self.phase, HolderPhase::Holding { .. }) {
@@ -318,7 +359,11 @@ impl Holder {
     }
 
     fn next_request_at(&self) -> BootInstant {
-        let pause = if self.renew_soon { self.timing.min_request_interval() } else { self.timing.renewal_interval() };
+        let pause = if self.renew_soon {
+            self.timing.min_request_interval()
+        } else {
+            self.timing.renewal_interval()
+        };
         self.rounds.sent_at() + pause
     }
 
@@ -326,8 +371,11 @@ impl Holder {
     /// most one renewal interval.
     fn round_ends(&self) -> BootInstant {
         let sent_at = self.rounds.sent_at();
-        let without_silent_voters = self.rounds.newest().and_then(|tally| tally.free_at(sent_at, |_| None));
-        without_silent_voters.map_or(self.next_request_at(), |at| at.max(sent_at + self.timing.step / 2).min(self.next_request_at()))
+        let without_silent_voters =
+            self.rounds.newest().and_then(|tally| tally.free_at(sent_at, |_| None));
+        without_silent_voters.map_or(self.next_request_at(), |at| {
+            at.max(sent_at + self.timing.step / 2).min(self.next_request_at())
+        })
     }
 
     fn on_install_failed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
@@ -340,7 +388,8 @@ impl Holder {
     fn remove(&mut self, why: &'static str, successor: Successor, effects: &mut Vec<HolderEffect>) {
         self.renew_soon = false;
         let effect = self.release_effect(why, successor);
-        let skips_fence = !self.toggles.fence_before_release && matches!(effect, HolderEffect::HandOver { .. });
+        let skips_fence =
+            !self.toggles.fence_before_release && matches!(effect, HolderEffect::HandOver { .. });
         effects.push(effect);
         self.phase = HolderPhase::Removing { successor };
         if !self.toggles.removal_before_release || skips_fence {
@@ -368,7 +417,10 @@ impl Holder {
             Successor::First(node) => Some(node),
         };
         for to in self.rank.others() {
-            effects.push(HolderEffect::Send { to, message: LeaseMessage::HandOver { group: self.group.clone(), first } });
+            effects.push(HolderEffect::Send {
+                to,
+                message: LeaseMessage::HandOver { group: self.group.clone(), first },
+            });
         }
     }
 
@@ -377,7 +429,11 @@ impl Holder {
     fn release(&mut self, to_all: bool, effects: &mut Vec<HolderEffect>) {
         let voters = if to_all { self.rounds.voters() } else { self.rounds.possible_promisers() };
         for to in voters {
-            let message = LeaseMessage::Release { group: self.group.clone(), round: self.rounds.last(), incarnation: self.incarnation };
+            let message = LeaseMessage::Release {
+                group: self.group.clone(),
+                round: self.rounds.last(),
+                incarnation: self.incarnation,
+            };
             effects.push(HolderEffect::Send { to, message });
         }
         if self.toggles.dead_rounds {
@@ -387,7 +443,8 @@ impl Holder {
 
     /// Deliberately breaks holder rule 5 (docs/internals/lease.md). Enabled only by the simulation.
     fn release_failed_renewal(&mut self, effects: &mut Vec<HolderEffect>) {
-        let failed = self.rounds.newest().is_some_and(|tally| self.outcome(tally) != RoundResult::Won);
+        let failed =
+            self.rounds.newest().is_some_and(|tally| self.outcome(tally) != RoundResult::Won);
         if failed && !self.toggles.no_release_while_holding {
             self.release(true, effects);
         }

@@ -1,8 +1,8 @@
 //! Inputs, effects, state and timing of the holder state machine.
 
-use lvs_model::{LeaseMembership, Fitness, NodeId};
 use super::message::LeaseMessage;
 use lvs_base::clock::BootInstant;
+use lvs_model::{Fitness, LeaseMembership, NodeId};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 /// An input of the holder.
@@ -23,10 +23,7 @@ pub enum HolderEvent {
     /// This node's fitness for the group. A degraded holder hands over to a fitter candidate.
     Fitness(Fitness),
     /// A message from a guard.
-    Received {
-        from: NodeId,
-        message: LeaseMessage,
-    },
+    Received { from: NodeId, message: LeaseMessage },
     /// [`HolderEffect::Install`] completed.
     Installed,
     /// [`HolderEffect::Remove`] or [`HolderEffect::HandOver`] completed.
@@ -51,10 +48,7 @@ pub enum HolderEvent {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HolderEffect {
     /// Send a message. If `to` is this node, the driver passes it to the local voter.
-    Send {
-        to: NodeId,
-        message: LeaseMessage,
-    },
+    Send { to: NodeId, message: LeaseMessage },
     /// Add or refresh the addresses in `Holder::leased`, with a kernel lifetime that outlasts
     /// `until`. Confirm with [`HolderEvent::Installed`] or [`HolderEvent::InstallFailed`]. After
     /// `until` the driver must report failure instead of trying.
@@ -120,7 +114,11 @@ pub struct LeaseTiming {
 impl LeaseTiming {
     /// Derives the timing from a ttl.
     pub fn from_ttl(ttl: Duration) -> Self {
-        Self { ttl, removal: (ttl / 20).max(Duration::from_millis(10)), step: (ttl / 60).max(Duration::from_millis(5)) }
+        Self {
+            ttl,
+            removal: (ttl / 20).max(Duration::from_millis(10)),
+            step: (ttl / 60).max(Duration::from_millis(5)),
+        }
     }
 
     /// Interval between renewals, and the timeout for responses.

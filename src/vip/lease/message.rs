@@ -1,6 +1,6 @@
 //! Lease messages between guards.
 
-use lvs_model::{LeaseMembership, MembershipId, Fitness, NodeId, VipName, address_set};
+use lvs_model::{Fitness, LeaseMembership, MembershipId, NodeId, VipName, address_set};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
@@ -19,37 +19,30 @@ pub type BatchId = u64;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RefusalReason {
     /// The group, or one of its addresses, is promised to another node.
-    Held {
-        by: NodeId,
-        remaining: Duration,
-    },
+    Held { by: NodeId, remaining: Duration },
     /// The voter started recently and may have forgotten a promise, or does not know the membership
     /// yet.
-    Quiet {
-        remaining: Duration,
-    },
+    Quiet { remaining: Duration },
     /// The request uses an older membership than this one.
     NewerMembership(LeaseMembership),
     /// The voter does not list the sender as a candidate for the group.
     NotCandidate,
     /// The round is not higher than the last one seen from the sender.
-    OldRound {
-        last: Round,
-    },
+    OldRound { last: Round },
     /// The requested ttl exceeds the voter's limit.
-    TtlTooLong {
-        max: Duration,
-    },
+    TtlTooLong { max: Duration },
 }
 
 /// A message between guards.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaseMessage {
     /// Requests the lease of `group` for `ttl`.
-    #[serde(rename = "Ask")] Request {
+    #[serde(rename = "Ask")]
+    Request {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")] incarnation: HolderIncarnation,
+        #[serde(rename = "life")]
+        incarnation: HolderIncarnation,
         /// The membership with which the sender counts its majority.
         membership: MembershipId,
         ttl: Duration,
@@ -57,7 +50,8 @@ pub enum LeaseMessage {
         #[serde(with = "address_set")]
         addresses: Arc<BTreeSet<IpAddr>>,
         /// The voter responds as usual but promises nothing.
-        #[serde(rename = "dry")] pre_vote: bool,
+        #[serde(rename = "dry")]
+        pre_vote: bool,
         /// Number of ownership changes known to the sender. Informational only.
         epoch: u64,
     },
@@ -65,7 +59,8 @@ pub enum LeaseMessage {
     Grant {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")] incarnation: HolderIncarnation,
+        #[serde(rename = "life")]
+        incarnation: HolderIncarnation,
         /// Addresses not granted because they are promised to another node for another group.
         #[serde(with = "address_set")]
         lacking: BTreeSet<IpAddr>,
@@ -81,22 +76,20 @@ pub enum LeaseMessage {
         membership: MembershipId,
         ttl: Duration,
         /// Hash of the sender's leases.
-        #[serde(rename = "bundle")] batch: BatchId,
+        #[serde(rename = "bundle")]
+        batch: BatchId,
     },
     /// The batch is renewed, counted from now.
-    Renewed {
-        round: Round,
-    },
+    Renewed { round: Round },
     /// Nothing was renewed: the batch differs from the voter's promises, or a rule forbids it. The
     /// sender must renew each group separately.
-    NotRenewed {
-        round: Round,
-    },
+    NotRenewed { round: Round },
     /// Refuses a request.
     Refuse {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")] incarnation: HolderIncarnation,
+        #[serde(rename = "life")]
+        incarnation: HolderIncarnation,
         why: RefusalReason,
         /// The highest epoch that the voter has seen for the group.
         epoch: u64,
@@ -105,7 +98,8 @@ pub enum LeaseMessage {
     Release {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")] incarnation: HolderIncarnation,
+        #[serde(rename = "life")]
+        incarnation: HolderIncarnation,
     },
     /// Tells the other candidates that the holder has released the group.
     HandOver {
@@ -114,19 +108,14 @@ pub enum LeaseMessage {
         first: Option<NodeId>,
     },
     /// Sent by a degraded holder to find a fitter candidate.
-    Seek {
-        group: VipName,
-        fitness: Fitness,
-    },
+    Seek { group: VipName, fitness: Fitness },
     /// A fitter candidate's response to `Seek`.
-    Offer {
-        group: VipName,
-        fitness: Fitness,
-    },
+    Offer { group: VipName, fitness: Fitness },
     /// Tells the other candidates the sender's state, for the fallback election.
     Advert {
         group: VipName,
-        #[serde(rename = "standing")] state: AdvertState,
+        #[serde(rename = "standing")]
+        state: AdvertState,
         fitness: Fitness,
     },
 }
@@ -136,13 +125,17 @@ pub enum LeaseMessage {
 pub enum AdvertState {
     /// Holds the lease, so any fallback holder must release. Broadcast when the lease is won, and
     /// sent in response to `Fallback` and `Probing`.
-    #[serde(rename = "Leases")] Leased,
+    #[serde(rename = "Leases")]
+    Leased,
     /// Holds the group in fallback mode. Sent every ttl/4.
-    #[serde(rename = "FallsBack")] Fallback,
+    #[serde(rename = "FallsBack")]
+    Fallback,
     /// Probing before it claims the group in fallback mode.
-    #[serde(rename = "Looks")] Probing,
+    #[serde(rename = "Looks")]
+    Probing,
     /// Released its fallback hold (priority 0 in RFC 9568 §5.2.4).
-    #[serde(rename = "LetsGo")] Released,
+    #[serde(rename = "LetsGo")]
+    Released,
 }
 
 impl LeaseMessage {
@@ -157,7 +150,9 @@ impl LeaseMessage {
             | LeaseMessage::Seek { group, .. }
             | LeaseMessage::Offer { group, .. }
             | LeaseMessage::Advert { group, .. } => Some(group),
-            LeaseMessage::Renew { .. } | LeaseMessage::Renewed { .. } | LeaseMessage::NotRenewed { .. } => None,
+            LeaseMessage::Renew { .. }
+            | LeaseMessage::Renewed { .. }
+            | LeaseMessage::NotRenewed { .. } => None,
         }
     }
 }

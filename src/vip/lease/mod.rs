@@ -1,22 +1,22 @@
 //! The VIP lease: pure voter and holder state machines, and the messages between guards. See
 //! docs/internals/lease.md.
 
-pub(crate) mod renewal_batch;
 mod candidate_rank;
 mod fallback;
 mod holder;
 mod holder_state;
-mod refusal_hints;
 pub mod message;
+mod refusal_hints;
+pub(crate) mod renewal_batch;
 mod rounds;
 #[doc(hidden)]
 pub mod rule_toggles;
 mod tally;
 pub(crate) mod voter;
 
-pub use fallback::{ArpKind, FallbackContext, Fallback, FallbackEffect, FallbackEvent, LeaseSide};
+pub use fallback::{ArpKind, Fallback, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
 pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, LeaseTiming, OFFERS_WITHIN_TTLS};
-pub use message::{LeaseMessage, HolderIncarnation, RefusalReason, Round, AdvertState};
+pub use message::{AdvertState, HolderIncarnation, LeaseMessage, RefusalReason, Round};
 pub use voter::{Voter, VoterEffect, VoterEvent};
 
 use std::time::Duration;
@@ -36,6 +36,10 @@ pub fn hold_duration(ttl: Duration) -> Duration {
 
 /// Returns true if `granted` holds for a majority of every voter set (two during joint consensus).
 /// False if there are no sets.
-pub fn majority_of_each<'a, T: Ord + 'a>(sets: &'a [std::collections::BTreeSet<T>], granted: impl Fn(&T) -> bool) -> bool {
-    !sets.is_empty() && sets.iter().all(|set| set.iter().filter(|node| granted(node)).count() * 2 > set.len())
+pub fn majority_of_each<'a, T: Ord + 'a>(
+    sets: &'a [std::collections::BTreeSet<T>],
+    granted: impl Fn(&T) -> bool,
+) -> bool {
+    !sets.is_empty()
+        && sets.iter().all(|set| set.iter().filter(|node| granted(node)).count() * 2 > set.len())
 }

@@ -1,8 +1,8 @@
 //! Hints in refusals that the holder's membership or round is outdated. A single voter is not
 //! trusted, because it may lie.
 
-use lvs_model::{LeaseMembership, NodeId};
 use super::message::Round;
+use lvs_model::{LeaseMembership, NodeId};
 use std::collections::BTreeMap;
 
 /// Highest round. Rounds start at the Unix time in microseconds, and catching up adds little.
@@ -36,7 +36,9 @@ impl RefusalHints {
     /// voters could not detect.
     pub fn newer_membership(&self, min_voters: usize) -> Option<&LeaseMembership> {
         let named_alike = |membership: &&LeaseMembership| {
-            let alike = |other: &&LeaseMembership| other.id == membership.id && other.voters == membership.voters;
+            let alike = |other: &&LeaseMembership| {
+                other.id == membership.id && other.voters == membership.voters
+            };
             self.memberships.values().filter(alike).count() >= min_voters
         };
         self.memberships.values().filter(named_alike).max_by_key(|membership| membership.id)
@@ -61,7 +63,10 @@ mod tests {
     use lvs_model::MembershipId;
 
     fn named(index: u64) -> LeaseMembership {
-        LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index }, ..LeaseMembership::default() }
+        LeaseMembership {
+            id: MembershipId { term: 1, leader: NodeId(1), index },
+            ..LeaseMembership::default()
+        }
     }
 
     #[test]
@@ -88,7 +93,10 @@ mod tests {
         let mut hints = RefusalHints::default();
         hints.record_membership(NodeId(1), named(u64::MAX));
         hints.record_membership(NodeId(2), named(6));
-        hints.record_membership(NodeId(3), LeaseMembership { voters: vec![[NodeId(3)].into()], ..named(6) });
+        hints.record_membership(
+            NodeId(3),
+            LeaseMembership { voters: vec![[NodeId(3)].into()], ..named(6) },
+        );
         assert_eq!(hints.newer_membership(2), None);
         hints.record_membership(NodeId(4), named(6));
         assert_eq!(hints.newer_membership(2), Some(&named(6)));
@@ -101,7 +109,11 @@ mod tests {
         hints.record_round(NodeId(2), MAX_ROUND);
         assert_eq!(hints.last_round(1), None);
         hints.record_round(NodeId(1), MAX_ROUND - 1);
-        assert_eq!((hints.last_round(1), hints.plausible_round()), (Some(MAX_ROUND - 1), None), "implausible from a single voter");
+        assert_eq!(
+            (hints.last_round(1), hints.plausible_round()),
+            (Some(MAX_ROUND - 1), None),
+            "implausible from a single voter"
+        );
         hints.record_round(NodeId(2), 900);
         assert_eq!(hints.plausible_round(), Some(900));
     }

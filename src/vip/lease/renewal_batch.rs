@@ -1,9 +1,12 @@
 //! Batched renewals: one request per voter renews all of a node's leases. Computes the batch id and
 //! counts the responses.
 
-use super::{majority_of_each, message::{BatchId, HolderIncarnation, Round}};
-use lvs_model::{LeaseMembership, NodeId, VipName, verdict::stable_hash};
+use super::{
+    majority_of_each,
+    message::{BatchId, HolderIncarnation, Round},
+};
 use lvs_base::clock::BootInstant;
+use lvs_model::{LeaseMembership, NodeId, VipName, verdict::stable_hash};
 use std::{collections::VecDeque, net::IpAddr, time::Duration};
 
 /// A holder renews every ttl/4, and a request is useless after one ttl.
@@ -15,7 +18,12 @@ pub struct BatchHasher(Vec<u8>);
 
 impl BatchHasher {
     /// Adds a lease with the addresses that its holder requests.
-    pub fn add<'a>(&mut self, group: &VipName, incarnation: HolderIncarnation, addresses: impl Iterator<Item = &'a IpAddr>) {
+    pub fn add<'a>(
+        &mut self,
+        group: &VipName,
+        incarnation: HolderIncarnation,
+        addresses: impl Iterator<Item = &'a IpAddr>,
+    ) {
         // The encoding is unambiguous: names contain no NUL, and the family tag gives an address's
         // length.
         self.0.extend(group.as_str().as_bytes());
@@ -78,15 +86,28 @@ impl BatchRounds {
         if self.open.back().is_some_and(|last| last.is_won && !last.is_unknown) {
             self.backoff = 0;
         }
-        let oldest = if self.open.len() >= MAX_OPEN_REQUESTS { self.open.pop_front() } else { None };
+        let oldest =
+            if self.open.len() >= MAX_OPEN_REQUESTS { self.open.pop_front() } else { None };
         let mut renewed = oldest.map(|request| request.renewed).unwrap_or_default();
         renewed.clear();
-        self.open.push_back(BatchRound { round, t0: now, ttl, renewed, is_won: false, is_unknown: false });
+        self.open.push_back(BatchRound {
+            round,
+            t0: now,
+            ttl,
+            renewed,
+            is_won: false,
+            is_unknown: false,
+        });
     }
 
     /// Counts a voter's renewal. Returns the request's send time and ttl when it first reaches a
     /// majority of every voter set.
-    pub fn record_renewed(&mut self, by: NodeId, round: Round, membership: &LeaseMembership) -> Option<(BootInstant, Duration)> {
+    pub fn record_renewed(
+        &mut self,
+        by: NodeId,
+        round: Round,
+        membership: &LeaseMembership,
+    ) -> Option<(BootInstant, Duration)> {
         let request = self.open(round).filter(|request| !request.is_won)?;
         if !request.renewed.contains(&by) {
             request.renewed.push(by);
@@ -134,7 +155,8 @@ mod tests {
     fn id(leases: &[(&str, HolderIncarnation, &[&str])]) -> BatchId {
         let mut content = BatchHasher::default();
         for (group, incarnation, addresses) in leases {
-            let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.parse().unwrap()).collect();
+            let addresses: Vec<IpAddr> =
+                addresses.iter().map(|address| address.parse().unwrap()).collect();
             content.add(&group.parse().unwrap(), *incarnation, addresses.iter());
         }
         content.id()
@@ -160,14 +182,29 @@ mod tests {
         let (mut rounds, joint) = (BatchRounds::default(), voters(&[&[1, 2, 3], &[1, 2, 3, 4]]));
         rounds.start(7, TTL, at(0));
         rounds.start(8, TTL, at(75));
-        assert_eq!([1, 2, 2].map(|voter| rounds.record_renewed(NodeId(voter), 7, &joint)), [None; 3], "half of four is no majority");
+        assert_eq!(
+            [1, 2, 2].map(|voter| rounds.record_renewed(NodeId(voter), 7, &joint)),
+            [None; 3],
+            "half of four is no majority"
+        );
         assert_eq!(rounds.record_renewed(NodeId(3), 7, &joint), Some((at(0), TTL)));
         assert_eq!(rounds.record_renewed(NodeId(4), 7, &joint), None, "already won");
-        assert_eq!([1, 2, 4].map(|voter| rounds.record_renewed(NodeId(voter), 8, &joint)), [None, None, Some((at(75), TTL))]);
-        assert_eq!([1, 2, 3].map(|voter| rounds.record_renewed(NodeId(voter), 7, &joint)), [None; 3], "a later round is won");
+        assert_eq!(
+            [1, 2, 4].map(|voter| rounds.record_renewed(NodeId(voter), 8, &joint)),
+            [None, None, Some((at(75), TTL))]
+        );
+        assert_eq!(
+            [1, 2, 3].map(|voter| rounds.record_renewed(NodeId(voter), 7, &joint)),
+            [None; 3],
+            "a later round is won"
+        );
         rounds.start(9, TTL, at(150));
         rounds.clear();
-        assert_eq!([1, 2, 3].map(|voter| rounds.record_renewed(NodeId(voter), 9, &joint)), [None; 3], "the voters changed");
+        assert_eq!(
+            [1, 2, 3].map(|voter| rounds.record_renewed(NodeId(voter), 9, &joint)),
+            [None; 3],
+            "the voters changed"
+        );
     }
 
     #[test]
@@ -192,6 +229,10 @@ mod tests {
         assert!(rounds.may_batch());
         rounds.start(round + 1, TTL, at(75));
         rounds.record_not_renewed(round + 1);
-        assert_eq!([rounds.may_batch(), rounds.may_batch()], [false, true], "a recognised batch resets the backoff");
+        assert_eq!(
+            [rounds.may_batch(), rounds.may_batch()],
+            [false, true],
+            "a recognised batch resets the backoff"
+        );
     }
 }

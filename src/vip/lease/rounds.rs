@@ -1,8 +1,12 @@
 //! A holder's open rounds, and the membership that it uses for requests.
 
-use super::{refusal_hints::MAX_ROUND, message::Round, tally::{RoundParams, Tally}};
-use lvs_model::{LeaseMembership, NodeId};
+use super::{
+    message::Round,
+    refusal_hints::MAX_ROUND,
+    tally::{RoundParams, Tally},
+};
 use lvs_base::clock::BootInstant;
+use lvs_model::{LeaseMembership, NodeId};
 use std::collections::{BTreeSet, VecDeque};
 
 /// A holder requests every ttl/4 and a round is useless after one ttl, so five can matter. Three
@@ -27,7 +31,12 @@ impl Rounds {
     }
 
     /// Opens the next round. `now` becomes its `t0`, so it must be read before anything is sent.
-    pub fn start(&mut self, params: RoundParams, membership: &LeaseMembership, now: BootInstant) -> &Tally {
+    pub fn start(
+        &mut self,
+        params: RoundParams,
+        membership: &LeaseMembership,
+        now: BootInstant,
+    ) -> &Tally {
         self.last = self.next();
         self.sent_at = now;
         if self.open.len() >= MAX_OPEN_ROUNDS {
@@ -92,7 +101,10 @@ impl Rounds {
 
     /// The voters of the open rounds that may have made a promise.
     pub fn possible_promisers(&self) -> BTreeSet<NodeId> {
-        self.open.iter().flat_map(|tally| tally.voters().filter(|node| tally.may_hold_a_promise(*node))).collect()
+        self.open
+            .iter()
+            .flat_map(|tally| tally.voters().filter(|node| tally.may_hold_a_promise(*node)))
+            .collect()
     }
 
     /// Closes all rounds.
@@ -123,7 +135,10 @@ impl KnownMembership {
     /// Returns `None` until the worker has reported a membership.
     pub fn at(&self, now: BootInstant) -> Option<&LeaseMembership> {
         let reported = self.reported.as_ref()?;
-        let adopted = self.adopted.as_ref().filter(|adopted| adopted.expires > now && adopted.membership.id > reported.id);
+        let adopted = self
+            .adopted
+            .as_ref()
+            .filter(|adopted| adopted.expires > now && adopted.membership.id > reported.id);
         Some(adopted.map_or(reported, |adopted| &adopted.with_reported))
     }
 
@@ -144,11 +159,20 @@ impl KnownMembership {
     /// Until the worker confirms it, a majority of the worker's voter sets is also required, so
     /// that lying voters cannot replace those that have promised. Only the simulation turns
     /// `reported_counts` off.
-    pub fn adopt(&mut self, membership: LeaseMembership, now: BootInstant, expires: BootInstant, reported_counts: bool) -> bool {
+    pub fn adopt(
+        &mut self,
+        membership: LeaseMembership,
+        now: BootInstant,
+        expires: BootInstant,
+        reported_counts: bool,
+    ) -> bool {
         let is_newer = self.at(now).is_none_or(|known| membership.id > known.id);
         if is_newer {
             let reported = self.reported.as_ref().filter(|_| reported_counts);
-            let with_reported = reported.map_or_else(|| membership.clone(), |reported| with_reported(reported, &membership));
+            let with_reported = reported.map_or_else(
+                || membership.clone(),
+                |reported| with_reported(reported, &membership),
+            );
             self.adopted = Some(Adopted { membership, with_reported, expires });
         }
         is_newer
@@ -157,7 +181,13 @@ impl KnownMembership {
 
 fn with_reported(reported: &LeaseMembership, adopted: &LeaseMembership) -> LeaseMembership {
     let mut both = adopted.clone();
-    both.voters = reported.voters.iter().filter(|set| !adopted.voters.contains(set)).chain(&adopted.voters).cloned().collect();
+    both.voters = reported
+        .voters
+        .iter()
+        .filter(|set| !adopted.voters.contains(set))
+        .chain(&adopted.voters)
+        .cloned()
+        .collect();
     both.addresses.extend(&reported.addresses);
     both
 }

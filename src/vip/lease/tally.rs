@@ -1,10 +1,15 @@
 //! Counts the responses to one lease request: won, lost or pending, and when a majority can be
 //! free.
 
-use super::{refusal_hints::RefusalHints, majority_of_each, message::Round};
-use lvs_model::{LeaseMembership, NodeId};
+use super::{majority_of_each, message::Round, refusal_hints::RefusalHints};
 use lvs_base::clock::BootInstant;
-use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, sync::Arc, time::Duration};
+use lvs_model::{LeaseMembership, NodeId};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RoundResult {
@@ -53,7 +58,12 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub fn new(round: Round, t0: BootInstant, params: RoundParams, membership: &LeaseMembership) -> Self {
+    pub fn new(
+        round: Round,
+        t0: BootInstant,
+        params: RoundParams,
+        membership: &LeaseMembership,
+    ) -> Self {
         let RoundParams { ttl, pre_vote, addresses } = params;
         let voters = membership.voters.clone();
         let (hints, granted, refused) = (RefusalHints::default(), BTreeMap::new(), BTreeMap::new());
@@ -79,7 +89,9 @@ impl Tally {
     pub fn outcome(&self, needed: &BTreeSet<IpAddr>, both_majorities: bool) -> RoundResult {
         let sets = self.deciding_sets(both_majorities);
         let grants = |lacking: &BTreeSet<IpAddr>| lacking.is_disjoint(needed);
-        let may_still_grant = |node: &NodeId| self.granted.get(node).map_or_else(|| !self.refused.contains_key(node), grants);
+        let may_still_grant = |node: &NodeId| {
+            self.granted.get(node).map_or_else(|| !self.refused.contains_key(node), grants)
+        };
         if majority_of_each(sets, |node| self.granted.get(node).is_some_and(grants)) {
             RoundResult::Won
         } else if majority_of_each(sets, may_still_grant) {
@@ -92,13 +104,21 @@ impl Tally {
     /// The addresses that a majority of every voter set has granted so far.
     pub fn won_addresses(&self, both_majorities: bool) -> impl Iterator<Item = IpAddr> + '_ {
         let sets = self.deciding_sets(both_majorities);
-        let has_granted =
-            |node: &NodeId, address: &IpAddr| self.granted.get(node).is_some_and(|lacking| !lacking.contains(address));
-        self.addresses.iter().copied().filter(move |address| majority_of_each(sets, |node| has_granted(node, address)))
+        let has_granted = |node: &NodeId, address: &IpAddr| {
+            self.granted.get(node).is_some_and(|lacking| !lacking.contains(address))
+        };
+        self.addresses
+            .iter()
+            .copied()
+            .filter(move |address| majority_of_each(sets, |node| has_granted(node, address)))
     }
 
     fn deciding_sets(&self, both_majorities: bool) -> &[BTreeSet<NodeId>] {
-        if both_majorities { &self.voters[..] } else { &self.voters[self.voters.len().saturating_sub(1)..] }
+        if both_majorities {
+            &self.voters[..]
+        } else {
+            &self.voters[self.voters.len().saturating_sub(1)..]
+        }
     }
 
     /// The round's voters, possibly with duplicates.
@@ -115,15 +135,22 @@ impl Tally {
     /// Returns true if the voter granted this round, or may have.
     pub fn may_hold_a_promise(&self, node: NodeId) -> bool {
         let may_have_granted = |refusal: &VoterRefusal| refusal.may_have_granted;
-        !self.pre_vote && (self.granted.contains_key(&node) || self.refused.get(&node).is_none_or(may_have_granted))
+        !self.pre_vote
+            && (self.granted.contains_key(&node)
+                || self.refused.get(&node).is_none_or(may_have_granted))
     }
 
     /// Time at which a majority of every voter set can be free, or `None` if that depends on silent
     /// voters. A voter that granted is free at `now`. `sooner` gives an earlier release time for a
     /// promise's holder, if one is known.
-    pub fn free_at(&self, now: BootInstant, sooner: impl Fn(NodeId) -> Option<BootInstant>) -> Option<BootInstant> {
+    pub fn free_at(
+        &self,
+        now: BootInstant,
+        sooner: impl Fn(NodeId) -> Option<BootInstant>,
+    ) -> Option<BootInstant> {
         let majority_free_at = |set: &BTreeSet<NodeId>| {
-            let mut times: Vec<BootInstant> = set.iter().filter_map(|node| self.voter_free_at(node, now, &sooner)).collect();
+            let mut times: Vec<BootInstant> =
+                set.iter().filter_map(|node| self.voter_free_at(node, now, &sooner)).collect();
             times.sort_unstable();
             times.get(set.len() / 2).copied()
         };
@@ -132,8 +159,16 @@ impl Tally {
     }
 
     /// Time at which all voters that responded are free.
-    pub fn all_free_at(&self, now: BootInstant, sooner: impl Fn(NodeId) -> Option<BootInstant>) -> BootInstant {
-        self.refused.keys().filter_map(|node| self.voter_free_at(node, now, &sooner)).max().unwrap_or(now)
+    pub fn all_free_at(
+        &self,
+        now: BootInstant,
+        sooner: impl Fn(NodeId) -> Option<BootInstant>,
+    ) -> BootInstant {
+        self.refused
+            .keys()
+            .filter_map(|node| self.voter_free_at(node, now, &sooner))
+            .max()
+            .unwrap_or(now)
     }
 
     fn voter_free_at(
@@ -152,7 +187,9 @@ impl Tally {
 
     /// Returns true if a majority of every voter set has promised to a node other than `me`.
     pub fn is_promised_to_another(&self, me: NodeId) -> bool {
-        let another = |node: &NodeId| self.refused.get(node).and_then(|refusal| refusal.held_by).is_some_and(|by| by != me);
+        let another = |node: &NodeId| {
+            self.refused.get(node).and_then(|refusal| refusal.held_by).is_some_and(|by| by != me)
+        };
         majority_of_each(&self.voters, |node| !self.granted.contains_key(node) && another(node))
     }
 
@@ -180,7 +217,11 @@ mod tests {
 
     fn tally(sets: &[&[u64]]) -> Tally {
         let voters = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
-        let params = RoundParams { ttl: Duration::from_millis(300), pre_vote: false, addresses: Arc::new([vip(1), vip(2)].into()) };
+        let params = RoundParams {
+            ttl: Duration::from_millis(300),
+            pre_vote: false,
+            addresses: Arc::new([vip(1), vip(2)].into()),
+        };
         Tally::new(1, at(0), params, &LeaseMembership { voters, ..LeaseMembership::default() })
     }
 
@@ -212,7 +253,11 @@ mod tests {
         tally.refuse(NodeId(2), held_until(200));
         assert_eq!(tally.outcome(&BTreeSet::new(), true), RoundResult::Lost);
         tally.grant(NodeId(2), BTreeSet::new());
-        assert_eq!(tally.outcome(&BTreeSet::new(), true), RoundResult::Won, "a grant overrides the refusal of a duplicate");
+        assert_eq!(
+            tally.outcome(&BTreeSet::new(), true),
+            RoundResult::Won,
+            "a grant overrides the refusal of a duplicate"
+        );
     }
 
     #[test]
@@ -237,8 +282,16 @@ mod tests {
         tally.refuse(NodeId(2), held_until(300));
         tally.refuse(NodeId(3), held_until(200));
         tally.grant(NodeId(4), BTreeSet::new());
-        assert_eq!(tally.free_at(at(50), |_| None), Some(at(200)), "4 is free now, 1 and 3 follow, 5 is silent");
-        assert_eq!(tally.free_at(at(50), |_| Some(at(60))), Some(at(60)), "unless the other holder releases sooner");
+        assert_eq!(
+            tally.free_at(at(50), |_| None),
+            Some(at(200)),
+            "4 is free now, 1 and 3 follow, 5 is silent"
+        );
+        assert_eq!(
+            tally.free_at(at(50), |_| Some(at(60))),
+            Some(at(60)),
+            "unless the other holder releases sooner"
+        );
     }
 
     #[test]

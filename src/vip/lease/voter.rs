@@ -1,16 +1,25 @@
 //! The voter state machine, which grants leases. It promises each group and each address to at most
 //! one node, until the promise expires or is released.
 
-use super::{refusal_hints::MAX_ROUND, message::{LeaseMessage, RefusalReason}, promise_duration, rule_toggles::RuleToggles};
-use lvs_model::{LeaseMembership, NodeId, VipName};
+use super::{
+    message::{LeaseMessage, RefusalReason},
+    promise_duration,
+    refusal_hints::MAX_ROUND,
+    rule_toggles::RuleToggles,
+};
 use lvs_base::clock::BootInstant;
-use request::LeaseRequest;
+use lvs_model::{LeaseMembership, NodeId, VipName};
 use promises::{BatchRequest, Promises};
-use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, time::Duration};
+use request::LeaseRequest;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
-mod request;
 mod batch;
 mod promises;
+mod request;
 
 /// Length of the transition after a configuration change, in promise durations. Leases from the old
 /// configuration stay renewable during it, so that VIPs do not move needlessly.
@@ -29,20 +38,14 @@ pub enum VoterEvent {
     /// The candidates of each group, from the worker.
     Candidates(BTreeMap<VipName, Vec<NodeId>>),
     /// A message from a guard.
-    Received {
-        from: NodeId,
-        message: LeaseMessage,
-    },
+    Received { from: NodeId, message: LeaseMessage },
 }
 
 /// An action for the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoterEffect {
     /// Send a message. If `to` is this node, the driver passes it to the local holder.
-    Send {
-        to: NodeId,
-        message: LeaseMessage,
-    },
+    Send { to: NodeId, message: LeaseMessage },
 }
 
 /// One node's voter for all groups. It needs no timer: expiry is evaluated when a request arrives.
@@ -71,7 +74,12 @@ impl Voter {
 
     /// Creates a voter with some safety rules disabled, for the simulation.
     #[doc(hidden)]
-    pub fn with_toggles(me: NodeId, ttl_max: Duration, started: BootInstant, toggles: RuleToggles) -> Self {
+    pub fn with_toggles(
+        me: NodeId,
+        ttl_max: Duration,
+        started: BootInstant,
+        toggles: RuleToggles,
+    ) -> Self {
         Self {
             me,
             ttl_max,
@@ -122,10 +130,33 @@ impl Voter {
         }
     }
 
-    fn receive(&mut self, from: NodeId, message: LeaseMessage, now: BootInstant) -> Option<VoterEffect> {
+    fn receive(
+        &mut self,
+        from: NodeId,
+        message: LeaseMessage,
+        now: BootInstant,
+    ) -> Option<VoterEffect> {
         match message {
-            LeaseMessage::Request { group, round, incarnation, membership, ttl, addresses, pre_vote, epoch } => {
-                let request = LeaseRequest { from, round, incarnation, membership, ttl, addresses, pre_vote, epoch };
+            LeaseMessage::Request {
+                group,
+                round,
+                incarnation,
+                membership,
+                ttl,
+                addresses,
+                pre_vote,
+                epoch,
+            } => {
+                let request = LeaseRequest {
+                    from,
+                    round,
+                    incarnation,
+                    membership,
+                    ttl,
+                    addresses,
+                    pre_vote,
+                    epoch,
+                };
                 let answer = self.respond(group, request, now);
                 Some(VoterEffect::Send { to: from, message: answer })
             }
@@ -161,7 +192,12 @@ impl Voter {
 
     /// Makes a promise and returns the withheld addresses, or returns the refusal. Keeps no record
     /// of non-candidates, so their requests cannot grow the state.
-    fn decide(&mut self, group: &VipName, request: &LeaseRequest, now: BootInstant) -> Result<BTreeSet<IpAddr>, RefusalReason> {
+    fn decide(
+        &mut self,
+        group: &VipName,
+        request: &LeaseRequest,
+        now: BootInstant,
+    ) -> Result<BTreeSet<IpAddr>, RefusalReason> {
         if let Some(remaining) = self.quiet_remaining(now) {
             return Err(RefusalReason::Quiet { remaining });
         }
@@ -173,8 +209,10 @@ impl Voter {
             return Err(RefusalReason::Quiet { remaining: self.ttl_max });
         };
         let in_transition = now < self.candidates_changed_at + transition_time(self.ttl_max);
-        let is_candidate = candidates.get(group).is_some_and(|allowed| allowed.contains(&request.from));
-        let still_holds = || in_transition && self.promises.is_promised_to(request.from, group, now);
+        let is_candidate =
+            candidates.get(group).is_some_and(|allowed| allowed.contains(&request.from));
+        let still_holds =
+            || in_transition && self.promises.is_promised_to(request.from, group, now);
         if !is_candidate && !still_holds() {
             return Err(RefusalReason::NotCandidate);
         }

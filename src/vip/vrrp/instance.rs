@@ -8,7 +8,9 @@ use std::net::IpAddr;
 pub fn checksum_form(protocol: &VrrpProtocol) -> ChecksumForm {
     match protocol {
         VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => ChecksumForm::PseudoHeader,
-        VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } | VrrpProtocol::V2 { .. } => ChecksumForm::MessageOnly,
+        VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } | VrrpProtocol::V2 { .. } => {
+            ChecksumForm::MessageOnly
+        }
     }
 }
 
@@ -19,5 +21,9 @@ pub fn destinations(instance: &VrrpInstance, source: IpAddr) -> Vec<IpAddr> {
         IpAddr::V6(_) => IpAddr::V6(MULTICAST_V6),
     };
     // All directors share the cluster file, so the peers may include this one.
-    if instance.peers.is_empty() { vec![all] } else { instance.peers.iter().copied().filter(|peer| *peer != source).collect() }
+    if instance.peers.is_empty() {
+        vec![all]
+    } else {
+        instance.peers.iter().copied().filter(|peer| *peer != source).collect()
+    }
 }

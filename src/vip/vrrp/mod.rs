@@ -19,8 +19,9 @@ mod wire;
 pub use instance::{checksum_form, destinations};
 pub use replay::{ReplayMarks, Sequence};
 pub use router::{DiscardReason, Router, RouterEffect, RouterEvent, RouterState};
-pub use signature::{SignatureProblem, SignedMessage, verify, sign};
+pub use signature::{SignatureProblem, SignedMessage, sign, verify};
 pub use sync_group::all_ready_at;
 pub use wire::{
-    ChecksumForm, MULTICAST_V4, MULTICAST_V6, PROTOCOL, Trailer, WireError, check_hop_limit, decode, encode, encode_signed, vrid,
+    ChecksumForm, MULTICAST_V4, MULTICAST_V6, PROTOCOL, Trailer, WireError, check_hop_limit,
+    decode, encode, encode_signed, vrid,
 };

@@ -20,7 +20,8 @@ impl Sequence {
     /// receivers that check the time would reject numbers from the wrong clock.
     pub(super) fn next(last: Option<Self>, unix: Duration, time_window: Option<Duration>) -> Self {
         let clock = Self::at(unix);
-        let is_stranded = |last: &Self| time_window.is_some_and(|window| last.is_outside(window, unix));
+        let is_stranded =
+            |last: &Self| time_window.is_some_and(|window| last.is_outside(window, unix));
         match last.filter(|last| !clock.is_after(*last) && !is_stranded(last)) {
             None => clock,
             Some(Self(last)) => Self(last.wrapping_add(1)),
@@ -53,7 +54,13 @@ pub struct ReplayMarks(BTreeMap<IpAddr, Sequence>);
 
 impl ReplayMarks {
     /// Records the number of a correctly signed message. Returns false for a replay.
-    pub(super) fn accept(&mut self, sender: IpAddr, sequence: Sequence, window: Option<Duration>, unix: Duration) -> bool {
+    pub(super) fn accept(
+        &mut self,
+        sender: IpAddr,
+        sequence: Sequence,
+        window: Option<Duration>,
+        unix: Duration,
+    ) -> bool {
         // Ignore a mark outside the window. The time check already rejects such messages, and the
         // mark would only block a sender whose clock was corrected.
         let counts = |mark: &&Sequence| window.is_none_or(|window| !mark.is_outside(window, unix));
@@ -107,7 +114,8 @@ mod tests {
     fn replayed_and_older_numbers_are_rejected() {
         for window in [WINDOW, None] {
             let mut marks = ReplayMarks::default();
-            let accepted = [10, 10, 9, 11].map(|at| marks.accept(sender(1), Sequence::at(s(at)), window, s(11)));
+            let accepted = [10, 10, 9, 11]
+                .map(|at| marks.accept(sender(1), Sequence::at(s(at)), window, s(11)));
             assert_eq!(accepted, [true, false, false, true]);
             assert!(marks.accept(sender(2), Sequence::at(s(9)), window, s(11)), "another sender");
         }
@@ -118,7 +126,10 @@ mod tests {
         for (window, is_accepted) in [(WINDOW, true), (None, false)] {
             let mut marks = ReplayMarks::default();
             assert!(marks.accept(sender(1), Sequence::at(s(4600)), window, s(4600)));
-            assert_eq!(marks.accept(sender(1), Sequence::at(s(1000)), window, s(1000)), is_accepted);
+            assert_eq!(
+                marks.accept(sender(1), Sequence::at(s(1000)), window, s(1000)),
+                is_accepted
+            );
         }
     }
 
@@ -128,7 +139,12 @@ mod tests {
         let mut marks = ReplayMarks::default();
         assert!(marks.accept(sender(1), Sequence::at(last), WINDOW, last));
         assert!(!Sequence::at(last).is_outside(s(1), first));
-        assert!(marks.accept(sender(1), Sequence::next(Some(Sequence::at(last)), first, WINDOW), WINDOW, first));
+        assert!(marks.accept(
+            sender(1),
+            Sequence::next(Some(Sequence::at(last)), first, WINDOW),
+            WINDOW,
+            first
+        ));
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //! paused long enough for a takeover, or that cannot send while another Master exists, removes its
 //! addresses and becomes Backup.
 
-use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, VrrpVersion, RouterSettings};
 use lvs_base::clock::BootInstant;
+use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, VrrpVersion};
 use std::{net::IpAddr, time::Duration};
 
 mod discard;
@@ -71,7 +71,9 @@ impl Router {
         effects.extend(match event {
             RouterEvent::Startup { preempt_now } => self.start(preempt_now, now),
             RouterEvent::Shutdown => self.resign("virtual router was shut down", Phase::Down),
-            RouterEvent::Received { advertisement, source } => self.receive(&advertisement, source, now),
+            RouterEvent::Received { advertisement, source } => {
+                self.receive(&advertisement, source, now)
+            }
             RouterEvent::Tick => self.tick(now),
             RouterEvent::SetPriority(priority) => self.set_priority(priority),
             RouterEvent::SetSource(source) => self.set_source(source),
@@ -87,7 +89,9 @@ impl Router {
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Down => None,
-            Phase::Backup(timer) => Some(timer.end(self.settings.version, self.priority).max(self.not_before)),
+            Phase::Backup(timer) => {
+                Some(timer.end(self.settings.version, self.priority).max(self.not_before))
+            }
             Phase::Master { next, .. } => Some(next),
         }
     }
@@ -121,7 +125,9 @@ impl Router {
         match self.phase {
             Phase::Master { until, .. } if now >= until => {
                 self.phase = Phase::Backup(MasterDownTimer::new(self.settings.interval, now));
-                vec![RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" }]
+                vec![RouterEffect::Remove {
+                    why: "missed the advertisement deadline; another router may be master",
+                }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -130,38 +136,59 @@ impl Router {
     /// RFC 3768 §6.4.1, RFC 9568 §6.4.1.
     fn start(&mut self, preempt_now: bool, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
-            Phase::Down if self.settings.is_owner() => self.advertise(now + self.settings.interval, now),
+            Phase::Down if self.settings.is_owner() => {
+                self.advertise(now + self.settings.interval, now)
+            }
             Phase::Down => {
                 let timer = MasterDownTimer::new(self.settings.interval, now);
-                self.phase = Phase::Backup(if preempt_now { timer.without_preempt_delay() } else { timer });
+                self.phase =
+                    Phase::Backup(if preempt_now { timer.without_preempt_delay() } else { timer });
                 vec![]
             }
             Phase::Backup(_) | Phase::Master { .. } => vec![],
         }
     }
 
-    fn receive(&mut self, received: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+    fn receive(
+        &mut self,
+        received: &Advertisement,
+        source: IpAddr,
+        now: BootInstant,
+    ) -> Vec<RouterEffect> {
         let discard = discard::discard_reason(&self.settings, self.source, received, source);
         if discard.is_none() {
-            self.other_master = (received.priority != RESIGN_PRIORITY).then(|| (source, now + received.interval * 3));
+            self.other_master = (received.priority != RESIGN_PRIORITY)
+                .then(|| (source, now + received.interval * 3));
         }
         match (self.phase, discard) {
             (Phase::Down, _) => vec![],
-            (Phase::Backup(_) | Phase::Master { .. }, Some(why)) => vec![RouterEffect::Discard { why }],
+            (Phase::Backup(_) | Phase::Master { .. }, Some(why)) => {
+                vec![RouterEffect::Discard { why }]
+            }
             (Phase::Backup(timer), None) => {
                 self.phase = Phase::Backup(self.receive_as_backup(timer, received, now));
                 vec![]
             }
-            (Phase::Master { next, .. }, None) => self.receive_as_master(next, received, source, now),
+            (Phase::Master { next, .. }, None) => {
+                self.receive_as_master(next, received, source, now)
+            }
         }
     }
 
     /// Handles an advertisement as Backup (RFC 3768 §6.4.2, RFC 9568 §6.4.2).
-    fn receive_as_backup(&self, mut timer: MasterDownTimer, received: &Advertisement, now: BootInstant) -> MasterDownTimer {
+    fn receive_as_backup(
+        &self,
+        mut timer: MasterDownTimer,
+        received: &Advertisement,
+        now: BootInstant,
+    ) -> MasterDownTimer {
         let is_owner = self.settings.is_owner();
         if received.priority == RESIGN_PRIORITY {
             timer.on_resignation(now);
-        } else if received.priority >= self.priority || now < self.no_preempt_until || !(self.settings.preempts || is_owner) {
+        } else if received.priority >= self.priority
+            || now < self.no_preempt_until
+            || !(self.settings.preempts || is_owner)
+        {
             timer.reset(received.interval, now);
         } else {
             let delay = if is_owner { Duration::ZERO } else { self.settings.preempt_delay };
@@ -172,13 +199,21 @@ impl Router {
 
     /// Handles an advertisement as Master (RFC 3768 §6.4.3, RFC 9568 §6.4.3). `next` is the
     /// advertisement timer.
-    fn receive_as_master(&mut self, next: BootInstant, received: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+    fn receive_as_master(
+        &mut self,
+        next: BootInstant,
+        received: &Advertisement,
+        source: IpAddr,
+        now: BootInstant,
+    ) -> Vec<RouterEffect> {
         if received.priority == RESIGN_PRIORITY {
             return self.advertise(now + self.settings.interval, now);
         }
         if (received.priority, source) > (self.priority, self.source) {
             self.phase = Phase::Backup(MasterDownTimer::new(received.interval, now));
-            return vec![RouterEffect::Remove { why: "a router with a higher priority or address is master" }];
+            return vec![RouterEffect::Remove {
+                why: "a router with a higher priority or address is master",
+            }];
         }
         let mut effects = match self.settings.version {
             VrrpVersion::V2(_) => vec![],
@@ -206,7 +241,9 @@ impl Router {
     /// Enters `phase`. A Master removes the addresses before it advertises priority 0.
     fn resign(&mut self, why: &'static str, phase: Phase) -> Vec<RouterEffect> {
         match std::mem::replace(&mut self.phase, phase) {
-            Phase::Master { .. } => vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGN_PRIORITY }],
+            Phase::Master { .. } => {
+                vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGN_PRIORITY }]
+            }
             Phase::Down | Phase::Backup(_) => vec![],
         }
     }
@@ -215,9 +252,14 @@ impl Router {
         match self.phase {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
-                let master_down = times::master_down(self.settings.version, self.priority, interval);
-                (self.not_before, self.no_preempt_until) = (now + master_down, now + master_down * NO_PREEMPT_INTERVALS);
-                self.resign("the kernel rejected the addresses", Phase::Backup(MasterDownTimer::new(interval, now)))
+                let master_down =
+                    times::master_down(self.settings.version, self.priority, interval);
+                (self.not_before, self.no_preempt_until) =
+                    (now + master_down, now + master_down * NO_PREEMPT_INTERVALS);
+                self.resign(
+                    "the kernel rejected the addresses",
+                    Phase::Backup(MasterDownTimer::new(interval, now)),
+                )
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -227,7 +269,10 @@ impl Router {
         match self.phase {
             Phase::Master { .. } => {
                 let timer = MasterDownTimer::new(self.settings.interval, now);
-                self.resign("another VIP group in the sync group cannot be master here", Phase::Backup(timer))
+                self.resign(
+                    "another VIP group in the sync group cannot be master here",
+                    Phase::Backup(timer),
+                )
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -239,8 +284,13 @@ impl Router {
         match self.phase {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
-                self.no_preempt_until = now + times::master_down(self.settings.version, self.priority, interval) * NO_PREEMPT_INTERVALS;
-                self.resign("switchover to another router", Phase::Backup(MasterDownTimer::new(interval, now)))
+                self.no_preempt_until = now
+                    + times::master_down(self.settings.version, self.priority, interval)
+                        * NO_PREEMPT_INTERVALS;
+                self.resign(
+                    "switchover to another router",
+                    Phase::Backup(MasterDownTimer::new(interval, now)),
+                )
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -250,13 +300,18 @@ impl Router {
     /// yield, so this one does. Without another Master it stays.
     fn on_send_failed(&mut self, to: &[IpAddr], now: BootInstant) -> Vec<RouterEffect> {
         let other = self.other_master.filter(|(_, until)| now < *until).map(|(other, _)| other);
-        let is_cut_off = other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
+        let is_cut_off =
+            other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
         match self.phase {
             Phase::Master { .. } if is_cut_off => {
                 let interval = self.settings.interval;
-                self.no_preempt_until = now + times::master_down(self.settings.version, self.priority, interval) * NO_PREEMPT_INTERVALS;
+                self.no_preempt_until = now
+                    + times::master_down(self.settings.version, self.priority, interval)
+                        * NO_PREEMPT_INTERVALS;
                 self.phase = Phase::Backup(MasterDownTimer::new(interval, now));
-                vec![RouterEffect::Remove { why: "cannot send advertisements, and another router is master" }]
+                vec![RouterEffect::Remove {
+                    why: "cannot send advertisements, and another router is master",
+                }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
         }

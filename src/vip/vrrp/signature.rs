@@ -1,8 +1,11 @@
 //! Signs and verifies advertisements, compatibly with `auth_hmac` of keepalived 2.4.2 and later
 //! (draft-cassen-vrrp-auth-hmac).
 
-use lvs_model::{vrrp_router::Advertisement, VrrpHmac, VrrpHmacMode, VrrpKey};
-use super::{replay::{ReplayMarks, Sequence}, wire::{CHECKSUM, TRAILER_BYTES, Trailer, is_signed, encode_without_checksum}};
+use super::{
+    replay::{ReplayMarks, Sequence},
+    wire::{CHECKSUM, TRAILER_BYTES, Trailer, encode_without_checksum, is_signed},
+};
+use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpKey, vrrp_router::Advertisement};
 use ring::hmac::{Context, HMAC_SHA256, Key};
 use std::{net::IpAddr, time::Duration};
 use subtle::ConstantTimeEq;
@@ -52,7 +55,11 @@ pub fn sign(
     last: &mut Option<Sequence>,
     unix: Duration,
 ) -> Option<Trailer> {
-    let key = hmac.keys.get(&hmac.active_key).and_then(VrrpKey::expose).filter(|_| hmac.mode != VrrpHmacMode::ReceiveOnly)?;
+    let key = hmac
+        .keys
+        .get(&hmac.active_key)
+        .and_then(VrrpKey::expose)
+        .filter(|_| hmac.mode != VrrpHmacMode::ReceiveOnly)?;
     let sequence = *last.insert(Sequence::next(*last, unix, hmac.time_window));
     let mut message = encode_without_checksum(advertisement);
     let begin = message.len();
@@ -87,7 +94,9 @@ pub fn verify(
         return Some(SignatureProblem::Time);
     }
     // A redacted key has no bytes, so anyone could sign with it.
-    let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else { return Some(SignatureProblem::KeyId) };
+    let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else {
+        return Some(SignatureProblem::KeyId);
+    };
     if !bool::from(compute_hmac(key, signed, source).as_slice().ct_eq(received)) {
         return Some(SignatureProblem::Wrong);
     }

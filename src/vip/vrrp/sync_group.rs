@@ -7,7 +7,9 @@ use lvs_base::clock::BootInstant;
 ///
 /// A Backup waits until then, and a Master steps back (`RouterEvent::StepBack`) if that time has
 /// not come.
-pub fn all_ready_at<'a>(routers: impl IntoIterator<Item = Option<&'a Router>>) -> Option<BootInstant> {
+pub fn all_ready_at<'a>(
+    routers: impl IntoIterator<Item = Option<&'a Router>>,
+) -> Option<BootInstant> {
     routers.into_iter().try_fold(BootInstant::default(), |latest, router| {
         let router = router?;
         match router.state() {
@@ -31,7 +33,8 @@ mod tests {
 
     /// A router started at `millis`. With priority 100 it takes over after 3609 ms.
     fn started(millis: u64) -> Router {
-        let settings = RouterSettings::new(VrrpVersion::V3, 51, vec![[10, 9, 0, 100].into()]).unwrap();
+        let settings =
+            RouterSettings::new(VrrpVersion::V3, 51, vec![[10, 9, 0, 100].into()]).unwrap();
         let mut router = Router::new(settings, [10, 9, 0, 5].into());
         router.step(RouterEvent::Startup { preempt_now: false }, at(millis));
         router

@@ -43,10 +43,7 @@ pub enum WireError {
     #[error("VRRP packet has TTL or hop limit {0} instead of 255")]
     HopLimit(u8),
     #[error("VRRP message is truncated: {length} of {needed} bytes")]
-    Short {
-        length: usize,
-        needed: usize,
-    },
+    Short { length: usize, needed: usize },
     /// Neither 2 nor 3, or version 2 over IPv6.
     #[error("unsupported VRRP version {0}")]
     Version(u8),
@@ -82,7 +79,11 @@ pub fn vrid(payload: &[u8]) -> u8 {
 
 /// Decodes the payload of an IP packet, ignoring trailing bytes. For IPv6 any address may come
 /// first: keepalived sends a link-local one (RFC 9568 §5.2.9) only if configured.
-pub fn decode(payload: &[u8], source: IpAddr, destination: IpAddr) -> Result<Advertisement, WireError> {
+pub fn decode(
+    payload: &[u8],
+    source: IpAddr,
+    destination: IpAddr,
+) -> Result<Advertisement, WireError> {
     let short = |needed| WireError::Short { length: payload.len(), needed };
     let header = payload.first_chunk::<HEADER_BYTES>().ok_or(short(HEADER_BYTES))?;
     let [version_and_type, vrid, priority, _, fifth, sixth, _, _] = *header;
@@ -108,12 +109,18 @@ pub fn decode(payload: &[u8], source: IpAddr, destination: IpAddr) -> Result<Adv
         return Err(WireError::Checksum);
     }
     let (version, interval) = if is_v2 {
-        (VrrpVersion::V2(authentication(fifth, &message[end..])?), Duration::from_secs(sixth.into()))
+        (
+            VrrpVersion::V2(authentication(fifth, &message[end..])?),
+            Duration::from_secs(sixth.into()),
+        )
     } else {
         let centiseconds = u16::from_be_bytes([fifth, sixth]) & MAX_CENTISECONDS;
         (VrrpVersion::V3, Duration::from_millis(u64::from(centiseconds) * 10))
     };
-    let addresses: Vec<IpAddr> = message[HEADER_BYTES..end].chunks_exact(address_bytes(source)).filter_map(address).collect();
+    let addresses: Vec<IpAddr> = message[HEADER_BYTES..end]
+        .chunks_exact(address_bytes(source))
+        .filter_map(address)
+        .collect();
     match addresses.first() {
         None => Err(WireError::NoAddress),
         Some(_) if vrid == 0 => Err(WireError::Vrid),
@@ -124,7 +131,9 @@ pub fn decode(payload: &[u8], source: IpAddr, destination: IpAddr) -> Result<Adv
 
 /// Detects a trailer by the payload's length. The kernel has already stripped Ethernet padding.
 pub(super) fn is_signed(payload: &[u8], source: IpAddr) -> bool {
-    payload.first_chunk::<HEADER_BYTES>().is_some_and(|header| payload.len() == end_offsets(header, source).1 + TRAILER_BYTES)
+    payload
+        .first_chunk::<HEADER_BYTES>()
+        .is_some_and(|header| payload.len() == end_offsets(header, source).1 + TRAILER_BYTES)
 }
 
 /// Returns the end offsets of the addresses and of the message.
@@ -141,7 +150,12 @@ fn address_bytes(of: IpAddr) -> usize {
 ///
 /// Advertisements from `RouterSettings` always fit. For others the interval is clamped and
 /// addresses after the 255th are dropped. `form` applies only to version 3 over IPv4.
-pub fn encode(advertisement: &Advertisement, source: IpAddr, destination: IpAddr, form: ChecksumForm) -> Vec<u8> {
+pub fn encode(
+    advertisement: &Advertisement,
+    source: IpAddr,
+    destination: IpAddr,
+    form: ChecksumForm,
+) -> Vec<u8> {
     encode_signed(advertisement, None, source, destination, form)
 }
 
@@ -183,7 +197,8 @@ pub(super) fn encode_without_checksum(advertisement: &Advertisement) -> Vec<u8> 
             (3, centiseconds.min(MAX_CENTISECONDS).to_be_bytes(), None)
         }
     };
-    let mut message = vec![number << 4 | ADVERTISEMENT, *vrid, *priority, count, fifth, sixth, 0, 0];
+    let mut message =
+        vec![number << 4 | ADVERTISEMENT, *vrid, *priority, count, fifth, sixth, 0, 0];
     for address in addresses {
         match address {
             IpAddr::V4(address) => message.extend(address.octets()),

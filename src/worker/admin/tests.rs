@@ -5,7 +5,12 @@ use lvs_model::Access;
 
 fn seen() -> WorkerState {
     let (stage, withdrawn) = (watch::channel(Stage::Outside).1, watch::channel(false).1);
-    WorkerState { guard_version: build_info::version().to_owned(), stage, withdrawn, no_fence: watch::channel(None).1 }
+    WorkerState {
+        guard_version: build_info::version().to_owned(),
+        stage,
+        withdrawn,
+        no_fence: watch::channel(None).1,
+    }
 }
 
 #[tokio::test]
@@ -13,12 +18,25 @@ async fn old_guard_and_withdrawal_show_in_status() {
     let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
     let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
     let no_fence = watch::channel(Some("no nftables".to_owned())).1;
-    let seen = WorkerState { guard_version: "0.0.9".to_owned(), withdrawn: watch::channel(true).1, no_fence, ..seen() };
+    let seen = WorkerState {
+        guard_version: "0.0.9".to_owned(),
+        withdrawn: watch::channel(true).1,
+        no_fence,
+        ..seen()
+    };
     let status = Agent::new(config, seen, mpsc::channel(1).0).status(None).await;
     assert_eq!(status.guard_version.as_deref(), Some("0.0.9"));
     assert_eq!(status.no_fence.as_deref(), Some("no nftables"));
-    assert!(status.problems[1].starts_with("the guard of this node runs version 0.0.9"), "{:?}", status.problems);
-    assert!(status.problems[2].starts_with("withdrawn: `systemctl restart lvs-agent`"), "{:?}", status.problems);
+    assert!(
+        status.problems[1].starts_with("the guard of this node runs version 0.0.9"),
+        "{:?}",
+        status.problems
+    );
+    assert!(
+        status.problems[2].starts_with("withdrawn: `systemctl restart lvs-agent`"),
+        "{:?}",
+        status.problems
+    );
 }
 
 #[tokio::test]

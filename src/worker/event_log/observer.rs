@@ -4,8 +4,11 @@
 
 use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipName, state::{ClusterState, Target}};
 use lvs_dataplane::reconcile::{Drift, ReconcileReport};
+use lvs_model::{
+    Event, EventKind, Holding, NodeName, Ownership, VipName,
+    state::{ClusterState, Target},
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A director's local decision becomes an event only after this long. Directors see every server
@@ -63,16 +66,23 @@ impl EventDetector {
 
     /// Reports takeovers and releases. A group held since before a worker restart gets the same
     /// event ID again.
-    pub fn on_ownership(&mut self, now: &Ownership, view: &ClusterView, unix_ms: u64) -> Vec<Event> {
+    pub fn on_ownership(
+        &mut self,
+        now: &Ownership,
+        view: &ClusterView,
+        unix_ms: u64,
+    ) -> Vec<Event> {
         let before = std::mem::replace(&mut self.holding, now.clone());
         let mut events = Vec::new();
         for (vip, holding) in now {
             let previous = before.get(vip).filter(|previous| previous.is_held());
             let (id, since_unix_ms, how) = match holding {
                 _ if previous == Some(holding) => continue,
-                Holding::Held { epoch, since_unix_ms } => {
-                    (format!("vip/{vip}/{epoch}/{since_unix_ms}"), *since_unix_ms, self.taken_from(vip, view))
-                }
+                Holding::Held { epoch, since_unix_ms } => (
+                    format!("vip/{vip}/{epoch}/{since_unix_ms}"),
+                    *since_unix_ms,
+                    self.taken_from(vip, view),
+                ),
                 Holding::Fallback { since_unix_ms } => {
                     let how = "in fallback mode (no quorum)".to_owned();
                     (format!("vip/{vip}/fallback/{since_unix_ms}"), *since_unix_ms, how)
@@ -87,20 +97,31 @@ impl EventDetector {
                     (format!("vip/{vip}/vrrp/{since_unix_ms}"), *since_unix_ms, how)
                 }
                 Holding::Backup { .. } | Holding::NotHeld if previous.is_some() => {
-                    let released = self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &self.released(vip, view));
+                    let released = self.event(
+                        unix_ms,
+                        EventKind::VipReleased,
+                        vip.as_str(),
+                        &self.released(vip, view),
+                    );
                     events.push(Event { epoch: previous.and_then(Holding::epoch), ..released });
                     continue;
                 }
                 Holding::Backup { .. } | Holding::NotHeld => continue,
             };
-            let text = format!("{} took over{}{how}", self.me, if how.is_empty() { "" } else { " " });
-            let taken = Event::new(id, since_unix_ms, &self.me, EventKind::VipTaken, vip.as_str(), &text);
+            let text =
+                format!("{} took over{}{how}", self.me, if how.is_empty() { "" } else { " " });
+            let taken =
+                Event::new(id, since_unix_ms, &self.me, EventKind::VipTaken, vip.as_str(), &text);
             events.push(Event { epoch: holding.epoch(), ..taken });
         }
-        let gone = before.into_iter().filter(|(vip, holding)| holding.is_held() && !now.contains_key(vip));
+        let gone =
+            before.into_iter().filter(|(vip, holding)| holding.is_held() && !now.contains_key(vip));
         for (vip, previous) in gone {
             let text = format!("{} released it (removed from the configuration)", self.me);
-            events.push(Event { epoch: previous.epoch(), ..self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text) });
+            events.push(Event {
+                epoch: previous.epoch(),
+                ..self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text)
+            });
         }
         events
     }
@@ -113,11 +134,20 @@ impl EventDetector {
 
     fn released(&self, vip: &VipName, view: &ClusterView) -> String {
         let own = view.nodes.get(&self.me).and_then(|node| not_holding_reason(node, vip));
-        format!("{} released it{}", self.me, own.map_or_else(String::new, |why| format!(" ({why})")))
+        format!(
+            "{} released it{}",
+            self.me,
+            own.map_or_else(String::new, |why| format!(" ({why})"))
+        )
     }
 
     /// Reports nodes that became unreachable or reachable.
-    pub fn on_gossip(&mut self, view: &ClusterView, state: &ClusterState, unix_ms: u64) -> Vec<Event> {
+    pub fn on_gossip(
+        &mut self,
+        view: &ClusterView,
+        state: &ClusterState,
+        unix_ms: u64,
+    ) -> Vec<Event> {
         let mut events = Vec::new();
         let me = self.me.clone();
         for (name, node) in view.nodes.iter().filter(|(name, _)| **name != me) {
@@ -144,36 +174,58 @@ impl EventDetector {
     }
 
     /// Reports servers that this director takes out of rotation or returns to it on its own.
-    pub fn on_report(&mut self, report: &ReconcileReport, now: BootInstant, unix_ms: u64) -> Vec<Event> {
+    pub fn on_report(
+        &mut self,
+        report: &ReconcileReport,
+        now: BootInstant,
+        unix_ms: u64,
+    ) -> Vec<Event> {
         let previous = std::mem::take(&mut self.decided);
         let mut changed: Vec<(&Target, bool)> = Vec::new();
-        for (target, known) in
-            previous.iter().filter(|(target, known)| known.is_reported && !report.own_decisions.contains_key(*target))
-        {
+        for (target, known) in previous.iter().filter(|(target, known)| {
+            known.is_reported && !report.own_decisions.contains_key(*target)
+        }) {
             // If the cluster has reached the same decision, its verdict is the event.
-            let is_in = report.decisions.find(target).map(|decision| decision.presence.weight().is_some());
-            changed.extend(is_in.filter(|is_in| *is_in != known.is_in).map(|is_in| (target, is_in)));
+            let is_in =
+                report.decisions.find(target).map(|decision| decision.presence.weight().is_some());
+            changed
+                .extend(is_in.filter(|is_in| *is_in != known.is_in).map(|is_in| (target, is_in)));
         }
         for (target, is_in) in &report.own_decisions {
             let same = previous.get(target).copied().filter(|known| known.is_in == *is_in);
-            let known = same.unwrap_or(OwnDecision { is_in: *is_in, since: now, is_reported: false });
+            let known =
+                same.unwrap_or(OwnDecision { is_in: *is_in, since: now, is_reported: false });
             let is_due = !known.is_reported && now.saturating_since(known.since) >= DECISION_DELAY;
             changed.extend(is_due.then_some((target, *is_in)));
-            self.decided.insert(target.clone(), OwnDecision { is_reported: known.is_reported || is_due, ..known });
+            self.decided.insert(
+                target.clone(),
+                OwnDecision { is_reported: known.is_reported || is_due, ..known },
+            );
         }
         let kind = |is_in| if is_in { EventKind::ServerTakenIn } else { EventKind::ServerLeftOut };
-        let done = |is_in, object: &str| if is_in { format!("put {object} back in rotation locally") } else { format!("took {object} out of rotation locally") };
+        let done = |is_in, object: &str| {
+            if is_in {
+                format!("put {object} back in rotation locally")
+            } else {
+                format!("took {object} out of rotation locally")
+            }
+        };
         let more = changed.split_off(changed.len().min(MAX_SERVER_EVENTS));
         let mut events = Vec::new();
         for (target, is_in) in changed {
-            let why = report.decisions.find(target).map(|decision| decision.why()).unwrap_or_default();
+            let why =
+                report.decisions.find(target).map(|decision| decision.why()).unwrap_or_default();
             let text = format!("{} {}: {why}", self.me, done(is_in, "it"));
             events.push(self.event(unix_ms, kind(is_in), &target.to_string(), &text));
         }
         for of in [false, true] {
             let count = more.iter().filter(|(_, is_in)| *is_in == of).count();
             let text = format!("{} {} at the same time", self.me, done(of, "them"));
-            events.extend((count > 0).then(|| self.event(unix_ms, kind(of), &format!("{count} more servers"), &text)));
+            events.extend(
+                (count > 0).then(|| {
+                    self.event(unix_ms, kind(of), &format!("{count} more servers"), &text)
+                }),
+            );
         }
         events
     }
@@ -185,18 +237,34 @@ impl EventDetector {
     }
 
     /// Reports drift that the reconciler reverted.
-    pub fn drift_repeats(&mut self, drifted: &[Drift], now: BootInstant, unix_ms: u64) -> Vec<Event> {
+    pub fn drift_repeats(
+        &mut self,
+        drifted: &[Drift],
+        now: BootInstant,
+        unix_ms: u64,
+    ) -> Vec<Event> {
         let fresh: Vec<&Drift> = drifted.iter().filter(|drift| drift.last > self.drifted).collect();
         self.drifted = fresh.iter().map(|drift| drift.last).max().unwrap_or(self.drifted);
-        fresh.into_iter().filter_map(|drift| self.on_revert(&drift.step, &drift.found, now, unix_ms)).collect()
+        fresh
+            .into_iter()
+            .filter_map(|drift| self.on_revert(&drift.step, &drift.found, now, unix_ms))
+            .collect()
     }
 
     /// Reports that `step` reverted an outside change, which had left `found`. Repeats are reported
     /// once a minute, with a count.
-    pub fn on_revert(&mut self, step: &str, found: &str, now: BootInstant, unix_ms: u64) -> Option<Event> {
+    pub fn on_revert(
+        &mut self,
+        step: &str,
+        found: &str,
+        now: BootInstant,
+        unix_ms: u64,
+    ) -> Option<Event> {
         let times = self.drift_repeats.due(&(), &format!("{step} {found}"), now)?;
         let repeats = if times > 1 { format!(" {times} times") } else { String::new() };
-        let text = format!("reverted another program's change to the kernel{repeats} (found {found}): {step}");
+        let text = format!(
+            "reverted another program's change to the kernel{repeats} (found {found}): {step}"
+        );
         let me = self.me.clone();
         Some(self.event(unix_ms, EventKind::DriftPutBack, me.as_str(), &text))
     }
@@ -217,7 +285,8 @@ fn not_holding_reason(node: &NodeView, vip: &VipName) -> Option<String> {
         return Some("unreachable".to_owned());
     }
     let blocker = node.hold_blockers.get(vip).map(|why| why.to_string());
-    blocker.or_else(|| node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason)))
+    blocker
+        .or_else(|| node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason)))
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! Records the events that this node observes.
 
-use lvs_events::EventLog;
 use super::observer::EventDetector;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_vip::guard::protocol::AddressDrift;
-use lvs_model::{Event, NodeId, NodeName, Ownership, state::ClusterState};
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_events::EventLog;
+use lvs_model::{Event, NodeId, NodeName, Ownership, state::ClusterState};
+use lvs_vip::guard::protocol::AddressDrift;
 use std::sync::Arc;
 use tokio::{
     sync::{
@@ -37,7 +37,17 @@ pub struct EventSources {
 
 /// Records events until `shutdown`.
 pub async fn run(sources: EventSources, record: EventLog, shutdown: CancellationToken) {
-    let EventSources { me, id, mut log, state, mut raft, mut view, mut ownership, mut drifts, mut report } = sources;
+    let EventSources {
+        me,
+        id,
+        mut log,
+        state,
+        mut raft,
+        mut view,
+        mut ownership,
+        mut drifts,
+        mut report,
+    } = sources;
     let (mut detector, mut reverted) = (EventDetector::new(me), None::<AddressDrift>);
     loop {
         let (now, unix_ms) = (BootClock.now(), unix_ms(BootClock.unix_now()));
@@ -50,8 +60,14 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
             events.extend(detector.drift_repeats(&report.recent_drift, now, unix_ms));
             events.extend(detector.on_report(&report, now, unix_ms));
         }
-        events.extend(reverted.take().and_then(|drift| detector.on_revert(&drift.step, &drift.found, now, unix_ms)));
-        let leader_term = Some(raft.borrow_and_update()).filter(|raft| raft.quorum && raft.leader == Some(id)).map(|raft| raft.term);
+        events.extend(
+            reverted
+                .take()
+                .and_then(|drift| detector.on_revert(&drift.step, &drift.found, now, unix_ms)),
+        );
+        let leader_term = Some(raft.borrow_and_update())
+            .filter(|raft| raft.quorum && raft.leader == Some(id))
+            .map(|raft| raft.term);
         events.extend(detector.on_leadership(leader_term, unix_ms));
         events.into_iter().for_each(|event| record.add(event));
         let due = detector.next_due(now);

@@ -2,7 +2,10 @@
 
 use super::FanOut;
 use lvs_base::clock::BootInstant;
-use lvs_model::{state::ClusterState, verdict::{LocalVerdicts, ObserverReports, ObserverPool, local_verdicts}};
+use lvs_model::{
+    state::ClusterState,
+    verdict::{LocalVerdicts, ObserverPool, ObserverReports, local_verdicts},
+};
 use std::sync::Arc;
 
 impl FanOut {
@@ -15,14 +18,19 @@ impl FanOut {
         cached: Option<&Arc<LocalVerdicts>>,
         now: BootInstant,
     ) -> Option<Arc<LocalVerdicts>> {
-        let (was_alone, has_quorum) = (self.leaderless.use_local_verdicts(), self.sources.raft.borrow().quorum);
+        let (was_alone, has_quorum) =
+            (self.leaderless.use_local_verdicts(), self.sources.raft.borrow().quorum);
         self.leaderless.step(has_quorum, now);
         if !state.is_director(&self.config.node) {
             return None;
         }
         match (was_alone, self.leaderless.use_local_verdicts()) {
-            (false, true) => tracing::warn!("no Raft leader: this director now decides server health from the checkers it can reach"),
-            (true, false) => tracing::info!("Raft leader is back: this director uses the cluster's health state again"),
+            (false, true) => tracing::warn!(
+                "no Raft leader: this director now decides server health from the checkers it can reach"
+            ),
+            (true, false) => tracing::info!(
+                "Raft leader is back: this director uses the cluster's health state again"
+            ),
             (true, true) | (false, false) => {}
         }
         if !self.leaderless.use_local_verdicts() {
@@ -31,7 +39,8 @@ impl FanOut {
         if let Some(cached) = cached {
             return Some(cached.clone());
         }
-        let observers = self.observers.get(state, &ObserverPool::from_reports(state, reports)).await;
+        let observers =
+            self.observers.get(state, &ObserverPool::from_reports(state, reports)).await;
         Some(Arc::new(local_verdicts(&self.config.node, state, reports, &observers)))
     }
 }

@@ -2,8 +2,8 @@
 
 use super::{FanOut, interfaces};
 use crate::projections;
-use lvs_vip::guard::{GuardGone, protocol::GroupSpec};
 use lvs_model::state::{ClusterState, security::PeerKeys};
+use lvs_vip::guard::{GuardGone, protocol::GroupSpec};
 use std::sync::Arc;
 
 impl FanOut {
@@ -24,7 +24,9 @@ impl FanOut {
     /// Sends nothing until there is a key, since no datagram could be authenticated anyway.
     pub(super) fn send_peer_keys(&mut self, peer_keys: &Arc<PeerKeys>) -> Result<(), GuardGone> {
         // The other fields concern only gossip.
-        let is_known = |told: &Arc<PeerKeys>| told.keyring == peer_keys.keyring && told.members == peer_keys.members;
+        let is_known = |told: &Arc<PeerKeys>| {
+            told.keyring == peer_keys.keyring && told.members == peer_keys.members
+        };
         if peer_keys.keyring.keys.is_empty() || self.sent.peer_keys.as_ref().is_some_and(is_known) {
             return Ok(());
         }
@@ -34,10 +36,19 @@ impl FanOut {
     }
 
     /// Sends nothing until the state is loaded: an empty configuration would release the VIPs.
-    pub(super) fn send_groups(&mut self, loaded: bool, groups: &Arc<Vec<GroupSpec>>) -> Result<(), GuardGone> {
-        let (findings, ownership) = (self.sources.tracks.borrow().clone(), self.sources.ownership.borrow());
+    pub(super) fn send_groups(
+        &mut self,
+        loaded: bool,
+        groups: &Arc<Vec<GroupSpec>>,
+    ) -> Result<(), GuardGone> {
+        let (findings, ownership) =
+            (self.sources.tracks.borrow().clone(), self.sources.ownership.borrow());
         let weighed = self.sent.groups_inputs.as_ref();
-        if !loaded || weighed.is_some_and(|(of, by, held)| of == groups && *by == findings && *held == *ownership) {
+        if !loaded
+            || weighed.is_some_and(|(of, by, held)| {
+                of == groups && *by == findings && *held == *ownership
+            })
+        {
             return Ok(());
         }
         let mut orders = groups.to_vec();

@@ -1,10 +1,17 @@
 //! The inputs of the fan-out, and their change detection.
 
-use crate::{sync_restarts::SyncRestarts, replica_task::Replica, condition_board::LocalConditions};
-use lvs_cluster::{gossip::{ClusterView, KeyInventory}, raft::RaftView};
-use lvs_health::{SelfReports, TrackStates};
-use lvs_model::{NeighbourReport, NodeNetwork, HoldBlockers, Ownership, VipName, VipProbeReport, state::{ClusterState, Target}, verdict::Observation};
+use crate::{condition_board::LocalConditions, replica_task::Replica, sync_restarts::SyncRestarts};
+use lvs_cluster::{
+    gossip::{ClusterView, KeyInventory},
+    raft::RaftView,
+};
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_health::{SelfReports, TrackStates};
+use lvs_model::{
+    HoldBlockers, NeighbourReport, NodeNetwork, Ownership, VipName, VipProbeReport,
+    state::{ClusterState, Target},
+    verdict::Observation,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -83,9 +90,22 @@ impl Sources {
             withdrawn,
         } = self;
         let of_guard = is_new(ownership) || is_new(refused);
-        let of_others =
-            is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn) || is_new(conditions);
-        let node_state = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
-        Changes { state: is_first || is_new(state), view: is_first || is_new(view), node_state: is_first || node_state || is_new(vip_probes) }
+        let of_others = is_new(network)
+            || is_new(neighbours)
+            || is_new(report)
+            || is_new(holds)
+            || is_new(withdrawn)
+            || is_new(conditions);
+        let node_state = is_new(own)
+            || is_new(own_services)
+            || is_new(moved_off)
+            || is_new(replica)
+            || of_guard
+            || of_others;
+        Changes {
+            state: is_first || is_new(state),
+            view: is_first || is_new(view),
+            node_state: is_first || node_state || is_new(vip_probes),
+        }
     }
 }

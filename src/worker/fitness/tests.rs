@@ -28,7 +28,11 @@ impl Fixture {
 
     /// Sets how many of the three servers of `http` are reachable.
     fn reaches(&mut self, reached: usize) {
-        self.lost = if reached < 2 { [(name("http"), UnreachablePool { reached, servers: 3 })].into() } else { BTreeMap::new() };
+        self.lost = if reached < 2 {
+            [(name("http"), UnreachablePool { reached, servers: 3 })].into()
+        } else {
+            BTreeMap::new()
+        };
     }
 
     /// Steps to the given time and returns the reported fitness.
@@ -38,7 +42,9 @@ impl Fixture {
         let evidence = Evidence { state, lost, down: &down, penalties: &self.penalties, has_peers };
         self.fitness.step(&evidence, at_ms(ms));
         let reported = self.fitness.degraded().unwrap_or_default();
-        reported.get(&name::<VipName>("front")).map(|degraded| (degraded.fitness.0, degraded.reason.clone()))
+        reported
+            .get(&name::<VipName>("front"))
+            .map(|degraded| (degraded.fitness.0, degraded.reason.clone()))
     }
 
     fn kept_pools(&self) -> usize {
@@ -57,22 +63,42 @@ fn degraded(fitness: u16, why: &str) -> Option<(u16, String)> {
 #[test]
 fn lost_pool_lowers_fitness_after_settling() {
     let mut fixture = Fixture::new();
-    assert_eq!((fixture.reported(0), fixture.kept_pools(), fixture.deadline_ms()), (None, 0, Some(5000)));
+    assert_eq!(
+        (fixture.reported(0), fixture.kept_pools(), fixture.deadline_ms()),
+        (None, 0, Some(5000))
+    );
     fixture.reaches(1);
-    assert_eq!((fixture.reported(1000), fixture.kept_pools(), fixture.deadline_ms()), (None, 1, Some(1300)));
+    assert_eq!(
+        (fixture.reported(1000), fixture.kept_pools(), fixture.deadline_ms()),
+        (None, 1, Some(1300))
+    );
     assert_eq!(fixture.reported(1299), None);
-    assert_eq!((fixture.reported(1300), fixture.kept_pools(), fixture.deadline_ms()), (degraded(333, "reaches 1 of 3 servers of http"), 1, None));
+    assert_eq!(
+        (fixture.reported(1300), fixture.kept_pools(), fixture.deadline_ms()),
+        (degraded(333, "reaches 1 of 3 servers of http"), 1, None)
+    );
     fixture.reaches(0);
-    assert_eq!(fixture.reported(1301), degraded(1, "reaches 0 of 3 servers of http"), "once settled, it falls immediately");
+    assert_eq!(
+        fixture.reported(1301),
+        degraded(1, "reaches 0 of 3 servers of http"),
+        "once settled, it falls immediately"
+    );
 }
 
 #[test]
 fn failure_confirmed_by_peers_does_not_lower_fitness() {
     let mut fixture = Fixture::new();
     fixture.reaches(0);
-    assert_eq!((fixture.reported(1000), fixture.kept_pools()), (None, 1), "either the servers or this director's path failed");
+    assert_eq!(
+        (fixture.reported(1000), fixture.kept_pools()),
+        (None, 1),
+        "either the servers or this director's path failed"
+    );
     fixture.reaches(3);
-    assert_eq!((fixture.reported(1200), fixture.kept_pools(), fixture.deadline_ms()), (None, 0, Some(5000)));
+    assert_eq!(
+        (fixture.reported(1200), fixture.kept_pools(), fixture.deadline_ms()),
+        (None, 0, Some(5000))
+    );
     fixture.reaches(0);
     assert_eq!((fixture.reported(1400), fixture.deadline_ms()), (None, Some(1700)));
 }
@@ -81,11 +107,23 @@ fn failure_confirmed_by_peers_does_not_lower_fitness() {
 fn noticing_a_recovery_last_is_not_a_path_fault() {
     let mut fixture = Fixture::new();
     fixture.down = [name("http")].into();
-    assert_eq!((fixture.reported(1000), fixture.kept_pools()), (None, 0), "all observers find them down");
+    assert_eq!(
+        (fixture.reported(1000), fixture.kept_pools()),
+        (None, 0),
+        "all observers find them down"
+    );
     fixture.reaches(0);
-    assert_eq!((fixture.reported(9000), fixture.kept_pools(), fixture.deadline_ms()), (None, 1, Some(10_300)), "others find them up");
+    assert_eq!(
+        (fixture.reported(9000), fixture.kept_pools(), fixture.deadline_ms()),
+        (None, 1, Some(10_300)),
+        "others find them up"
+    );
     assert_eq!(fixture.reported(10_299), None);
-    assert_eq!(fixture.reported(10_300), degraded(1, "reaches 0 of 3 servers of http"), "one check interval later it should have noticed too");
+    assert_eq!(
+        fixture.reported(10_300),
+        degraded(1, "reaches 0 of 3 servers of http"),
+        "one check interval later it should have noticed too"
+    );
 }
 
 #[test]
@@ -95,7 +133,11 @@ fn probing_before_network_is_up_is_not_a_path_fault() {
     fixture.reported(1000);
     fixture.has_peers = true;
     fixture.reaches(0);
-    assert_eq!((fixture.reported(1100), fixture.deadline_ms()), (None, Some(2400)), "it probes again within one check interval");
+    assert_eq!(
+        (fixture.reported(1100), fixture.deadline_ms()),
+        (None, Some(2400)),
+        "it probes again within one check interval"
+    );
     fixture.reaches(3);
     assert_eq!((fixture.reported(2000), fixture.kept_pools()), (None, 0));
 }
@@ -107,7 +149,10 @@ fn fitness_rises_to_worst_value_of_the_delay() {
     fixture.reported(0);
     assert_eq!(fixture.reported(300), degraded(1, "reaches 0 of 3 servers of http"));
     fixture.reaches(3);
-    assert_eq!((fixture.reported(1000), fixture.deadline_ms()), (degraded(1, "reaches 0 of 3 servers of http"), Some(6000)));
+    assert_eq!(
+        (fixture.reported(1000), fixture.deadline_ms()),
+        (degraded(1, "reaches 0 of 3 servers of http"), Some(6000))
+    );
     fixture.reaches(1);
     fixture.reported(3000);
     fixture.reaches(3);
@@ -128,7 +173,11 @@ fn flapping_fault_keeps_fitness_low() {
     fixture.reported(300);
     for second in 1..60 {
         fixture.reaches(if second % 4 == 0 { 0 } else { 3 });
-        assert_eq!(fixture.reported(second * 1000), degraded(1, "reaches 0 of 3 servers of http"), "{second} s");
+        assert_eq!(
+            fixture.reported(second * 1000),
+            degraded(1, "reaches 0 of 3 servers of http"),
+            "{second} s"
+        );
         assert_eq!(fixture.kept_pools(), 1);
     }
 }
@@ -160,7 +209,10 @@ fn new_worker_delays_reporting_full_fitness() {
         fixture.fitness.degraded().map(|reported| reported.len())
     };
     assert_eq!((reported(&mut fixture, 0), fixture.deadline_ms()), (None, Some(5000)));
-    assert_eq!((reported(&mut fixture, 4999), reported(&mut fixture, 5000), fixture.deadline_ms()), (None, Some(0), None));
+    assert_eq!(
+        (reported(&mut fixture, 4999), reported(&mut fixture, 5000), fixture.deadline_ms()),
+        (None, Some(0), None)
+    );
     let mut cut_off = Fixture::new();
     cut_off.reaches(0);
     assert_eq!((reported(&mut cut_off, 1000), reported(&mut cut_off, 1300)), (None, Some(1)));

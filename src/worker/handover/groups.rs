@@ -2,7 +2,9 @@
 
 use super::transits::Groups;
 use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, mark_address};
-use lvs_model::{ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState};
+use lvs_model::{
+    ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState,
+};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -19,10 +21,15 @@ pub struct Forwarded {
 
 impl Forwarded {
     pub fn new(state: &ClusterState, me: &NodeName) -> Self {
-        let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::Director)) else { return Self::default() };
+        let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::Director)) else {
+            return Self::default();
+        };
         let services = || state.rules.services.values();
-        let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_server_at(server, node.addr.ip());
-        let served = services().filter(|service| node.roles.has(Role::RealServer) && servers(service).any(is_here));
+        let is_here = |server: &RealServer| {
+            server.forward.needs_vip() && state.is_server_at(server, node.addr.ip())
+        };
+        let served = services()
+            .filter(|service| node.roles.has(Role::RealServer) && servers(service).any(is_here));
         Self {
             all: services().map(|service| service.vip.clone()).collect(),
             served: served.map(|service| service.vip.clone()).collect(),
@@ -31,9 +38,18 @@ impl Forwarded {
 
     /// A standby that is a real server must reset connections as any server does, so it is quiet
     /// only while a group arrives.
-    pub fn rules(&self, state: &ClusterState, standby: &Groups, arriving: &Groups) -> HandoverRules {
-        let quiet = standby.difference(&self.served).chain(arriving).filter(|group| self.all.contains(*group));
-        let nat_servers = services_of(state, arriving).flat_map(|service| reached_by(service, ForwardMethod::Nat));
+    pub fn rules(
+        &self,
+        state: &ClusterState,
+        standby: &Groups,
+        arriving: &Groups,
+    ) -> HandoverRules {
+        let quiet = standby
+            .difference(&self.served)
+            .chain(arriving)
+            .filter(|group| self.all.contains(*group));
+        let nat_servers = services_of(state, arriving)
+            .flat_map(|service| reached_by(service, ForwardMethod::Nat));
         HandoverRules {
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
@@ -45,7 +61,9 @@ impl Forwarded {
 /// The virtual addresses under which IPVS lists the entries of these groups.
 pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr> {
     let marks = services_of(state, groups).filter_map(|service| match service.listener {
-        Listener::Mark(mark) => Some([Family::V4, Family::V6].map(|family| mark_address(mark, family))),
+        Listener::Mark(mark) => {
+            Some([Family::V4, Family::V6].map(|family| mark_address(mark, family)))
+        }
         Listener::Ports(..) => None,
     });
     vips(state, groups.iter()).into_iter().chain(marks.flatten()).collect()
@@ -53,27 +71,48 @@ pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr
 
 /// Removes connections through `source_nat`. Their server knows the former director as its peer,
 /// so they cannot survive, and a prompt reset serves the client best. Templates stay.
-pub fn retain_movable(state: &ClusterState, groups: &Groups, connections: &mut Vec<SyncedConnection>) {
+pub fn retain_movable(
+    state: &ClusterState,
+    groups: &Groups,
+    connections: &mut Vec<SyncedConnection>,
+) {
     let mut bound = BTreeSet::new();
     for service in services_of(state, groups) {
         let Listener::Ports(protocol, ports) = &service.listener else { continue };
         for server in servers(service).filter(|server| server.forward == ForwardMethod::SourceNat) {
             for vip in state.rules.addresses_of(service) {
-                bound.extend(ports.iter().map(|port| (*protocol, SocketAddr::new(vip, port), server.address)));
+                bound.extend(
+                    ports
+                        .iter()
+                        .map(|port| (*protocol, SocketAddr::new(vip, port), server.address)),
+                );
             }
         }
     }
     connections.retain(|connection| {
-        connection.is_template() || !bound.contains(&(connection.protocol, connection.ends[1], connection.ends[2].ip()))
+        connection.is_template()
+            || !bound.contains(&(connection.protocol, connection.ends[1], connection.ends[2].ip()))
     });
 }
 
 fn vips<'a>(state: &ClusterState, groups: impl Iterator<Item = &'a VipName>) -> BTreeSet<IpAddr> {
-    groups.filter_map(|group| state.rules.vips.get(group)).flat_map(|group| &group.addresses).copied().collect()
+    groups
+        .filter_map(|group| state.rules.vips.get(group))
+        .flat_map(|group| &group.addresses)
+        .copied()
+        .collect()
 }
 
-pub fn services_of<'a>(state: &'a ClusterState, groups: &'a Groups) -> impl Iterator<Item = &'a Service> {
-    state.rules.services.values().map(|service| -> &Service { service }).filter(|service| groups.contains(&service.vip))
+pub fn services_of<'a>(
+    state: &'a ClusterState,
+    groups: &'a Groups,
+) -> impl Iterator<Item = &'a Service> {
+    state
+        .rules
+        .services
+        .values()
+        .map(|service| -> &Service { service })
+        .filter(|service| groups.contains(&service.vip))
 }
 
 fn servers(service: &Service) -> impl Iterator<Item = &RealServer> {
@@ -94,7 +133,10 @@ fn reached_by(service: &Service, method: ForwardMethod) -> impl Iterator<Item = 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Protocol, Roles, state::fixture::{cluster, name, server_of}};
+    use lvs_model::{
+        Protocol, Roles,
+        state::fixture::{cluster, name, server_of},
+    };
 
     fn web() -> Groups {
         [name("front")].into()
@@ -120,7 +162,8 @@ mod tests {
     fn serving_standby_bypasses_ipvs() {
         let (mut state, none) = (cluster(), Groups::new());
         server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
-        state.nodes.get_mut(&name("d1")).unwrap().roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+        state.nodes.get_mut(&name("d1")).unwrap().roles =
+            Roles::new([Role::Director, Role::RealServer]).unwrap();
         assert_eq!(sizes(&state, &web(), &none), [0, 0, 1]);
         assert_eq!(sizes(&state, &web(), &web()), [1, 0, 1]);
         assert_eq!(sizes(&state, &none, &web()), [1, 0, 0]);
@@ -131,10 +174,21 @@ mod tests {
         let mut state = cluster();
         server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
         let vip = table_addresses(&state, &web()).pop_first().unwrap();
-        let [plain, bound, template] = [("r1", 4000), ("r2", 4001), ("r2", 0)].map(|(server, port)| {
-            let ends = [([10, 9, 9, 9], port).into(), (vip, 80).into(), (server_of(&mut state.rules, server).address, 80).into()];
-            SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 }
-        });
+        let [plain, bound, template] =
+            [("r1", 4000), ("r2", 4001), ("r2", 0)].map(|(server, port)| {
+                let ends = [
+                    ([10, 9, 9, 9], port).into(),
+                    (vip, 80).into(),
+                    (server_of(&mut state.rules, server).address, 80).into(),
+                ];
+                SyncedConnection {
+                    protocol: Protocol::Tcp,
+                    ends,
+                    state: 1,
+                    is_active: true,
+                    expires_s: 900,
+                }
+            });
         let mut connections = vec![plain.clone(), bound, template.clone()];
         retain_movable(&state, &web(), &mut connections);
         assert_eq!(connections, [plain, template]);

@@ -1,8 +1,8 @@
 //! The RPCs that directors exchange about connections.
 
-use lvs_model::{NodeName, VipName};
-use lvs_cluster::rpc::{Rpc, Method};
 use crate::verify::PackedConnections;
+use lvs_cluster::rpc::{Method, Rpc};
+use lvs_model::{NodeName, VipName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -7,12 +7,19 @@ use super::{
     groups::Forwarded,
     transits::{Groups, Transits},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock}, tasks::send_if_changed};
-use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::GuardHandle;
-use lvs_dataplane::kernel::{DataPlane, SettingStep, Step, io::{ImportResult, Ipvs, Linux}, IPVS_SYSCTLS};
-use lvs_model::{NodeName, Ownership, state::ClusterState};
 use crate::condition_board::ConditionBoard;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    tasks::send_if_changed,
+};
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::kernel::{
+    DataPlane, IPVS_SYSCTLS, SettingStep, Step,
+    io::{ImportResult, Ipvs, Linux},
+};
+use lvs_model::{NodeName, Ownership, state::ClusterState};
+use lvs_vip::guard::GuardHandle;
 use std::{mem::take, path::Path, sync::Arc};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -25,8 +32,10 @@ pub async fn run(
     conditions: ConditionBoard,
     shutdown: CancellationToken,
 ) {
-    let (mut states, mut view, mut transits) = (handovers.raft.state(), handovers.view.clone(), handovers.transits.subscribe());
-    let (mut groups, mut filter, mut copies) = (CachedGroups::default(), Filter::new(conditions), JoinSet::new());
+    let (mut states, mut view, mut transits) =
+        (handovers.raft.state(), handovers.view.clone(), handovers.transits.subscribe());
+    let (mut groups, mut filter, mut copies) =
+        (CachedGroups::default(), Filter::new(conditions), JoinSet::new());
     // A killed worker may have left its private daemon.
     let mut may_have_daemon = true;
     loop {
@@ -99,14 +108,18 @@ pub async fn after_stop(handovers: &Handovers, data_dir: &Path) {
     if state.rules.ipvs.sync.is_none() || Forwarded::new(&state, &handovers.me).served.is_empty() {
         return;
     }
-    let step = Step::Setting(SettingStep::Set(format!("{IPVS_SYSCTLS}/backup_only"), "1".to_owned()));
+    let step =
+        Step::Setting(SettingStep::Set(format!("{IPVS_SYSCTLS}/backup_only"), "1".to_owned()));
     let error = match Linux::open(data_dir) {
         Ok(mut kernel) => kernel.execute(&[step]).await.pop().map(|failure| failure.to_string()),
         Err(error) => Some(with_sources(&error)),
     };
-    error
-        .into_iter()
-        .for_each(|error| tracing::warn!(error, "IPVS may send packets back to the active director while the agent is stopped"));
+    error.into_iter().for_each(|error| {
+        tracing::warn!(
+            error,
+            "IPVS may send packets back to the active director while the agent is stopped"
+        )
+    });
 }
 
 /// The groups with services that are held here, and those that are known not to be.
@@ -115,21 +128,36 @@ fn split(ownership: &Ownership, forwarded: &Forwarded) -> (Groups, Groups) {
     known.cloned().partition(|group| ownership[group].is_held())
 }
 
-fn step(handovers: &Handovers, held: Groups, (state, view): (&ClusterState, &ClusterView)) -> Vec<(NodeName, Groups)> {
+fn step(
+    handovers: &Handovers,
+    held: Groups,
+    (state, view): (&ClusterState, &ClusterView),
+) -> Vec<(NodeName, Groups)> {
     let directors = state.directors().filter(|record| record.name != handovers.me);
-    let reachable = directors.filter_map(|record| view.nodes.get_key_value(&record.name)).filter(|(_, node)| node.live);
+    let reachable = directors
+        .filter_map(|record| view.nodes.get_key_value(&record.name))
+        .filter(|(_, node)| node.live);
     let elsewhere = reachable.flat_map(|(name, node)| {
-        node.holding.iter().filter(|(_, holding)| holding.is_held()).map(move |(group, _)| (group, name))
+        node.holding
+            .iter()
+            .filter(|(_, holding)| holding.is_held())
+            .map(move |(group, _)| (group, name))
     });
     let mut taken = Vec::new();
-    handovers.transits.send_modify(|transits: &mut Transits| taken.extend(transits.step(held, elsewhere, BootClock.now())));
+    handovers.transits.send_modify(|transits: &mut Transits| {
+        taken.extend(transits.step(held, elsewhere, BootClock.now()))
+    });
     taken
 }
 
 async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
     match handovers.copy_after(&from, &groups).await {
-        Ok(ImportResult { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a move"),
-        Err(why) => tracing::info!(%from, why, "could not copy connections from the previous active director"),
+        Ok(ImportResult { known, missing }) => {
+            tracing::info!(%from, known, missing, "copied connections after a move")
+        }
+        Err(why) => {
+            tracing::info!(%from, why, "could not copy connections from the previous active director")
+        }
     }
     handovers.transits.send_modify(|transits| transits.arrived(&groups));
 }
@@ -147,7 +175,8 @@ struct CachedGroups(Option<Arc<ClusterState>>, Forwarded);
 impl CachedGroups {
     fn get(&mut self, state: &Arc<ClusterState>, me: &NodeName) -> &Forwarded {
         let is_current = |former: &Arc<ClusterState>| {
-            Arc::ptr_eq(former, state) || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
+            Arc::ptr_eq(former, state)
+                || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
         };
         if !self.0.as_ref().is_some_and(is_current) {
             self.1 = Forwarded::new(state, me);

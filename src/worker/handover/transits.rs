@@ -54,7 +54,11 @@ impl Transits {
             self.arriving.remove(group);
             self.leaving.insert(group.clone(), now + LEAVING_FOR);
         }
-        self.holders.extend(elsewhere.filter(|(group, _)| !held.contains(*group)).map(|(at, node)| (at.clone(), node.clone())));
+        self.holders.extend(
+            elsewhere
+                .filter(|(group, _)| !held.contains(*group))
+                .map(|(at, node)| (at.clone(), node.clone())),
+        );
         self.held = held;
         self.arriving.retain(|_, until| now < *until);
         self.leaving.retain(|_, until| now < *until);
@@ -103,7 +107,11 @@ mod tests {
         [name("web")].into()
     }
 
-    fn step(transits: &mut Transits, holder: Option<&str>, seconds: u64) -> BTreeMap<NodeName, Groups> {
+    fn step(
+        transits: &mut Transits,
+        holder: Option<&str>,
+        seconds: u64,
+    ) -> BTreeMap<NodeName, Groups> {
         let (group, other) = (name("web"), holder.filter(|holder| *holder != "me").map(name));
         let held = if holder == Some("me") { web() } else { Groups::new() };
         transits.step(held, other.iter().map(|node| (&group, node)), at(seconds))
@@ -124,7 +132,10 @@ mod tests {
     #[test]
     fn first_holder_copies_nothing() {
         let mut transits = Transits::default();
-        assert_eq!((step(&mut transits, Some("me"), 1), transits.arriving()), ([].into(), Groups::new()));
+        assert_eq!(
+            (step(&mut transits, Some("me"), 1), transits.arriving()),
+            ([].into(), Groups::new())
+        );
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! Keeps this node's conditions current, and logs and records the critical ones.
 
 use super::Member;
-use lvs_base::{clock::{BootClock, Clock, unix_ms}, tasks::{blocking, cpu_time_of, send_if_changed}};
-use lvs_events::Alarms;
-use lvs_model::{Condition, EventKind, Severity};
 use crate::status::conditions::LONGEST_GRACE;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
+use lvs_base::{
+    clock::{BootClock, Clock, unix_ms},
+    tasks::{blocking, cpu_time_of, send_if_changed},
+};
+use lvs_events::Alarms;
+use lvs_model::{Condition, EventKind, Severity};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -23,13 +26,18 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(60);
 
 /// Runs until `shutdown`, and publishes the conditions on `out` once the rules are loaded.
-pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>, shutdown: CancellationToken) {
+pub async fn run(
+    member: Arc<Member>,
+    out: watch::Sender<Option<Vec<Condition>>>,
+    shutdown: CancellationToken,
+) {
     let (mut alarms, mut changes) = (Alarms::default(), Changes::new(&member));
     let watch = async {
         loop {
             // The rules are incomplete while the log is being replayed.
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
-            let (conditions, cost) = blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
+            let (conditions, cost) =
+                blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
             send_if_changed(&out, conditions.clone());
             let conditions = conditions.unwrap_or_default();
             let now = unix_ms(BootClock.unix_now());
@@ -37,7 +45,9 @@ pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>
             for change in alarms.update(conditions) {
                 let Condition { code, subject, message, fix, .. } = &change.condition;
                 match change.kind {
-                    EventKind::ConditionRaised => tracing::warn!(code, subject, what = message, fix, "critical condition"),
+                    EventKind::ConditionRaised => {
+                        tracing::warn!(code, subject, what = message, fix, "critical condition")
+                    }
                     _ => tracing::info!(code, subject, "critical condition cleared"),
                 }
                 member.machine.events.add(change.event(&member.config.node, now));
@@ -59,22 +69,38 @@ struct Changes(Vec<BoxStream<'static, ()>>);
 impl Changes {
     fn new(member: &Member) -> Self {
         fn each<T: Send + Sync + 'static>(source: &watch::Receiver<T>) -> BoxStream<'static, ()> {
-            stream::unfold(source.clone(), |mut source| async { source.changed().await.ok().map(|()| ((), source)) })
-                .fuse()
-                .boxed()
+            stream::unfold(source.clone(), |mut source| async {
+                source.changed().await.ok().map(|()| ((), source))
+            })
+            .fuse()
+            .boxed()
         }
-        let Member { state, raft_view, view, report, renewal_errors: troubles, guard_problems: seen_by_guard, hook_errors: unmoved, machine, .. } = member;
+        let Member {
+            state,
+            raft_view,
+            view,
+            report,
+            renewal_errors: troubles,
+            guard_problems: seen_by_guard,
+            hook_errors: unmoved,
+            machine,
+            ..
+        } = member;
         let posted = &machine.conditions.subscribe();
         let cluster = [each(state), each(raft_view), each(view)];
-        let local = [each(report), each(troubles), each(seen_by_guard), each(unmoved), each(posted)];
+        let local =
+            [each(report), each(troubles), each(seen_by_guard), each(unmoved), each(posted)];
         Self(cluster.into_iter().chain(local).collect())
     }
 
     /// Waits until any input has changed, and marks all as seen. Cancel-safe.
     async fn next(&mut self) {
         poll_fn(|context| {
-            let changed =
-                self.0.iter_mut().map(|source| source.poll_next_unpin(context)).filter(|polled| *polled == Poll::Ready(Some(())));
+            let changed = self
+                .0
+                .iter_mut()
+                .map(|source| source.poll_next_unpin(context))
+                .filter(|polled| *polled == Poll::Ready(Some(())));
             if changed.count() > 0 { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
@@ -83,5 +109,6 @@ impl Changes {
 
 fn is_in_grace(condition: &Condition, now_unix_ms: u64) -> bool {
     condition.severity == Severity::Info
-        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms)) <= LONGEST_GRACE
+        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms))
+            <= LONGEST_GRACE
 }

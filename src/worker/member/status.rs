@@ -1,7 +1,13 @@
 //! Gathers a member's inputs for `status`.
 
 use super::Member;
-use crate::{fan_out_task::interface_problems, status::{self, StatusInput, conditions::{self, node::LocalProblem, start_times}}};
+use crate::{
+    fan_out_task::interface_problems,
+    status::{
+        self, StatusInput,
+        conditions::{self, node::LocalProblem, start_times},
+    },
+};
 use lvs_api::Status;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_model::{Condition, ServiceName};
@@ -20,12 +26,19 @@ impl Member {
 
     /// The notes that `plan` and `apply` repeat.
     pub fn notes(&self) -> Vec<String> {
-        let (notes, now) = (conditions::notes(&self.state(), &self.raft_view.borrow()), unix_ms(BootClock.unix_now()));
+        let (notes, now) = (
+            conditions::notes(&self.state(), &self.raft_view.borrow()),
+            unix_ms(BootClock.unix_now()),
+        );
         notes.iter().map(|note| Condition::new(note, &self.config.node, now).to_string()).collect()
     }
 
     /// Calls the closure with the inputs from which a status is built.
-    pub fn with_status_input<T>(&self, service: Option<&ServiceName>, with_status_input: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+    pub fn with_status_input<T>(
+        &self,
+        service: Option<&ServiceName>,
+        with_status_input: impl FnOnce(&StatusInput<'_>) -> T,
+    ) -> T {
         // Cloned, because a borrow would block the tasks that send new values.
         let (state, view, own) = (self.state(), self.view(), self.observations.borrow().clone());
         let (raft, report) = (self.raft_view.borrow().clone(), self.report());
@@ -48,10 +61,15 @@ impl Member {
     }
 
     /// Builds a status, and keeps the start times of its conditions for the next one.
-    fn build_status(&self, service: Option<&ServiceName>, build: fn(&StatusInput<'_>) -> Status) -> Status {
+    fn build_status(
+        &self,
+        service: Option<&ServiceName>,
+        build: fn(&StatusInput<'_>) -> Status,
+    ) -> Status {
         self.post_own_problems();
         let status = self.with_status_input(service, build);
-        *self.start_times.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(start_times(&status.conditions));
+        *self.start_times.lock().unwrap_or_else(PoisonError::into_inner) =
+            Arc::new(start_times(&status.conditions));
         status
     }
 
@@ -59,9 +77,13 @@ impl Member {
     fn post_own_problems(&self) {
         let board = &self.machine.conditions;
         board.set("guard", self.guard_problems.borrow().iter().cloned());
-        board.set("renewal", self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed));
+        board.set(
+            "renewal",
+            self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed),
+        );
         let moves = self.hook_errors.borrow().clone();
-        let moves = moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
+        let moves =
+            moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
         board.set("moves", moves);
         board.set("reconcile", self.with_status_input(None, conditions::node::kernel_problem));
         board.set("local clients", self.report.borrow().local_clients.clone());

@@ -42,10 +42,17 @@ pub struct ArpProbes(BTreeMap<GroupPart, ProbeState>);
 
 impl ArpProbes {
     /// Replaces the assignments. Results are kept only while the same holder's tenure lasts.
-    pub fn set_assignments(&mut self, assignments: BTreeMap<GroupPart, Assignment>, now: BootInstant) {
+    pub fn set_assignments(
+        &mut self,
+        assignments: BTreeMap<GroupPart, Assignment>,
+        now: BootInstant,
+    ) {
         let mut former = std::mem::take(&mut self.0);
         let probed = assignments.into_iter().map(|(part, assignment)| {
-            let same = |probed: &ProbeState| (&probed.assignment.holder, probed.assignment.tenure) == (&assignment.holder, assignment.tenure);
+            let same = |probed: &ProbeState| {
+                (&probed.assignment.holder, probed.assignment.tenure)
+                    == (&assignment.holder, assignment.tenure)
+            };
             let (schedule, unexpected) = match former.remove(&part).filter(same) {
                 Some(probed) => (probed.schedule, probed.unexpected),
                 None => (Schedule::new(now + FIRST_DELAY), Replies::new()),
@@ -63,30 +70,51 @@ impl ArpProbes {
     /// The assignments to probe now, by interface. Each result must be recorded; the remainder
     /// comes with the next call.
     pub fn due(&self, now: BootInstant) -> BTreeMap<String, BTreeMap<GroupPart, Assignment>> {
-        let mut due: Vec<(&GroupPart, &ProbeState)> = self.0.iter().filter(|(_, probed)| probed.schedule.deadline() <= now).collect();
+        let mut due: Vec<(&GroupPart, &ProbeState)> =
+            self.0.iter().filter(|(_, probed)| probed.schedule.deadline() <= now).collect();
         due.sort_by_key(|(_, probed)| probed.schedule.deadline());
-        let (mut by_interface, mut addresses) = (BTreeMap::<String, BTreeMap<GroupPart, Assignment>>::new(), 0);
+        let (mut by_interface, mut addresses) =
+            (BTreeMap::<String, BTreeMap<GroupPart, Assignment>>::new(), 0);
         for (part, ProbeState { assignment, .. }) in due {
             addresses += assignment.addresses.len();
             if addresses > MAX_BATCH && !by_interface.is_empty() {
                 break;
             }
-            by_interface.entry(assignment.interface.clone()).or_default().insert(part.clone(), assignment.clone());
+            by_interface
+                .entry(assignment.interface.clone())
+                .or_default()
+                .insert(part.clone(), assignment.clone());
         }
         by_interface
     }
 
     /// Records the replies for one part. Addresses that could not be probed count as unknown.
-    pub fn record(&mut self, part: &GroupPart, assignment: &Assignment, replies: &Replies, now: BootInstant) {
+    pub fn record(
+        &mut self,
+        part: &GroupPart,
+        assignment: &Assignment,
+        replies: &Replies,
+        now: BootInstant,
+    ) {
         let vips: usize = self.0.values().map(|probed| probed.assignment.addresses.len()).sum();
-        let Some(probed) = self.0.get_mut(part).filter(|probed| probed.assignment.tenure == assignment.tenure) else { return };
+        let Some(probed) =
+            self.0.get_mut(part).filter(|probed| probed.assignment.tenure == assignment.tenure)
+        else {
+            return;
+        };
         let expected = &probed.assignment.expected;
         let of = |vip: &IpAddr| Some((*vip, replies.get(vip)?.clone()));
-        let is_unexpected = |(_, macs): &(IpAddr, BTreeSet<Mac>)| macs.is_empty() || !macs.is_subset(expected);
-        probed.unexpected = assignment.addresses.iter().filter_map(of).filter(is_unexpected).collect();
+        let is_unexpected =
+            |(_, macs): &(IpAddr, BTreeSet<Mac>)| macs.is_empty() || !macs.is_subset(expected);
+        probed.unexpected =
+            assignment.addresses.iter().filter_map(of).filter(is_unexpected).collect();
         if probed.unexpected.is_empty() {
-            let interval = INTERVAL.max(INTERVAL_PER_VIP.saturating_mul(u32::try_from(vips).unwrap_or(u32::MAX)));
-            probed.schedule.passed(now, if probed.assignment.is_first { interval } else { interval * SECONDARY_FACTOR });
+            let interval = INTERVAL
+                .max(INTERVAL_PER_VIP.saturating_mul(u32::try_from(vips).unwrap_or(u32::MAX)));
+            probed.schedule.passed(
+                now,
+                if probed.assignment.is_first { interval } else { interval * SECONDARY_FACTOR },
+            );
         } else {
             probed.schedule.failed(now);
         }
@@ -95,7 +123,10 @@ impl ArpProbes {
     /// The results to gossip: each VIP with unexpected or missing replies, and who replied.
     pub fn reported(&self) -> BTreeMap<IpAddr, BTreeSet<Mac>> {
         let reported = self.0.values().filter(|probed| probed.schedule.failures() >= REPORT_AFTER);
-        reported.flat_map(|probed| &probed.unexpected).map(|(vip, macs)| (*vip, macs.clone())).collect()
+        reported
+            .flat_map(|probed| &probed.unexpected)
+            .map(|(vip, macs)| (*vip, macs.clone()))
+            .collect()
     }
 }
 
@@ -128,13 +159,18 @@ mod tests {
 
     /// Probes on schedule until `until`. Returns the time of each probe and the number of reports
     /// after it.
-    fn run_until(probes: &mut ArpProbes, until: u64, responders: impl Fn(u64) -> Vec<u8>) -> Vec<(u64, usize)> {
+    fn run_until(
+        probes: &mut ArpProbes,
+        until: u64,
+        responders: impl Fn(u64) -> Vec<u8>,
+    ) -> Vec<(u64, usize)> {
         let mut log = Vec::new();
         while let Some(now) = probes.deadline().filter(|now| *now < at(until)) {
             let millis = u64::try_from(now.since_boot().as_millis()).unwrap();
             for (part, assignment) in probes.due(now).into_values().flatten() {
                 let macs: BTreeSet<Mac> = responders(millis).into_iter().map(mac).collect();
-                let replies: Replies = assignment.addresses.iter().map(|vip| (*vip, macs.clone())).collect();
+                let replies: Replies =
+                    assignment.addresses.iter().map(|vip| (*vip, macs.clone())).collect();
                 probes.record(&part, &assignment, &replies, now);
             }
             log.push((millis, probes.reported().len()));
@@ -146,17 +182,24 @@ mod tests {
     fn nothing_is_reported_while_only_the_holder_replies() {
         let mut probes = ArpProbes::default();
         probes.set_assignments([(part("front"), assignment(1, 1, 100..101))].into(), at(0));
-        assert_eq!(run_until(&mut probes, 30_000, |_| vec![1]), [(500, 0), (10_500, 0), (20_500, 0)]);
+        assert_eq!(
+            run_until(&mut probes, 30_000, |_| vec![1]),
+            [(500, 0), (10_500, 0), (20_500, 0)]
+        );
         let second = Assignment { is_first: false, ..assignment(1, 2, 100..101) };
         probes.set_assignments([(part("front"), second)].into(), at(30_000));
-        assert_eq!(run_until(&mut probes, 100_000, |_| vec![1]), [(30_500, 0), (60_500, 0), (90_500, 0)]);
+        assert_eq!(
+            run_until(&mut probes, 100_000, |_| vec![1]),
+            [(30_500, 0), (60_500, 0), (90_500, 0)]
+        );
     }
 
     #[test]
     fn conflict_is_reported_on_second_sighting_until_it_ends() {
         let mut probes = ArpProbes::default();
         probes.set_assignments([(part("front"), assignment(1, 1, 100..101))].into(), at(0));
-        let log = run_until(&mut probes, 20_000, |now| if now < 9_000 { vec![1, 66] } else { vec![1] });
+        let log =
+            run_until(&mut probes, 20_000, |now| if now < 9_000 { vec![1, 66] } else { vec![1] });
         assert_eq!(log, [(500, 0), (1000, 1), (2000, 1), (4000, 1), (8000, 1), (12_000, 0)]);
         // No reply at all is reported as an empty set.
         run_until(&mut probes, 23_000, |_| vec![]);
@@ -179,7 +222,8 @@ mod tests {
     #[test]
     fn large_batches_are_split_and_failed_probes_ignored() {
         let mut probes = ArpProbes::default();
-        let groups = (0..10).map(|n| (part(&format!("g{n}")), assignment(1, 1, n * 20..n * 20 + 20)));
+        let groups =
+            (0..10).map(|n| (part(&format!("g{n}")), assignment(1, 1, n * 20..n * 20 + 20)));
         probes.set_assignments(groups.collect(), at(0));
         let mut probed = 0;
         while let Some(due) = probes.due(at(500)).remove("eth0") {

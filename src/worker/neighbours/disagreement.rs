@@ -3,7 +3,9 @@
 
 use super::lookup::{holders, owner};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState};
+use lvs_model::{
+    Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::{self, Display},
@@ -45,17 +47,29 @@ pub struct Disagreement {
 
 /// The disagreements that reachable members currently report.
 pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreement> {
-    let has_reports = |peer: &NodeView| peer.live && !(peer.neighbours.answers.is_empty() && peer.neighbours.stale.is_empty());
-    let reporters: Vec<(&NodeName, &NodeView)> =
-        view.nodes.iter().filter(|(node, peer)| has_reports(peer) && state.nodes.contains_key(*node)).collect();
+    let has_reports = |peer: &NodeView| {
+        peer.live && !(peer.neighbours.answers.is_empty() && peer.neighbours.stale.is_empty())
+    };
+    let reporters: Vec<(&NodeName, &NodeView)> = view
+        .nodes
+        .iter()
+        .filter(|(node, peer)| has_reports(peer) && state.nodes.contains_key(*node))
+        .collect();
     if reporters.is_empty() {
         return Vec::new();
     }
     let holders = holders(state, view);
-    let held = state.rules.vips.values().filter_map(|group| Some((group, holders.get(&group.name)?.node)));
-    let held: BTreeMap<IpAddr, (&VipName, &NodeName)> =
-        held.flat_map(|(group, holder)| group.addresses.iter().map(move |vip| (*vip, (&group.name, holder)))).collect();
-    let mut found = BTreeMap::<(&VipName, &NodeName, DisagreementKind), (BTreeSet<IpAddr>, BTreeSet<NodeName>)>::new();
+    let held =
+        state.rules.vips.values().filter_map(|group| Some((group, holders.get(&group.name)?.node)));
+    let held: BTreeMap<IpAddr, (&VipName, &NodeName)> = held
+        .flat_map(|(group, holder)| {
+            group.addresses.iter().map(move |vip| (*vip, (&group.name, holder)))
+        })
+        .collect();
+    let mut found = BTreeMap::<
+        (&VipName, &NodeName, DisagreementKind),
+        (BTreeSet<IpAddr>, BTreeSet<NodeName>),
+    >::new();
     for (node, peer) in reporters {
         let mut note = |vip: &IpAddr, group, holder, mistaken| {
             let (addresses, seen_by) = found.entry((group, holder, mistaken)).or_default();
@@ -65,7 +79,9 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
         for (vip, macs) in &peer.neighbours.answers {
             if let Some((group, holder)) = held.get(vip).filter(|(_, holder)| *holder != node) {
                 let virtual_mac = state.rules.vips.get(*group).and_then(VipGroup::virtual_mac);
-                mistaken(view, (*holder, virtual_mac), macs).into_iter().for_each(|who| note(vip, *group, *holder, who));
+                mistaken(view, (*holder, virtual_mac), macs)
+                    .into_iter()
+                    .for_each(|who| note(vip, *group, *holder, who));
             }
         }
         for (vip, gateway) in &peer.neighbours.stale {
@@ -74,23 +90,31 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
             }
         }
     }
-    let named = found.into_iter().map(|((group, holder, mistaken), (addresses, seen_by))| Disagreement {
-        group: group.clone(),
-        holder: holder.clone(),
-        kind: mistaken,
-        addresses,
-        seen_by,
-    });
+    let named =
+        found.into_iter().map(|((group, holder, mistaken), (addresses, seen_by))| Disagreement {
+            group: group.clone(),
+            holder: holder.clone(),
+            kind: mistaken,
+            addresses,
+            seen_by,
+        });
     named.collect()
 }
 
 /// Classifies the replying MACs other than the holder's own and the group's virtual MAC.
-fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>), macs: &BTreeSet<Mac>) -> Vec<DisagreementKind> {
+fn mistaken(
+    view: &ClusterView,
+    (holder, virtual_mac): (&NodeName, Option<Mac>),
+    macs: &BTreeSet<Mac>,
+) -> Vec<DisagreementKind> {
     if macs.is_empty() {
         return vec![DisagreementKind::Unanswered];
     }
     let lans = view.nodes.get(holder).map(|peer| &peer.neighbours.lans);
-    let is_holders = |mac: &Mac| virtual_mac == Some(*mac) || lans.is_some_and(|lans| lans.values().any(|lan| lan.mac == *mac));
+    let is_holders = |mac: &Mac| {
+        virtual_mac == Some(*mac)
+            || lans.is_some_and(|lans| lans.values().any(|lan| lan.mac == *mac))
+    };
     let holder_too = macs.iter().any(is_holders);
     let others = macs.iter().filter(|mac| !is_holders(mac));
     let named = others.map(|mac| {
@@ -111,7 +135,9 @@ impl Problem for Disagreement {
 
     fn severity(&self) -> Severity {
         match self.kind {
-            DisagreementKind::OtherHost { .. } | DisagreementKind::StaleGateway(_) => Severity::Critical,
+            DisagreementKind::OtherHost { .. } | DisagreementKind::StaleGateway(_) => {
+                Severity::Critical
+            }
             // The fault may be on the prober's side.
             DisagreementKind::Unanswered => Severity::Warning,
         }
@@ -122,7 +148,10 @@ impl Problem for Disagreement {
     }
 
     fn fix(&self) -> String {
-        let (by, silence) = match (self.addresses.iter().any(IpAddr::is_ipv4), self.addresses.iter().any(IpAddr::is_ipv6)) {
+        let (by, silence) = match (
+            self.addresses.iter().any(IpAddr::is_ipv4),
+            self.addresses.iter().any(IpAddr::is_ipv6),
+        ) {
             (true, true) => ("ARP or neighbour discovery", ARP_HINT),
             (_, false) => ("ARP", ARP_HINT),
             (false, true) => ("neighbour discovery", "`ip -6 neighbour show proxy`"),
@@ -144,8 +173,12 @@ impl Problem for Disagreement {
 
     fn node(&self) -> Option<NodeName> {
         match &self.kind {
-            DisagreementKind::OtherHost { owner, .. } => owner.as_ref().map(|(node, _)| node.clone()),
-            DisagreementKind::Unanswered | DisagreementKind::StaleGateway(_) => Some(self.holder.clone()),
+            DisagreementKind::OtherHost { owner, .. } => {
+                owner.as_ref().map(|(node, _)| node.clone())
+            }
+            DisagreementKind::Unanswered | DisagreementKind::StaleGateway(_) => {
+                Some(self.holder.clone())
+            }
         }
     }
 
@@ -165,15 +198,26 @@ impl Display for Disagreement {
                 let instead = if *holder_too { "" } else { " instead" };
                 write!(f, "{vips} of VIP group {group}, active on {holder}, is {answered} by ")?;
                 match owner {
-                    Some((node, interface)) => write!(f, "{node}{instead} ({mac} on {interface}; seen by {seen_by})"),
-                    None => write!(f, "{mac}{instead}, which is not a cluster member (seen by {seen_by})"),
+                    Some((node, interface)) => {
+                        write!(f, "{node}{instead} ({mac} on {interface}; seen by {seen_by})")
+                    }
+                    None => write!(
+                        f,
+                        "{mac}{instead}, which is not a cluster member (seen by {seen_by})"
+                    ),
                 }
             }
             DisagreementKind::Unanswered => {
-                write!(f, "no host answers for {vips} of VIP group {group}, active on {holder} (seen by {seen_by})")
+                write!(
+                    f,
+                    "no host answers for {vips} of VIP group {group}, active on {holder} (seen by {seen_by})"
+                )
             }
             DisagreementKind::StaleGateway(gateway) => {
-                write!(f, "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group {group})")
+                write!(
+                    f,
+                    "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group {group})"
+                )
             }
         }
     }
@@ -193,7 +237,10 @@ mod tests {
         super::probers::tests::{holds, mac, world},
         *,
     };
-    use lvs_model::{Holding, VrrpInstance, state::fixture::{host, name}};
+    use lvs_model::{
+        Holding, VrrpInstance,
+        state::fixture::{host, name},
+    };
 
     fn reports(view: &mut ClusterView, node: &str, macs: &[u8]) {
         let peer = view.nodes.get_mut(&name::<NodeName>(node)).unwrap();
@@ -219,7 +266,10 @@ mod tests {
         reports(&mut view, "r1", &[12]);
         reports(&mut view, "r2", &[11]);
         let [line] = <[String; 1]>::try_from(lines(&state, &view)).unwrap();
-        assert!(line.contains("is answered by d2 instead (02:00:c0:00:02:0c on eth0; seen by r1)"), "{line}");
+        assert!(
+            line.contains("is answered by d2 instead (02:00:c0:00:02:0c on eth0; seen by r1)"),
+            "{line}"
+        );
     }
 
     #[test]
@@ -231,7 +281,11 @@ mod tests {
             .neighbours
             .answers
             .insert(host(100), [Mac([0, 0, 0x5e, 0, 1, 51])].into());
-        assert!(lines(&state, &view)[0].contains("is answered by 00:00:5e:00:01:33 instead, which is not a cluster member"));
+        assert!(
+            lines(&state, &view)[0].contains(
+                "is answered by 00:00:5e:00:01:33 instead, which is not a cluster member"
+            )
+        );
         let instance = VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) };
         state.rules.vips.get_mut(&name::<VipName>("front")).unwrap().vrrp = Some(instance);
         assert_eq!(lines(&state, &view), [""; 0]);
@@ -241,7 +295,12 @@ mod tests {
     fn unanswered_vip_and_stale_gateway_are_reported() {
         let (state, mut view) = world();
         reports(&mut view, "r1", &[]);
-        view.nodes.get_mut(&name::<NodeName>("d1")).unwrap().neighbours.stale.insert(host(100), host(1));
+        view.nodes
+            .get_mut(&name::<NodeName>("d1"))
+            .unwrap()
+            .neighbours
+            .stale
+            .insert(host(100), host(1));
         let found = disagreements(&state, &view);
         assert_eq!(
             found.iter().map(|found| &found.kind).collect::<Vec<_>>(),
@@ -251,7 +310,9 @@ mod tests {
             found[0].to_string().split(" (").next(),
             Some("no host answers for 192.0.2.100 of VIP group front, active on d1")
         );
-        assert!(found[1].to_string().starts_with("gateway 192.0.2.1 replies to d1, but not to its VIP 192.0.2.100 (VIP group front)"));
+        assert!(found[1].to_string().starts_with(
+            "gateway 192.0.2.1 replies to d1, but not to its VIP 192.0.2.100 (VIP group front)"
+        ));
     }
 
     #[test]

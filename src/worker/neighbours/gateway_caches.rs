@@ -70,9 +70,18 @@ impl GatewayCaches {
     /// Replaces the set of held groups.
     pub fn set_held(&mut self, held: BTreeMap<VipName, Held>, now: BootInstant) {
         let mut former = std::mem::take(&mut self.0);
-        let checks = held.into_iter().map(|(group, held)| match former.remove(&group).filter(|checks| checks.held == held) {
-            Some(checks) => (group, checks),
-            None => (group, GroupChecks { held, schedule: Schedule::new(now + FIRST_DELAY), stale: BTreeMap::new() }),
+        let checks = held.into_iter().map(|(group, held)| {
+            match former.remove(&group).filter(|checks| checks.held == held) {
+                Some(checks) => (group, checks),
+                None => (
+                    group,
+                    GroupChecks {
+                        held,
+                        schedule: Schedule::new(now + FIRST_DELAY),
+                        stale: BTreeMap::new(),
+                    },
+                ),
+            }
         });
         self.0 = checks.collect();
     }
@@ -85,11 +94,15 @@ impl GatewayCaches {
     /// The batch to check now. Its results must be recorded; the remainder comes with the next
     /// call.
     pub fn due(&self, now: BootInstant) -> Option<Batch> {
-        let mut due: Vec<(&VipName, &GroupChecks)> = self.0.iter().filter(|(_, checks)| checks.schedule.deadline() <= now).collect();
+        let mut due: Vec<(&VipName, &GroupChecks)> =
+            self.0.iter().filter(|(_, checks)| checks.schedule.deadline() <= now).collect();
         due.sort_by_key(|(_, checks)| checks.schedule.deadline());
         let interface = &due.first()?.1.held.interface;
-        let mut batch = Batch { interface: interface.clone(), groups: BTreeSet::new(), vips: BTreeSet::new() };
-        for (group, GroupChecks { held, .. }) in due.iter().filter(|(_, checks)| checks.held.interface == *interface) {
+        let mut batch =
+            Batch { interface: interface.clone(), groups: BTreeSet::new(), vips: BTreeSet::new() };
+        for (group, GroupChecks { held, .. }) in
+            due.iter().filter(|(_, checks)| checks.held.interface == *interface)
+        {
             if !batch.groups.is_empty() && batch.vips.len() + held.vips.len() > MAX_BATCH {
                 break;
             }
@@ -101,7 +114,9 @@ impl GatewayCaches {
 
     /// Records the results of a batch.
     pub fn record(&mut self, batch: &Batch, found: &BatchResults, now: BootInstant) {
-        for (_, GroupChecks { held, schedule, stale }) in self.0.iter_mut().filter(|(group, _)| batch.groups.contains(*group)) {
+        for (_, GroupChecks { held, schedule, stale }) in
+            self.0.iter_mut().filter(|(group, _)| batch.groups.contains(*group))
+        {
             let before = std::mem::take(stale);
             let of_group = found.iter().filter(|((vip, _), _)| held.vips.contains(vip));
             let mut is_unknown = false;
@@ -110,7 +125,8 @@ impl GatewayCaches {
                     CacheEntry::Correct => {}
                     CacheEntry::Unknown => is_unknown = true,
                     CacheEntry::Stale => {
-                        stale.insert(*of, before.get(of).map_or(1, |times| times.saturating_add(1)));
+                        stale
+                            .insert(*of, before.get(of).map_or(1, |times| times.saturating_add(1)));
                     }
                 }
             }
@@ -123,13 +139,21 @@ impl GatewayCaches {
 
     /// The groups for which some gateway has a stale entry.
     pub fn stale_groups(&self) -> BTreeSet<VipName> {
-        self.0.iter().filter(|(_, checks)| !checks.stale.is_empty()).map(|(group, _)| group.clone()).collect()
+        self.0
+            .iter()
+            .filter(|(_, checks)| !checks.stale.is_empty())
+            .map(|(group, _)| group.clone())
+            .collect()
     }
 
     /// The results to gossip: the VIPs whose entry stays stale despite re-announcing, with the
     /// gateway.
     pub fn reported(&self) -> BTreeMap<IpAddr, IpAddr> {
-        let lasting = self.0.values().flat_map(|checks| &checks.stale).filter(|(_, times)| **times >= REPORT_AFTER);
+        let lasting = self
+            .0
+            .values()
+            .flat_map(|checks| &checks.stale)
+            .filter(|(_, times)| **times >= REPORT_AFTER);
         lasting.map(|((vip, gateway), _)| (*vip, *gateway)).collect()
     }
 }
@@ -147,12 +171,20 @@ mod tests {
     }
 
     fn holding(tenure: u64) -> BTreeMap<VipName, Held> {
-        [("web".parse().unwrap(), Held { tenure, interface: "eth0".to_owned(), vips: [VIP].into() })].into()
+        [(
+            "web".parse().unwrap(),
+            Held { tenure, interface: "eth0".to_owned(), vips: [VIP].into() },
+        )]
+        .into()
     }
 
     /// Checks on schedule until `until`. Returns each check's time, and whether it led to a
     /// re-announcement and to a report.
-    fn run_checks(caches: &mut GatewayCaches, until: u64, cache: impl Fn(u64) -> CacheEntry) -> Vec<(u64, bool, bool)> {
+    fn run_checks(
+        caches: &mut GatewayCaches,
+        until: u64,
+        cache: impl Fn(u64) -> CacheEntry,
+    ) -> Vec<(u64, bool, bool)> {
         let mut log = Vec::new();
         while let Some(now) = caches.deadline().filter(|now| *now < at(until)) {
             let millis = u64::try_from(now.since_boot().as_millis()).unwrap();
@@ -167,10 +199,21 @@ mod tests {
     fn stale_gateway_is_reported_if_announcing_fails() {
         let mut caches = GatewayCaches::default();
         caches.set_held(holding(1), at(0));
-        let log = run_checks(&mut caches, 40_000, |now| if now < 9000 { CacheEntry::Stale } else { CacheEntry::Correct });
-        let expected = [(400, true, false), (900, true, false), (1900, true, false), (3900, true, true), (7900, true, true)];
+        let log = run_checks(&mut caches, 40_000, |now| {
+            if now < 9000 { CacheEntry::Stale } else { CacheEntry::Correct }
+        });
+        let expected = [
+            (400, true, false),
+            (900, true, false),
+            (1900, true, false),
+            (3900, true, true),
+            (7900, true, true),
+        ];
         assert_eq!(log, [&expected[..], &[(11_900, false, false)]].concat());
-        assert_eq!(run_checks(&mut caches, 80_000, |_| CacheEntry::Correct), [(41_900, false, false), (71_900, false, false)]);
+        assert_eq!(
+            run_checks(&mut caches, 80_000, |_| CacheEntry::Correct),
+            [(41_900, false, false), (71_900, false, false)]
+        );
         caches.set_held(holding(2), at(80_000));
         assert_eq!(caches.deadline(), Some(at(80_400)), "a new tenure restarts the checks");
         caches.set_held(BTreeMap::new(), at(80_000));
@@ -184,18 +227,34 @@ mod tests {
             interface: interface.to_owned(),
             vips: (first..first + 30).map(|n| IpAddr::from([192, 0, 2, n])).collect(),
         };
-        let groups = [("a", held("eth0", 0)), ("b", held("eth1", 30)), ("c", held("eth0", 60)), ("d", held("eth0", 90))];
+        let groups = [
+            ("a", held("eth0", 0)),
+            ("b", held("eth1", 30)),
+            ("c", held("eth0", 60)),
+            ("d", held("eth0", 90)),
+        ];
         let mut caches = GatewayCaches::default();
         caches.set_held(groups.map(|(group, held)| (group.parse().unwrap(), held)).into(), at(0));
         let mut run_checks = Vec::new();
         while let Some(batch) = caches.due(at(400)) {
             let stale = IpAddr::from([192, 0, 2, 61]);
-            let found = batch.vips.iter().map(|vip| ((*vip, GATEWAY), if *vip == stale { CacheEntry::Stale } else { CacheEntry::Correct }));
+            let found = batch.vips.iter().map(|vip| {
+                (
+                    (*vip, GATEWAY),
+                    if *vip == stale { CacheEntry::Stale } else { CacheEntry::Correct },
+                )
+            });
             caches.record(&batch, &found.collect(), at(400));
             run_checks.push((batch.interface, batch.vips.len()));
         }
-        assert_eq!(run_checks, [("eth0".to_owned(), 60), ("eth1".to_owned(), 30), ("eth0".to_owned(), 30)]);
-        assert_eq!((caches.stale_groups(), caches.deadline()), (["c".parse().unwrap()].into(), Some(at(900))));
+        assert_eq!(
+            run_checks,
+            [("eth0".to_owned(), 60), ("eth1".to_owned(), 30), ("eth0".to_owned(), 30)]
+        );
+        assert_eq!(
+            (caches.stale_groups(), caches.deadline()),
+            (["c".parse().unwrap()].into(), Some(at(900)))
+        );
     }
 
     #[test]
@@ -203,7 +262,10 @@ mod tests {
         let mut caches = GatewayCaches::default();
         caches.set_held(holding(1), at(0));
         let log = run_checks(&mut caches, 90_000, |_| CacheEntry::Unknown);
-        assert!(log.iter().all(|(_, stale_groups, reported)| !stale_groups && !reported), "{log:?}");
+        assert!(
+            log.iter().all(|(_, stale_groups, reported)| !stale_groups && !reported),
+            "{log:?}"
+        );
         let when: Vec<u64> = log.into_iter().map(|(when, ..)| when).collect();
         assert_eq!(when[..9], [400, 900, 1900, 3900, 7900, 11_900, 15_900, 19_900, 23_900]);
         assert_eq!(when[9], 53_900);

@@ -13,23 +13,33 @@ pub struct Holder<'a> {
 }
 
 /// The holder of each group that exactly one node claims. During a move there may be none.
-pub fn holders<'a>(state: &ClusterState, view: &'a ClusterView) -> BTreeMap<&'a VipName, Holder<'a>> {
+pub fn holders<'a>(
+    state: &ClusterState,
+    view: &'a ClusterView,
+) -> BTreeMap<&'a VipName, Holder<'a>> {
     let mut claims: BTreeMap<&VipName, Vec<Holder<'_>>> = BTreeMap::new();
-    for (node, peer) in view.nodes.iter().filter(|(node, peer)| peer.live && state.nodes.contains_key(*node)) {
+    for (node, peer) in
+        view.nodes.iter().filter(|(node, peer)| peer.live && state.nodes.contains_key(*node))
+    {
         for (group, holding) in &peer.holding {
             if let Some(tenure) = tenure(holding) {
                 claims.entry(group).or_default().push(Holder { node, tenure });
             }
         }
     }
-    claims.into_iter().filter_map(|(group, of)| <[_; 1]>::try_from(of).ok().map(|[holder]| (group, holder))).collect()
+    claims
+        .into_iter()
+        .filter_map(|(group, of)| <[_; 1]>::try_from(of).ok().map(|[holder]| (group, holder)))
+        .collect()
 }
 
 /// A value that distinguishes this tenure from earlier ones; `None` if the group is not held.
 pub fn tenure(holding: &Holding) -> Option<u64> {
     match holding {
         Holding::Held { epoch, .. } => Some(*epoch),
-        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => Some(*since_unix_ms),
+        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => {
+            Some(*since_unix_ms)
+        }
         Holding::Backup { .. } | Holding::NotHeld => None,
     }
 }

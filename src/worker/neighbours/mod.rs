@@ -4,15 +4,15 @@
 //! caches. While they disagree, the holder re-announces the VIP. Only disagreements are gossiped.
 //! The guard holds and announces VIPs independently of all this.
 
-mod reannounce;
-mod probers;
 mod arp_probes;
-mod gateway_caches;
 pub(crate) mod disagreement;
+mod gateway_caches;
 mod io;
 mod lookup;
-mod task;
+mod probers;
+mod reannounce;
 mod schedule;
+mod task;
 
 pub use lookup::{Holder, holders, owner};
 pub use task::{NeighbourInputs, start};

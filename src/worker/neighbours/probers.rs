@@ -3,7 +3,9 @@
 use super::lookup::{Holder, holders};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::kernel::Family;
-use lvs_model::{Lan, Mac, NodeName, Role, VipGroup, VipName, state::ClusterState, verdict::stable_hash};
+use lvs_model::{
+    Lan, Mac, NodeName, Role, VipGroup, VipName, state::ClusterState, verdict::stable_hash,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -33,30 +35,52 @@ pub struct Assignment {
 }
 
 /// This node's probe assignments.
-pub fn assignments(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<GroupPart, Assignment> {
+pub fn assignments(
+    me: &NodeName,
+    state: &ClusterState,
+    view: &ClusterView,
+) -> BTreeMap<GroupPart, Assignment> {
     let Some(own) = view.nodes.get(me) else { return BTreeMap::new() };
     let (known, one_interface) = (holders(state, view), state.rules.is_on_one_interface());
     let assignment = |group: &VipGroup, on: &str, family: Family| {
-        let addresses: BTreeSet<IpAddr> = group.addresses_on(on).filter(|vip| Family::of(vip) == family).collect();
+        let addresses: BTreeSet<IpAddr> =
+            group.addresses_on(on).filter(|vip| Family::of(vip) == family).collect();
         let Holder { node: holder, tenure } = *known.get(&group.name)?;
         let lans = view.nodes.get(holder)?.neighbours.lans.values();
         let expected: BTreeSet<Mac> = lans.map(|lan| lan.mac).chain(group.virtual_mac()).collect();
         if holder == me || addresses.is_empty() || expected.is_empty() {
             return None;
         }
-        let reaches = |node: &NodeName, peer| interface(state, node, peer, (on, &addresses), one_interface);
+        let reaches =
+            |node: &NodeName, peer| interface(state, node, peer, (on, &addresses), one_interface);
         let interface = reaches(me, own)?.to_owned();
         let own_weight = weight(&group.name, me);
         let others = view.others(me).filter(|(node, _)| *node != holder);
-        let before = others.filter(|(node, peer)| weight(&group.name, node) > own_weight && reaches(node, peer).is_some());
+        let before = others.filter(|(node, peer)| {
+            weight(&group.name, node) > own_weight && reaches(node, peer).is_some()
+        });
         let before = before.take(PROBERS).count();
         let (holder, is_first) = (holder.clone(), before == 0);
-        (before < PROBERS).then_some(Assignment { holder, tenure, expected, interface, addresses, is_first })
+        (before < PROBERS).then_some(Assignment {
+            holder,
+            tenure,
+            expected,
+            interface,
+            addresses,
+            is_first,
+        })
     };
-    let interfaces = state.rules.vips.values().flat_map(|group| group.interfaces().into_iter().map(move |on| (group, on)));
-    let parts = interfaces.flat_map(|(group, on)| [Family::V4, Family::V6].map(|family| (group, on, family)));
+    let interfaces = state
+        .rules
+        .vips
+        .values()
+        .flat_map(|group| group.interfaces().into_iter().map(move |on| (group, on)));
+    let parts = interfaces
+        .flat_map(|(group, on)| [Family::V4, Family::V6].map(|family| (group, on, family)));
     parts
-        .filter_map(|(group, on, family)| Some(((group.name.clone(), on.to_owned(), family), assignment(group, on, family)?)))
+        .filter_map(|(group, on, family)| {
+            Some(((group.name.clone(), on.to_owned(), family), assignment(group, on, family)?))
+        })
         .collect()
 }
 
@@ -72,8 +96,14 @@ fn interface<'a>(
 ) -> Option<&'a str> {
     let directs = state.nodes.get(node)?.roles.has(Role::Director);
     let lans = &peer.neighbours.lans;
-    let here = peer.network.as_ref().filter(|_| directs).map(|network| network.local_interface(on, one_interface));
-    let can_probe = |lan: &Lan| vips.iter().all(IpAddr::is_ipv4) || lan.networks.iter().any(|of| of.address.is_ipv6());
+    let here = peer
+        .network
+        .as_ref()
+        .filter(|_| directs)
+        .map(|network| network.local_interface(on, one_interface));
+    let can_probe = |lan: &Lan| {
+        vips.iter().all(IpAddr::is_ipv4) || lan.networks.iter().any(|of| of.address.is_ipv6())
+    };
     let here = here.filter(|interface| lans.get(*interface).is_some_and(can_probe));
     let has = |lan: &Lan| vips.iter().any(|vip| lan.networks.iter().any(|of| of.contains(*vip)));
     here.or_else(|| lans.iter().find(|(_, lan)| has(lan)).map(|(name, _)| name.as_str()))
@@ -87,7 +117,10 @@ fn weight<'a>(group: &VipName, node: &'a NodeName) -> (u64, &'a NodeName) {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use lvs_model::{Holding, NodeNetwork, state::fixture::{cluster, joined, name}};
+    use lvs_model::{
+        Holding, NodeNetwork,
+        state::fixture::{cluster, joined, name},
+    };
 
     /// A group's IPv4 addresses on `eth0`.
     pub fn part(group: &str) -> GroupPart {
@@ -112,7 +145,8 @@ pub(super) mod tests {
 
     fn add_node(view: &mut ClusterView, node: &str, number: u8, network: &str) {
         let lan = Lan { mac: mac(number), networks: [network.parse().unwrap()].into() };
-        let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
+        let network =
+            NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
         let mut peer = NodeView { live: true, network: Some(network), ..NodeView::default() };
         peer.neighbours.lans.insert("eth0".to_owned(), lan);
         view.nodes.insert(name(node), peer);
@@ -132,9 +166,17 @@ pub(super) mod tests {
         let (state, mut view) = world();
         assert_eq!(probers(&state, &view), ["d2", "r1", "r2"]);
         let assignment = assignments(&name("r1"), &state, &view).remove(&part("front")).unwrap();
-        assert_eq!((assignment.holder, assignment.tenure, assignment.expected), (name("d1"), 1, [mac(11)].into()));
-        assert_eq!((assignment.interface.as_str(), assignment.addresses), ("eth0", [[192, 0, 2, 100].into()].into()));
-        let first = view.nodes.keys().filter(|node| assignments(node, &state, &view).values().any(|assignment| assignment.is_first));
+        assert_eq!(
+            (assignment.holder, assignment.tenure, assignment.expected),
+            (name("d1"), 1, [mac(11)].into())
+        );
+        assert_eq!(
+            (assignment.interface.as_str(), assignment.addresses),
+            ("eth0", [[192, 0, 2, 100].into()].into())
+        );
+        let first = view.nodes.keys().filter(|node| {
+            assignments(node, &state, &view).values().any(|assignment| assignment.is_first)
+        });
         assert_eq!(first.count(), 1);
         holds(&mut view, "d2", Holding::Fallback { since_unix_ms: 5 });
         assert_eq!(probers(&state, &view), [""; 0], "two nodes claim it");
@@ -176,10 +218,16 @@ pub(super) mod tests {
             lans.get_mut("eth0").unwrap().networks.insert("2001:db8::/64".parse().unwrap());
         }
         let probed = |node: &str| -> Vec<IpAddr> {
-            assignments(&name(node), &state, &view).into_values().flat_map(|assignment| assignment.addresses).collect()
+            assignments(&name(node), &state, &view)
+                .into_values()
+                .flat_map(|assignment| assignment.addresses)
+                .collect()
         };
         let first = IpAddr::from([192, 0, 2, 100]);
-        assert_eq!((probed("d2"), probed("r1"), probed("r2")), (vec![first], vec![first], vec![first, vip]));
+        assert_eq!(
+            (probed("d2"), probed("r1"), probed("r2")),
+            (vec![first], vec![first], vec![first, vip])
+        );
     }
 
     #[test]
@@ -191,13 +239,26 @@ pub(super) mod tests {
         group.elsewhere.insert(gateway, "eth1".to_owned());
         for (node, interface) in [("d1", "eth1"), ("d2", "eth1"), ("r1", "ens5")] {
             let inner = Lan { mac: mac(99), networks: ["10.9.0.0/24".parse().unwrap()].into() };
-            view.nodes.get_mut(&name::<NodeName>(node)).unwrap().neighbours.lans.insert(interface.to_owned(), inner);
+            view.nodes
+                .get_mut(&name::<NodeName>(node))
+                .unwrap()
+                .neighbours
+                .lans
+                .insert(interface.to_owned(), inner);
         }
         let probes_on = |node: &str| -> Vec<(IpAddr, String)> {
             let assignments = assignments(&name(node), &state, &view).into_values();
-            assignments.flat_map(|assignment| assignment.addresses.into_iter().map(move |vip| (vip, assignment.interface.clone()))).collect()
+            assignments
+                .flat_map(|assignment| {
+                    assignment
+                        .addresses
+                        .into_iter()
+                        .map(move |vip| (vip, assignment.interface.clone()))
+                })
+                .collect()
         };
-        let (vip, on) = (IpAddr::from([192, 0, 2, 100]), |vip, interface: &str| (vip, interface.to_owned()));
+        let (vip, on) =
+            (IpAddr::from([192, 0, 2, 100]), |vip, interface: &str| (vip, interface.to_owned()));
         assert_eq!(probes_on("d2"), [on(vip, "eth0"), on(gateway, "eth1")]);
         assert_eq!(probes_on("r1"), [on(vip, "eth0"), on(gateway, "ens5")]);
         assert_eq!(probes_on("r2"), [on(vip, "eth0")]);

@@ -32,7 +32,10 @@ impl Reannouncer {
     /// more when its disagreement ends, since neighbours may have cached the other machine's reply.
     pub fn due(&mut self, disputed: &BTreeSet<VipName>, now: BootInstant) -> BTreeSet<VipName> {
         self.0.retain(|_, announced| now < announced.last_disputed + RESET_AFTER);
-        let resolved = self.0.iter_mut().filter(|(group, announced)| announced.is_ongoing && !disputed.contains(*group));
+        let resolved = self
+            .0
+            .iter_mut()
+            .filter(|(group, announced)| announced.is_ongoing && !disputed.contains(*group));
         let mut due: BTreeSet<VipName> = resolved
             .map(|(group, announced)| {
                 announced.is_ongoing = false;
@@ -54,7 +57,10 @@ impl Reannouncer {
 
     /// The time of the next announcement for any of these groups.
     pub fn deadline(&self, disputed: &BTreeSet<VipName>) -> Option<BootInstant> {
-        let left = disputed.iter().filter_map(|group| self.0.get(group)).filter(|announced| announced.times < MAX_ANNOUNCEMENTS);
+        let left = disputed
+            .iter()
+            .filter_map(|group| self.0.get(group))
+            .filter(|announced| announced.times < MAX_ANNOUNCEMENTS);
         left.map(|announced| announced.next).min()
     }
 }
@@ -66,16 +72,24 @@ mod tests {
     #[test]
     fn announces_six_times_then_once_on_recovery() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
-        let (mut reannouncer, disputed, none) = (Reannouncer::default(), BTreeSet::from(["web".parse().unwrap()]), BTreeSet::new());
+        let (mut reannouncer, disputed, none) =
+            (Reannouncer::default(), BTreeSet::from(["web".parse().unwrap()]), BTreeSet::new());
         let mut announced = Vec::new();
         for millis in (0..100_000).step_by(100) {
             let is_disputed = millis < 30_000 || (35_000..40_000).contains(&millis);
-            if !reannouncer.due(if is_disputed { &disputed } else { &none }, at(millis)).is_empty() {
+            if !reannouncer.due(if is_disputed { &disputed } else { &none }, at(millis)).is_empty()
+            {
                 announced.push(millis);
             }
         }
         assert_eq!(announced, [0, 500, 1500, 3500, 7500, 11_500, 30_000, 40_000]);
-        assert_eq!((reannouncer.deadline(&disputed), reannouncer.due(&disputed, at(100_000))), (None, disputed.clone()));
-        assert_eq!((reannouncer.deadline(&disputed), reannouncer.deadline(&none)), (Some(at(100_500)), None));
+        assert_eq!(
+            (reannouncer.deadline(&disputed), reannouncer.due(&disputed, at(100_000))),
+            (None, disputed.clone())
+        );
+        assert_eq!(
+            (reannouncer.deadline(&disputed), reannouncer.deadline(&none)),
+            (Some(at(100_500)), None)
+        );
     }
 }

@@ -3,7 +3,13 @@
 use super::*;
 use lvs_cluster::gossip::NodeView;
 use lvs_health::TrackState;
-use lvs_model::{ForwardMethod, Role, Roles, VrrpInstance, state::{Command, fixture::{cluster, joined, name, server_of, vip}}};
+use lvs_model::{
+    ForwardMethod, Role, Roles, VrrpInstance,
+    state::{
+        Command,
+        fixture::{cluster, joined, name, server_of, vip},
+    },
+};
 
 /// A cluster with these directors, in join order, and these VIP groups.
 fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
@@ -13,20 +19,27 @@ fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
     }
     state.apply(&joined("r1", 91, Role::RealServer)).unwrap();
     state.apply(&joined("w1", 92, Role::Witness)).unwrap();
-    state.rules.vips = (101..).zip(groups).map(|(number, group)| (name(group), vip(group, number))).collect();
+    state.rules.vips =
+        (101..).zip(groups).map(|(number, group)| (name(group), vip(group, number))).collect();
     state
 }
 
 /// One `group: candidates` line per group.
 fn orders(state: &ClusterState) -> Vec<String> {
     let line = |order: GroupSpec| format!("{}: {:?}", order.group.name, order.candidates);
-    group_specs(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(line).collect()
+    group_specs(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new())
+        .into_iter()
+        .map(line)
+        .collect()
 }
 
 #[test]
 fn groups_start_at_different_directors() {
     let state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b", "c", "d"]);
-    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]);
+    assert_eq!(
+        orders(&state),
+        ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]
+    );
     assert_eq!(orders(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
 }
 
@@ -38,8 +51,11 @@ fn sync_group_starts_at_one_director() {
         state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(instance);
     }
     assert_eq!(orders(&state), ["a: [n1, n2]", "b: [n2, n1]", "c: [n2, n1]"]);
-    let priorities =
-        |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(|order| order.priority.well);
+    let priorities = |me| {
+        group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())
+            .into_iter()
+            .map(|order| order.priority.well)
+    };
     assert_eq!(
         (priorities("d1").collect::<Vec<_>>(), priorities("d2").collect::<Vec<_>>()),
         (vec![0, 140, 140], vec![0, 150, 150])
@@ -49,18 +65,24 @@ fn sync_group_starts_at_one_director() {
 #[test]
 fn track_affects_whole_vrrp_sync_group() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c", "d"]);
-    for (group, vrid, sync) in [("a", 1, Some(name("pair"))), ("b", 2, Some(name("pair"))), ("c", 3, None)] {
-        state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
+    for (group, vrid, sync) in
+        [("a", 1, Some(name("pair"))), ("b", 2, Some(name("pair"))), ("c", 3, None)]
+    {
+        state.rules.vips.get_mut(&name(group)).unwrap().vrrp =
+            Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
     }
     let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = -30\nvips = [\"a\", \"d\"]\n";
     let mut orders = group_specs(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
-    let priorities = |orders: &[GroupSpec]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
+    let priorities =
+        |orders: &[GroupSpec]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
     assert_eq!(priorities(&orders), [150, 150, 150, 0]);
     let (tracks, rules) = (config(lines).tracks, orders.clone());
     apply_tracks(&mut orders, &tracks, &TrackStates::new(), &Ownership::new());
     assert_eq!(priorities(&orders), [120, 120, 150, 0]);
     // The previous worker knew that the track passes.
-    let master = |group: &str| (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 });
+    let master = |group: &str| {
+        (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 })
+    };
     let ownership: Ownership = ["a", "b"].map(master).into();
     orders = rules.clone();
     apply_tracks(&mut orders, &tracks, &TrackStates::new(), &ownership);
@@ -74,9 +96,14 @@ fn track_affects_whole_vrrp_sync_group() {
 #[test]
 fn node_in_maintenance_is_no_candidate() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
-    state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 }).unwrap();
+    state
+        .apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 })
+        .unwrap();
     assert_eq!(orders(&state), ["a: [n1, n3]", "b: [n3, n1]"]);
-    assert!(in_maintenance(&state, &name("d2")).is_some() && in_maintenance(&state, &name("d1")).is_none());
+    assert!(
+        in_maintenance(&state, &name("d2")).is_some()
+            && in_maintenance(&state, &name("d1")).is_none()
+    );
 }
 
 #[test]
@@ -98,10 +125,12 @@ fn prefer_orders_and_only_restricts_candidates() {
 fn only_restricts_vrrp_priorities() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a"]);
     let group = state.rules.vips.get_mut(&name("a")).unwrap();
-    group.vrrp = Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
+    group.vrrp =
+        Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
     group.preference.only = [name("d2"), name("d3")].into();
     assert_eq!(orders(&state), ["a: [n2, n3]"]);
-    let well = |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
+    let well =
+        |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
     assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 does not count in the ranking");
 }
 
@@ -118,12 +147,15 @@ fn rejoin_with_new_id_keeps_candidate_order() {
 fn packet_policy_follows_node_roles() {
     let mut state = cluster();
     let packets = |state: &ClusterState| {
-        ["d1", "r1"].map(|node| group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets)
+        ["d1", "r1"].map(|node| {
+            group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets
+        })
     };
     assert_eq!(packets(&state), [Packets::Forward, Packets::Take]);
     server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
     assert_eq!(packets(&state), [Packets::Stop, Packets::Take], "a pure director has no VIP on lo");
-    state.nodes.get_mut(&name("d1")).unwrap().roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+    state.nodes.get_mut(&name("d1")).unwrap().roles =
+        Roles::new([Role::Director, Role::RealServer]).unwrap();
     assert_eq!(packets(&state), [Packets::Take; 2]);
     let server = server_of(&mut state.rules, "r2");
     (server.address, server.node) = ("10.0.1.11".parse().unwrap(), Some(name("d1")));
@@ -136,7 +168,9 @@ fn packet_policy_follows_node_roles() {
 fn arp_is_suppressed_except_under_nat() {
     let mut state = cluster();
     let silent = |state: &ClusterState| {
-        ["d1", "r1"].map(|node| group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent)
+        ["d1", "r1"].map(|node| {
+            group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent
+        })
     };
     assert_eq!(silent(&state), [false, true]);
     server_of(&mut state.rules, "r1").forward = ForwardMethod::Nat;
@@ -171,23 +205,41 @@ fn interface_and_interfaces_map_to_local_names() {
         placed.into_values().collect::<Vec<_>>()
     };
     assert_eq!(placed(&["eth0", "eth0"], ""), ["eth0"]);
-    assert_eq!(placed(&["eth0", "eth0"], "interface = \"bond0\"\n"), ["bond0"], "`interface` renames the only one");
-    assert_eq!(placed(&["eth0", "eth1"], "interface = \"bond0\"\n"), ["eth0", "eth1"], "both must not map to one interface");
+    assert_eq!(
+        placed(&["eth0", "eth0"], "interface = \"bond0\"\n"),
+        ["bond0"],
+        "`interface` renames the only one"
+    );
+    assert_eq!(
+        placed(&["eth0", "eth1"], "interface = \"bond0\"\n"),
+        ["eth0", "eth1"],
+        "both must not map to one interface"
+    );
     assert_eq!(placed(&["eth0", "eth1"], "[interfaces]\neth1 = \"ens4\"\n"), ["eth0", "ens4"]);
     let both = "interface = \"bond0\"\n[interfaces]\neth1 = \"ens4\"\n";
-    assert_eq!((placed(&["eth0"], both), placed(&["eth1"], both)), (vec!["bond0".to_owned()], vec!["ens4".to_owned()]));
+    assert_eq!(
+        (placed(&["eth0"], both), placed(&["eth1"], both)),
+        (vec!["bond0".to_owned()], vec!["ens4".to_owned()])
+    );
 }
 
 #[test]
 fn ambiguous_interface_is_reported() {
     let reported = |named: &[&str], lines: &str| {
-        unused_interface(&groups_on(named), &config(lines)).map(|problem| lvs_model::Problem::line(&problem))
+        unused_interface(&groups_on(named), &config(lines))
+            .map(|problem| lvs_model::Problem::line(&problem))
     };
     let ambiguous = reported(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
     assert!(ambiguous.contains("[interfaces] what eth0 and what eth1 is called"), "{ambiguous}");
     assert_eq!(reported(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);
     assert_eq!(reported(&["eth0", "eth1"], ""), None);
-    assert_eq!(reported(&["eth0", "eth1"], "interface = \"bond0\"\n[interfaces]\neth0 = \"ens3\"\neth1 = \"ens4\"\n"), None);
+    assert_eq!(
+        reported(
+            &["eth0", "eth1"],
+            "interface = \"bond0\"\n[interfaces]\neth0 = \"ens3\"\neth1 = \"ens4\"\n"
+        ),
+        None
+    );
 }
 
 #[test]
@@ -196,7 +248,10 @@ fn missing_interface_removes_own_candidacy() {
     let orders = |absent: &[&str]| {
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
         let orders = group_specs(&state, &here.node, &interfaces(&state, &here), &absent);
-        orders.iter().map(|order| format!("{}: {:?}", order.group.interface, order.candidates)).collect::<Vec<_>>()
+        orders
+            .iter()
+            .map(|order| format!("{}: {:?}", order.group.interface, order.candidates))
+            .collect::<Vec<_>>()
     };
     assert_eq!(orders(&[]), ["eth0: [n1, n2]", "ens4: [n2, n1]"]);
     assert_eq!(orders(&["ens4"]), ["eth0: [n1, n2]", "ens4: [n2]"]);
@@ -212,11 +267,23 @@ fn group_needs_the_interfaces_of_all_addresses() {
     group.elsewhere.insert(inner, "eth1".to_owned());
     let interfaces = interfaces(&state, &here);
     let order = |absent: &[&str]| {
-        group_specs(&state, &here.node, &interfaces, &absent.iter().map(|name| (*name).to_owned()).collect()).remove(0)
+        group_specs(
+            &state,
+            &here.node,
+            &interfaces,
+            &absent.iter().map(|name| (*name).to_owned()).collect(),
+        )
+        .remove(0)
     };
     assert_eq!(order(&[]).group.interface_of(inner), "ens4");
     assert_eq!((order(&[]).candidates.len(), order(&["ens4"]).candidates.len()), (2, 1));
-    let reported = hold_blockers(&[order(&[])], &name("d1"), &["ens4".to_owned()].into(), HoldBlockers::new(), None);
+    let reported = hold_blockers(
+        &[order(&[])],
+        &name("d1"),
+        &["ens4".to_owned()].into(),
+        HoldBlockers::new(),
+        None,
+    );
     assert_eq!(reported.into_values().collect::<Vec<_>>(), ["interface ens4 is missing"]);
 }
 
@@ -225,20 +292,38 @@ fn most_specific_blocker_wins() {
     let state = directors_and_groups(&["d1"], &["a"]);
     let refused = || HoldBlockers::from([(name("a"), "no permission".to_owned())]);
     let reported = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
-        let report = ReconcileReport { ready: false, error: trouble.map(str::to_owned), ..ReconcileReport::default() };
+        let report = ReconcileReport {
+            ready: false,
+            error: trouble.map(str::to_owned),
+            ..ReconcileReport::default()
+        };
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
         let groups = group_specs(&state, &name("d1"), &BTreeMap::new(), &absent);
-        hold_blockers(&groups, &name("d1"), &absent, refused, not_ready_reason(ready, &report)).remove(&name("a"))
+        hold_blockers(&groups, &name("d1"), &absent, refused, not_ready_reason(ready, &report))
+            .remove(&name("a"))
     };
     assert_eq!(reported(&[], HoldBlockers::new(), Some(true), None), None);
-    assert_eq!(reported(&[], HoldBlockers::new(), None, None).as_deref(), Some("the kernel is not programmed yet"));
+    assert_eq!(
+        reported(&[], HoldBlockers::new(), None, None).as_deref(),
+        Some("the kernel is not programmed yet")
+    );
     let trouble = reported(&[], HoldBlockers::new(), Some(false), Some("no ip_vs"));
     assert_eq!(trouble.as_deref(), Some("cannot program the kernel: no ip_vs"));
     assert_eq!(reported(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
-    assert_eq!(reported(&["eth0"], refused(), Some(false), None).as_deref(), Some("interface eth0 is missing"));
-    assert_eq!(reported(&["eth9"], HoldBlockers::new(), Some(true), None), None, "another group uses that interface");
+    assert_eq!(
+        reported(&["eth0"], refused(), Some(false), None).as_deref(),
+        Some("interface eth0 is missing")
+    );
+    assert_eq!(
+        reported(&["eth9"], HoldBlockers::new(), Some(true), None),
+        None,
+        "another group uses that interface"
+    );
     let uninformed = ReconcileReport { ready: true, ..ReconcileReport::default() };
-    assert_eq!(not_ready_reason(Some(false), &uninformed).as_deref(), Some("waiting for the first health check results"));
+    assert_eq!(
+        not_ready_reason(Some(false), &uninformed).as_deref(),
+        Some("waiting for the first health check results")
+    );
 }
 
 #[test]
@@ -249,10 +334,16 @@ fn unreachable_nodes_keep_their_last_state() {
     };
     let view = ClusterView { nodes: [(name("d1"), node(true)), (name("r1"), node(false))].into() };
     assert_eq!(view.live(), [name("d1")].into());
-    let reports: Vec<(String, bool)> =
-        view.observer_reports().into_iter().map(|(name, node_state)| (name.to_string(), node_state.live)).collect();
+    let reports: Vec<(String, bool)> = view
+        .observer_reports()
+        .into_iter()
+        .map(|(name, node_state)| (name.to_string(), node_state.live))
+        .collect();
     assert_eq!(reports, [("d1".to_owned(), true), ("r1".to_owned(), false)]);
-    assert_eq!(in_place(&view)[&name::<NodeName>("r1")], VipsReady::from([(name("front"), Ok(()))]));
+    assert_eq!(
+        in_place(&view)[&name::<NodeName>("r1")],
+        VipsReady::from([(name("front"), Ok(()))])
+    );
     assert_eq!(ClusterView::default().live(), BTreeSet::new());
 }
 
@@ -261,7 +352,8 @@ fn uninformed_director_yields_to_informed_one() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
     let informed = |live, informed| NodeView { live, informed, ..NodeView::default() };
     let known = |node: &str, view: NodeView| {
-        let view = ClusterView { nodes: [(name("d1"), informed(true, true)), (name(node), view)].into() };
+        let view =
+            ClusterView { nodes: [(name("d1"), informed(true, true)), (name(node), view)].into() };
         has_informed_director(&state, &view, &name("d1"))
     };
     assert!(known("d2", informed(true, true)));
@@ -269,9 +361,18 @@ fn uninformed_director_yields_to_informed_one() {
     // Only a director could hold it instead.
     assert!(!known("r1", informed(true, true)) && !known("x", informed(true, true)));
     // It first waits for results, then defers to directors that have them.
-    assert_eq!((readiness(true, None, true), readiness(false, None, false)), (Some(true), Some(false)));
-    assert_eq!((readiness(true, Some(false), true), readiness(true, Some(false), false)), (None, None));
-    assert_eq!((readiness(true, Some(true), true), readiness(true, Some(true), false)), (Some(false), Some(true)));
+    assert_eq!(
+        (readiness(true, None, true), readiness(false, None, false)),
+        (Some(true), Some(false))
+    );
+    assert_eq!(
+        (readiness(true, Some(false), true), readiness(true, Some(false), false)),
+        (None, None)
+    );
+    assert_eq!(
+        (readiness(true, Some(true), true), readiness(true, Some(true), false)),
+        (Some(false), Some(true))
+    );
 }
 
 #[test]
@@ -309,12 +410,23 @@ fn withdrawn_node_reports_all_vips_unavailable() {
     assert!(reported.info.withdrawn && !reported.informed);
     let why = || WITHDRAWN.to_owned();
     assert_eq!(reported.hold_blockers, [(name("a"), why()), (name("b"), why())].into());
-    assert_eq!(reported.in_place, [(name("gone"), Err(why()))].into(), "it is no longer ready for the VIP");
+    assert_eq!(
+        reported.in_place,
+        [(name("gone"), Err(why()))].into(),
+        "it is no longer ready for the VIP"
+    );
     // A restarted real server has not reported any VIP as ready yet.
     state.rules = lvs_model::state::fixture::web().into();
     server_of(&mut state.rules, "r1").address = here.address.ip();
-    let reported = withdrawn(NodeState { in_place: BTreeMap::new(), ..node_state(&[Role::RealServer]) }, &state, &here);
-    assert_eq!((reported.hold_blockers, reported.in_place), (HoldBlockers::new(), [(name("front"), Err(why()))].into()));
+    let reported = withdrawn(
+        NodeState { in_place: BTreeMap::new(), ..node_state(&[Role::RealServer]) },
+        &state,
+        &here,
+    );
+    assert_eq!(
+        (reported.hold_blockers, reported.in_place),
+        (HoldBlockers::new(), [(name("front"), Err(why()))].into())
+    );
 }
 
 #[test]
@@ -332,12 +444,23 @@ fn withdrawing_last_director_warns() {
             build: Default::default(),
             replica: Default::default(),
         };
-        let view = ClusterView { nodes: [(name("d2"), NodeView { live, info: Some(facts), ..NodeView::default() })].into() };
+        let view = ClusterView {
+            nodes: [(name("d2"), NodeView { live, info: Some(facts), ..NodeView::default() })]
+                .into(),
+        };
         last_director_warning(&state, &view, &name("d1"))
     };
     assert_eq!(reported(true, false), None);
     assert!(reported(false, false).is_some() && reported(true, true).is_some());
-    assert_eq!(last_director_warning(&state, &ClusterView::default(), &name("r1")), None, "r1 is not a director");
+    assert_eq!(
+        last_director_warning(&state, &ClusterView::default(), &name("r1")),
+        None,
+        "r1 is not a director"
+    );
     let none = directors_and_groups(&["d1", "d2"], &[]);
-    assert_eq!(last_director_warning(&none, &ClusterView::default(), &name("d1")), None, "there are no VIPs");
+    assert_eq!(
+        last_director_warning(&none, &ClusterView::default(), &name("d1")),
+        None,
+        "there are no VIPs"
+    );
 }

@@ -2,9 +2,9 @@
 
 use super::*;
 use lvs_api::{AdminError, LeaveRequest};
-use lvs_vip::guard::{GuardChannel as Channel, protocol::ToGuard};
-use lvs_transport::frame;
 use lvs_base::tasks::Tasks;
+use lvs_transport::frame;
+use lvs_vip::guard::{GuardChannel as Channel, protocol::ToGuard};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use tokio::{net::UnixStream, sync::oneshot};
 
@@ -14,7 +14,10 @@ fn config(node: &str, address: &str) -> AgentConfig {
 }
 
 fn renamed() -> NotStarted {
-    NotStarted::Member(MemberError::Renamed { config: "d9".parse().unwrap(), identity: "d1".parse().unwrap() })
+    NotStarted::Member(MemberError::Renamed {
+        config: "d9".parse().unwrap(),
+        identity: "d1".parse().unwrap(),
+    })
 }
 
 struct Fixture {
@@ -45,7 +48,11 @@ fn fixture(file: Option<AgentConfig>) -> Fixture {
 /// The next message to the guard, skipping heartbeats.
 async fn next_message(guard_end: &mut UnixStream) -> ToGuard {
     loop {
-        match frame::read_frame(guard_end, lvs_vip::guard::protocol::MAX_FRAME_BYTES).await.unwrap().unwrap() {
+        match frame::read_frame(guard_end, lvs_vip::guard::protocol::MAX_FRAME_BYTES)
+            .await
+            .unwrap()
+            .unwrap()
+        {
             ToGuard::Beat => {}
             other => return other,
         }
@@ -55,40 +62,61 @@ async fn next_message(guard_end: &mut UnixStream) -> ToGuard {
 #[tokio::test(start_paused = true)]
 async fn reports_reason_and_backs_off_to_five_seconds() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, guard_end, orders: (requests_tx, requests_rx) } = &mut fixture;
+    let Fixture {
+        config,
+        reread,
+        stage,
+        stop,
+        guard,
+        guard_end,
+        orders: (requests_tx, requests_rx),
+    } = &mut fixture;
     let seen = stage.subscribe();
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let (reply, answer) = oneshot::channel();
-    requests_tx.send(WorkerRequest::Leave { how: LeaveRequest { force: true, confirmed: true }, reply })
+    requests_tx
+        .send(WorkerRequest::Leave { how: LeaveRequest { force: true, confirmed: true }, reply })
         .await
         .unwrap_or_else(|_| panic!("the queue has room"));
     let mut pauses = Vec::new();
     for _ in 0..6 {
         let begun = Instant::now();
-        assert_eq!(waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(), Next::Retry);
+        assert_eq!(
+            waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+            Next::Retry
+        );
         pauses.push(begun.elapsed().as_millis());
     }
     assert_eq!(pauses, [500, 1000, 2000, 4000, 5000, 5000]);
-    let Stage::NotStarted(why) = seen.borrow().clone() else { panic!("the member should not have started") };
+    let Stage::NotStarted(why) = seen.borrow().clone() else {
+        panic!("the member should not have started")
+    };
     assert!(why.contains("set `node = \"d1\"`"), "{why}");
     assert_eq!(answer.await.unwrap(), Err(AdminError::NotStarted(why.clone())));
     assert_eq!(next_message(guard_end).await, ToGuard::NotStarted(Some(why)));
     // The same reason is sent once; a new one is sent again.
     let gone = NotStarted::Address("10.0.0.11".parse().unwrap());
     let text = gone.to_string();
-    assert_eq!(waiting.wait(gone, guard, requests_rx, &watch::channel(false).0).await.unwrap(), Next::Retry);
+    assert_eq!(
+        waiting.wait(gone, guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+        Next::Retry
+    );
     assert_eq!(next_message(guard_end).await, ToGuard::NotStarted(Some(text)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn missing_address_is_polled_at_a_fixed_rate() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } = &mut fixture;
+    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
+        &mut fixture;
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let begun = Instant::now();
     for _ in 0..4 {
         let why = NotStarted::Address("10.0.0.11".parse().unwrap());
-        assert_eq!(waiting.wait(why, guard, requests_rx, &watch::channel(false).0).await.unwrap(), Next::Retry);
+        assert_eq!(
+            waiting.wait(why, guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+            Next::Retry
+        );
     }
     assert_eq!(begun.elapsed(), Duration::from_secs(2));
 }
@@ -96,13 +124,20 @@ async fn missing_address_is_polled_at_a_fixed_rate() {
 #[tokio::test(start_paused = true)]
 async fn reload_retries_at_once_and_stop_exits() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } = &mut fixture;
+    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
+        &mut fixture;
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let begun = Instant::now();
     guard.reload.notify_one();
-    assert_eq!(waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(), Next::Retry);
+    assert_eq!(
+        waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+        Next::Retry
+    );
     stop.cancel();
-    assert_eq!(waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(), Next::Exit);
+    assert_eq!(
+        waiting.wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+        Next::Exit
+    );
     assert_eq!(begun.elapsed(), Duration::ZERO);
 }
 
@@ -114,9 +149,14 @@ async fn config_change_restarts_worker_unless_address_changed() {
         (config("d1", "10.0.0.12"), Next::Retry),
     ] {
         let mut fixture = fixture(Some(file));
-        let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } = &mut fixture;
+        let Fixture {
+            config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), ..
+        } = &mut fixture;
         assert_eq!(
-            StartRetry::new(config, reread, stage, stop).wait(renamed(), guard, requests_rx, &watch::channel(false).0).await.unwrap(),
+            StartRetry::new(config, reread, stage, stop)
+                .wait(renamed(), guard, requests_rx, &watch::channel(false).0)
+                .await
+                .unwrap(),
             next
         );
     }
@@ -125,9 +165,13 @@ async fn config_change_restarts_worker_unless_address_changed() {
 #[tokio::test]
 async fn lost_guard_is_fatal() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } = &mut fixture;
+    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
+        &mut fixture;
     let gone = NotStarted::Member(MemberError::Guard(GuardGone));
-    let error = StartRetry::new(config, reread, stage, stop).wait(gone, guard, requests_rx, &watch::channel(false).0).await.unwrap_err();
+    let error = StartRetry::new(config, reread, stage, stop)
+        .wait(gone, guard, requests_rx, &watch::channel(false).0)
+        .await
+        .unwrap_err();
     assert_eq!(error.to_string(), GuardGone.to_string());
 }
 
@@ -136,7 +180,15 @@ async fn withdraw_works_before_the_member_starts() {
     let mut fixture = fixture(None);
     let dir = lvs_base::io::scratch::Scratch::new();
     fixture.config.data_dir = dir.path().to_owned();
-    let Fixture { config, reread, stage, stop, guard, guard_end, orders: (requests_tx, requests_rx) } = &mut fixture;
+    let Fixture {
+        config,
+        reread,
+        stage,
+        stop,
+        guard,
+        guard_end,
+        orders: (requests_tx, requests_rx),
+    } = &mut fixture;
     let withdrawn = watch::channel(false).0;
     let (reply, answer) = oneshot::channel();
     requests_tx.send(WorkerRequest::Withdraw { reply }).await.unwrap();
@@ -145,7 +197,9 @@ async fn withdraw_works_before_the_member_starts() {
         assert!(matches!(next_message(guard_end).await, ToGuard::NotStarted(Some(_))));
         assert_eq!(next_message(guard_end).await, ToGuard::Withdraw);
         let limit = lvs_vip::guard::protocol::MAX_FRAME_BYTES;
-        frame::write_frame(guard_end, &lvs_vip::guard::protocol::ToWorker::Released, limit).await.unwrap();
+        frame::write_frame(guard_end, &lvs_vip::guard::protocol::ToWorker::Released, limit)
+            .await
+            .unwrap();
         let answer = answer.await.unwrap().unwrap();
         assert!(answer.withdrawn && answer.changes == 0, "{answer:?}");
     };
@@ -157,9 +211,12 @@ async fn withdraw_works_before_the_member_starts() {
 #[tokio::test]
 async fn restart_request_exits_while_waiting() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (requests_tx, requests_rx), .. } = &mut fixture;
+    let Fixture { config, reread, stage, stop, guard, orders: (requests_tx, requests_rx), .. } =
+        &mut fixture;
     let (reply, answer) = oneshot::channel();
     requests_tx.send(WorkerRequest::RestartWorker(reply)).await.unwrap();
-    let next = StartRetry::new(config, reread, stage, stop).wait(renamed(), guard, requests_rx, &watch::channel(false).0).await;
+    let next = StartRetry::new(config, reread, stage, stop)
+        .wait(renamed(), guard, requests_rx, &watch::channel(false).0)
+        .await;
     assert_eq!((next.unwrap(), answer.await.unwrap()), (Next::Exit, Ok(())));
 }

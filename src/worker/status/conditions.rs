@@ -8,12 +8,12 @@ mod vip;
 
 pub(super) use service::PoolProblems;
 
-use super::{StatusInput, maintenance, majority, server_warnings, relocation, upgrade, vip_probe};
+use super::{StatusInput, maintenance, majority, relocation, server_warnings, upgrade, vip_probe};
+use crate::neighbours::disagreement::disagreements;
 use lvs_api::status::{Health, Status};
 use lvs_base::clock::unix_ms;
-use lvs_model::{Condition, ConditionKey, Problem, Severity, state::ClusterState};
-use crate::neighbours::disagreement::disagreements;
 use lvs_cluster::raft::RaftView;
+use lvs_model::{Condition, ConditionKey, Problem, Severity, state::ClusterState};
 use note::Note;
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,8 @@ pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolPr
     (status.conditions, status.problems) = (Vec::new(), Vec::new());
     let (nodes, vips) = (node::problems(input, status), vip::problems(input, &status.vips));
     let rules = vip::rule_problems(input, &status.vips);
-    let misplaced: Vec<Note> = status.vips.iter().filter_map(|vip| relocation::note(input, vip)).collect();
+    let misplaced: Vec<Note> =
+        status.vips.iter().filter_map(|vip| relocation::note(input, vip)).collect();
     let mut list = List { input, status: &mut *status };
     list.derived(cluster::problems(input));
     list.derived(nodes);
@@ -76,10 +77,15 @@ impl List<'_, '_> {
         for problem in problems {
             let mut condition = Condition::new(&problem, self.input.me, now);
             if problem.since_unix_ms().is_none() {
-                condition.since_unix_ms = self.input.start_times.get(&condition.key()).map_or(now, |since| now.min(*since));
+                condition.since_unix_ms = self
+                    .input
+                    .start_times
+                    .get(&condition.key())
+                    .map_or(now, |since| now.min(*since));
             }
             self.status.add_line(&condition);
-            if Duration::from_millis(now.saturating_sub(condition.since_unix_ms)) < problem.grace() {
+            if Duration::from_millis(now.saturating_sub(condition.since_unix_ms)) < problem.grace()
+            {
                 condition.severity = Severity::Info;
             }
             self.status.conditions.push(condition);
@@ -91,8 +97,10 @@ impl List<'_, '_> {
         let StatusInput { me, state, view, posted, .. } = self.input;
         let members = view.others(me).filter(|(name, _)| state.nodes.contains_key(*name));
         let remote = members.flat_map(|(name, node)| {
-            let located =
-                move |remote_condition: &Condition| Condition { message: format!("on {name}: {}", remote_condition.message), ..remote_condition.clone() };
+            let located = move |remote_condition: &Condition| Condition {
+                message: format!("on {name}: {}", remote_condition.message),
+                ..remote_condition.clone()
+            };
             node.conditions.iter().map(located)
         });
         for condition in posted.iter().cloned().chain(remote) {

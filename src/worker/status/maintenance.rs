@@ -1,8 +1,11 @@
 //! Warnings and notes about drained, disabled and reweighted servers.
 
 use super::conditions::note::Note;
-use lvs_model::{Halt, Scheduler, ServerName, Service, ServiceName, state::{ClusterState, Command, RuleSet, Target, Verdict}};
 use lvs_dataplane::reconcile::{Decisions, OutReason, Presence, takes_new};
+use lvs_model::{
+    Halt, Scheduler, ServerName, Service, ServiceName,
+    state::{ClusterState, Command, RuleSet, Target, Verdict},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum servers named in one note.
@@ -10,16 +13,32 @@ const NAMED: usize = 8;
 
 /// Warnings about the impact on clients of a change to the `changed` servers, one line each.
 /// `decisions` are this director's current ones.
-pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Target]) -> Vec<String> {
-    let services: BTreeSet<&ServiceName> =
-        changed.iter().filter(|target| !gets_new_connections(state, target, None)).map(|target| &target.service).collect();
+pub fn consequences(
+    state: &ClusterState,
+    decisions: &Decisions,
+    changed: &[Target],
+) -> Vec<String> {
+    let services: BTreeSet<&ServiceName> = changed
+        .iter()
+        .filter(|target| !gets_new_connections(state, target, None))
+        .map(|target| &target.service)
+        .collect();
     let mut lines = Vec::new();
     for service in services.into_iter().filter_map(|name| state.rules.services.get(name)) {
         let name = &service.name;
-        let known: BTreeMap<&Target, &Presence> =
-            decisions.for_service(name).iter().map(|decision| (&decision.target, &decision.presence)).collect();
-        let target = |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
-        if !service.servers.keys().map(target).any(|target| gets_new_connections(state, &target, known.get(&target).copied())) {
+        let known: BTreeMap<&Target, &Presence> = decisions
+            .for_service(name)
+            .iter()
+            .map(|decision| (&decision.target, &decision.presence))
+            .collect();
+        let target =
+            |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
+        if !service
+            .servers
+            .keys()
+            .map(target)
+            .any(|target| gets_new_connections(state, &target, known.get(&target).copied()))
+        {
             lines.push(match &service.when_down.sorry_server {
                 Some(sorry) => {
                     format!("service {name}: no server accepts new connections now; the sorry server {} is active", sorry.address)
@@ -28,8 +47,8 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
                     "service {name}: no server accepts new connections now, and there is no sorry server: new clients will fail"
                 ),
             });
-        } else if let Some(advice) =
-            weight_zero_advice(service).filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
+        } else if let Some(advice) = weight_zero_advice(service)
+            .filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
         {
             lines.push(format!(
                 "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {advice}",
@@ -41,7 +60,11 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
 }
 
 /// Returns true if the server gets new connections, as far as this director knows.
-fn gets_new_connections(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> bool {
+fn gets_new_connections(
+    state: &ClusterState,
+    target: &Target,
+    presence: Option<&Presence>,
+) -> bool {
     let server = state.rules.server(target).map(|(_, server)| server);
     let is_up = || !matches!(state.verdicts.get(target), Some((Verdict::Down, _)));
     server.is_some_and(|server| takes_new(state, target, server))
@@ -54,14 +77,20 @@ fn gets_new_connections(state: &ClusterState, target: &Target, presence: Option<
 }
 
 fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool {
-    let is_disabled = state.maintenance.get(target).and_then(|entry| entry.halt).is_some_and(|halt| halt.value == Halt::Disabled);
+    let is_disabled = state
+        .maintenance
+        .get(target)
+        .and_then(|entry| entry.halt)
+        .is_some_and(|halt| halt.value == Halt::Disabled);
     target.service == service.name && !is_disabled && !gets_new_connections(state, target, None)
 }
 
 /// Returns advice if the scheduler sends clients to servers of weight 0.
 fn weight_zero_advice(service: &Service) -> Option<String> {
     let advice = match &service.scheduler {
-        hashing @ (Scheduler::Sh | Scheduler::Mh) => format!("set the {hashing}-fallback flag, or disable the server"),
+        hashing @ (Scheduler::Sh | Scheduler::Mh) => {
+            format!("set the {hashing}-fallback flag, or disable the server")
+        }
         _ => "disable the server".to_owned(),
     };
     service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags).then_some(advice)
@@ -81,7 +110,8 @@ pub(super) fn note(state: &ClusterState) -> Option<Note> {
         .filter_map(|(target, entry)| entry.halt.map(|halt| format!("{target} is {}", halt.value)))
         .collect();
     let more = halted.len().saturating_sub(NAMED);
-    (!halted.is_empty()).then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
+    (!halted.is_empty())
+        .then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
 }
 
 /// Notes for `plan` and `apply`: the overrides that hide a weight which `rules` change, and those that
@@ -89,18 +119,30 @@ pub(super) fn note(state: &ClusterState) -> Option<Note> {
 pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec<String> {
     let mut after = state.clone();
     let has_overrides = !state.maintenance.is_empty() || !state.removed_servers.is_empty();
-    if !has_overrides || after.apply_at(&Command::Apply { base_revision: None, rules: rules.clone().into() }, unix_s).is_err() {
+    if !has_overrides
+        || after
+            .apply_at(&Command::Apply { base_revision: None, rules: rules.clone().into() }, unix_s)
+            .is_err()
+    {
         return Vec::new();
     }
     let mut notes = Vec::new();
     for (target, set) in after.maintenance.iter() {
         let Some((_, server)) = rules.server(target) else { continue };
         let is_carried = state.maintenance.get(target) != Some(set);
-        if let Some(halt) = set.halt.filter(|_| is_carried && after.drained_by_node(target).is_none()) {
-            notes.push(format!("server {target} stays {}: `lvs-agent enable {target}` restores it", halt.value));
+        if let Some(halt) =
+            set.halt.filter(|_| is_carried && after.drained_by_node(target).is_none())
+        {
+            notes.push(format!(
+                "server {target} stays {}: `lvs-agent enable {target}` restores it",
+                halt.value
+            ));
         }
-        let is_changed = is_carried || state.rules.server(target).is_none_or(|(_, former)| former.weight != server.weight);
-        if let Some(weight) = set.weight.filter(|weight| is_changed && weight.value != server.weight) {
+        let is_changed = is_carried
+            || state.rules.server(target).is_none_or(|(_, former)| former.weight != server.weight);
+        if let Some(weight) =
+            set.weight.filter(|weight| is_changed && weight.value != server.weight)
+        {
             notes.push(format!(
                 "server {target}: the weight override {} hides the configured weight {}: `lvs-agent weight {target} --reset` removes it",
                 weight.value.0, server.weight.0
@@ -108,20 +150,25 @@ pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec
         }
     }
     let more = notes.split_off(notes.len().min(NAMED)).len();
-    notes.extend((more > 0).then(|| format!("{more} more overrides stay in force: see `lvs-agent status`")));
+    notes.extend(
+        (more > 0).then(|| format!("{more} more overrides stay in force: see `lvs-agent status`")),
+    );
     notes
 }
 
 /// All runtime overrides of the configuration, one line each.
 pub fn overrides(state: &ClusterState) -> Vec<String> {
-    let nodes = state.nodes_in_maintenance.keys().map(|name| format!("node {name} is in maintenance"));
-    let servers = state.maintenance.iter().flat_map(|(target, set)| {
-        let halt = set.halt.map(|halt| match halt.value {
-            Halt::Drained => format!("server {target} is drained"),
-            Halt::Disabled => format!("server {target} is disabled"),
+    let nodes =
+        state.nodes_in_maintenance.keys().map(|name| format!("node {name} is in maintenance"));
+    let servers =
+        state.maintenance.iter().flat_map(|(target, set)| {
+            let halt = set.halt.map(|halt| match halt.value {
+                Halt::Drained => format!("server {target} is drained"),
+                Halt::Disabled => format!("server {target} is disabled"),
+            });
+            halt.into_iter().chain(set.weight.map(|weight| {
+                format!("server {target} has a weight override of {}", weight.value.0)
+            }))
         });
-        halt.into_iter()
-            .chain(set.weight.map(|weight| format!("server {target} has a weight override of {}", weight.value.0)))
-    });
     nodes.chain(servers).collect()
 }

@@ -1,8 +1,8 @@
 //! The note that Raft quorum depends on real servers.
 
 use super::conditions::note::Note;
-use lvs_model::{NodeId, NodeRecord, state::ClusterState};
 use lvs_cluster::raft::{MAX_VOTERS, Precedence, precedence, voter_limit};
+use lvs_model::{NodeId, NodeRecord, state::ClusterState};
 use std::collections::BTreeSet;
 
 /// Returns `None` while directors and witnesses have at least half of the votes.
@@ -18,10 +18,18 @@ pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<No
     if servers.len() * 2 <= voting.len() {
         return None;
     }
-    let (others, idle): (Vec<&NodeRecord>, _) =
-        state.nodes.values().filter(|node| !is_server(node)).partition(|node| voters.contains(&node.id));
+    let (others, idle): (Vec<&NodeRecord>, _) = state
+        .nodes
+        .values()
+        .filter(|node| !is_server(node))
+        .partition(|node| voters.contains(&node.id));
     let lacking = lacking(others.len() + idle.len(), state.nodes.len());
-    Some(Note::RealServersDecide { servers, voters: voting.len(), lacking, idle: names(idle.into_iter()) })
+    Some(Note::RealServersDecide {
+        servers,
+        voters: voting.len(),
+        lacking,
+        idle: names(idle.into_iter()),
+    })
 }
 
 /// The number of extra directors and witnesses needed for a majority, given `others` of them among
@@ -38,21 +46,31 @@ fn names<'a>(nodes: impl Iterator<Item = &'a NodeRecord>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Problem, Role::{self, Director, RealServer, Witness}, state::fixture::joined};
+    use lvs_model::{
+        Problem,
+        Role::{self, Director, RealServer, Witness},
+        state::fixture::joined,
+    };
 
     /// The note for members that join in this order, of which the first `voters` vote.
     fn note_for(voters: usize, roles: &[Role]) -> Option<String> {
         let mut state = ClusterState::default();
         for (number, role) in (1_u8..).zip(roles) {
-            state.apply(&joined(&format!("{}{number}", &role.to_string()[..1]), number, *role)).unwrap();
+            state
+                .apply(&joined(&format!("{}{number}", &role.to_string()[..1]), number, *role))
+                .unwrap();
         }
-        note(&state, &state.nodes.values().map(|node| node.id).filter(|id| id.0 <= voters as u64).collect())
-            .map(|note| note.line())
+        note(
+            &state,
+            &state.nodes.values().map(|node| node.id).filter(|id| id.0 <= voters as u64).collect(),
+        )
+        .map(|note| note.line())
     }
 
     #[test]
     fn real_server_majority_suggests_another_director() {
-        let found = note_for(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
+        let found =
+            note_for(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
         assert!(
             found.starts_with("Raft quorum depends on real servers: 4 of 5 voters are real servers only (r2, r3, r4, r5). If they fail,"),
             "{found}"
@@ -62,22 +80,41 @@ mod tests {
 
     #[test]
     fn no_note_without_real_server_majority() {
-        assert_eq!(note_for(5, &[Director, Director, Witness, RealServer, RealServer, RealServer]), None);
+        assert_eq!(
+            note_for(5, &[Director, Director, Witness, RealServer, RealServer, RealServer]),
+            None
+        );
         assert_eq!(note_for(3, &[Director, Witness, RealServer, RealServer]), None);
         assert_eq!(note_for(1, &[Director, RealServer]), None);
-        assert_eq!(note_for(2, &[Director, RealServer, RealServer]), None, "exactly half, during a voter change");
+        assert_eq!(
+            note_for(2, &[Director, RealServer, RealServer]),
+            None,
+            "exactly half, during a voter change"
+        );
     }
 
     #[test]
     fn second_director_suffices_with_four_members() {
         let found = note_for(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
-        assert!(found.starts_with("Raft quorum depends on real servers: 2 of 3 voters are real servers only (r2, r3)."), "{found}");
+        assert!(
+            found.starts_with(
+                "Raft quorum depends on real servers: 2 of 3 voters are real servers only (r2, r3)."
+            ),
+            "{found}"
+        );
         assert!(found.ends_with(": add one more director or witness"), "{found}");
     }
 
     #[test]
     fn non_voting_directors_are_named() {
-        let found = note_for(5, &[Director, Director, RealServer, RealServer, RealServer, Director, Witness]).unwrap();
-        assert!(found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` shows why not"), "{found}");
+        let found = note_for(
+            5,
+            &[Director, Director, RealServer, RealServer, RealServer, Director, Witness],
+        )
+        .unwrap();
+        assert!(
+            found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` shows why not"),
+            "{found}"
+        );
     }
 }

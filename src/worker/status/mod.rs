@@ -4,9 +4,9 @@ pub(crate) mod conditions;
 mod degraded;
 pub(crate) mod maintenance;
 mod majority;
-mod server_warnings;
 pub(crate) mod relocation;
 mod security;
+mod server_warnings;
 mod services;
 pub(crate) mod switchover;
 mod unheld;
@@ -18,8 +18,12 @@ pub(crate) mod warnings;
 use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
 use lvs_base::clock::unix_ms;
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_model::{Condition, Holding, NodeId, NodeName, Roles, ServiceName, VipGroup, state::{ClusterState, Target}, verdict::Observation};
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_model::{
+    Condition, Holding, NodeId, NodeName, Roles, ServiceName, VipGroup,
+    state::{ClusterState, Target},
+    verdict::Observation,
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Everything from which a status is built.
@@ -56,7 +60,10 @@ pub fn summary(input: &StatusInput<'_>) -> Status {
     with_services(input, services::list(input, 0))
 }
 
-fn with_services(input: &StatusInput<'_>, services::Listed { services, counts, pools }: services::Listed) -> Status {
+fn with_services(
+    input: &StatusInput<'_>,
+    services::Listed { services, counts, pools }: services::Listed,
+) -> Status {
     let state = input.state;
     let mut status = Status {
         cluster: Some(cluster(input)),
@@ -78,7 +85,8 @@ fn name_of(state: &ClusterState, id: NodeId) -> Option<NodeName> {
 
 fn cluster(input: &StatusInput<'_>) -> ClusterStatus {
     let StatusInput { state, raft, .. } = input;
-    let mut voters: Vec<NodeName> = raft.voters.iter().filter_map(|id| name_of(state, *id)).collect();
+    let mut voters: Vec<NodeName> =
+        raft.voters.iter().filter_map(|id| name_of(state, *id)).collect();
     voters.sort();
     ClusterStatus {
         id: state.cluster_id.clone(),
@@ -106,22 +114,33 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
         voter: input.raft.voters.contains(&id),
         voter_why: input.voters_why.get(name).cloned().unwrap_or_default(),
         zone: record.zone.clone(),
-        certificate_expires_unix_s: facts.and_then(|facts| facts.key_inventory.certificate_expires_unix_s),
+        certificate_expires_unix_s: facts
+            .and_then(|facts| facts.key_inventory.certificate_expires_unix_s),
         kernel: facts.map(|facts| facts.kernel.clone()).unwrap_or_default(),
         revision: peer.map_or(0, |node| node.revision),
         withdrawn: facts.is_some_and(|facts| facts.withdrawn),
-        maintenance_since_unix_s: input.state.nodes_in_maintenance.get(name).map(|of| of.since_unix_s),
+        maintenance_since_unix_s: input
+            .state
+            .nodes_in_maintenance
+            .get(name)
+            .map(|of| of.since_unix_s),
         applied_index: replica.map(|replica| replica.applied),
         state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
     }
 }
 
 fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
-    let live = input.view.nodes.iter().filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
+    let live = input
+        .view
+        .nodes
+        .iter()
+        .filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
     // A lease outranks a fallback claim, which has no epoch.
     let mut claims: Vec<(Option<u64>, u64, &NodeName)> = live
         .filter_map(|(name, node)| match node.holding.get(&group.name) {
-            Some(Holding::Held { epoch, since_unix_ms }) => Some((Some(*epoch), *since_unix_ms, name)),
+            Some(Holding::Held { epoch, since_unix_ms }) => {
+                Some((Some(*epoch), *since_unix_ms, name))
+            }
             Some(Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. }) => {
                 Some((None, *since_unix_ms, name))
             }
@@ -140,7 +159,11 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
     };
     let is_elsewhere = vrrp.as_ref().is_some_and(|vrrp| vrrp.other_master.is_some());
     let could_hold = unheld::could_hold(input.state, input.view, group);
-    let moved_off = input.view.nodes.iter().filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
+    let moved_off = input
+        .view
+        .nodes
+        .iter()
+        .filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
     VipStatus {
         name: group.name.clone(),
         addresses: group.addresses.iter().copied().collect(),
@@ -166,7 +189,8 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
 fn placement(input: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<MissingVip>) {
     let StatusInput { state, view, .. } = input;
     let services = state.rules.services.values().filter(|service| service.vip == group.name);
-    let servers = services.flat_map(|service| service.servers.values()).filter(|server| !server.agentless);
+    let servers =
+        services.flat_map(|service| service.servers.values()).filter(|server| !server.agentless);
     let expected: std::collections::BTreeSet<&NodeName> =
         servers.filter_map(|server| state.node_of(server)).map(|node| &node.name).collect();
     let (mut in_place, mut missing) = (Vec::new(), Vec::new());
@@ -174,9 +198,10 @@ fn placement(input: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<M
         match view.nodes.get(node).and_then(|peer| peer.in_place.get(&group.name)) {
             Some(Ok(())) => in_place.push(node.clone()),
             Some(Err(why)) => missing.push(MissingVip { node: node.clone(), why: why.clone() }),
-            None => {
-                missing.push(MissingVip { node: node.clone(), why: "not yet reported by its agent".to_owned() })
-            }
+            None => missing.push(MissingVip {
+                node: node.clone(),
+                why: "not yet reported by its agent".to_owned(),
+            }),
         }
     }
     (in_place, missing)

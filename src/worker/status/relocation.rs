@@ -1,12 +1,22 @@
 //! Decides which VIP groups move automatically, and explains why a group is not on its preferred
 //! director.
 
-use super::{conditions::note::Note, StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
+use super::{
+    StatusInput, conditions::note::Note, switchover::hindrance, unheld::could_hold,
+    warnings::holder,
+};
 use lvs_api::status::{VipMode, VipStatus};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{DurationText, Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance, state::ClusterState, vrrp_router::OWNER};
-use std::{cmp::Reverse, collections::{BTreeMap, BTreeSet}, time::Duration};
+use lvs_model::{
+    DurationText, Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance,
+    state::ClusterState, vrrp_router::OWNER,
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A MASTER that stays degraded this long yields to a healthy director. Its fitness has already
 /// passed its own hysteresis.
@@ -43,14 +53,20 @@ pub struct WantedMove {
 /// The groups that may move automatically.
 pub fn placements(state: &ClusterState, view: &ClusterView) -> Vec<Placement> {
     let all = state.rules.rebalance.after.is_some();
-    let groups = state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
+    let groups =
+        state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
     let placement = groups.filter_map(|group| {
         let holder = holder(state, view, group)?;
         let holding = view.nodes.get(holder)?.holding.get(&group.name)?;
-        let is_healthy = |name: &NodeName| view.nodes.get(name).is_some_and(|node| !node.degraded.contains_key(&group.name));
+        let is_healthy = |name: &NodeName| {
+            view.nodes.get(name).is_some_and(|node| !node.degraded.contains_key(&group.name))
+        };
         let others = could_hold(state, view, group).into_iter();
-        let others = others.filter(|name| name != holder && is_healthy(name) && !state.is_in_maintenance(name));
-        let is_moved_off = |name: &NodeName| view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&group.name));
+        let others = others
+            .filter(|name| name != holder && is_healthy(name) && !state.is_in_maintenance(name));
+        let is_moved_off = |name: &NodeName| {
+            view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&group.name))
+        };
         matches!(holding, Holding::Held { .. }).then(|| Placement {
             group: group.name.clone(),
             preference: group.preference.clone(),
@@ -65,7 +81,11 @@ pub fn placements(state: &ClusterState, view: &ClusterView) -> Vec<Placement> {
 /// without choosing a less preferred one. So they terminate, as long as the set of directors is
 /// stable.
 pub fn wanted_moves(placements: &[Placement], rebalance: Rebalance) -> Vec<WantedMove> {
-    placements.iter().filter_map(preemption).chain(rebalancing_move(placements, rebalance)).collect()
+    placements
+        .iter()
+        .filter_map(preemption)
+        .chain(rebalancing_move(placements, rebalance))
+        .collect()
 }
 
 /// Moves from a degraded VRRP MASTER to a healthy director. VRRP does this itself through
@@ -78,32 +98,49 @@ pub fn degraded_master_moves(state: &ClusterState, view: &ClusterView) -> Vec<Wa
     state.rules.vips.values().filter_map(|group| degraded_master_move(state, view, group)).collect()
 }
 
-fn degraded_master_move(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<WantedMove> {
+fn degraded_master_move(
+    state: &ClusterState,
+    view: &ClusterView,
+    group: &VipGroup,
+) -> Option<WantedMove> {
     let instance = group.vrrp.as_ref()?;
     let together: Vec<(&VipName, &VrrpInstance)> = match &instance.sync {
         None => vec![(&group.name, instance)],
         Some(_) => {
-            let by_vrrp = state.rules.vips.values().filter_map(|other| Some((&other.name, other.vrrp.as_ref()?)));
+            let by_vrrp = state
+                .rules
+                .vips
+                .values()
+                .filter_map(|other| Some((&other.name, other.vrrp.as_ref()?)));
             by_vrrp.filter(|(_, other)| other.sync == instance.sync).collect()
         }
     };
     // The first group of a sync group takes the others along.
     let is_first = together.first().is_some_and(|(name, _)| **name == group.name);
-    let is_left_alone = together.iter().any(|(_, instance)| !instance.preempt || !instance.preempt_delay.is_zero());
+    let is_left_alone =
+        together.iter().any(|(_, instance)| !instance.preempt || !instance.preempt_delay.is_zero());
     let holder = holder(state, view, group).filter(|_| is_first && is_left_alone)?;
     let holding = |name: &NodeName| view.nodes.get(name)?.holding.get(&group.name);
     let is_healthy = |name: &NodeName| {
         let degraded = view.nodes.get(name).map(|node| &node.degraded);
-        degraded.is_some_and(|degraded| !together.iter().any(|(group, _)| degraded.contains_key(*group)))
+        degraded.is_some_and(|degraded| {
+            !together.iter().any(|(group, _)| degraded.contains_key(*group))
+        })
     };
-    let should_yield = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER) && !is_healthy(holder);
+    let should_yield = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER)
+        && !is_healthy(holder);
     if !should_yield {
         return None;
     }
-    let others = could_hold(state, view, group).into_iter().filter(|name| is_healthy(name) && !state.is_in_maintenance(name));
+    let others = could_hold(state, view, group)
+        .into_iter()
+        .filter(|name| is_healthy(name) && !state.is_in_maintenance(name));
     let backups = others.filter_map(|name| match holding(&name)? {
         Holding::Backup { priority, .. } => Some((*priority, name)),
-        Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. } | Holding::NotHeld => None,
+        Holding::Held { .. }
+        | Holding::Fallback { .. }
+        | Holding::Master { .. }
+        | Holding::NotHeld => None,
     });
     // The BACKUP with the highest priority takes over first.
     let (_, to) = backups.max()?;
@@ -114,19 +151,33 @@ fn degraded_master_move(state: &ClusterState, view: &ClusterView, group: &VipGro
 /// Returns true if a director should keep remembering that an administrator moved a group away from
 /// it: while the configuration could move the group back, and until the director `holds` it again
 /// or enters maintenance. An agent restart forgets it too.
-pub fn remembers_move(state: &ClusterState, director: &NodeName, group: &VipName, holds: bool) -> bool {
+pub fn remembers_move(
+    state: &ClusterState,
+    director: &NodeName,
+    group: &VipName,
+    holds: bool,
+) -> bool {
     let spreads = state.rules.rebalance.after.is_some();
-    let comes_back = state.rules.vips.get(group).is_some_and(|group| spreads || group.preference.preempt_after.is_some());
+    let comes_back = state
+        .rules
+        .vips
+        .get(group)
+        .is_some_and(|group| spreads || group.preference.preempt_after.is_some());
     comes_back && !holds && !state.is_in_maintenance(director)
 }
 
 /// The preemption for a group, if any. Only the best available director preempts. If an
 /// administrator moved the group away from that one, no other does.
 fn preemption(placement: &Placement) -> Option<WantedMove> {
-    let (after, rank) = (placement.preference.preempt_after?, |name: &NodeName| placement.preference.rank(name));
+    let (after, rank) =
+        (placement.preference.preempt_after?, |name: &NodeName| placement.preference.rank(name));
     let (best, is_moved_off) = placement.others.iter().min_by_key(|(name, _)| rank(name))?;
     (!is_moved_off && rank(best) < rank(&placement.holder)).then(|| WantedMove {
-        what: Move { group: placement.group.clone(), from: placement.holder.clone(), to: best.clone() },
+        what: Move {
+            group: placement.group.clone(),
+            from: placement.holder.clone(),
+            to: best.clone(),
+        },
         after,
         unless_moved: BTreeMap::new(),
     })
@@ -140,23 +191,36 @@ fn rebalancing_move(placements: &[Placement], rebalance: Rebalance) -> Option<Wa
     let mut holds = BTreeMap::<&NodeName, usize>::new();
     placements.iter().for_each(|placement| *holds.entry(&placement.holder).or_default() += 1);
     let count = |name: &NodeName| holds.get(name).copied().unwrap_or_default();
-    let moved_off = placements.iter().flat_map(|placement| &placement.others).filter(|(_, is_moved_off)| **is_moved_off);
+    let moved_off = placements
+        .iter()
+        .flat_map(|placement| &placement.others)
+        .filter(|(_, is_moved_off)| **is_moved_off);
     let left_alone: BTreeSet<&NodeName> = moved_off.map(|(name, _)| name).collect();
-    let may_go =
-        |placement: &&Placement| placement.preference.preempt_after.is_none() && !placement.others.values().any(|is_moved_off| *is_moved_off);
+    let may_go = |placement: &&Placement| {
+        placement.preference.preempt_after.is_none()
+            && !placement.others.values().any(|is_moved_off| *is_moved_off)
+    };
     let mut moves = Vec::new();
     for Placement { group, preference, holder, others } in placements.iter().filter(may_go) {
         let takes = |to: &&NodeName| {
             let is_as_good = preference.rank(to) <= preference.rank(holder);
             is_as_good && count(holder) >= count(to) + 2 && !left_alone.contains(*to)
         };
-        moves.extend(others.keys().filter(takes).map(|to| (Reverse(count(holder)), count(to), group, to, holder)));
+        moves.extend(
+            others
+                .keys()
+                .filter(takes)
+                .map(|to| (Reverse(count(holder)), count(to), group, to, holder)),
+        );
     }
     let (_, _, group, to, from) = moves.into_iter().min()?;
     Some(WantedMove {
         what: Move { group: group.clone(), from: from.clone(), to: to.clone() },
         after,
-        unless_moved: placements.iter().map(|placement| (placement.group.clone(), placement.holder.clone())).collect(),
+        unless_moved: placements
+            .iter()
+            .map(|placement| (placement.group.clone(), placement.holder.clone()))
+            .collect(),
     })
 }
 
@@ -169,7 +233,9 @@ impl PendingMoves {
     pub fn step(&mut self, wanted: Vec<WantedMove>, now: BootInstant) -> Option<Move> {
         let since = |candidate: &WantedMove| {
             let before = self.0.get(&candidate.what.group);
-            let is_same = |before: &WantedMove| before.what.to == candidate.what.to && before.unless_moved == candidate.unless_moved;
+            let is_same = |before: &WantedMove| {
+                before.what.to == candidate.what.to && before.unless_moved == candidate.unless_moved
+            };
             before.filter(|(before, _)| is_same(before)).map_or(now, |(_, since)| *since)
         };
         let all = wanted.into_iter().map(|candidate| {
@@ -177,10 +243,12 @@ impl PendingMoves {
             (candidate.what.group.clone(), (candidate, since))
         });
         let mut all: BTreeMap<VipName, (WantedMove, BootInstant)> = all.collect();
-        let due = all.values_mut().find(|(candidate, since)| now >= *since + candidate.after).map(|(candidate, since)| {
-            *since = now;
-            candidate.what.clone()
-        });
+        let due = all.values_mut().find(|(candidate, since)| now >= *since + candidate.after).map(
+            |(candidate, since)| {
+                *since = now;
+                candidate.what.clone()
+            },
+        );
         self.0 = all;
         due
     }
@@ -199,13 +267,20 @@ pub(super) fn note(input: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
     for name in preference.prefer.iter().take(preference.rank(holder)) {
         let blocker = blocker(input, vip, name);
         let is_next = blocker.is_none();
-        better.push(format!("{name} ({})", blocker.unwrap_or_else(|| pending_reason(input, vip, preference, name))));
+        better.push(format!(
+            "{name} ({})",
+            blocker.unwrap_or_else(|| pending_reason(input, vip, preference, name))
+        ));
         if is_next {
             // Less preferred directors do not get the group while this one could.
             break;
         }
     }
-    (!better.is_empty()).then(|| Note::VipNotOnPreferred { group: vip.name.clone(), holder: holder.clone(), preferred: better })
+    (!better.is_empty()).then(|| Note::VipNotOnPreferred {
+        group: vip.name.clone(),
+        holder: holder.clone(),
+        preferred: better,
+    })
 }
 
 /// The reason why a preferred director cannot take the group now, if any.
@@ -214,15 +289,24 @@ fn blocker(input: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<
         return Some("not a director of this cluster".to_owned());
     }
     let could = vip.could_hold.iter().flatten().any(|could| could == name);
-    (!could || vip.less_fit.iter().any(|less| less.node == *name)).then(|| hindrance(input, vip, name))
+    (!could || vip.less_fit.iter().any(|less| less.node == *name))
+        .then(|| hindrance(input, vip, name))
 }
 
 /// The reason why a preferred director that could take the group does not have it.
-fn pending_reason(input: &StatusInput<'_>, vip: &VipStatus, preference: &Preference, name: &NodeName) -> String {
-    let is_moved_off = input.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
+fn pending_reason(
+    input: &StatusInput<'_>,
+    vip: &VipStatus,
+    preference: &Preference,
+    name: &NodeName,
+) -> String {
+    let is_moved_off =
+        input.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
     let command = format!("`lvs-agent switchover {} --to {name}`", vip.name);
     match preference.preempt_after {
-        Some(_) if is_moved_off => format!("an administrator moved it away: {command} moves it back"),
+        Some(_) if is_moved_off => {
+            format!("an administrator moved it away: {command} moves it back")
+        }
         Some(delay) => format!("takes it back after being ready for {}", DurationText(delay)),
         None => format!("ready: {command}"),
     }

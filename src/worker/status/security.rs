@@ -3,7 +3,10 @@
 use super::StatusInput;
 use lvs_api::status::SecurityStatus;
 use lvs_cluster::members::key_inventory::key_inventory;
-use lvs_model::{NodeName, state::{Security, rotation::RotationStage}};
+use lvs_model::{
+    NodeName,
+    state::{Security, rotation::RotationStage},
+};
 
 /// Maximum nodes named as blocking a rotation.
 const AWAITED_SHOWN: usize = 8;
@@ -26,9 +29,19 @@ pub(super) fn status(input: &StatusInput<'_>) -> SecurityStatus {
     let Security { authorities, keyring, barred, .. } = &input.state.security;
     SecurityStatus {
         authority: authorities.issuing,
-        other_authorities: authorities.trusted.keys().copied().filter(|ca| authorities.issuing != Some(*ca)).collect(),
+        other_authorities: authorities
+            .trusted
+            .keys()
+            .copied()
+            .filter(|ca| authorities.issuing != Some(*ca))
+            .collect(),
         key: keyring.primary,
-        other_keys: keyring.keys.keys().copied().filter(|key| keyring.primary != Some(*key)).collect(),
+        other_keys: keyring
+            .keys
+            .keys()
+            .copied()
+            .filter(|key| keyring.primary != Some(*key))
+            .collect(),
         rotating: rotating(input),
         barred: barred.names().cloned().collect(),
     }

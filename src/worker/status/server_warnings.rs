@@ -2,7 +2,11 @@
 //! NAT responses that bypass the director.
 
 use super::StatusInput;
-use lvs_model::{ForwardMethod, NodeName, Problem, ServiceName, Severity, Subject, state::{Target, join_abbreviated}, verdict::{CertificateExpiry, Notes, Observation, ObserverReport, fingerprint_or_zero}};
+use lvs_model::{
+    ForwardMethod, NodeName, Problem, ServiceName, Severity, Subject,
+    state::{Target, join_abbreviated},
+    verdict::{CertificateExpiry, Notes, Observation, ObserverReport, fingerprint_or_zero},
+};
 use std::{cell::LazyCell, collections::BTreeMap, time::Duration};
 
 /// Maximum number of lines.
@@ -19,8 +23,12 @@ pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ServerWarning> {
     let all_reports = input.view.observer_reports();
     let mut found = BTreeMap::<(&ServiceName, Note), Vec<&str>>::new();
     for service in input.state.rules.services.values().map(|service| &**service) {
-        let has_expiry = service.all_checks().filter_map(|check| check.kind.tls()).any(|tls| tls.expiry.is_some());
-        let is_translated = service.servers.values().any(|server| server.forward == ForwardMethod::Nat);
+        let has_expiry = service
+            .all_checks()
+            .filter_map(|check| check.kind.tls())
+            .any(|tls| tls.expiry.is_some());
+        let is_translated =
+            service.servers.values().any(|server| server.forward == ForwardMethod::Nat);
         if !has_expiry && !is_translated {
             continue;
         }
@@ -32,8 +40,12 @@ pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ServerWarning> {
             let target = Target { service: service.name.clone(), server: server.name.clone() };
             let fingerprint = LazyCell::new(|| fingerprint_or_zero(service, server));
             let observed = reports.iter().filter_map(|report| report.observations.get(&target));
-            let observed: Vec<&Observation> = observed.filter(|observed| observed.fingerprint == *fingerprint).collect();
-            let notes = observed.iter().map(|observed| observed.reason.notes()).fold(Notes::default(), Notes::merge);
+            let observed: Vec<&Observation> =
+                observed.filter(|observed| observed.fingerprint == *fingerprint).collect();
+            let notes = observed
+                .iter()
+                .map(|observed| observed.reason.notes())
+                .fold(Notes::default(), Notes::merge);
             let certificate = notes.certificate.filter(|_| has_expiry).map(Note::Certificate);
             let return_path = notes.no_return_path.then_some(Note::NoReturnPath);
             for note in certificate.into_iter().chain(return_path) {
@@ -56,7 +68,9 @@ pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ServerWarning> {
 pub(super) enum ServerWarning {
     #[error("service {service}: the certificate of {servers} {end}")]
     Certificate { service: ServiceName, servers: String, end: CertificateExpiry },
-    #[error("service {service}: responses from {servers} to other networks do not return through the director")]
+    #[error(
+        "service {service}: responses from {servers} to other networks do not return through the director"
+    )]
     NoReturnPath { service: ServiceName, servers: String },
     #[error("{0} more groups of servers have similar problems")]
     More(usize),
@@ -73,14 +87,17 @@ impl Problem for ServerWarning {
 
     fn severity(&self) -> Severity {
         match self {
-            Self::Certificate { end: CertificateExpiry::Invalid, .. } | Self::NoReturnPath { .. } => Severity::Critical,
+            Self::Certificate { end: CertificateExpiry::Invalid, .. }
+            | Self::NoReturnPath { .. } => Severity::Critical,
             Self::Certificate { .. } | Self::More(_) => Severity::Warning,
         }
     }
 
     fn subject(&self) -> Subject {
         match self {
-            Self::Certificate { service, .. } | Self::NoReturnPath { service, .. } => Subject::Service(service.clone()),
+            Self::Certificate { service, .. } | Self::NoReturnPath { service, .. } => {
+                Subject::Service(service.clone())
+            }
             Self::More(_) => Subject::Cluster,
         }
     }
@@ -98,6 +115,10 @@ impl Problem for ServerWarning {
 
     fn grace(&self) -> Duration {
         // Servers need a moment to follow a failover or an `apply`.
-        if matches!(self, Self::NoReturnPath { .. }) { Duration::from_secs(3) } else { Duration::ZERO }
+        if matches!(self, Self::NoReturnPath { .. }) {
+            Duration::from_secs(3)
+        } else {
+            Duration::ZERO
+        }
     }
 }

@@ -1,10 +1,24 @@
 //! Builds the status of services and their servers. Large clusters list only services of interest.
 
 use super::{StatusInput, conditions::PoolProblems};
-use lvs_api::{MaintenanceStatus, status::{LocalView, ObservationStatus, Rotation, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus}};
-use lvs_model::{shared::Shared, ForwardMethod, Listener, NodeName, RealServer, Service, Weight, check::describe_checks, state::{Target, Verdict, VerdictReason}, verdict::{self, Ballot, Observation, ObserverReports, TargetObservers, DynamicWeights, ObserverPool}};
+use lvs_api::{
+    MaintenanceStatus,
+    status::{
+        LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus,
+        VerdictStatus, VoteStatus,
+    },
+};
 use lvs_base::clock::unix_ms;
-use lvs_dataplane::reconcile::{Decision, PredictedDecisions, OutReason, Presence};
+use lvs_dataplane::reconcile::{Decision, OutReason, PredictedDecisions, Presence};
+use lvs_model::{
+    ForwardMethod, Listener, NodeName, RealServer, Service, Weight,
+    check::describe_checks,
+    shared::Shared,
+    state::{Target, Verdict, VerdictReason},
+    verdict::{
+        self, Ballot, DynamicWeights, Observation, ObserverPool, ObserverReports, TargetObservers,
+    },
+};
 use std::{borrow::Cow, cell::LazyCell, collections::BTreeSet, time::Duration};
 
 /// Maximum servers per response, unless a single service has more: about 10 MB of JSON.
@@ -36,21 +50,29 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     let weights = verdict::dynamic_weights(state, &reports, &observers);
     let votes = Votes { reports, witnesses, observers, weights };
     let directors = LazyCell::new(|| {
-        let in_place = input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
+        let in_place =
+            input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
         PredictedDecisions::new(state, in_place.collect(), &votes.weights)
     });
-    let ballots = |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
+    let ballots =
+        |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();
     let mut counts = PoolCounts { services: state.rules.services.len(), servers, servers_in: 0 };
     let (mut services, mut pools, mut room) = (Vec::new(), PoolProblems::default(), max_servers);
     for (name, service) in &state.rules.services {
         // A node that does not forward, or has not reconciled yet, has no decisions of its own.
         let own = input.report.decisions.for_service(name);
-        let has_decided = own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
-        let decisions = if has_decided { Cow::Borrowed(own) } else { Cow::Owned(directors.for_service(service)) };
+        let has_decided =
+            own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
+        let decisions = if has_decided {
+            Cow::Borrowed(own)
+        } else {
+            Cow::Owned(directors.for_service(service))
+        };
         let each = service.servers.values().zip(decisions.iter());
-        let summaries: Vec<ServerSummary<'_>> =
-            each.map(|(server, decision)| ServerSummary::new(input, service, server, decision)).collect();
+        let summaries: Vec<ServerSummary<'_>> = each
+            .map(|(server, decision)| ServerSummary::new(input, service, server, decision))
+            .collect();
         let count_in = summaries.iter().filter(|server| server.is_in).count();
         counts.servers_in += count_in;
         // A standby's own path to the servers does not affect clients.
@@ -61,7 +83,9 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
         }
         let is_listed = match input.service {
             Some(requested) => requested == name,
-            None => servers <= max_servers || (count_in < summaries.len() && summaries.len() <= room),
+            None => {
+                servers <= max_servers || (count_in < summaries.len() && summaries.len() <= room)
+            }
         };
         if is_listed {
             room = room.saturating_sub(summaries.len());
@@ -82,7 +106,12 @@ struct ServerSummary<'a> {
 }
 
 impl<'a> ServerSummary<'a> {
-    fn new(input: &StatusInput<'a>, service: &Service, server: &'a RealServer, decision: &'a Decision) -> Self {
+    fn new(
+        input: &StatusInput<'a>,
+        service: &Service,
+        server: &'a RealServer,
+        decision: &'a Decision,
+    ) -> Self {
         let committed = input.state.verdicts.get(&decision.target);
         let verdict = match (service.is_checked(server), committed) {
             (false, _) => VerdictStatus::Unchecked,
@@ -90,16 +119,27 @@ impl<'a> ServerSummary<'a> {
             (true, Some((Verdict::Up, _))) => VerdictStatus::Up,
             (true, Some((Verdict::Down, _))) => VerdictStatus::Down,
         };
-        let place = || input.view.nodes.get(&input.state.node_of(server)?.name)?.in_place.get(&service.vip);
+        let place =
+            || input.view.nodes.get(&input.state.node_of(server)?.name)?.in_place.get(&service.vip);
         let in_place = matches!(place(), Some(Ok(())));
-        let is_halted = input.state.maintenance.get(&decision.target).is_some_and(|observed| observed.halt.is_some());
+        let is_halted = input
+            .state
+            .maintenance
+            .get(&decision.target)
+            .is_some_and(|observed| observed.halt.is_some());
         let is_in = decision.presence.weight().is_some() && !is_halted;
         Self { server, committed, verdict, decision, in_place, is_in }
     }
 }
 
-fn service_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, servers: Vec<ServerSummary<'_>>) -> ServiceStatus {
-    let methods: BTreeSet<ForwardMethod> = service.servers.values().map(|server| server.forward).collect();
+fn service_status(
+    input: &StatusInput<'_>,
+    votes: &Votes<'_>,
+    service: &Service,
+    servers: Vec<ServerSummary<'_>>,
+) -> ServiceStatus {
+    let methods: BTreeSet<ForwardMethod> =
+        service.servers.values().map(|server| server.forward).collect();
     let (protocol, port) = match &service.listener {
         Listener::Ports(protocol, ports) => (Some(*protocol), ports.iter().next()),
         Listener::Mark(_) => (None, None),
@@ -115,30 +155,47 @@ fn service_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service,
         forward: methods.iter().map(ToString::to_string).collect(),
         check: describe_checks(service.common_checks()),
         vip_probe: None,
-        servers: servers.into_iter().map(|summaries| server_status(input, votes, service, summaries)).collect(),
+        servers: servers
+            .into_iter()
+            .map(|summaries| server_status(input, votes, service, summaries))
+            .collect(),
     }
 }
 
-fn server_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, summaries: ServerSummary<'_>) -> ServerStatus {
+fn server_status(
+    input: &StatusInput<'_>,
+    votes: &Votes<'_>,
+    service: &Service,
+    summaries: ServerSummary<'_>,
+) -> ServerStatus {
     let ServerSummary { server, committed, verdict, decision, in_place, is_in } = summaries;
     let target = &decision.target;
     let mut ballots = verdict::ballots(input.state, &votes.reports, &votes.observers, target);
     add_local_details(&mut ballots, input.me, input.own.get(target));
-    let replaced = verdict::replaced_observers(input.state, &votes.witnesses, &votes.observers, target);
+    let replaced =
+        verdict::replaced_observers(input.state, &votes.witnesses, &votes.observers, target);
     let replaced = replaced.into_iter().map(|observer| {
-        let observation = votes.reports.get(&observer).and_then(|report| report.observations.get(target)).map(Cow::Borrowed);
+        let observation = votes
+            .reports
+            .get(&observer)
+            .and_then(|report| report.observations.get(target))
+            .map(Cow::Borrowed);
         Ballot { is_self_report: false, observer, reachable: true, observation }
     });
     let why = match (committed, &decision.presence) {
-        (Some((Verdict::Down, reason)), Presence::Out(OutReason::Down(_)) | Presence::FailOpen { .. }) => {
-            verdict::current_down_reason(reason, &ballots) + &decision.remarks
-        }
+        (
+            Some((Verdict::Down, reason)),
+            Presence::Out(OutReason::Down(_)) | Presence::FailOpen { .. },
+        ) => verdict::current_down_reason(reason, &ballots) + &decision.remarks,
         _ => decision.why(),
     };
     let node = input.state.drained_by_node(target).cloned();
     let reported = votes.weights.get(target).copied().unwrap_or_default();
-    let other =
-        |weight: Option<Weight>| weight.filter(|weight| server.weight.0 > 0 && *weight != server.weight).map(|weight| weight.0);
+    let other = |weight: Option<Weight>| {
+        weight
+            .filter(|weight| server.weight.0 > 0 && *weight != server.weight)
+            .map(|weight| weight.0)
+    };
     ServerStatus {
         name: server.name.clone(),
         address: service.endpoint(server),
@@ -153,13 +210,23 @@ fn server_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, 
         steady_ms: committed.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
         in_place,
         agentless: server.agentless,
-        maintenance: input.state.maintenance.get(target).map(|set| MaintenanceStatus { node, ..(*set).into() }),
+        maintenance: input
+            .state
+            .maintenance
+            .get(target)
+            .map(|set| MaintenanceStatus { node, ..(*set).into() }),
         slow_start: decision.slow_start,
-        local: input.own.get(target).map(|result| LocalView { state: seen(result.state), reason: result.reason.to_string() }),
+        local: input.own.get(target).map(|result| LocalView {
+            state: seen(result.state),
+            reason: result.reason.to_string(),
+        }),
         votes: ballots
             .iter()
             .map(|ballot| vote(ballot, input.unix_now))
-            .chain(replaced.map(|ballot| VoteStatus { replaced: true, ..vote(&ballot, input.unix_now) }))
+            .chain(
+                replaced
+                    .map(|ballot| VoteStatus { replaced: true, ..vote(&ballot, input.unix_now) }),
+            )
             .collect(),
     }
 }
@@ -168,8 +235,13 @@ fn server_status(input: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, 
 /// for this node's own vote.
 fn add_local_details<'a>(ballots: &mut [Ballot<'a>], me: &NodeName, own: Option<&'a Observation>) {
     let mine = ballots.iter_mut().filter(|ballot| ballot.observer == *me && !ballot.is_self_report);
-    for observed in mine.filter_map(|ballot| ballot.observation.as_mut()).filter(|observed| observed.since_unix_ms == 0) {
-        if let Some(own) = own.filter(|own| (own.state, own.fingerprint) == (observed.state, observed.fingerprint)) {
+    for observed in mine
+        .filter_map(|ballot| ballot.observation.as_mut())
+        .filter(|observed| observed.since_unix_ms == 0)
+    {
+        if let Some(own) =
+            own.filter(|own| (own.state, own.fingerprint) == (observed.state, observed.fingerprint))
+        {
             *observed = Cow::Borrowed(own);
         }
     }
@@ -194,7 +266,8 @@ fn vote(ballot: &Ballot<'_>, unix_now: Duration) -> VoteStatus {
     VoteStatus {
         observer: ballot.observer.clone(),
         state: result.map_or(ObservationStatus::Unknown, |result| seen(result.state)),
-        reason: result.map_or_else(|| "no probe finished yet".to_owned(), |result| result.reason.to_string()),
+        reason: result
+            .map_or_else(|| "no probe finished yet".to_owned(), |result| result.reason.to_string()),
         age_ms: result.and_then(|result| age_ms(result.since_unix_ms, unix_now)),
         fresh: ballot.reachable,
         replaced: !ballot.is_self_report && !ballot.counts(),

@@ -6,14 +6,21 @@ use super::{
 };
 use lvs_api::status::ServerStatus;
 use lvs_cluster::gossip::{NodeInfo, NodeView};
-use lvs_model::{Fingerprint, KeyId, Problem, Role, Secret, Severity, state::{Command, SecurityChange, Verdict, fixture::{self, host, joined, name, server_of, service, target, verdict_change}}, verdict::{self, HealthState as Sight}};
 use lvs_dataplane::reconcile::{Decision, Presence};
+use lvs_model::{
+    Fingerprint, KeyId, Problem, Role, Secret, Severity,
+    state::{
+        Command, SecurityChange, Verdict,
+        fixture::{self, host, joined, name, server_of, service, target, verdict_change},
+    },
+    verdict::{self, HealthState as Sight},
+};
 
 mod conditions;
 mod degraded;
 mod maintenance;
-mod server_warnings;
 mod relocation;
+mod server_warnings;
 mod services;
 mod switchover;
 mod unheld;
@@ -35,7 +42,8 @@ struct World {
 impl World {
     fn healthy() -> Self {
         let mut state = fixture::cluster();
-        let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
+        let up =
+            ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
         state.apply(&Command::Verdicts(up.into())).unwrap();
         let nodes = state.nodes.values().map(|node| {
             let facts = NodeInfo {
@@ -49,13 +57,30 @@ impl World {
                 build: Default::default(),
                 replica: Default::default(),
             };
-            (node.name.clone(), NodeView { live: true, info: Some(facts), revision: 1, ..NodeView::default() })
+            (
+                node.name.clone(),
+                NodeView { live: true, info: Some(facts), revision: 1, ..NodeView::default() },
+            )
         });
         let view = ClusterView { nodes: nodes.collect() };
         let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
-        let raft = RaftView { leader: Some(NodeId(2)), term: 7, voters, quorum: true, ..RaftView::default() };
+        let raft = RaftView {
+            leader: Some(NodeId(2)),
+            term: 7,
+            voters,
+            quorum: true,
+            ..RaftView::default()
+        };
         let (report, own) = (ReconcileReport::default(), BTreeMap::new());
-        let mut world = Self { state, view, raft, report, own, posted: Vec::new(), start_times: StartTimes::new() };
+        let mut world = Self {
+            state,
+            view,
+            raft,
+            report,
+            own,
+            posted: Vec::new(),
+            start_times: StartTimes::new(),
+        };
         world.holds("d1", 1, 4_000);
         world.set_vip_ready("r1", Ok(()));
         world.set_vip_ready("r2", Ok(()));
@@ -80,12 +105,20 @@ impl World {
         let check = service.check.as_ref().unwrap();
         let address = verdict::check_address(service, &service.servers[&name("r1")], check);
         let fingerprint = verdict::check_fingerprint(address, &check.kind, &check.source);
-        let result = Observation { state: seen, reason: format!("{node} says so").into(), weight: None, since_unix_ms, fingerprint };
+        let result = Observation {
+            state: seen,
+            reason: format!("{node} says so").into(),
+            weight: None,
+            since_unix_ms,
+            fingerprint,
+        };
         self.node(node).observations.insert(target("http", "r1"), result);
     }
 
     fn set_verdict(&mut self, server: &str, to: Verdict) {
-        self.state.apply(&Command::Verdicts(vec![verdict_change("http", server, to, "2 of 3")])).unwrap();
+        self.state
+            .apply(&Command::Verdicts(vec![verdict_change("http", server, to, "2 of 3")]))
+            .unwrap();
     }
 
     fn set_decision(&mut self, server: &str, presence: Presence) {
@@ -111,7 +144,11 @@ impl World {
         self.with_service_input(None, with_input)
     }
 
-    fn with_service_input<T>(&self, service: Option<&ServiceName>, with_input: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+    fn with_service_input<T>(
+        &self,
+        service: Option<&ServiceName>,
+        with_input: impl FnOnce(&StatusInput<'_>) -> T,
+    ) -> T {
         let Self { state, view, raft, report, own, posted, start_times } = self;
         let me = &name("d1");
         let director = Roles::new([Role::Director]).expect("one role");
@@ -158,11 +195,16 @@ fn healthy_cluster_has_no_problems() {
     let status = World::healthy().status();
     assert_eq!(status.problems, [""; 0]);
     let cluster = status.cluster.unwrap();
-    assert_eq!((cluster.id.as_str(), cluster.revision, cluster.term, cluster.quorum), ("test", 1, 7, true));
+    assert_eq!(
+        (cluster.id.as_str(), cluster.revision, cluster.term, cluster.quorum),
+        ("test", 1, 7, true)
+    );
     assert_eq!((cluster.leader, cluster.voters), (Some(name("d2")), names(&["d1", "d2", "r1"])));
     let voters: Vec<bool> = status.nodes.iter().map(|node| node.voter).collect();
     assert_eq!(voters, [true, true, true, false]);
-    assert!(status.nodes.iter().all(|node| node.reachable && node.revision == 1 && node.version.as_deref() == Some("1.2.3")));
+    assert!(status.nodes.iter().all(|node| node.reachable
+        && node.revision == 1
+        && node.version.as_deref() == Some("1.2.3")));
 }
 
 #[test]
@@ -183,7 +225,9 @@ fn newest_claim_wins_and_two_are_a_problem() {
         assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
         assert_eq!(
             world.problems(),
-            ["VIP group front is active on more than one node: d2, d1: check that these directors can reach each other"]
+            [
+                "VIP group front is active on more than one node: d2, d1: check that these directors can reach each other"
+            ]
         );
     }
 }
@@ -201,7 +245,10 @@ fn unreachable_nodes_claim_is_ignored() {
     world.holds("d2", 9, 9_000);
     world.node("d2").live = false;
     assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
-    assert_eq!(world.problems(), ["node d2 is unreachable: check the machine, its agent and the network"]);
+    assert_eq!(
+        world.problems(),
+        ["node d2 is unreachable: check the machine, its agent and the network"]
+    );
     world.node("d1").live = false;
     let vip = world.vip();
     assert_eq!((vip.holder, vip.holders, vip.epoch, vip.held_ms), (None, names(&[]), None, None));
@@ -232,7 +279,10 @@ fn released_vip_has_no_holder() {
     assert_eq!(world.vip().holder, None);
     let why = "d1: requesting the lease; d2: no report yet";
     assert_eq!(world.vip().why_unheld.as_deref(), Some(why));
-    assert_eq!(world.problems(), [format!("VIP group front has no active director: {why}: see `lvs-agent explain front`")]);
+    assert_eq!(
+        world.problems(),
+        [format!("VIP group front has no active director: {why}: see `lvs-agent explain front`")]
+    );
 }
 
 #[test]
@@ -240,7 +290,10 @@ fn oversized_gossip_is_a_problem() {
     let mut world = World::healthy();
     world.node("d2").is_oversized = true;
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
-    assert!(problem.starts_with("node d2 gossips more health results than other nodes can accept"), "{problem}");
+    assert!(
+        problem.starts_with("node d2 gossips more health results than other nodes can accept"),
+        "{problem}"
+    );
 }
 
 #[test]
@@ -250,7 +303,10 @@ fn member_never_seen_is_unreachable() {
     let status = world.status();
     let node = status.nodes.iter().find(|node| node.name.as_str() == "w1").unwrap();
     assert_eq!((node.reachable, node.version.as_deref(), node.revision), (false, None, 0));
-    assert_eq!(status.problems, ["node w1 is unreachable: check the machine, its agent and the network"]);
+    assert_eq!(
+        status.problems,
+        ["node w1 is unreachable: check the machine, its agent and the network"]
+    );
 }
 
 #[test]
@@ -258,10 +314,15 @@ fn missing_vip_on_real_server_shows_the_cause() {
     let mut world = World::healthy();
     world.set_vip_ready("r2", Err("arp_ignore is read-only".to_owned()));
     let missing = |why: &str| vec![MissingVip { node: name("r2"), why: why.to_owned() }];
-    assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), missing("arp_ignore is read-only")));
+    assert_eq!(
+        (world.vip().in_place, world.vip().missing),
+        (names(&["r1"]), missing("arp_ignore is read-only"))
+    );
     assert_eq!(
         world.problems(),
-        ["VIP group front is not configured on real server r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"]
+        [
+            "VIP group front is not configured on real server r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"
+        ]
     );
     world.node("r2").in_place.clear();
     assert_eq!(world.vip().missing, missing("not yet reported by its agent"));
@@ -301,7 +362,9 @@ fn reconcile_error_is_a_problem() {
     let mut world = World::healthy();
     world.report.error = Some("ip_vs is not loaded".to_owned());
     let found = |world: &World| {
-        world.with_input(super::conditions::node::kernel_problem).map(|problem| (problem.to_string(), problem.severity()))
+        world
+            .with_input(super::conditions::node::kernel_problem)
+            .map(|problem| (problem.to_string(), problem.severity()))
     };
     assert_eq!(found(&world), Some(("ip_vs is not loaded".to_owned(), Severity::Warning)));
     world.report.error = None;
@@ -312,10 +375,17 @@ fn reconcile_error_is_a_problem() {
 fn informational_guard_condition_is_a_note() {
     let mut world = World::healthy();
     let before = world.status().notes;
-    let note = lvs_vip::guard::GuardProblem::VrrpOtherId { interface: "eth0".to_owned(), vrid: 53, router: [10, 0, 0, 10].into() };
+    let note = lvs_vip::guard::GuardProblem::VrrpOtherId {
+        interface: "eth0".to_owned(),
+        vrid: 53,
+        router: [10, 0, 0, 10].into(),
+    };
     world.posted = vec![Condition::local(&note, &name("d1"), 0)];
     let status = world.status();
-    assert_eq!((status.notes, status.problems), ([before, vec![world.posted[0].to_string()]].concat(), Vec::new()));
+    assert_eq!(
+        (status.notes, status.problems),
+        ([before, vec![world.posted[0].to_string()]].concat(), Vec::new())
+    );
 }
 
 #[test]
@@ -337,7 +407,10 @@ fn untrusted_node_is_told_how_to_rejoin() {
     let mut world = World::healthy();
     world.raft.untrusted = Some("192.0.2.1:7400: no tls connection".to_owned());
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
-    assert!(problem.contains("`lvs-agent join SEED --token T` here, which keeps its data"), "{problem}");
+    assert!(
+        problem.contains("`lvs-agent join SEED --token T` here, which keeps its data"),
+        "{problem}"
+    );
     assert!(problem.contains("`lvs-agent leave --force`"), "{problem}");
     world.raft.refused = Some("n1 was removed".to_owned());
     assert_eq!(
@@ -352,7 +425,13 @@ fn rotation_names_the_nodes_it_waits_for() {
     let mut world = World::healthy();
     let rotating = |world: &World| world.status().cluster.unwrap().security.rotating;
     assert_eq!(rotating(&world), None);
-    world.state.apply(&Command::Security(SecurityChange::KeyAdded { key: Secret::new([2; 32]), departures: None })).unwrap();
+    world
+        .state
+        .apply(&Command::Security(SecurityChange::KeyAdded {
+            key: Secret::new([2; 32]),
+            departures: None,
+        }))
+        .unwrap();
     let has_new_key = |world: &mut World, node: &str| {
         world.node(node).info.as_mut().unwrap().key_inventory.keys = [KeyId(1), KeyId(2)].into();
     };
@@ -361,13 +440,21 @@ fn rotation_names_the_nodes_it_waits_for() {
     assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed, waiting for d2, r2");
     has_new_key(&mut world, "d2");
     world.node("r2").live = false;
-    assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed", "unreachable nodes are not waited for");
+    assert_eq!(
+        rotating(&world).unwrap(),
+        "gossip key k2 is being distributed",
+        "unreachable nodes are not waited for"
+    );
 }
 
 #[test]
 fn renewal_errors_and_lost_ca_keys_are_problems() {
     let mut world = World::healthy();
-    world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
+    world.posted = vec![Condition::local(
+        &LocalProblem::RenewalFailed("no new certificate".to_owned()),
+        &name("d1"),
+        0,
+    )];
     let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
     world.state.security.authorities.issuing = Some(issuing);
     assert_eq!(
@@ -383,7 +470,10 @@ fn renewal_errors_and_lost_ca_keys_are_problems() {
     reports(&mut world, &[issuing]);
     assert_eq!(world.problems().len(), 1);
     reports(&mut world, &[]);
-    assert!(world.problems()[0].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
+    assert!(
+        world.problems()[0]
+            .contains("run `lvs-agent ca rotate` on a director while certificates are valid")
+    );
     world.state.security.authorities.upcoming = Some(next);
     assert!(world.problems()[1].contains("the key of the upcoming CA"));
     reports(&mut world, &[next]);

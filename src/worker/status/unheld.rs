@@ -15,22 +15,38 @@ pub(super) fn why(input: &StatusInput<'_>, group: &VipGroup) -> String {
     if directors.is_empty() {
         return "no node has the director role".to_owned();
     }
-    let unreachable = raft.voters.iter().filter_map(|id| state.node_by_id(*id)).filter(|node| !is_reachable(input, &node.name));
+    let unreachable = raft
+        .voters
+        .iter()
+        .filter_map(|id| state.node_by_id(*id))
+        .filter(|node| !is_reachable(input, &node.name));
     let unreachable: Vec<String> = unreachable.map(|node| node.name.to_string()).collect();
-    let no_majority = group.vrrp.is_none() && !raft.voters.is_empty() && unreachable.len() * 2 >= raft.voters.len();
-    let voters = no_majority.then(|| format!("no quorum ({} unreachable)", join_limited(&unreachable, ", ")));
-    let each: Vec<String> =
-        directors.iter().map(|director| format!("{director}: {}", director_state(input, director, group))).collect();
+    let no_majority = group.vrrp.is_none()
+        && !raft.voters.is_empty()
+        && unreachable.len() * 2 >= raft.voters.len();
+    let voters = no_majority
+        .then(|| format!("no quorum ({} unreachable)", join_limited(&unreachable, ", ")));
+    let each: Vec<String> = directors
+        .iter()
+        .map(|director| format!("{director}: {}", director_state(input, director, group)))
+        .collect();
     voters.into_iter().chain([join_limited(&each, "; ")]).collect::<Vec<_>>().join("; ")
 }
 
 /// The directors that could take the group now.
-pub(super) fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Vec<NodeName> {
+pub(super) fn could_hold(
+    state: &ClusterState,
+    view: &ClusterView,
+    group: &VipGroup,
+) -> Vec<NodeName> {
     let could = |name: &NodeName| {
         view.nodes.get(name).is_some_and(|node| {
             let in_service = node.live && node.info.as_ref().is_some_and(|facts| !facts.withdrawn);
             // A director that has just started has not reported on the group yet.
-            let free = matches!(node.holding.get(&group.name), Some(Holding::NotHeld | Holding::Backup { .. }));
+            let free = matches!(
+                node.holding.get(&group.name),
+                Some(Holding::NotHeld | Holding::Backup { .. })
+            );
             in_service && free && !node.hold_blockers.contains_key(&group.name)
         })
     };
@@ -38,7 +54,11 @@ pub(super) fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGr
 }
 
 /// The directors that neither hold the group nor could take it, each with the reason.
-pub(super) fn cannot_hold(input: &StatusInput<'_>, group: &VipGroup, could_hold: &[NodeName]) -> BTreeMap<NodeName, String> {
+pub(super) fn cannot_hold(
+    input: &StatusInput<'_>,
+    group: &VipGroup,
+    could_hold: &[NodeName],
+) -> BTreeMap<NodeName, String> {
     let holds = |name: &NodeName| is_reachable(input, name) && input.view.holds(name, &group.name);
     let directors = input.state.directors().map(|node| &node.name);
     // `could_hold` is sorted by name.
@@ -50,11 +70,19 @@ fn is_reachable(input: &StatusInput<'_>, name: &NodeName) -> bool {
     input.view.nodes.get(name).is_some_and(|node| node.live)
 }
 
-pub(super) fn director_state(input: &StatusInput<'_>, director: &NodeName, group: &VipGroup) -> String {
-    let Some(node) = input.view.nodes.get(director).filter(|node| node.live) else { return "unreachable".to_owned() };
+pub(super) fn director_state(
+    input: &StatusInput<'_>,
+    director: &NodeName,
+    group: &VipGroup,
+) -> String {
+    let Some(node) = input.view.nodes.get(director).filter(|node| node.live) else {
+        return "unreachable".to_owned();
+    };
     match (node.holding.get(&group.name), node.hold_blockers.get(&group.name)) {
         (_, Some(why)) => why.clone(),
-        (Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }), None) => "has just taken over".to_owned(),
+        (Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }), None) => {
+            "has just taken over".to_owned()
+        }
         (Some(Holding::Backup { .. }), None) => "BACKUP, no MASTER seen yet".to_owned(),
         (Some(Holding::NotHeld), None) if group.vrrp.is_some() => "VRRP not started yet".to_owned(),
         (Some(Holding::NotHeld), None) => "requesting the lease".to_owned(),

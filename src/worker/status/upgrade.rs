@@ -20,16 +20,24 @@ pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
             blocks: blocker(name, peer, target).filter(|_| state.level < target),
         }
     };
-    UpgradeStatus { level: state.level, max_level: target, nodes: state.nodes.keys().map(node).collect() }
+    UpgradeStatus {
+        level: state.level,
+        max_level: target,
+        nodes: state.nodes.keys().map(node).collect(),
+    }
 }
 
 fn blocker(name: &NodeName, peer: Option<&NodeView>, target: Level) -> Option<String> {
     let Some(facts) = peer.filter(|node| node.live).and_then(|node| node.info.as_ref()) else {
-        return Some(format!("{name} is unreachable: bring it back, or run `lvs-agent node remove {name}`"));
+        return Some(format!(
+            "{name} is unreachable: bring it back, or run `lvs-agent node remove {name}`"
+        ));
     };
     match &facts.build.old_guard {
         _ if facts.build.max_level >= target => None,
-        Some(guard) => Some(format!("the guard of {name} still runs version {guard}: run `lvs-agent restart` there")),
+        Some(guard) => Some(format!(
+            "the guard of {name} still runs version {guard}: run `lvs-agent restart` there"
+        )),
         None => Some(format!("{name} runs version {}: upgrade lvs-agent there", facts.version)),
     }
 }
@@ -37,5 +45,6 @@ fn blocker(name: &NodeName, peer: Option<&NodeView>, target: Level) -> Option<St
 /// A reminder, once nothing blocks finishing the upgrade.
 pub(super) fn note(state: &ClusterState, view: &ClusterView) -> Option<Note> {
     let is_ready = || status(state, view).nodes.iter().all(|node| node.blocks.is_none());
-    (state.level < Level::MAX && !state.nodes.is_empty() && is_ready()).then_some(Note::UpgradeUnfinished(Level::MAX))
+    (state.level < Level::MAX && !state.nodes.is_empty() && is_ready())
+        .then_some(Note::UpgradeUnfinished(Level::MAX))
 }

@@ -1,10 +1,13 @@
 //! Derives the conditions and per-service results of VIP probes from the gossip view.
 
 use super::StatusInput;
+use crate::vip_probe::{ConfirmedFailure, Doubt, Outcome, Outcomes, ProbeMode, Rosters, is_quiet};
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
-use lvs_model::{shared::Shared, NodeName, Problem, Service, ServiceName, Severity, Subject, VipName, Layer, ProbeFailure, state::ClusterState};
 use lvs_cluster::gossip::ClusterView;
-use crate::vip_probe::{Doubt, ProbeMode, Outcome, Outcomes, Rosters, ConfirmedFailure, is_quiet};
+use lvs_model::{
+    Layer, NodeName, ProbeFailure, Problem, Service, ServiceName, Severity, Subject, VipName,
+    shared::Shared, state::ClusterState,
+};
 use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,24 +32,42 @@ impl fmt::Display for VipProbeProblem {
                 let seen = format!("from {prober}, {failure}");
                 match (doubt, failure.layer) {
                     (None, Some(Layer::Servers)) => {
-                        write!(f, "service {service} fails through its VIP, and so do its servers directly ({seen})")
+                        write!(
+                            f,
+                            "service {service} fails through its VIP, and so do its servers directly ({seen})"
+                        )
                     }
                     (None, _) => {
-                        write!(f, "service {service} fails through its VIP on {holder} although its servers are healthy ({seen})")
+                        write!(
+                            f,
+                            "service {service} fails through its VIP on {holder} although its servers are healthy ({seen})"
+                        )
                     }
                     (Some(Doubt::Disputed), _) => {
-                        write!(f, "service {service} fails through its VIP for some probers only ({seen})")
+                        write!(
+                            f,
+                            "service {service} fails through its VIP for some probers only ({seen})"
+                        )
                     }
                     (Some(Doubt::ClientsServed), _) => {
-                        write!(f, "service {service} serves clients through {holder}, but not its VIP probe ({seen})")
+                        write!(
+                            f,
+                            "service {service} serves clients through {holder}, but not its VIP probe ({seen})"
+                        )
                     }
                     (Some(Doubt::NeverPassed), _) => {
-                        write!(f, "service {service} has never passed its probe through the VIP on {holder} ({seen})")
+                        write!(
+                            f,
+                            "service {service} has never passed its probe through the VIP on {holder} ({seen})"
+                        )
                     }
                 }
             }
             Self::Suspected { director, vip, service } => {
-                write!(f, "{director} is presumed unable to forward VIP group {vip}, because service {service} failed through it")
+                write!(
+                    f,
+                    "{director} is presumed unable to forward VIP group {vip}, because service {service} failed through it"
+                )
             }
         }
     }
@@ -66,7 +87,9 @@ impl Problem for VipProbeProblem {
     fn severity(&self) -> Severity {
         match self {
             Self::Fails { doubt: None, .. } => Severity::Critical,
-            Self::Fails { doubt: Some(Doubt::ClientsServed), passed_before: false, .. } => Severity::Info,
+            Self::Fails { doubt: Some(Doubt::ClientsServed), passed_before: false, .. } => {
+                Severity::Info
+            }
             Self::Fails { .. } | Self::Suspected { .. } => Severity::Warning,
         }
     }
@@ -106,7 +129,9 @@ impl Problem for VipProbeProblem {
     fn node(&self) -> Option<NodeName> {
         match self {
             Self::Fails { doubt: Some(Doubt::Disputed), prober, .. } => Some(prober.clone()),
-            Self::Fails { holder, failure, .. } => (failure.layer != Some(Layer::Servers)).then(|| holder.clone()),
+            Self::Fails { holder, failure, .. } => {
+                (failure.layer != Some(Layer::Servers)).then(|| holder.clone())
+            }
             Self::Suspected { director, .. } => Some(director.clone()),
         }
     }
@@ -121,9 +146,16 @@ pub(super) fn problems(state: &ClusterState, view: &ClusterView) -> Vec<VipProbe
     if !is_quiet(view) {
         let rosters = Rosters::of(&state.rules);
         let outcomes = Outcomes::new(state, view, &rosters);
-        problems.extend(outcomes.suspect_services().into_iter().filter_map(|service| problem(service, outcomes.of(service))));
+        problems.extend(
+            outcomes
+                .suspect_services()
+                .into_iter()
+                .filter_map(|service| problem(service, outcomes.of(service))),
+        );
     }
-    for (director, peer) in view.nodes.iter().filter(|(node, peer)| peer.live && state.is_director(node)) {
+    for (director, peer) in
+        view.nodes.iter().filter(|(node, peer)| peer.live && state.is_director(node))
+    {
         let lost = peer.vip_probes.suspicions.iter().filter(|(vip, _)| !view.holds(director, vip));
         problems.extend(lost.map(|(vip, suspicion)| VipProbeProblem::Suspected {
             director: director.clone(),
@@ -141,7 +173,14 @@ fn problem(service: &Service, outcome: Outcome<'_>) -> Option<VipProbeProblem> {
         Outcome::Passing(_) | Outcome::Unable(..) | Outcome::Unknown => return None,
     };
     let (service, holder, prober) = (service.name.clone(), holder.clone(), prober.clone());
-    Some(VipProbeProblem::Fails { service, holder, prober, failure: failure.clone(), doubt, passed_before })
+    Some(VipProbeProblem::Fails {
+        service,
+        holder,
+        prober,
+        failure: failure.clone(),
+        doubt,
+        passed_before,
+    })
 }
 
 /// Fills in the result of each listed service.
@@ -149,7 +188,8 @@ pub(super) fn add_results(input: &StatusInput<'_>, services: &mut [ServiceStatus
     let rosters = Rosters::of(&input.state.rules);
     let outcomes = Outcomes::new(input.state, input.view, &rosters);
     for listed in services {
-        listed.vip_probe = input.state.rules.services.get(&listed.name).map(|service| result(&outcomes, service));
+        listed.vip_probe =
+            input.state.rules.services.get(&listed.name).map(|service| result(&outcomes, service));
     }
 }
 
@@ -161,9 +201,13 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
     };
     match (outcomes.unprobed(service, ProbeMode::Continuous), outcomes.of(service)) {
         (Some(why), _) => status(VipProbeState::Unprobed, &[], Some(why.to_string())),
-        (None, Outcome::Unable(prober, obstacle)) => status(VipProbeState::Unprobed, &[], Some(format!("{prober} {obstacle}"))),
+        (None, Outcome::Unable(prober, obstacle)) => {
+            status(VipProbeState::Unprobed, &[], Some(format!("{prober} {obstacle}")))
+        }
         (None, Outcome::Passing(probers)) => status(VipProbeState::Passing, &probers, None),
-        (None, Outcome::Failing(trouble)) => status(VipProbeState::Failing, &[trouble.prober], Some(trouble.failure.to_string())),
+        (None, Outcome::Failing(trouble)) => {
+            status(VipProbeState::Failing, &[trouble.prober], Some(trouble.failure.to_string()))
+        }
         (None, Outcome::Doubtful(trouble, _)) => {
             status(VipProbeState::Doubtful, &[trouble.prober], Some(trouble.failure.to_string()))
         }
@@ -174,13 +218,15 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Clients, HolderEvidence, Suspicion, WorkingShare, state::fixture::name};
     use crate::vip_probe::fixture::{failure, healthy, node, reports};
+    use lvs_model::{Clients, HolderEvidence, Suspicion, WorkingShare, state::fixture::name};
 
     fn listed(state: &ClusterState, view: &ClusterView) -> Vec<String> {
         problems(state, view)
             .iter()
-            .map(|problem| format!("{} {} {}", problem.severity(), problem.code(), problem.node().unwrap()))
+            .map(|problem| {
+                format!("{} {} {}", problem.severity(), problem.code(), problem.node().unwrap())
+            })
             .collect()
     }
 
@@ -194,7 +240,12 @@ mod tests {
         let served = HolderEvidence { clients: Clients::Served, ..HolderEvidence::default() };
         node(&mut view, "d1").vip_probes.evidence.insert(name("http"), served);
         assert_eq!(listed(&state, &view), ["warning vip_probe_blocked d1"]);
-        reports(&state, &mut view, "d2", Some(ProbeFailure { passed_before: false, ..failure(Layer::Forwarding) }));
+        reports(
+            &state,
+            &mut view,
+            "d2",
+            Some(ProbeFailure { passed_before: false, ..failure(Layer::Forwarding) }),
+        );
         assert_eq!(listed(&state, &view), ["info vip_probe_blocked d1"]);
     }
 
@@ -202,7 +253,12 @@ mod tests {
     fn only_a_standby_is_listed_as_suspected() {
         let (state, mut view) = healthy();
         for director in ["d1", "d2"] {
-            let suspicion = Suspicion { service: name("http"), working: WorkingShare::Nothing, yields: true, failed_retest: false };
+            let suspicion = Suspicion {
+                service: name("http"),
+                working: WorkingShare::Nothing,
+                yields: true,
+                failed_retest: false,
+            };
             node(&mut view, director).vip_probes.suspicions.insert(name("front"), suspicion);
         }
         assert_eq!(listed(&state, &view), ["warning director_suspected d2"]);

@@ -8,7 +8,11 @@ use std::net::IpAddr;
 /// The VRRP states of the reachable members; `None` if the group uses a lease.
 pub(super) fn status(input: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpStatus> {
     let instance = group.vrrp.as_ref()?;
-    let reachable = input.view.nodes.iter().filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
+    let reachable = input
+        .view
+        .nodes
+        .iter()
+        .filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
     let (mut routers, mut master_seen_by_backups) = (Vec::new(), None::<IpAddr>);
     for (name, node) in reachable {
         let (state, priority) = match node.holding.get(&group.name) {
@@ -17,7 +21,9 @@ pub(super) fn status(input: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpSt
                 master_seen_by_backups = master_seen_by_backups.or(*master);
                 (VrrpState::Backup, *priority)
             }
-            Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::NotHeld) | None => continue,
+            Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::NotHeld) | None => {
+                continue;
+            }
         };
         routers.push(VrrpRouterStatus { node: name.clone(), state, priority });
     }

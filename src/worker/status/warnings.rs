@@ -3,9 +3,19 @@
 //! Nothing is reported about nodes whose state is unknown. The agent evaluates `--strict` together
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
-use lvs_model::{config::{mysql_port, closest}, state::{MAX_EXAMINED, ClusterState, MissingInterface, RuleSet, Warning}, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, verdict::{ObserverCriteria, check_address, observers}};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr}};
+use lvs_model::{
+    Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference,
+    ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup,
+    config::{closest, mysql_port},
+    ipvs::TIMEOUTS,
+    state::{ClusterState, MAX_EXAMINED, MissingInterface, RuleSet, Warning},
+    verdict::{ObserverCriteria, check_address, observers},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
 
 mod kernel_limits;
 
@@ -15,9 +25,18 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     let mut found = Vec::new();
     for group in rules.vips.values() {
         found.extend(known.named_directors(group));
-        found.extend(group.interfaces().into_iter().filter_map(|interface| known.interface(group, interface)));
+        found.extend(
+            group
+                .interfaces()
+                .into_iter()
+                .filter_map(|interface| known.interface(group, interface)),
+        );
         found.extend(group.addresses.iter().filter_map(|address| known.host(group, *address)));
-        found.extend(group.placements().filter_map(|(interface, address)| known.outside(group, interface, address)));
+        found.extend(
+            group
+                .placements()
+                .filter_map(|(interface, address)| known.outside(group, interface, address)),
+        );
     }
     found.extend(known.sync_interface(rules));
     found.extend(known.modules(rules));
@@ -28,9 +47,13 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     found.extend(known.narrow_tunnels(rules));
     found.extend(known.kernel_limits(rules));
     found.extend(mysql_port::bare_checks(rules));
-    found.extend(rules.targets().filter(|(_, _, server)| !server.agentless).filter_map(|(target, _, server)| {
-        match state.node_of(server) {
-            None => Some(Warning::ServerIsNoMember { service: target.service, server: target.server, address: server.address }),
+    found.extend(rules.targets().filter(|(_, _, server)| !server.agentless).filter_map(
+        |(target, _, server)| match state.node_of(server) {
+            None => Some(Warning::ServerIsNoMember {
+                service: target.service,
+                server: target.server,
+                address: server.address,
+            }),
             Some(node) if !node.roles.has(Role::RealServer) => Some(Warning::ServerHasOtherRoles {
                 service: target.service,
                 server: target.server,
@@ -38,17 +61,24 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
                 roles: node.roles.clone(),
             }),
             Some(_) => None,
-        }
-    }));
+        },
+    ));
     found
 }
 
 /// The holder of a group, according to the reachable nodes.
-pub fn holder<'a>(state: &ClusterState, view: &'a ClusterView, group: &VipGroup) -> Option<&'a NodeName> {
-    let members = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
+pub fn holder<'a>(
+    state: &ClusterState,
+    view: &'a ClusterView,
+    group: &VipGroup,
+) -> Option<&'a NodeName> {
+    let members =
+        view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     let claims = members.filter_map(|(name, node)| match node.holding.get(&group.name)? {
         Holding::Held { epoch, since_unix_ms } => Some((*epoch, *since_unix_ms, name)),
-        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => Some((0, *since_unix_ms, name)),
+        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => {
+            Some((0, *since_unix_ms, name))
+        }
         Holding::Backup { .. } | Holding::NotHeld => None,
     });
     // The latest claim wins: the new holder's gossip may arrive before the former holder's.
@@ -97,7 +127,8 @@ impl<'a> WarningInput<'a> {
         if lacking.is_empty() {
             return None;
         }
-        let holder = holder(self.state, self.view, group).filter(|holder| lacking.iter().any(|lacks| lacks.node == **holder));
+        let holder = holder(self.state, self.view, group)
+            .filter(|holder| lacking.iter().any(|lacks| lacks.node == **holder));
         let (vip, holder, directors) = (group.name.clone(), holder.cloned(), lacking);
         Some(if having {
             Warning::SomeDirectorsLackInterface { vip, holder, directors }
@@ -109,10 +140,15 @@ impl<'a> WarningInput<'a> {
     fn named_directors(&self, group: &VipGroup) -> Option<Warning> {
         let directs = |name: &NodeName| self.state.is_director(name);
         let Preference { prefer, only, .. } = &group.preference;
-        let named: BTreeSet<&NodeName> = prefer.iter().chain(only).filter(|name| !directs(name)).collect();
+        let named: BTreeSet<&NodeName> =
+            prefer.iter().chain(only).filter(|name| !directs(name)).collect();
         let no_candidate = !only.is_empty() && !only.iter().any(directs);
         let nodes: Vec<NodeName> = named.into_iter().cloned().collect();
-        (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors { vip: group.name.clone(), nodes, nobody: no_candidate })
+        (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors {
+            vip: group.name.clone(),
+            nodes,
+            nobody: no_candidate,
+        })
     }
 
     /// Warns of a VIP outside its interface's networks. One reachable director is enough, since all
@@ -123,13 +159,16 @@ impl<'a> WarningInput<'a> {
             let interface = peer.network.as_ref()?.local_interface(configured, self.one_interface);
             Some((name, interface, peer.neighbours.lans.get(interface)?))
         })?;
-        let networks = lan.networks.iter().filter(|network| network.address.is_ipv4() == address.is_ipv4());
-        (!lan.networks.iter().any(|network| network.contains(address))).then(|| Warning::VipIsOutside {
-            vip: group.name.clone(),
-            address,
-            node: node.clone(),
-            interface: interface.to_owned(),
-            networks: networks.map(ToString::to_string).collect(),
+        let networks =
+            lan.networks.iter().filter(|network| network.address.is_ipv4() == address.is_ipv4());
+        (!lan.networks.iter().any(|network| network.contains(address))).then(|| {
+            Warning::VipIsOutside {
+                vip: group.name.clone(),
+                address,
+                node: node.clone(),
+                interface: interface.to_owned(),
+                networks: networks.map(ToString::to_string).collect(),
+            }
         })
     }
 
@@ -137,7 +176,8 @@ impl<'a> WarningInput<'a> {
     /// no such interface.
     fn sync_interface(&self, rules: &RuleSet) -> Option<Warning> {
         rules.ipvs.sync.as_ref().filter(|sync| sync.interface.is_none())?;
-        let has_none = |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
+        let has_none =
+            |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
         let nodes: Vec<NodeName> = self.directors().filter(has_none).cloned().collect();
         (!nodes.is_empty()).then_some(Warning::DirectorsLackSyncInterface { nodes })
     }
@@ -155,23 +195,34 @@ impl<'a> WarningInput<'a> {
         for service in rules.services.values() {
             for node in self.directors() {
                 note(service.scheduler.module(), &service.name, node);
-                if let Some(engine) = service.persistence.as_ref().and_then(|persistence| persistence.engine.as_ref()) {
+                if let Some(engine) =
+                    service.persistence.as_ref().and_then(|persistence| persistence.engine.as_ref())
+                {
                     note(engine.module(), &service.name, node);
                 }
             }
             for server in service.servers.values().filter(|server| !server.agentless) {
-                if let (ForwardMethod::Tun(tunnel), Some(node)) = (server.forward, self.state.node_of(server)) {
-                    let vips = rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
-                    let needed: BTreeSet<_> = vips.flat_map(|vip| tunnel.modules(vip, server.address)).collect();
-                    needed.into_iter().for_each(|module| note(module.to_owned(), &service.name, &node.name));
+                if let (ForwardMethod::Tun(tunnel), Some(node)) =
+                    (server.forward, self.state.node_of(server))
+                {
+                    let vips =
+                        rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip));
+                    let needed: BTreeSet<_> =
+                        vips.flat_map(|vip| tunnel.modules(vip, server.address)).collect();
+                    needed
+                        .into_iter()
+                        .for_each(|module| note(module.to_owned(), &service.name, &node.name));
                 }
             }
         }
-        let warning = |(module, (service, nodes)): (String, (&ServiceName, BTreeSet<&NodeName>))| Warning::NodesLackModule {
-            module,
-            service: service.clone(),
-            nodes: nodes.into_iter().cloned().collect(),
-        };
+        let warning =
+            |(module, (service, nodes)): (String, (&ServiceName, BTreeSet<&NodeName>))| {
+                Warning::NodesLackModule {
+                    module,
+                    service: service.clone(),
+                    nodes: nodes.into_iter().cloned().collect(),
+                }
+            };
         lacking.into_iter().map(warning).collect()
     }
 
@@ -181,32 +232,53 @@ impl<'a> WarningInput<'a> {
         for node in self.directors() {
             let present = self.network(node).map(|network| &network.ipvs_sysctls);
             let Some(present) = present.filter(|names| !names.is_empty()) else { continue };
-            let chosen = rules.ipvs.for_node(Some(node)).into_keys().filter(|name| !TIMEOUTS.contains(&name.as_str()));
+            let chosen = rules
+                .ipvs
+                .for_node(Some(node))
+                .into_keys()
+                .filter(|name| !TIMEOUTS.contains(&name.as_str()));
             for name in chosen.filter(|name| !present.contains(name)) {
                 let near = closest(&name, present.iter().map(String::as_str)).map(str::to_owned);
                 lacking.entry(name).or_insert((near, Vec::new())).1.push(node.clone());
             }
         }
-        let lacking = lacking.into_iter().map(|(sysctl, (near, nodes))| Warning::DirectorsLackSysctl { sysctl, near, nodes });
-        let unknown_directors = rules.ipvs.nodes.keys().filter(|node| !self.state.is_director(node)).map(|node| {
-            let near = closest(node.as_str(), self.directors().map(NodeName::as_str)).map(str::to_owned);
-            Warning::IpvsNamesNoDirector { node: node.clone(), near }
-        });
+        let lacking = lacking
+            .into_iter()
+            .map(|(sysctl, (near, nodes))| Warning::DirectorsLackSysctl { sysctl, near, nodes });
+        let unknown_directors =
+            rules.ipvs.nodes.keys().filter(|node| !self.state.is_director(node)).map(|node| {
+                let near = closest(node.as_str(), self.directors().map(NodeName::as_str))
+                    .map(str::to_owned);
+                Warning::IpvsNamesNoDirector { node: node.clone(), near }
+            });
         lacking.chain(unknown_directors).collect()
     }
 
     /// Warns of tunnelled servers whose MTU is below a director's. One warning per node is enough.
     fn narrow_tunnels(&self, rules: &RuleSet) -> Vec<Warning> {
         let mtu = |name: &NodeName| self.network(name)?.mtu;
-        let Some((directors_mtu, director)) = self.directors().filter_map(|name| Some((mtu(name)?, name))).max() else {
+        let Some((directors_mtu, director)) =
+            self.directors().filter_map(|name| Some((mtu(name)?, name))).max()
+        else {
             return Vec::new();
         };
         let mut warned = BTreeSet::new();
         let narrow = rules.targets().filter_map(|(target, _, server)| {
-            let node = &self.state.node_of(server).filter(|_| matches!(server.forward, ForwardMethod::Tun(_)))?.name;
+            let node = &self
+                .state
+                .node_of(server)
+                .filter(|_| matches!(server.forward, ForwardMethod::Tun(_)))?
+                .name;
             let mtu = mtu(node).filter(|mtu| *mtu < directors_mtu && warned.insert(node))?;
             let (node, director) = (node.clone(), director.clone());
-            Some(Warning::TunnelIsNarrow { service: target.service, server: target.server, node, mtu, director, directors_mtu })
+            Some(Warning::TunnelIsNarrow {
+                service: target.service,
+                server: target.server,
+                node,
+                mtu,
+                director,
+                directors_mtu,
+            })
         });
         narrow.collect()
     }
@@ -214,18 +286,33 @@ impl<'a> WarningInput<'a> {
     /// Warns of observers whose agent.toml does not allow scripts. Checks only the first services
     /// and servers.
     fn scripts(&self, rules: &RuleSet) -> Vec<Warning> {
-        let lacks =
-            |node: &&NodeName| self.peer(node).and_then(|node| node.info.as_ref()).is_some_and(|facts| facts.lacks_scripts);
+        let lacks = |node: &&NodeName| {
+            self.peer(node)
+                .and_then(|node| node.info.as_ref())
+                .is_some_and(|facts| facts.lacks_scripts)
+        };
         let unable: BTreeSet<NodeName> = self.state.nodes.keys().filter(lacks).cloned().collect();
         let live = self.view.live();
         let is_script = |check: &Check| matches!(check.kind, CheckKind::Script { .. });
         let by_script = |service: &&Service| service.all_checks().any(is_script);
-        let services = rules.services.values().map(|service| &**service).filter(|_| !unable.is_empty()).filter(by_script);
+        let services = rules
+            .services
+            .values()
+            .map(|service| &**service)
+            .filter(|_| !unable.is_empty())
+            .filter(by_script);
         let warning = |service: &Service| {
             let (mut nodes, mut decided) = (BTreeSet::new(), true);
-            for server in service.servers.values().filter(|server| service.checks_of(server).any(is_script)).take(MAX_EXAMINED) {
+            for server in service
+                .servers
+                .values()
+                .filter(|server| service.checks_of(server).any(is_script))
+                .take(MAX_EXAMINED)
+            {
                 let observed = ObserverCriteria::for_server(self.state, rules, service, server);
-                let chosen = |unable: &BTreeSet<NodeName>| observers(&observed, &self.state.nodes, &live, unable);
+                let chosen = |unable: &BTreeSet<NodeName>| {
+                    observers(&observed, &self.state.nodes, &live, unable)
+                };
                 let present = chosen(&unable);
                 decided &= !present.is_subset(&unable);
                 nodes.extend(chosen(&BTreeSet::new()).intersection(&unable).cloned());
@@ -244,13 +331,22 @@ impl<'a> WarningInput<'a> {
         let warning = |service: &Service| {
             let preference = rules.vips.get(&service.vip).map(|group| &group.preference);
             // Other directors observe the service only occasionally, and can be replaced.
-            let observes = |name: &NodeName| preference.is_none_or(|preference| preference.allows(name));
-            let mut interfaces = service.all_checks().filter_map(|check| check.source.interface.as_ref());
+            let observes =
+                |name: &NodeName| preference.is_none_or(|preference| preference.allows(name));
+            let mut interfaces =
+                service.all_checks().filter_map(|check| check.source.interface.as_ref());
             interfaces.find_map(|interface| {
-                let lacking = known.iter().filter(|(name, network)| observes(name) && network.lacks(interface));
+                let lacking = known
+                    .iter()
+                    .filter(|(name, network)| observes(name) && network.lacks(interface));
                 let nodes = lacking.map(|(name, _)| (*name).clone());
-                let (service, interface, nodes) = (service.name.clone(), interface.clone(), nodes.collect::<Vec<_>>());
-                (!nodes.is_empty()).then_some(Warning::ObserversLackInterface { service, interface, nodes })
+                let (service, interface, nodes) =
+                    (service.name.clone(), interface.clone(), nodes.collect::<Vec<_>>());
+                (!nodes.is_empty()).then_some(Warning::ObserversLackInterface {
+                    service,
+                    interface,
+                    nodes,
+                })
             })
         };
         rules.services.values().filter_map(|service| warning(service)).take(MAX_EXAMINED).collect()
@@ -260,36 +356,56 @@ impl<'a> WarningInput<'a> {
     /// one that the check names. A non-director counts only if no other node can replace it.
     fn addresses(&self, rules: &RuleSet) -> Vec<Warning> {
         let wanted: BTreeSet<ProbeAddress> = probe_sources(rules).map(|(.., from)| from).collect();
-        let nodes_without = wanted.into_iter().map(|from| (from, self.nodes_without(&from))).filter(|(_, nodes)| !nodes.is_empty());
+        let nodes_without = wanted
+            .into_iter()
+            .map(|from| (from, self.nodes_without(&from)))
+            .filter(|(_, nodes)| !nodes.is_empty());
         let nodes_without: BTreeMap<ProbeAddress, BTreeSet<NodeName>> = nodes_without.collect();
         let live = self.view.live();
-        let concerned =
-            probe_sources(rules).filter_map(|(service, server, from)| Some((service, server, from, nodes_without.get(&from)?)));
+        let concerned = probe_sources(rules).filter_map(|(service, server, from)| {
+            Some((service, server, from, nodes_without.get(&from)?))
+        });
         let mut lacking = BTreeMap::<(&ServiceName, ProbeAddress), BTreeSet<NodeName>>::new();
         for (service, server, from, unable) in concerned.take(MAX_EXAMINED * MAX_EXAMINED) {
             let observed = ObserverCriteria::for_server(self.state, rules, service, server);
             let chosen = observers(&observed, &self.state.nodes, &live, unable);
             let directs = |name: &NodeName| {
-                observed.own_node != Some(name) && self.state.nodes.get(name).is_some_and(|node| observed.is_eligible_director(node))
+                observed.own_node != Some(name)
+                    && self
+                        .state
+                        .nodes
+                        .get(name)
+                        .is_some_and(|node| observed.is_eligible_director(node))
             };
             let missed = unable.iter().filter(|name| chosen.contains(*name) || directs(name));
             lacking.entry((&service.name, from)).or_default().extend(missed.cloned());
         }
-        let warning = |((service, from), nodes): ((&ServiceName, ProbeAddress), BTreeSet<NodeName>)| {
-            let from = match (from.prefix, from.address) {
-                (0, IpAddr::V4(_)) => "an IPv4 address".to_owned(),
-                (0, IpAddr::V6(_)) => "an IPv6 address".to_owned(),
-                _ => from.to_string(),
+        let warning =
+            |((service, from), nodes): ((&ServiceName, ProbeAddress), BTreeSet<NodeName>)| {
+                let from = match (from.prefix, from.address) {
+                    (0, IpAddr::V4(_)) => "an IPv4 address".to_owned(),
+                    (0, IpAddr::V6(_)) => "an IPv6 address".to_owned(),
+                    _ => from.to_string(),
+                };
+                Warning::ObserversLackAddress {
+                    service: service.clone(),
+                    from,
+                    nodes: nodes.into_iter().collect(),
+                }
             };
-            Warning::ObserversLackAddress { service: service.clone(), from, nodes: nodes.into_iter().collect() }
-        };
-        lacking.into_iter().filter(|(_, nodes)| !nodes.is_empty()).take(MAX_EXAMINED).map(warning).collect()
+        lacking
+            .into_iter()
+            .filter(|(_, nodes)| !nodes.is_empty())
+            .take(MAX_EXAMINED)
+            .map(warning)
+            .collect()
     }
 
     /// The members that are known to have no such address.
     fn nodes_without(&self, from: &ProbeAddress) -> BTreeSet<NodeName> {
         let lacks = |node: &&NodeRecord| {
-            !from.matches(node.addr.ip()) && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
+            !from.matches(node.addr.ip())
+                && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
         };
         self.state.nodes.values().filter(lacks).map(|node| node.name.clone()).collect()
     }
@@ -298,7 +414,9 @@ impl<'a> WarningInput<'a> {
     /// while it is reachable.
     fn host(&self, group: &VipGroup, address: IpAddr) -> Option<Warning> {
         let registered = self.state.node_at(address).map(|node| &node.name);
-        let has = |name: &&NodeName| self.network(name).is_some_and(|network| network.addresses.contains(&address));
+        let has = |name: &&NodeName| {
+            self.network(name).is_some_and(|network| network.addresses.contains(&address))
+        };
         let node = registered.or_else(|| self.state.nodes.keys().find(has))?;
         Some(Warning::VipIsAHostsAddress { vip: group.name.clone(), address, node: node.clone() })
     }
@@ -308,7 +426,8 @@ impl<'a> WarningInput<'a> {
 /// family.
 fn probe_sources(rules: &RuleSet) -> impl Iterator<Item = (&Service, &RealServer, ProbeAddress)> {
     let services = rules.services.values().map(|service| &**service);
-    let servers = services.flat_map(|service| service.servers.values().map(move |server| (service, server)));
+    let servers =
+        services.flat_map(|service| service.servers.values().map(move |server| (service, server)));
     servers.flat_map(|(service, server)| {
         let probes = service.checks_of(server).filter(|check| check.kind.uses_network());
         probes.map(move |check| {

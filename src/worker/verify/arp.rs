@@ -1,9 +1,9 @@
 //! Compares the hosts that answer for a VIP with its holder.
 
+use crate::neighbours::{holders, owner};
 use lvs_api::verification::Finding;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{Mac, NodeName, VipGroup, VipName, state::ClusterState};
-use crate::neighbours::{holders, owner};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -13,13 +13,28 @@ use std::{
 pub type Replies = BTreeMap<IpAddr, BTreeSet<Mac>>;
 
 /// The groups that this node probes: all that it does not hold.
-pub fn groups_to_probe<'a>(me: &NodeName, state: &'a ClusterState, view: &ClusterView) -> Vec<&'a VipGroup> {
+pub fn groups_to_probe<'a>(
+    me: &NodeName,
+    state: &'a ClusterState,
+    view: &ClusterView,
+) -> Vec<&'a VipGroup> {
     let holders = holders(state, view);
-    state.rules.vips.values().filter(|group| holders.get(&group.name).is_none_or(|holder| holder.node != me)).collect()
+    state
+        .rules
+        .vips
+        .values()
+        .filter(|group| holders.get(&group.name).is_none_or(|holder| holder.node != me))
+        .collect()
 }
 
 /// The findings from the replies for a group's addresses.
-pub fn evaluate(me: &NodeName, state: &ClusterState, view: &ClusterView, group: &VipGroup, replies: &Replies) -> Vec<Finding> {
+pub fn evaluate(
+    me: &NodeName,
+    state: &ClusterState,
+    view: &ClusterView,
+    group: &VipGroup,
+    replies: &Replies,
+) -> Vec<Finding> {
     let holder = holders(state, view).get(&group.name).map(|holder| holder.node.clone());
     let expected: BTreeSet<Mac> = holder
         .iter()
@@ -29,8 +44,12 @@ pub fn evaluate(me: &NodeName, state: &ClusterState, view: &ClusterView, group: 
         .collect();
     let mut findings = Vec::new();
     for (vip, by) in replies {
-        findings.extend(by.difference(&expected).map(|mac| conflict(view, &group.name, *vip, *mac, holder.as_ref())));
-        if let Some(holder) = holder.as_ref().filter(|_| by.is_disjoint(&expected) && by.is_empty()) {
+        findings.extend(
+            by.difference(&expected)
+                .map(|mac| conflict(view, &group.name, *vip, *mac, holder.as_ref())),
+        );
+        if let Some(holder) = holder.as_ref().filter(|_| by.is_disjoint(&expected) && by.is_empty())
+        {
             let what = format!("{vip} is active on {holder}, but {me} gets no reply for it");
             findings.push(Finding::new(
                 holder,
@@ -42,18 +61,31 @@ pub fn evaluate(me: &NodeName, state: &ClusterState, view: &ClusterView, group: 
     findings
 }
 
-fn conflict(view: &ClusterView, group: &VipName, vip: IpAddr, mac: Mac, holder: Option<&NodeName>) -> Finding {
-    let instead = holder.map_or_else(|| format!("VIP group {group} has no active director"), |holder| format!("{holder} is the active director"));
+fn conflict(
+    view: &ClusterView,
+    group: &VipName,
+    vip: IpAddr,
+    mac: Mac,
+    holder: Option<&NodeName>,
+) -> Finding {
+    let instead = holder.map_or_else(
+        || format!("VIP group {group} has no active director"),
+        |holder| format!("{holder} is the active director"),
+    );
     // For IPv6, the kernel does not answer for addresses on `lo`.
     let silence = match vip {
-        IpAddr::V4(_) => "on `lo` it needs arp_ignore = 1 and arp_announce = 2 (`lvs-agent realserver-script`)",
+        IpAddr::V4(_) => {
+            "on `lo` it needs arp_ignore = 1 and arp_announce = 2 (`lvs-agent realserver-script`)"
+        }
         IpAddr::V6(_) => "on `lo` it may stay, but not in `ip -6 neighbour show proxy`",
     };
     match owner(view, mac) {
         Some((node, interface)) => Finding::new(
             node,
             format!("answers for {vip} on {interface} ({mac}), but {instead}"),
-            format!("on {node}, run `ip address | grep {vip}`: {silence}; remove it from any other interface"),
+            format!(
+                "on {node}, run `ip address | grep {vip}`: {silence}; remove it from any other interface"
+            ),
         ),
         None => Finding::new(
             mac,
@@ -69,7 +101,10 @@ fn conflict(view: &ClusterView, group: &VipName, vip: IpAddr, mac: Mac, holder: 
 mod tests {
     use super::*;
     use lvs_cluster::gossip::NodeView;
-    use lvs_model::{Holding, Lan, state::fixture::{cluster, host, name}};
+    use lvs_model::{
+        Holding, Lan,
+        state::fixture::{cluster, host, name},
+    };
 
     fn mac(n: u8) -> Mac {
         Mac([2, 0, 0, 0, 0, n])
@@ -80,7 +115,9 @@ mod tests {
         let (state, mut view) = (cluster(), ClusterView::default());
         for (node, number) in [("d1", 11), ("r1", 21)] {
             let mut peer = NodeView { live: true, ..NodeView::default() };
-            peer.neighbours.lans.insert("eth0".to_owned(), Lan { mac: mac(number), networks: BTreeSet::new() });
+            peer.neighbours
+                .lans
+                .insert("eth0".to_owned(), Lan { mac: mac(number), networks: BTreeSet::new() });
             if node == "d1" {
                 peer.holding.insert(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 });
             }
@@ -96,19 +133,31 @@ mod tests {
         };
         assert_eq!(found(&[11]), [""; 0]);
         assert_eq!(found(&[]), ["d1: 192.0.2.100 is active on d1, but r2 gets no reply for it"]);
-        assert_eq!(found(&[11, 21]), ["r1: answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), but d1 is the active director"]);
+        assert_eq!(
+            found(&[11, 21]),
+            [
+                "r1: answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), but d1 is the active director"
+            ]
+        );
         assert!(found(&[66])[0].starts_with("02:00:00:00:00:42: a non-member answers"));
-        assert_eq!(groups_to_probe(&name("d1"), &state, &view).len() + groups_to_probe(&name("r1"), &state, &view).len(), 1);
+        assert_eq!(
+            groups_to_probe(&name("d1"), &state, &view).len()
+                + groups_to_probe(&name("r1"), &state, &view).len(),
+            1
+        );
     }
 
     #[test]
     fn unheld_vip_must_not_be_answered() {
         let (state, view) = (cluster(), ClusterView::default());
         let group = &state.rules.vips[&name::<VipName>("front")];
-        let found = |by: BTreeSet<Mac>| evaluate(&name("d1"), &state, &view, group, &[(host(100), by)].into());
+        let found = |by: BTreeSet<Mac>| {
+            evaluate(&name("d1"), &state, &view, group, &[(host(100), by)].into())
+        };
         assert_eq!(found(BTreeSet::new()), []);
         let replies = found([mac(66)].into());
-        let what = "a non-member answers for 192.0.2.100, but VIP group front has no active director";
+        let what =
+            "a non-member answers for 192.0.2.100, but VIP group front has no active director";
         assert_eq!(replies.iter().map(|finding| finding.what.as_str()).collect::<Vec<_>>(), [what]);
         for node in ["d1", "r1"] {
             assert_eq!(groups_to_probe(&name(node), &state, &view), [group]);

@@ -34,8 +34,18 @@ mod tests {
         let end = |ip: [u8; 4], port| SocketAddr::new(Ipv4Addr::from(ip).into(), port);
         let connection = |nth: u16| {
             let [high, low] = nth.to_be_bytes();
-            let ends = [end([10, 1, high, low], 1024 + nth), end([10, 0, 0, 100], 80), end([10, 0, 0, 21 + low % 3], 80)];
-            SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 }
+            let ends = [
+                end([10, 1, high, low], 1024 + nth),
+                end([10, 0, 0, 100], 80),
+                end([10, 0, 0, 21 + low % 3], 80),
+            ];
+            SyncedConnection {
+                protocol: Protocol::Tcp,
+                ends,
+                state: 1,
+                is_active: true,
+                expires_s: 900,
+            }
         };
         let connections: Vec<SyncedConnection> = (0..20_000).map(connection).collect();
         let packed = PackedConnections::pack(&connections).unwrap();

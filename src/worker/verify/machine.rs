@@ -3,7 +3,10 @@
 use lvs_api::verification::Finding;
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{kernel::io::address::{InstalledAddress, LOOPBACK}, reconcile::ReconcileReport};
+use lvs_dataplane::{
+    kernel::io::address::{InstalledAddress, LOOPBACK},
+    reconcile::ReconcileReport,
+};
 use lvs_model::{NodeName, VipGroup, host_prefix, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -27,15 +30,30 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
     let Machine { me, state, view, report, .. } = *machine;
     let mut findings = Vec::new();
     if machine.withdrawn {
-        findings.push(Finding::new(me, "the node is withdrawn", format!("`systemctl restart lvs-agent` on {me} puts it back in service")));
+        findings.push(Finding::new(
+            me,
+            "the node is withdrawn",
+            format!("`systemctl restart lvs-agent` on {me} puts it back in service"),
+        ));
         return (1, findings);
     }
     let log = || format!("see `journalctl -u lvs-agent` on {me}");
     findings.extend(
-        report.error.iter().map(|error| Finding::new(me, format!("cannot program the kernel: {error}"), log())),
+        report
+            .error
+            .iter()
+            .map(|error| Finding::new(me, format!("cannot program the kernel: {error}"), log())),
     );
-    for (vip, why) in report.vips_ready.iter().filter_map(|(vip, readiness)| Some((vip, readiness.as_ref().err()?))) {
-        findings.push(Finding::new(me, format!("not ready to serve VIP group {vip}: {why}"), log()));
+    for (vip, why) in report
+        .vips_ready
+        .iter()
+        .filter_map(|(vip, readiness)| Some((vip, readiness.as_ref().err()?)))
+    {
+        findings.push(Finding::new(
+            me,
+            format!("not ready to serve VIP group {vip}: {why}"),
+            log(),
+        ));
     }
     for drift in report.recent_drift.iter().filter(|drift| machine.now < drift.last + RECENT) {
         let ago = (machine.now - drift.last).as_secs();
@@ -49,16 +67,24 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
             "find that program, for example a cron job, keepalived or a network manager, and stop it",
         ));
     }
-    let groups: BTreeMap<IpAddr, &VipGroup> =
-        state.rules.vips.values().flat_map(|group| group.addresses.iter().map(move |vip| (*vip, group))).collect();
+    let groups: BTreeMap<IpAddr, &VipGroup> = state
+        .rules
+        .vips
+        .values()
+        .flat_map(|group| group.addresses.iter().map(move |vip| (*vip, group)))
+        .collect();
     for (vip, group) in &groups {
         let holds = view.holds(me, &group.name);
-        let here: Vec<&InstalledAddress> = machine.addresses.iter().filter(|found| found.address == *vip).collect();
+        let here: Vec<&InstalledAddress> =
+            machine.addresses.iter().filter(|found| found.address == *vip).collect();
         findings.extend(here.iter().filter_map(|found| misplaced(me, found, holds)));
         if holds && here.iter().all(|found| found.interface == LOOPBACK) {
             findings.push(Finding::new(
                 me,
-                format!("active for VIP group {}, but {vip} is on none of its interfaces", group.name),
+                format!(
+                    "active for VIP group {}, but {vip} is on none of its interfaces",
+                    group.name
+                ),
                 log(),
             ));
         }
@@ -70,8 +96,14 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
     let InstalledAddress { interface, address, prefix, valid_lft, .. } = found;
     let remove = format!("`ip address delete {address}/{prefix} dev {interface}` on {me}");
     if !found.is_host() {
-        let what = format!("{address} is on {interface} as /{prefix}, which makes that whole network local");
-        return Some(Finding::new(me, what, format!("{remove}: the agent adds it as /{}", host_prefix(address))));
+        let what = format!(
+            "{address} is on {interface} as /{prefix}, which makes that whole network local"
+        );
+        return Some(Finding::new(
+            me,
+            what,
+            format!("{remove}: the agent adds it as /{}", host_prefix(address)),
+        ));
     }
     // An address with a lifetime is the guard's own, from a recent handover.
     (interface != LOOPBACK && !holds && valid_lft.is_none()).then(|| {
@@ -87,18 +119,45 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
 mod tests {
     use super::*;
     use lvs_cluster::gossip::NodeView;
-    use lvs_model::{Holding, state::fixture::{cluster, host, name}};
     use lvs_dataplane::reconcile::Drift;
+    use lvs_model::{
+        Holding,
+        state::fixture::{cluster, host, name},
+    };
 
     fn on(interface: &str, prefix: u8) -> InstalledAddress {
-        InstalledAddress { interface: interface.to_owned(), index: 2, address: host(100), prefix, proto: None, valid_lft: None }
+        InstalledAddress {
+            interface: interface.to_owned(),
+            index: 2,
+            address: host(100),
+            prefix,
+            proto: None,
+            valid_lft: None,
+        }
     }
 
-    fn found(holds: bool, addresses: &[InstalledAddress], report: &ReconcileReport, now: BootInstant) -> Vec<String> {
+    fn found(
+        holds: bool,
+        addresses: &[InstalledAddress],
+        report: &ReconcileReport,
+        now: BootInstant,
+    ) -> Vec<String> {
         let (state, mut view, me) = (cluster(), ClusterView::default(), name::<NodeName>("d1"));
-        let holding = if holds { Holding::Held { epoch: 1, since_unix_ms: 0 } } else { Holding::NotHeld };
-        view.nodes.insert(me.clone(), NodeView { holding: [(name("front"), holding)].into(), ..NodeView::default() });
-        let machine = Machine { me: &me, state: &state, view: &view, report, addresses, withdrawn: false, now };
+        let holding =
+            if holds { Holding::Held { epoch: 1, since_unix_ms: 0 } } else { Holding::NotHeld };
+        view.nodes.insert(
+            me.clone(),
+            NodeView { holding: [(name("front"), holding)].into(), ..NodeView::default() },
+        );
+        let machine = Machine {
+            me: &me,
+            state: &state,
+            view: &view,
+            report,
+            addresses,
+            withdrawn: false,
+            now,
+        };
         evaluate(&machine).1.into_iter().map(|finding| finding.what).collect()
     }
 
@@ -107,19 +166,37 @@ mod tests {
         let (report, now) = (ReconcileReport::default(), BootInstant::default());
         assert_eq!(found(true, &[on("eth0", 32)], &report, now), [""; 0]);
         assert_eq!(found(false, &[on("lo", 32)], &report, now), [""; 0]);
-        assert!(found(true, &[on("lo", 32)], &report, now)[0].ends_with("is on none of its interfaces"));
-        assert_eq!(found(false, &[on("eth0", 32)], &report, now), ["192.0.2.100 is on eth0, but this node is not its active director"]);
+        assert!(
+            found(true, &[on("lo", 32)], &report, now)[0].ends_with("is on none of its interfaces")
+        );
+        assert_eq!(
+            found(false, &[on("eth0", 32)], &report, now),
+            ["192.0.2.100 is on eth0, but this node is not its active director"]
+        );
         let handed_over = InstalledAddress { valid_lft: Some(3), ..on("eth0", 32) };
         assert_eq!(found(false, &[handed_over], &report, now), [""; 0]);
-        assert!(found(false, &[on("lo", 24)], &report, now)[0].starts_with("192.0.2.100 is on lo as /24"));
+        assert!(
+            found(false, &[on("lo", 24)], &report, now)[0]
+                .starts_with("192.0.2.100 is on lo as /24")
+        );
     }
 
     #[test]
     fn only_recent_drift_is_reported() {
-        let drift = Drift { step: "add x".to_owned(), found: "nothing".to_owned(), times: 3, last: BootInstant::default() };
+        let drift = Drift {
+            step: "add x".to_owned(),
+            found: "nothing".to_owned(),
+            times: 3,
+            last: BootInstant::default(),
+        };
         let report = ReconcileReport { recent_drift: vec![drift], ..ReconcileReport::default() };
         let reported = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
-        assert_eq!(reported, ["another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"]);
+        assert_eq!(
+            reported,
+            [
+                "another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"
+            ]
+        );
         assert_eq!(found(false, &[], &report, BootInstant::from_boot(RECENT)), [""; 0]);
     }
 }

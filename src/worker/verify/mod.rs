@@ -24,10 +24,10 @@ pub use tables_task::examine_tables;
 pub use task::{VerifyInput, examine};
 
 use lvs_api::verification::Examined;
-use lvs_events::{EventQuery, ProgressByReceiver};
+use lvs_cluster::rpc::{Method, Rpc};
 use lvs_dataplane::kernel::{IpvsState, Listing, WantedConnections};
+use lvs_events::{EventQuery, ProgressByReceiver};
 use lvs_model::{Event, VipName};
-use lvs_cluster::rpc::{Rpc, Method};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -57,9 +57,11 @@ impl MachineQuery {
     pub const fn is_for_directors(self) -> bool {
         match self {
             MachineQuery::Ipvs | MachineQuery::IpvsState(_) | MachineQuery::OpenConnections => true,
-            MachineQuery::Verify | MachineQuery::Causes | MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) | MachineQuery::Connections => {
-                false
-            }
+            MachineQuery::Verify
+            | MachineQuery::Causes
+            | MachineQuery::Events(_)
+            | MachineQuery::EventsAsJson(_)
+            | MachineQuery::Connections => false,
         }
     }
 }
@@ -87,11 +89,19 @@ const UNEXPECTED_RESPONSE: &str = "unexpected response";
 /// Accessors for each kind of response. They fail on any other kind.
 impl MachineResponse {
     pub fn examined(self) -> Result<Examined, String> {
-        if let Self::Examined(examined) = self { Ok(examined) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
+        if let Self::Examined(examined) = self {
+            Ok(examined)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
     }
 
     pub fn causes(self) -> Result<Causes, String> {
-        if let Self::Causes(causes) = self { Ok(causes) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
+        if let Self::Causes(causes) = self {
+            Ok(causes)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
     }
 
     pub fn ipvs(self) -> Result<Option<Listing>, String> {
@@ -102,23 +112,36 @@ impl MachineResponse {
         match self {
             Self::Events(events, handed_over) => Ok((events, handed_over)),
             // Skips the kinds of later releases.
-            Self::EventsAsJson(events, handed_over) => {
-                Ok((events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(), handed_over))
-            }
+            Self::EventsAsJson(events, handed_over) => Ok((
+                events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(),
+                handed_over,
+            )),
             _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
     pub fn connections(self) -> Result<PackedConnections, String> {
-        if let Self::Connections(packed) = self { Ok(packed) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
+        if let Self::Connections(packed) = self {
+            Ok(packed)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
     }
 
     pub fn open_connections(self) -> Result<BTreeMap<VipName, OpenConnections>, String> {
-        if let Self::OpenConnections(open) = self { Ok(open) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
+        if let Self::OpenConnections(open) = self {
+            Ok(open)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
     }
 
     pub fn ipvs_state(self) -> Result<IpvsState, String> {
-        if let Self::IpvsState(state) = self { Ok(state) } else { Err(UNEXPECTED_RESPONSE.to_owned()) }
+        if let Self::IpvsState(state) = self {
+            Ok(state)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
     }
 }
 
@@ -138,11 +161,17 @@ mod tests {
         let conflict = Finding::new("02:00:00:00:00:66", "answers for 192.0.2.100", "take it off");
         let saw = || Ok(Examined { checks: 3, findings: vec![conflict.clone()], left_out: 7 });
         let silent = Err("connection refused".to_owned());
-        let found = Verification::merge([(name("d1"), saw()), (name("d2"), saw()), (name("r1"), silent)], &name("d1"));
+        let found = Verification::merge(
+            [(name("d1"), saw()), (name("d2"), saw()), (name("r1"), silent)],
+            &name("d1"),
+        );
         assert_eq!(found.looked, [(name("d1"), 3), (name("d2"), 3)].into());
         assert_eq!(found.left_out, [(name("d1"), 7), (name("d2"), 7)].into());
         assert_eq!(found.problems[0].seen_by, [name("d1"), name("d2")].into());
-        assert_eq!((found.problems[1].finding.on.as_str(), &found.problems[1].seen_by), ("r1", &[name("d1")].into()));
+        assert_eq!(
+            (found.problems[1].finding.on.as_str(), &found.problems[1].seen_by),
+            ("r1", &[name("d1")].into())
+        );
     }
 
     #[test]

@@ -39,7 +39,11 @@ impl OpenConnections {
             return Some(0);
         }
         // A partial sample says nothing about hashes above its last.
-        let last = if count(other.sample.len()) == other.open { u64::MAX } else { *other.sample.last()? };
+        let last = if count(other.sample.len()) == other.open {
+            u64::MAX
+        } else {
+            *other.sample.last()?
+        };
         let compared = self.sample.range(..=last);
         let known = compared.clone().filter(|number| other.sample.contains(*number)).count();
         (self.open * count(known)).checked_div(count(compared.count()))
@@ -57,8 +61,9 @@ pub struct OpenCount {
 
 impl OpenCount {
     pub fn new(vips: &BTreeMap<VipName, VipGroup>) -> Self {
-        let addresses =
-            |group: &VipGroup| group.addresses.iter().map(|address| (*address, group.name.clone())).collect::<Vec<_>>();
+        let addresses = |group: &VipGroup| {
+            group.addresses.iter().map(|address| (*address, group.name.clone())).collect::<Vec<_>>()
+        };
         Self {
             group_of: vips.values().flat_map(addresses).collect(),
             groups: vips.keys().map(|group| (group.clone(), OpenConnections::default())).collect(),
@@ -102,7 +107,8 @@ mod tests {
         let mut count = OpenCount::new(&[(name("web"), vip("web", 100))].into());
         for port in ports {
             for service in ["C0000264", "C0000265"] {
-                let line = format!("TCP 0A000009 {port:04X} {service} 0050 0A000015 0050 {state} 900");
+                let line =
+                    format!("TCP 0A000009 {port:04X} {service} 0050 0A000015 0050 {state} 900");
                 count.add(&line.parse().unwrap());
             }
         }
@@ -113,7 +119,10 @@ mod tests {
     fn small_tables_are_compared_exactly() {
         let here = counted(1000..1820, "ESTABLISHED");
         assert_eq!((here.open, here.opening), (820, 0), "connections to another VIP are ignored");
-        assert_eq!(here.known_by(&counted((900..1500).chain(1502..1900), "ESTABLISHED")), Some(818));
+        assert_eq!(
+            here.known_by(&counted((900..1500).chain(1502..1900), "ESTABLISHED")),
+            Some(818)
+        );
         assert_eq!(here.known_by(&OpenConnections::default()), Some(0));
         assert_eq!(OpenConnections::default().known_by(&here), Some(0));
     }
@@ -133,6 +142,9 @@ mod tests {
             let counted = counted([1000, 1001, 0], state);
             (counted.open, counted.opening)
         };
-        assert_eq!(["SYN_RECV", "C-ECHOED", "FIN_WAIT", "ESTABLISHED"].map(counts), [(0, 2), (0, 2), (0, 0), (2, 0)]);
+        assert_eq!(
+            ["SYN_RECV", "C-ECHOED", "FIN_WAIT", "ESTABLISHED"].map(counts),
+            [(0, 2), (0, 2), (0, 0), (2, 0)]
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! Selects the real servers that a director probes for a VIP, and interprets the results.
 
 use lvs_api::verification::Finding;
-use lvs_health::path_probe::{probe_destinations, describe_path, packets::ProbeDestination};
-use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
 use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
+use lvs_health::path_probe::{describe_path, packets::ProbeDestination, probe_destinations};
+use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Maximum servers probed across all services, so that the replies arrive within a second.
@@ -44,13 +44,22 @@ pub enum PathResult {
 /// The paths to all servers that get traffic, or would if they were up, and the number of servers
 /// skipped. NAT paths are probed only where this node `holds` the VIP, since responses return only
 /// to the holder.
-pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&VipName) -> bool) -> (Vec<Path>, usize) {
-    let present: BTreeMap<_, _> = report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
+pub fn paths(
+    state: &ClusterState,
+    report: &ReconcileReport,
+    holds: impl Fn(&VipName) -> bool,
+) -> (Vec<Path>, usize) {
+    let present: BTreeMap<_, _> =
+        report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
     let (mut paths, mut skipped) = (Vec::new(), 0);
     for (target, service, server) in state.rules.targets() {
         let is_down = match present.get(&target) {
             Some(Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. }) => false,
-            Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_))) if server.forward.needs_vip() => true,
+            Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_)))
+                if server.forward.needs_vip() =>
+            {
+                true
+            }
             Some(Presence::Out(_)) | None => continue,
         };
         let mut to = probe_destinations(state, service, server);
@@ -65,8 +74,10 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
             skipped += 1;
             continue;
         }
-        let on =
-            state.node_of(server).map_or_else(|| format!("{} ({})", server.name, server.address), |node| node.name.to_string());
+        let on = state.node_of(server).map_or_else(
+            || format!("{} ({})", server.name, server.address),
+            |node| node.name.to_string(),
+        );
         let path = |to| Path {
             on: on.clone(),
             server: server.address,
@@ -92,7 +103,9 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
         PathResult::Accepted => return None,
         PathResult::Refused => (
             format!("refuses connections to {to}"),
-            format!("make the server listen on all addresses, or also on {vip}: check `ss -ltn` on {on}"),
+            format!(
+                "make the server listen on all addresses, or also on {vip}: check `ss -ltn` on {on}"
+            ),
         ),
         PathResult::NoReply if *method == ForwardMethod::Nat => {
             let route = match is_agentless {
@@ -103,9 +116,15 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
                     "the agent must be running, no `ip rule` before 7400 may capture the responses, `nft -t list ruleset` must show lvs-agent-reply"
                 }
             };
-            let dropped = if matches!(to, ProbeDestination::Echo(_)) { "echo requests" } else { "the responses" };
+            let dropped = if matches!(to, ProbeDestination::Echo(_)) {
+                "echo requests"
+            } else {
+                "the responses"
+            };
             (
-                format!("responses from {to} to clients in other networks do not return through the director"),
+                format!(
+                    "responses from {to} to clients in other networks do not return through the director"
+                ),
                 format!("on {on}: {route}, and no firewall may drop {dropped}"),
             )
         }
@@ -128,7 +147,9 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
             ),
         ),
         PathResult::NoNeighbour => (
-            format!("{server} does not resolve on the network of {me}: direct routing cannot cross routers"),
+            format!(
+                "{server} does not resolve on the network of {me}: direct routing cannot cross routers"
+            ),
             "connect it to the directors' network, or use forward = \"tun\"".to_owned(),
         ),
         PathResult::NotSent(why) => {
@@ -145,8 +166,11 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Listener, Ports, Protocol, RealServer, ServiceName, Weight, state::fixture::{cluster, host, name, target}};
     use lvs_dataplane::reconcile::Decision;
+    use lvs_model::{
+        Listener, Ports, Protocol, RealServer, ServiceName, Weight,
+        state::fixture::{cluster, host, name, target},
+    };
 
     #[test]
     fn servers_in_rotation_are_probed_and_silence_reported() {
@@ -158,20 +182,42 @@ mod tests {
             remarks: "".into(),
             slow_start: None,
         };
-        let decisions = [decision("r1", Presence::In { weight: Weight(1) }), decision("r2", Presence::Out(OutReason::NoVerdict))];
-        let report = ReconcileReport { decisions: decisions.into_iter().collect(), ..ReconcileReport::default() };
+        let decisions = [
+            decision("r1", Presence::In { weight: Weight(1) }),
+            decision("r2", Presence::Out(OutReason::NoVerdict)),
+        ];
+        let report = ReconcileReport {
+            decisions: decisions.into_iter().collect(),
+            ..ReconcileReport::default()
+        };
         let (paths, skipped) = paths(&state, &report, |_| true);
         assert_eq!(skipped, 0);
-        let listed: Vec<String> = paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
+        let listed: Vec<String> =
+            paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
         assert_eq!(listed, ["r1 192.0.2.21 192.0.2.100:80"]);
         let me = name("d1");
         assert_eq!(evaluate(&me, &paths[0], &PathResult::Accepted), None);
         let found = evaluate(&me, &paths[0], &PathResult::NoReply).unwrap();
-        assert_eq!(found.what, "does not answer packets for 192.0.2.100:80 forwarded by direct routing");
-        assert_eq!(evaluate(&me, &paths[0], &PathResult::NotSent("x".to_owned())).unwrap().on, "d1");
+        assert_eq!(
+            found.what,
+            "does not answer packets for 192.0.2.100:80 forwarded by direct routing"
+        );
+        assert_eq!(
+            evaluate(&me, &paths[0], &PathResult::NotSent("x".to_owned())).unwrap().on,
+            "d1"
+        );
         let down = Path { is_down: true, ..paths[0].clone() };
-        assert!(evaluate(&me, &down, &PathResult::NoReply).is_some(), "the missing VIP is why it is down");
-        assert_eq!((evaluate(&me, &down, &PathResult::Refused), evaluate(&me, &down, &PathResult::NoNeighbour)), (None, None));
+        assert!(
+            evaluate(&me, &down, &PathResult::NoReply).is_some(),
+            "the missing VIP is why it is down"
+        );
+        assert_eq!(
+            (
+                evaluate(&me, &down, &PathResult::Refused),
+                evaluate(&me, &down, &PathResult::NoNeighbour)
+            ),
+            (None, None)
+        );
     }
 
     #[test]
@@ -199,7 +245,8 @@ mod tests {
         );
         let silent = evaluate(&name("d1"), &found[0], &PathResult::NoReply).unwrap();
         assert!(
-            silent.what.contains("do not return through the director") && silent.fix.ends_with("echo requests"),
+            silent.what.contains("do not return through the director")
+                && silent.fix.ends_with("echo requests"),
             "{silent:?}"
         );
         assert_eq!(paths(&state, &report, |_| false).0, [], "only the holder sees the responses");
@@ -224,10 +271,14 @@ mod tests {
             slow_start: None,
         };
         let decisions = servers.iter().map(decision).collect();
-        let (paths, skipped) = paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
+        let (paths, skipped) =
+            paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
         assert_eq!((paths.len(), skipped), (MAX_PATHS, servers.len() - MAX_PATHS));
         assert_eq!(paths[0].to.to_string(), "192.0.2.100");
         let found = evaluate(&name("d1"), &paths[0], &PathResult::NoReply).unwrap();
-        assert_eq!(found.what, "does not answer an echo request to 192.0.2.100 sent by direct routing");
+        assert_eq!(
+            found.what,
+            "does not answer an echo request to 192.0.2.100 sent by direct routing"
+        );
     }
 }

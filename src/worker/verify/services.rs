@@ -1,34 +1,54 @@
 //! Evaluates services as clients see them: probes through their VIPs, and pools without a healthy
 //! server.
 
+use crate::vip_probe::{
+    Conclusion, Doubt, Outcome, Outcomes, ProbeMode, Probed, Rosters, Unprobed, healthy_servers,
+};
 use lvs_api::verification::{Finding, Problem, Verification};
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, Layer, state::ClusterState};
-use crate::vip_probe::{Conclusion, Doubt, ProbeMode, Outcome, Outcomes, Probed, Rosters, Unprobed, healthy_servers};
+use lvs_model::{Layer, NodeName, state::ClusterState};
 
 /// Maximum services named for each kind of result.
 const NAMED: usize = 100;
 
 /// The findings of one prober.
-pub fn evaluate_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, probed: &[Probed]) -> Vec<Finding> {
+pub fn evaluate_probes(
+    me: &NodeName,
+    state: &ClusterState,
+    view: &ClusterView,
+    probed: &[Probed],
+) -> Vec<Finding> {
     let rosters = Rosters::of(&state.rules);
     let outcomes = Outcomes::new(state, view, &rosters);
     let finding = |Probed { service, holder, conclusion, .. }: &Probed| {
-        let (Conclusion::Failed(failure) | Conclusion::Inconclusive(failure)) = conclusion.as_ref()? else { return None };
-        if matches!(outcomes.of(state.rules.services.get(service)?), Outcome::Doubtful(_, Doubt::ClientsServed)) {
+        let (Conclusion::Failed(failure) | Conclusion::Inconclusive(failure)) =
+            conclusion.as_ref()?
+        else {
+            return None;
+        };
+        if matches!(
+            outcomes.of(state.rules.services.get(service)?),
+            Outcome::Doubtful(_, Doubt::ClientsServed)
+        ) {
             return None;
         }
         let or_off = "if clients are served, set `vip_probe = false` for the service";
         Some(match failure.layer {
             Some(Layer::Forwarding) => Finding::new(
                 holder,
-                format!("service {service} fails through its VIP although its servers are healthy ({failure})"),
+                format!(
+                    "service {service} fails through its VIP although its servers are healthy ({failure})"
+                ),
                 format!("check the firewall and routes of {holder} and of the servers; {or_off}"),
             ),
             Some(Layer::Response) => Finding::new(
                 holder,
-                format!("service {service} accepts connections through its VIP, but fails its check there ({failure})"),
-                format!("check the MTU on the path, and how the servers handle requests for the VIP; {or_off}"),
+                format!(
+                    "service {service} accepts connections through its VIP, but fails its check there ({failure})"
+                ),
+                format!(
+                    "check the MTU on the path, and how the servers handle requests for the VIP; {or_off}"
+                ),
             ),
             Some(Layer::Servers) | None => Finding::new(
                 format!("service {service}"),
@@ -38,7 +58,8 @@ pub fn evaluate_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, 
         })
     };
     let mut findings: Vec<Finding> = probed.iter().filter_map(finding).take(NAMED).collect();
-    let unfinished: Vec<&Probed> = probed.iter().filter(|probed| probed.conclusion.is_none()).collect();
+    let unfinished: Vec<&Probed> =
+        probed.iter().filter(|probed| probed.conclusion.is_none()).collect();
     if let Some(Probed { service, address, .. }) = unfinished.first() {
         findings.push(Finding::new(
             me,
@@ -53,12 +74,22 @@ pub fn evaluate_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, 
 }
 
 /// Adds the services without a healthy server, and lists those that no node could probe.
-pub fn with_services(mut verification: Verification, requester: &NodeName, state: &ClusterState, view: &ClusterView) -> Verification {
+pub fn with_services(
+    mut verification: Verification,
+    requester: &NodeName,
+    state: &ClusterState,
+    view: &ClusterView,
+) -> Verification {
     let services = || state.rules.services.values();
-    for service in services().filter(|service| healthy_servers(state, view, service).is_empty()).take(NAMED) {
+    for service in
+        services().filter(|service| healthy_servers(state, view, service).is_empty()).take(NAMED)
+    {
         let fix = format!("see `lvs-agent status --service {}`", service.name);
-        let finding =
-            Finding::new(format!("service {}", service.name), "no healthy server accepts new connections", fix);
+        let finding = Finding::new(
+            format!("service {}", service.name),
+            "no healthy server accepts new connections",
+            fix,
+        );
         verification.problems.push(Problem { finding, seen_by: [requester.clone()].into() });
     }
     let rosters = Rosters::of(&state.rules);
@@ -82,8 +113,14 @@ pub fn with_services(mut verification: Verification, requester: &NodeName, state
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{ProbeObstacle, state::{Verdict, fixture::{host, name, service}}};
     use crate::vip_probe::fixture::{failure, healthy};
+    use lvs_model::{
+        ProbeObstacle,
+        state::{
+            Verdict,
+            fixture::{host, name, service},
+        },
+    };
 
     #[test]
     fn empty_pool_is_a_problem_even_if_unprobed() {
@@ -102,13 +139,21 @@ mod tests {
     fn failed_and_unfinished_probes_are_findings() {
         let (state, view) = healthy();
         let blamed = |conclusion| {
-            let probed = Probed { service: name("http"), address: (host(100), 80).into(), holder: name("d1"), conclusion };
+            let probed = Probed {
+                service: name("http"),
+                address: (host(100), 80).into(),
+                holder: name("d1"),
+                conclusion,
+            };
             evaluate_probes(&name("d2"), &state, &view, &[probed]).pop().map(|finding| finding.on)
         };
         assert_eq!(blamed(Some(Conclusion::Passed)), None);
         assert_eq!(blamed(Some(Conclusion::Unable(ProbeObstacle::NoRoute))), None);
         assert_eq!(blamed(Some(Conclusion::Failed(failure(Layer::Forwarding)))).unwrap(), "d1");
-        assert_eq!(blamed(Some(Conclusion::Failed(failure(Layer::Servers)))).unwrap(), "service http");
+        assert_eq!(
+            blamed(Some(Conclusion::Failed(failure(Layer::Servers)))).unwrap(),
+            "service http"
+        );
         assert_eq!(blamed(None).unwrap(), "d2");
     }
 }

@@ -7,7 +7,10 @@
 
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::{Connection, Counters, Timeouts};
-use lvs_model::{Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName, state::ClusterState};
+use lvs_model::{
+    Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName,
+    state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -72,12 +75,19 @@ pub fn stalls(
 ) -> Vec<Stall> {
     let services = ServicesByAddress::new(state, held);
     // Probes through the VIP come from members, and may pass where clients fail.
-    let further = view.nodes.values().filter_map(|node| node.network.as_ref()).flat_map(|network| &network.addresses);
-    let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
+    let further = view
+        .nodes
+        .values()
+        .filter_map(|node| node.network.as_ref())
+        .flat_map(|network| &network.addresses);
+    let members: BTreeSet<IpAddr> =
+        state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
     let mut by_service = BTreeMap::<&ServiceName, IdleTimes>::new();
     for connection in sample.iter().filter(|connection| connection.protocol == "TCP") {
         let [client, vip, _] = connection.ends;
-        let (Some(service), Some(idle)) = (services.at(vip), idle_s(connection, timeouts)) else { continue };
+        let (Some(service), Some(idle)) = (services.at(vip), idle_s(connection, timeouts)) else {
+            continue;
+        };
         if members.contains(&client.ip()) {
             continue;
         }
@@ -85,14 +95,26 @@ pub fn stalls(
         match connection.state.as_str() {
             // A handshake that is under way has been idle for less than a second.
             "SYN_RECV" => times.stuck.extend((1..=WINDOW_S).contains(&idle).then_some(idle)),
-            _ => times.newest_completed = Some(times.newest_completed.map_or(idle, |newest| newest.min(idle))),
+            _ => {
+                times.newest_completed =
+                    Some(times.newest_completed.map_or(idle, |newest| newest.min(idle)))
+            }
         }
     }
     let is_stalled = |times: &IdleTimes| {
-        let stuck = || times.stuck.iter().filter(|idle| times.newest_completed.is_none_or(|newest| **idle < newest));
+        let stuck = || {
+            times
+                .stuck
+                .iter()
+                .filter(|idle| times.newest_completed.is_none_or(|newest| **idle < newest))
+        };
         stuck().count() >= STUCK && stuck().any(|idle| *idle <= RECENT_S)
     };
-    by_service.into_iter().filter(|(_, times)| is_stalled(times)).map(|(service, _)| Stall(service.clone())).collect()
+    by_service
+        .into_iter()
+        .filter(|(_, times)| is_stalled(times))
+        .map(|(service, _)| Stall(service.clone()))
+        .collect()
 }
 
 /// Whole seconds since an entry's last packet (`tcp_timeouts` in `ip_vs_proto_tcp.c`). `None` for
@@ -117,7 +139,11 @@ impl<'a> ServicesByAddress<'a> {
     fn new(state: &'a ClusterState, held: &BTreeSet<VipName>) -> Self {
         let mut services = BTreeMap::<IpAddr, Vec<&Service>>::new();
         for service in state.rules.services.values().filter(|service| held.contains(&service.vip)) {
-            state.rules.addresses_of(service).into_iter().for_each(|address| services.entry(address).or_default().push(service));
+            state
+                .rules
+                .addresses_of(service)
+                .into_iter()
+                .for_each(|address| services.entry(address).or_default().push(service));
         }
         Self(services)
     }
@@ -130,7 +156,9 @@ impl<'a> ServicesByAddress<'a> {
         };
         // Scanners leave stuck handshakes on the closed ports of a service that takes all ports, but
         // its clients' completed connections count against them.
-        let by_mark = || services.iter().copied().find(|service| matches!(service.listener, Listener::Mark(_)));
+        let by_mark = || {
+            services.iter().copied().find(|service| matches!(service.listener, Listener::Mark(_)))
+        };
         on_port(vip.port()).or_else(by_mark).or_else(|| on_port(0))
     }
 }
@@ -139,7 +167,10 @@ impl<'a> ServicesByAddress<'a> {
 mod tests {
     use super::*;
     use lvs_cluster::gossip::NodeView;
-    use lvs_model::{NodeNetwork, state::fixture::{cluster, name}};
+    use lvs_model::{
+        NodeNetwork,
+        state::fixture::{cluster, name},
+    };
 
     const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
 
@@ -147,12 +178,20 @@ mod tests {
     fn found(idle: u32, other: Option<(bool, &str, u32)>) -> usize {
         let state = cluster();
         let service = &state.rules.services[&name("http")];
-        let vip = SocketAddr::new(state.rules.addresses_of(service).into_iter().next().unwrap(), 80);
+        let vip =
+            SocketAddr::new(state.rules.addresses_of(service).into_iter().next().unwrap(), 80);
         let second_address: IpAddr = "2001:db8::12".parse().unwrap();
-        let network = Some(NodeNetwork { addresses: [second_address].into(), ..NodeNetwork::default() });
-        let view = ClusterView { nodes: [(name("d2"), NodeView { network, ..NodeView::default() })].into() };
+        let network =
+            Some(NodeNetwork { addresses: [second_address].into(), ..NodeNetwork::default() });
+        let view = ClusterView {
+            nodes: [(name("d2"), NodeView { network, ..NodeView::default() })].into(),
+        };
         let entry = |(is_member, tcp_state, expires_s): (bool, &str, u32)| {
-            let client = if is_member { SocketAddr::new(second_address, 4000) } else { "203.0.113.9:4000".parse().unwrap() };
+            let client = if is_member {
+                SocketAddr::new(second_address, 4000)
+            } else {
+                "203.0.113.9:4000".parse().unwrap()
+            };
             Connection {
                 protocol: "TCP".to_owned(),
                 expires_s,
@@ -161,7 +200,8 @@ mod tests {
                 engine: None,
             }
         };
-        let sample: Vec<_> = [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry).collect();
+        let sample: Vec<_> =
+            [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry).collect();
         stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
     }
 
@@ -182,7 +222,10 @@ mod tests {
     #[test]
     fn counters_of_real_requests_need_no_sample() {
         let after = |connections, in_packets, in_bytes| {
-            may_stall(&Counters::default(), &Counters { connections, in_packets, in_bytes, ..Counters::default() })
+            may_stall(
+                &Counters::default(),
+                &Counters { connections, in_packets, in_bytes, ..Counters::default() },
+            )
         };
         assert!(after(10, 10, 600) && after(10, 70, 5600));
         assert!(!after(0, 0, 0) && !after(10, 60, 9000) && !after(10, 5000, 260_000));

@@ -2,7 +2,10 @@
 
 use lvs_api::verification::Finding;
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_dataplane::{kernel::io::Ipvs, reconcile::{ReconcileReport, differences}};
+use lvs_dataplane::{
+    kernel::io::Ipvs,
+    reconcile::{ReconcileReport, differences},
+};
 use lvs_model::{NodeName, state::ClusterState};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
@@ -28,8 +31,14 @@ pub async fn examine_tables(
     let read_once = || async {
         let (state, report) = (state.borrow().clone(), report.borrow().clone());
         match timeout(READ_TIMEOUT, read(state, report)).await {
-            Ok(read) => read.map_err(|why| Finding::new(me, format!("cannot read the IPVS tables: {why}"), log())),
-            Err(_) => Err(Finding::new(me, format!("cannot read the IPVS tables within {READ_TIMEOUT:?}"), log())),
+            Ok(read) => read.map_err(|why| {
+                Finding::new(me, format!("cannot read the IPVS tables: {why}"), log())
+            }),
+            Err(_) => Err(Finding::new(
+                me,
+                format!("cannot read the IPVS tables within {READ_TIMEOUT:?}"),
+                log(),
+            )),
         }
     };
     let both = async {
@@ -48,19 +57,26 @@ pub async fn examine_tables(
     let more = wrong.len().saturating_sub(NAMED);
     let more = (more > 0).then(|| format!("{more} more differences"));
     let fix = format!("find the program that changes the IPVS tables on {me}, or {}", log());
-    let finding = |what: String| Finding::new(me, format!("IPVS differs from the configuration: {what}"), fix.clone());
+    let finding = |what: String| {
+        Finding::new(me, format!("IPVS differs from the configuration: {what}"), fix.clone())
+    };
     wrong.into_iter().take(NAMED).chain(more).map(finding).collect()
 }
 
 /// Reads the differences. Parsing and comparing run off the worker's only thread.
-async fn read(state: Arc<ClusterState>, report: ReconcileReport) -> Result<BTreeSet<String>, String> {
+async fn read(
+    state: Arc<ClusterState>,
+    report: ReconcileReport,
+) -> Result<BTreeSet<String>, String> {
     // Until the revision is applied, the reconciler reports its own errors.
     if report.applied_revision != state.revision {
         return Ok(BTreeSet::new());
     }
     let runtime = Handle::current();
     let compare = move || {
-        let table = runtime.block_on(async { Ipvs::default().list().await }).map_err(|error| with_sources(&error))?;
+        let table = runtime
+            .block_on(async { Ipvs::default().list().await })
+            .map_err(|error| with_sources(&error))?;
         Ok(table.map(|table| differences(&state, &report.decisions, &table)).unwrap_or_default())
     };
     blocking(compare).await

@@ -1,12 +1,22 @@
 //! Runs one node's checks: itself, its neighbours and, on a director, the paths to real servers.
 
+use super::{
+    arp, io,
+    machine::{self, Machine},
+    paths,
+};
 use lvs_api::verification::{Examined, Finding};
-use super::{arp, io, machine::{self, Machine}, paths};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::arp_probe;
-use lvs_dataplane::{kernel::io::{address::{Addresses, InstalledAddress}, is_unresolvable}, reconcile::ReconcileReport};
+use lvs_dataplane::{
+    kernel::io::{
+        address::{Addresses, InstalledAddress},
+        is_unresolvable,
+    },
+    reconcile::ReconcileReport,
+};
 use lvs_model::{NodeName, VipGroup, state::ClusterState};
+use lvs_vip::guard::arp_probe;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -29,11 +39,15 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
         Ok(addresses) => addresses.list().await,
         Err(error) => Err(error),
     };
-    let vips: BTreeSet<IpAddr> = state.rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
+    let vips: BTreeSet<IpAddr> =
+        state.rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
     // Keep other addresses on such interfaces: they may be this machine's only probe sources.
-    let is_silent_vip = |found: &InstalledAddress| vips.contains(&found.address) && is_unresolvable(found);
+    let is_silent_vip =
+        |found: &InstalledAddress| vips.contains(&found.address) && is_unresolvable(found);
     let addresses = match addresses {
-        Ok(addresses) => addresses.into_iter().filter(|found| !is_silent_vip(found)).collect::<Vec<_>>(),
+        Ok(addresses) => {
+            addresses.into_iter().filter(|found| !is_silent_vip(found)).collect::<Vec<_>>()
+        }
         Err(error) => {
             let unreadable = Finding::new(
                 me,
@@ -43,7 +57,8 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
             return Examined { checks: 1, findings: vec![unreadable], left_out: 0 };
         }
     };
-    let machine = Machine { me, state, view, report, addresses: &addresses, withdrawn, now: BootClock.now() };
+    let machine =
+        Machine { me, state, view, report, addresses: &addresses, withdrawn, now: BootClock.now() };
     let (mut checks, mut findings) = machine::evaluate(&machine);
     for group in arp::groups_to_probe(me, state, view) {
         for (interface, vips) in by_interface(group, &addresses) {
@@ -60,7 +75,12 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
     }
     let (paths, left_out) = paths::paths(state, report, |vip| view.holds(me, vip));
     match io::probe_paths(&paths, &addresses, &vips).await {
-        Ok(results) => findings.extend(paths.iter().zip(&results).filter_map(|(path, results)| paths::evaluate(me, path, results))),
+        Ok(results) => findings.extend(
+            paths
+                .iter()
+                .zip(&results)
+                .filter_map(|(path, results)| paths::evaluate(me, path, results)),
+        ),
         Err(error) => findings.push(Finding::new(
             me,
             format!("cannot probe real servers: {error}"),
@@ -73,7 +93,10 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
 /// A group's addresses by the local interface that can probe them. Addresses on one director
 /// interface share a network, which this machine is on if it has an address in the subnet of any of
 /// them.
-fn by_interface<'a>(group: &VipGroup, addresses: &'a [InstalledAddress]) -> BTreeMap<&'a str, BTreeSet<IpAddr>> {
+fn by_interface<'a>(
+    group: &VipGroup,
+    addresses: &'a [InstalledAddress],
+) -> BTreeMap<&'a str, BTreeSet<IpAddr>> {
     let mut grouped = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for interface in group.interfaces() {
         let vips: BTreeSet<IpAddr> = group.addresses_on(interface).collect();

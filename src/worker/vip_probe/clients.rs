@@ -2,7 +2,7 @@
 //! probe does not, as behind a firewall that admits only clients. Pure.
 
 use lvs_dataplane::kernel::Connection;
-use lvs_model::{Protocol, Clients};
+use lvs_model::{Clients, Protocol};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -13,7 +13,8 @@ pub const SAMPLE: usize = 4096;
 /// Samples that are compared before there is a result.
 const FIRST_SAMPLES: u32 = 3;
 /// States that follow a completed handshake (net/netfilter/ipvs/ip_vs_proto_tcp.c and _sctp.c).
-const COMPLETED: [&str; 6] = ["ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "SHUTDOWN"];
+const COMPLETED: [&str; 6] =
+    ["ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "SHUTDOWN"];
 
 /// Selects the relevant connections.
 #[derive(Clone, Debug)]
@@ -41,17 +42,21 @@ impl ClientWatch {
         let (mut completes, mut sends) = (false, false);
         for (position, connection) in sample.iter().enumerate() {
             let [client, service, _] = connection.ends;
-            let is_probed = service == filter.address && connection.protocol.eq_ignore_ascii_case(&protocol);
-            let is_related = filter
-                .any_port_but
-                .as_ref()
-                .is_some_and(|taken| service.ip() == filter.address.ip() && !taken.contains(&service.port()));
+            let is_probed =
+                service == filter.address && connection.protocol.eq_ignore_ascii_case(&protocol);
+            let is_related = filter.any_port_but.as_ref().is_some_and(|taken| {
+                service.ip() == filter.address.ip() && !taken.contains(&service.port())
+            });
             // A persistence template has no client port.
             if client.port() == 0 || !(is_probed || is_related) {
                 continue;
             }
-            let (is_probe, is_udp) = (filter.probers.contains(&client.ip()), connection.protocol == "UDP");
-            if !is_probe && !is_udp && !COMPLETED.iter().any(|state| connection.state.starts_with(state)) {
+            let (is_probe, is_udp) =
+                (filter.probers.contains(&client.ip()), connection.protocol == "UDP");
+            if !is_probe
+                && !is_udp
+                && !COMPLETED.iter().any(|state| connection.state.starts_with(state))
+            {
                 continue;
             }
             known.insert(client);
@@ -67,7 +72,9 @@ impl ClientWatch {
         // A UDP entry shows only that a client is admitted, which tells nothing if probes are too.
         if completes || (sends && !self.probes_arrive && self.samples + 1 >= FIRST_SAMPLES) {
             self.clients = Clients::Served;
-        } else if known.iter().all(|source| filter.probers.contains(&source.ip())) && self.clients == Clients::Earlier {
+        } else if known.iter().all(|source| filter.probers.contains(&source.ip()))
+            && self.clients == Clients::Earlier
+        {
             self.clients = Clients::Absent;
         }
         (self.known, self.samples) = (known, self.samples.saturating_add(1));
@@ -116,14 +123,26 @@ mod tests {
     #[test]
     fn only_new_completed_connections_are_served_clients() {
         let old = (10, 1, "ESTABLISHED");
-        assert_eq!(watch(Protocol::Tcp, [&[old], &[old], &[old, (10, 2, "FIN_WAIT")]]), (Clients::Served, false));
-        assert_eq!(watch(Protocol::Tcp, [&[old], &[old], &[old, (10, 2, "SYN_RECV")]]), (Clients::Earlier, false));
-        assert_eq!(watch(Protocol::Tcp, [&[old], &[], &[(12, 2, "ESTABLISHED")]]), (Clients::Absent, true));
+        assert_eq!(
+            watch(Protocol::Tcp, [&[old], &[old], &[old, (10, 2, "FIN_WAIT")]]),
+            (Clients::Served, false)
+        );
+        assert_eq!(
+            watch(Protocol::Tcp, [&[old], &[old], &[old, (10, 2, "SYN_RECV")]]),
+            (Clients::Earlier, false)
+        );
+        assert_eq!(
+            watch(Protocol::Tcp, [&[old], &[], &[(12, 2, "ESTABLISHED")]]),
+            (Clients::Absent, true)
+        );
     }
 
     #[test]
     fn udp_clients_count_only_where_probes_are_kept_out() {
         assert_eq!(watch(Protocol::Udp, [&[], &[], &[(10, 1, "UDP")]]), (Clients::Served, false));
-        assert_eq!(watch(Protocol::Udp, [&[], &[(12, 1, "UDP")], &[(10, 1, "UDP")]]), (Clients::Earlier, true));
+        assert_eq!(
+            watch(Protocol::Udp, [&[], &[(12, 1, "UDP")], &[(10, 1, "UDP")]]),
+            (Clients::Earlier, true)
+        );
     }
 }

@@ -5,7 +5,7 @@
 //! then they run the service's check.
 
 use super::plan::Endpoint;
-use lvs_model::{Protocol, Layer, ProbeFailure, ProbeObstacle, Symptom};
+use lvs_model::{Layer, ProbeFailure, ProbeObstacle, Protocol, Symptom};
 use std::time::Duration;
 
 /// Time between attempts. They overlap, so a timeout does not slow the diagnosis down.
@@ -99,20 +99,28 @@ impl Diagnosis {
     pub fn new(endpoint: &Endpoint) -> Self {
         let mut controls = Vec::new();
         for (index, server) in endpoint.sample().enumerate() {
-            let has_exchange = endpoint.service.checks_of(server).any(|check| check.kind.uses_network());
+            let has_exchange =
+                endpoint.service.checks_of(server).any(|check| check.kind.uses_network());
             controls.extend(has_exchange.then_some(Control::Check(index)));
             controls.extend(endpoint.check().is_none().then_some(Control::Connect(index)));
         }
         Self {
             has_check: endpoint.check().is_some(),
-            phase: if endpoint.protocol == Protocol::Udp { Attempt::Check } else { Attempt::Connect },
+            phase: if endpoint.protocol == Protocol::Udp {
+                Attempt::Check
+            } else {
+                Attempt::Connect
+            },
             layer: Layer::Forwarding,
             has_check_failed: false,
             failures: 0,
             symptom: None,
             has_passed: false,
             checks_in_flight: 0,
-            controls: controls.into_iter().map(|control| Tally { control, has_passed: false, symptom: None }).collect(),
+            controls: controls
+                .into_iter()
+                .map(|control| Tally { control, has_passed: false, symptom: None })
+                .collect(),
             next_control: 0,
             is_partial: endpoint.is_partial,
             isolation: endpoint.isolation_time(),
@@ -172,8 +180,10 @@ impl Diagnosis {
         if self.has_passed {
             return Some(End::Passed);
         }
-        let is_lossy = self.controls.iter().any(|tally| tally.has_passed && tally.symptom.is_some());
-        let is_complete = self.controls.iter().all(|tally| tally.has_passed || tally.symptom.is_some());
+        let is_lossy =
+            self.controls.iter().any(|tally| tally.has_passed && tally.symptom.is_some());
+        let is_complete =
+            self.controls.iter().all(|tally| tally.has_passed || tally.symptom.is_some());
         let needed = if is_lossy { CONFIRMING_UNDER_LOSS } else { CONFIRMING };
         let symptom = self.symptom.clone().filter(|_| is_complete && self.failures >= needed)?;
         let (checks, connects): (Vec<&Tally>, Vec<&Tally>) =
@@ -183,7 +193,9 @@ impl Diagnosis {
             return Some(End::Inconclusive(symptom));
         }
         // A server that listens on the VIP alone refuses direct connections, so symptoms must match.
-        let servers_fail = connects.iter().any(|tally| !tally.has_passed && tally.symptom.as_ref() == Some(&symptom));
+        let servers_fail = connects
+            .iter()
+            .any(|tally| !tally.has_passed && tally.symptom.as_ref() == Some(&symptom));
         // The scheduler may send every attempt to one dead server until it is taken out.
         let wait = match failed_checks {
             0 if self.is_partial || servers_fail => self.isolation,
@@ -191,7 +203,9 @@ impl Diagnosis {
             _ => self.isolation + self.grace,
         };
         match wait.saturating_sub(age) {
-            Duration::ZERO => Some(End::Failed(if servers_fail { Layer::Servers } else { self.layer }, symptom)),
+            Duration::ZERO => {
+                Some(End::Failed(if servers_fail { Layer::Servers } else { self.layer }, symptom))
+            }
             left if left <= LONGEST_WAIT => None,
             _ => Some(End::Inconclusive(symptom)),
         }
@@ -201,8 +215,11 @@ impl Diagnosis {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Check, state::fixture::{check, http}};
     use crate::vip_probe::fixture::endpoint;
+    use lvs_model::{
+        Check,
+        state::fixture::{check, http},
+    };
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
     /// Runs a diagnosis whose attempts end at once. Returns its end and the number of ticks.
@@ -215,7 +232,11 @@ mod tests {
         diagnosis.record(Attempt::Check, Err(Symptom::Silent));
         for ticks in 1.. {
             for attempt in diagnosis.tick() {
-                let control = if let Attempt::Control(index) = attempt { Some(diagnosis.control(index)) } else { None };
+                let control = if let Attempt::Control(index) = attempt {
+                    Some(diagnosis.control(index))
+                } else {
+                    None
+                };
                 diagnosis.record(attempt, network(attempt, control));
             }
             if let Some(end) = diagnosis.end(age + TICK * ticks) {
@@ -231,31 +252,52 @@ mod tests {
 
     #[test]
     fn silent_vip_with_healthy_servers_is_a_forwarding_fault() {
-        let end = run(checked(), Duration::ZERO, |_, control| control.map(drop).ok_or(Symptom::Silent));
+        let end =
+            run(checked(), Duration::ZERO, |_, control| control.map(drop).ok_or(Symptom::Silent));
         assert_eq!(end, (End::Failed(Layer::Forwarding, Symptom::Silent), CONFIRMING));
     }
 
     #[test]
     fn failing_check_over_working_connections_is_a_response_fault() {
         let status = Symptom::Check("status 404".to_owned());
-        let (end, _) =
-            run(checked(), Duration::ZERO, |attempt, _| if attempt == Attempt::Check { Err(status.clone()) } else { Ok(()) });
+        let (end, _) = run(checked(), Duration::ZERO, |attempt, _| {
+            if attempt == Attempt::Check { Err(status.clone()) } else { Ok(()) }
+        });
         assert_eq!(end, End::Failed(Layer::Response, status));
     }
 
     #[test]
     fn crashed_servers_are_left_to_their_checks() {
-        assert_eq!(run(checked(), Duration::from_secs(60), |_, _| Err(Symptom::Refused)).0, End::Inconclusive(Symptom::Refused));
-        let one_alive = |_, control| if control == Some(Control::Check(1)) { Ok(()) } else { Err(Symptom::Refused) };
-        assert_eq!(run(checked(), Duration::ZERO, one_alive).0, End::Inconclusive(Symptom::Refused));
-        assert_eq!(run(checked(), Duration::from_secs(60), one_alive).0, End::Failed(Layer::Forwarding, Symptom::Refused));
+        assert_eq!(
+            run(checked(), Duration::from_secs(60), |_, _| Err(Symptom::Refused)).0,
+            End::Inconclusive(Symptom::Refused)
+        );
+        let one_alive = |_, control| {
+            if control == Some(Control::Check(1)) { Ok(()) } else { Err(Symptom::Refused) }
+        };
+        assert_eq!(
+            run(checked(), Duration::ZERO, one_alive).0,
+            End::Inconclusive(Symptom::Refused)
+        );
+        assert_eq!(
+            run(checked(), Duration::from_secs(60), one_alive).0,
+            End::Failed(Layer::Forwarding, Symptom::Refused)
+        );
     }
 
     #[test]
     fn crashed_unchecked_servers_are_a_server_fault() {
-        assert_eq!(run(None, Duration::ZERO, |_, _| Err(Symptom::Refused)).0, End::Failed(Layer::Servers, Symptom::Refused));
-        let on_vip_only = |_, control: Option<Control>| Err(if control.is_some() { Symptom::Refused } else { Symptom::Silent });
-        assert_eq!(run(None, Duration::ZERO, on_vip_only).0, End::Failed(Layer::Forwarding, Symptom::Silent));
+        assert_eq!(
+            run(None, Duration::ZERO, |_, _| Err(Symptom::Refused)).0,
+            End::Failed(Layer::Servers, Symptom::Refused)
+        );
+        let on_vip_only = |_, control: Option<Control>| {
+            Err(if control.is_some() { Symptom::Refused } else { Symptom::Silent })
+        };
+        assert_eq!(
+            run(None, Duration::ZERO, on_vip_only).0,
+            End::Failed(Layer::Forwarding, Symptom::Silent)
+        );
     }
 
     /// At 20% loss in each direction, an exchange of four packets fails 59 times in 100.
@@ -263,8 +305,9 @@ mod tests {
     fn packet_loss_confirms_nothing() {
         let mut rng = StdRng::seed_from_u64(1);
         for _ in 0..20_000 {
-            let (end, _) =
-                run(checked(), Duration::ZERO, |_, _| if rng.random_bool(0.59) { Err(Symptom::Silent) } else { Ok(()) });
+            let (end, _) = run(checked(), Duration::ZERO, |_, _| {
+                if rng.random_bool(0.59) { Err(Symptom::Silent) } else { Ok(()) }
+            });
             assert!(!matches!(end, End::Failed(..)));
         }
     }

@@ -6,7 +6,13 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Holding, Level, Protocol, Service, GroupProbes, Layer, ProbeFailure, Symptom, WorkingShare, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
+use lvs_model::{
+    GroupProbes, Holding, Layer, Level, ProbeFailure, Protocol, Service, Symptom, WorkingShare,
+    state::{
+        ClusterState, Verdict,
+        fixture::{cluster, host, name, service, target, verdict_change},
+    },
+};
 use std::time::Duration;
 
 pub const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
@@ -15,15 +21,22 @@ pub fn healthy() -> (ClusterState, ClusterView) {
     let (mut state, mut view) = (cluster(), ClusterView::default());
     for record in state.nodes.values() {
         let build = serde_json::json!({ "max_level": Level::MAX });
-        let facts =
-            serde_json::json!({ "roles": record.roles, "addr": record.addr, "version": "0", "kernel": [], "build": build });
+        let facts = serde_json::json!({ "roles": record.roles, "addr": record.addr, "version": "0", "kernel": [], "build": build });
         let facts = Some(serde_json::from_value(facts).unwrap());
         view.nodes.insert(
             record.name.clone(),
-            NodeView { live: true, informed: true, revision: state.revision, info: facts, ..NodeView::default() },
+            NodeView {
+                live: true,
+                informed: true,
+                revision: state.revision,
+                info: facts,
+                ..NodeView::default()
+            },
         );
     }
-    node(&mut view, "d1").holding.insert(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 });
+    node(&mut view, "d1")
+        .holding
+        .insert(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 });
     for server in ["r1", "r2"] {
         node(&mut view, server).in_place.insert(name("front"), Ok(()));
         let change = verdict_change("http", server, Verdict::Up, "up");
@@ -41,7 +54,9 @@ pub fn node<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeView {
 pub(super) fn endpoint(edit: impl FnOnce(&mut Service)) -> Endpoint {
     let (mut state, view) = healthy();
     edit(service(&mut state.rules));
-    endpoints(&state, &view, &state.rules.services[&name("http")], ProbeMode::Continuous).unwrap().remove(0)
+    endpoints(&state, &view, &state.rules.services[&name("http")], ProbeMode::Continuous)
+        .unwrap()
+        .remove(0)
 }
 
 /// A confirmed failure of a probe that has passed before.
@@ -59,13 +74,24 @@ pub fn failure(layer: Layer) -> ProbeFailure {
 }
 
 /// A prober reports this failure of `http`, or a pass.
-pub fn reports(state: &ClusterState, view: &mut ClusterView, prober: &str, failure: Option<ProbeFailure>) {
+pub fn reports(
+    state: &ClusterState,
+    view: &mut ClusterView,
+    prober: &str,
+    failure: Option<ProbeFailure>,
+) {
     let mut passing = Bits::default();
     if failure.is_none() {
         passing.set(0);
     }
     let roster = Rosters::of(&state.rules).group(&name("front")).unwrap().hash;
-    let group = GroupProbes { holder: name("d1"), tenure: 1, roster, passing: passing.encode(), working: WorkingShare::Nothing };
+    let group = GroupProbes {
+        holder: name("d1"),
+        tenure: 1,
+        roster,
+        passing: passing.encode(),
+        working: WorkingShare::Nothing,
+    };
     let report = &mut node(view, prober).vip_probes;
     report.groups.insert(name("front"), group);
     report.failures = failure.into_iter().map(|failure| (name("http"), failure)).collect();

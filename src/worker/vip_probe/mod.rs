@@ -24,7 +24,7 @@ mod task;
 mod tracker;
 
 pub use diagnosis::Conclusion;
-pub use outcome::{Doubt, Outcome, Outcomes, ConfirmedFailure, is_quiet};
+pub use outcome::{ConfirmedFailure, Doubt, Outcome, Outcomes, is_quiet};
 pub use plan::{ProbeMode, Unprobed, healthy_servers};
 pub use roster::Rosters;
 pub use task::{ProbeInputs, Probed, VipProber, run_holder, run_prober};

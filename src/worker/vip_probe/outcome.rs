@@ -5,9 +5,13 @@ use super::{
     probers::{Candidates, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
-use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, WorkingShare, state::ClusterState};
-use lvs_cluster::gossip::ClusterView;
 use crate::neighbours::{Holder, holders};
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{
+    Caveat, Clients, HolderEvidence, Layer, NodeName, ProbeFailure, ProbeObstacle, Service,
+    ServiceName, Symptom, VipName, VipProbeReport, WorkingShare, shared::Shared,
+    state::ClusterState,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster's view of one service's VIP probe.
@@ -80,11 +84,17 @@ impl<'a> Outcomes<'a> {
     pub fn new(state: &'a ClusterState, view: &'a ClusterView, rosters: &'a Rosters) -> Self {
         let holders = holders(state, view);
         let mut reports = BTreeMap::<_, Vec<_>>::new();
-        for (node, peer) in view.nodes.iter().filter(|(node, peer)| can_probe(peer) && state.nodes.contains_key(*node)) {
+        for (node, peer) in view
+            .nodes
+            .iter()
+            .filter(|(node, peer)| can_probe(peer) && state.nodes.contains_key(*node))
+        {
             for (vip, group) in &peer.vip_probes.groups {
                 if holders.get(vip) == Some(&Holder { node: &group.holder, tenure: group.tenure }) {
-                    let passing =
-                        rosters.group(vip).filter(|roster| roster.hash == group.roster).map(|_| Bits::decode(&group.passing));
+                    let passing = rosters
+                        .group(vip)
+                        .filter(|roster| roster.hash == group.roster)
+                        .map(|_| Bits::decode(&group.passing));
                     reports.entry(vip).or_default().push(ProberReport {
                         node,
                         report: &peer.vip_probes,
@@ -108,9 +118,16 @@ impl<'a> Outcomes<'a> {
 
     /// The services with a reported failure, confirmed or not.
     pub fn suspect_services(&self) -> Vec<&'a Service> {
-        let names: BTreeSet<&ServiceName> =
-            self.reports.values().flatten().flat_map(|prober| prober.report.failures.keys()).collect();
-        let services = names.into_iter().filter_map(|name| self.state.rules.services.get(name)).map(|service| &**service);
+        let names: BTreeSet<&ServiceName> = self
+            .reports
+            .values()
+            .flatten()
+            .flat_map(|prober| prober.report.failures.keys())
+            .collect();
+        let services = names
+            .into_iter()
+            .filter_map(|name| self.state.rules.services.get(name))
+            .map(|service| &**service);
         services.filter(|service| self.failures(service).next().is_some()).collect()
     }
 
@@ -121,11 +138,16 @@ impl<'a> Outcomes<'a> {
 
     /// The shapes of the services that pass at every endpoint for some prober.
     pub(super) fn passing_shapes(&self) -> impl Iterator<Item = u64> {
-        let groups = self.reports.iter().filter_map(|(vip, reports)| Some((self.rosters.group(vip)?, reports)));
+        let groups = self
+            .reports
+            .iter()
+            .filter_map(|(vip, reports)| Some((self.rosters.group(vip)?, reports)));
         groups.flat_map(|(roster, reports)| {
             let services = roster.services.iter().enumerate();
             let passing = services.filter(|(position, (name, _))| {
-                reports.iter().any(|prober| prober.passes(*position) && !prober.report.obstacles.contains_key(name))
+                reports.iter().any(|prober| {
+                    prober.passes(*position) && !prober.report.obstacles.contains_key(name)
+                })
             });
             passing.map(|(_, (_, shape))| *shape)
         })
@@ -134,34 +156,66 @@ impl<'a> Outcomes<'a> {
     /// The outcome of a service, with the evidence that its holder has gossiped.
     pub fn of(&self, service: &Service) -> Outcome<'a> {
         let holder = self.holder(&service.vip).and_then(|holder| self.view.nodes.get(holder.node));
-        self.with_evidence(service, holder.and_then(|holder| holder.vip_probes.evidence.get(&service.name)).copied())
+        self.with_evidence(
+            service,
+            holder.and_then(|holder| holder.vip_probes.evidence.get(&service.name)).copied(),
+        )
     }
 
-    pub(super) fn with_evidence(&self, service: &Service, evidence: Option<HolderEvidence>) -> Outcome<'a> {
-        let (Some(holder), Some((_, position, _))) = (self.holder(&service.vip), self.rosters.find(service)) else {
+    pub(super) fn with_evidence(
+        &self,
+        service: &Service,
+        evidence: Option<HolderEvidence>,
+    ) -> Outcome<'a> {
+        let (Some(holder), Some((_, position, _))) =
+            (self.holder(&service.vip), self.rosters.find(service))
+        else {
             return Outcome::Unknown;
         };
         let reports = self.reports(service);
-        let confirmed = reports.iter().filter_map(|prober| Some((prober, prober.report.failures.get(&service.name)?)));
+        let confirmed = reports
+            .iter()
+            .filter_map(|prober| Some((prober, prober.report.failures.get(&service.name)?)));
         let confirmed = confirmed.filter(|(_, failure)| failure.layer.is_some());
-        let Some((prober, failure)) = confirmed.min_by_key(|(_, failure)| (!failure.passed_before, failure.caveat.is_some()))
+        let Some((prober, failure)) =
+            confirmed.min_by_key(|(_, failure)| (!failure.passed_before, failure.caveat.is_some()))
         else {
-            let passing: Vec<_> = reports.iter().filter(|prober| prober.passes(position)).map(|prober| prober.node).collect();
-            let unable =
-                reports.iter().find_map(|prober| Some(Outcome::Unable(prober.node, *prober.report.obstacles.get(&service.name)?)));
-            return if passing.is_empty() { unable.unwrap_or(Outcome::Unknown) } else { Outcome::Passing(passing) };
+            let passing: Vec<_> = reports
+                .iter()
+                .filter(|prober| prober.passes(position))
+                .map(|prober| prober.node)
+                .collect();
+            let unable = reports.iter().find_map(|prober| {
+                Some(Outcome::Unable(prober.node, *prober.report.obstacles.get(&service.name)?))
+            });
+            return if passing.is_empty() {
+                unable.unwrap_or(Outcome::Unknown)
+            } else {
+                Outcome::Passing(passing)
+            };
         };
         if evidence.is_some_and(|evidence| evidence.is_pool_empty) {
             return Outcome::Unknown;
         }
-        let passed_before = failure.passed_before || evidence.is_some_and(|evidence| evidence.passed_before);
-        let confirmed_failure = ConfirmedFailure { holder: holder.node, prober: prober.node, failure, working: prober.working, passed_before };
+        let passed_before =
+            failure.passed_before || evidence.is_some_and(|evidence| evidence.passed_before);
+        let confirmed_failure = ConfirmedFailure {
+            holder: holder.node,
+            prober: prober.node,
+            failure,
+            working: prober.working,
+            passed_before,
+        };
         let disputes = |prober: &ProberReport<'_>| {
-            let has_no_complaint =
-                !prober.report.failures.contains_key(&service.name) && !prober.report.obstacles.contains_key(&service.name);
+            let has_no_complaint = !prober.report.failures.contains_key(&service.name)
+                && !prober.report.obstacles.contains_key(&service.name);
             has_no_complaint && (prober.passing.is_none() || prober.passes(position))
         };
-        match if reports.iter().any(disputes) { Some(Doubt::Disputed) } else { doubt(failure, passed_before, evidence) } {
+        match if reports.iter().any(disputes) {
+            Some(Doubt::Disputed)
+        } else {
+            doubt(failure, passed_before, evidence)
+        } {
             Some(doubt) => Outcome::Doubtful(confirmed_failure, doubt),
             None => Outcome::Failing(confirmed_failure),
         }
@@ -173,10 +227,16 @@ impl<'a> Outcomes<'a> {
             return Some(unprobed);
         }
         let Some(holder) = self.holder(&service.vip) else { return Some(Unprobed::NoHolder) };
-        if !self.candidates.probers(&service.vip, holder.node).iter().any(|node| may_probe(self.state, node, service)) {
+        if !self
+            .candidates
+            .probers(&service.vip, holder.node)
+            .iter()
+            .any(|node| may_probe(self.state, node, service))
+        {
             return Some(Unprobed::NoProber);
         }
-        (occasion == ProbeMode::Continuous && self.rosters.find(service).is_none()).then_some(Unprobed::TooMany)
+        (occasion == ProbeMode::Continuous && self.rosters.find(service).is_none())
+            .then_some(Unprobed::TooMany)
     }
 }
 
@@ -187,7 +247,11 @@ impl ProberReport<'_> {
 }
 
 /// `evidence` is `None` from an older holder, and for the first second of a failure.
-fn doubt(failure: &ProbeFailure, passed_before: bool, evidence: Option<HolderEvidence>) -> Option<Doubt> {
+fn doubt(
+    failure: &ProbeFailure,
+    passed_before: bool,
+    evidence: Option<HolderEvidence>,
+) -> Option<Doubt> {
     // The connection table cannot show whether responses are right.
     let evidence = evidence.filter(|_| failure.layer != Some(Layer::Response));
     match evidence {
@@ -210,13 +274,15 @@ fn doubt(failure: &ProbeFailure, passed_before: bool, evidence: Option<HolderEvi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::name;
     use crate::vip_probe::fixture::{failure, healthy, node, reports};
+    use lvs_model::state::fixture::name;
 
     fn outcome(state: &ClusterState, view: &ClusterView) -> String {
         let rosters = Rosters::of(&state.rules);
         match Outcomes::new(state, view, &rosters).of(&state.rules.services[&name("http")]) {
-            Outcome::Failing(confirmed_failure) => format!("fails through {}", confirmed_failure.holder),
+            Outcome::Failing(confirmed_failure) => {
+                format!("fails through {}", confirmed_failure.holder)
+            }
             Outcome::Doubtful(_, doubt) => format!("{doubt:?}"),
             other => format!("{other:?}").split('(').next().unwrap().to_owned(),
         }
@@ -237,7 +303,12 @@ mod tests {
     #[test]
     fn unconfirmed_and_outdated_failures_do_not_count() {
         let (state, mut view) = healthy();
-        reports(&state, &mut view, "d2", Some(ProbeFailure { layer: None, ..failure(Layer::Forwarding) }));
+        reports(
+            &state,
+            &mut view,
+            "d2",
+            Some(ProbeFailure { layer: None, ..failure(Layer::Forwarding) }),
+        );
         assert_eq!(outcome(&state, &view), "Unknown");
         reports(&state, &mut view, "d2", Some(failure(Layer::Forwarding)));
         node(&mut view, "d2").vip_probes.groups.values_mut().for_each(|group| group.tenure += 1);
@@ -257,14 +328,21 @@ mod tests {
         assert_eq!(judge(Some(Caveat::Port), Clients::Absent, false), Some(Doubt::NeverPassed));
         assert_eq!(judge(Some(Caveat::Port), Clients::Absent, true), None);
         assert_eq!(judge(Some(Caveat::Route), Clients::Absent, true), Some(Doubt::NeverPassed));
-        assert_eq!(doubt(&failure(Layer::Forwarding), false, None), Some(Doubt::NeverPassed), "an older holder");
+        assert_eq!(
+            doubt(&failure(Layer::Forwarding), false, None),
+            Some(Doubt::NeverPassed),
+            "an older holder"
+        );
     }
 
     #[test]
     fn unanswered_fin_is_critical_only_after_a_pass() {
         let stalled = ProbeFailure { symptom: Symptom::Stalled, ..failure(Layer::Forwarding) };
         let evidence = Some(HolderEvidence { probes_arrive: true, ..HolderEvidence::default() });
-        assert_eq!([false, true].map(|passed| doubt(&stalled, passed, evidence)), [Some(Doubt::NeverPassed), None]);
+        assert_eq!(
+            [false, true].map(|passed| doubt(&stalled, passed, evidence)),
+            [Some(Doubt::NeverPassed), None]
+        );
     }
 
     #[test]

@@ -1,8 +1,14 @@
 //! Decides how a service is probed through its VIP, or why it is not. Pure.
 
-use lvs_model::{shared::Shared, Check, CheckKind, Listener, NodeRecord, Protocol, RealServer, ServerName, Service, check::{protocol::MYSQL_PORT, steps::Transport}, state::{ClusterState, Target, Verdict, Verdicts}, verdict::stable_hash};
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::takes_new;
+use lvs_model::{
+    Check, CheckKind, Listener, NodeRecord, Protocol, RealServer, ServerName, Service,
+    check::{protocol::MYSQL_PORT, steps::Transport},
+    shared::Shared,
+    state::{ClusterState, Target, Verdict, Verdicts},
+    verdict::stable_hash,
+};
 use std::{fmt, net::SocketAddr, time::Duration};
 
 /// Most pairs of address and port that are probed for one service.
@@ -54,7 +60,9 @@ impl fmt::Display for Unprobed {
             Self::Disabled => "it has vip_probe = false",
             Self::TooMany => "the cluster has too many services",
             Self::NoHolder => "no single member holds its VIP",
-            Self::NoProber => "no member besides the active director and its own servers can probe it",
+            Self::NoProber => {
+                "no member besides the active director and its own servers can probe it"
+            }
             Self::NoServer => "no healthy server takes new connections",
             Self::Degraded => "the sorry server or failed servers get its traffic",
             Self::Draining => "it is persistent and a server has weight 0",
@@ -94,7 +102,8 @@ impl Endpoint {
 
     /// A bare connection must stay invisible to the server's application.
     pub fn is_handshake_only(&self) -> bool {
-        self.address.port() == MYSQL_PORT || self.sample().any(|server| server.port == Some(MYSQL_PORT))
+        self.address.port() == MYSQL_PORT
+            || self.sample().any(|server| server.port == Some(MYSQL_PORT))
     }
 
     /// The time that health checks need to take a crashed server out.
@@ -108,15 +117,25 @@ impl Endpoint {
 }
 
 /// The servers that pass their checks, are ready for the VIP, and take new connections.
-pub fn healthy_servers<'a>(state: &ClusterState, view: &ClusterView, service: &'a Service) -> Vec<&'a RealServer> {
+pub fn healthy_servers<'a>(
+    state: &ClusterState,
+    view: &ClusterView,
+    service: &'a Service,
+) -> Vec<&'a RealServer> {
     let is_healthy = |server: &&RealServer| {
         let target = target(service, server);
-        let is_up = !service.is_checked(server) || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
+        let is_up = !service.is_checked(server)
+            || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
         // A director keeps a server in rotation until its agent reports otherwise.
         let is_ready = |node: &NodeRecord| {
-            view.nodes.get(&node.name).and_then(|peer| peer.in_place.get(&service.vip)).is_none_or(Result::is_ok)
+            view.nodes
+                .get(&node.name)
+                .and_then(|peer| peer.in_place.get(&service.vip))
+                .is_none_or(Result::is_ok)
         };
-        is_up && takes_new(state, &target, server) && (server.agentless || state.node_of(server).is_some_and(is_ready))
+        is_up
+            && takes_new(state, &target, server)
+            && (server.agentless || state.node_of(server).is_some_and(is_ready))
     };
     service.servers.values().filter(is_healthy).collect()
 }
@@ -144,10 +163,21 @@ pub fn endpoints(
     for Port { protocol, port, check, is_guess } in ports(state, service, mode)? {
         for vip in &addresses {
             let mut servers = healthy.iter().filter(|server| server.can_serve(vip));
-            let sample: Vec<ServerName> = servers.by_ref().take(MAX_SAMPLE).map(|server| server.name.clone()).collect();
+            let sample: Vec<ServerName> =
+                servers.by_ref().take(MAX_SAMPLE).map(|server| server.name.clone()).collect();
             if !sample.is_empty() && all.len() < MAX_ENDPOINTS {
-                let (service, address, is_partial) = (service.clone(), SocketAddr::new(*vip, port), servers.next().is_some());
-                all.push(Endpoint { service, address, protocol, check, is_guess, sample, is_partial, pool });
+                let (service, address, is_partial) =
+                    (service.clone(), SocketAddr::new(*vip, port), servers.next().is_some());
+                all.push(Endpoint {
+                    service,
+                    address,
+                    protocol,
+                    check,
+                    is_guess,
+                    sample,
+                    is_partial,
+                    pool,
+                });
             }
         }
     }
@@ -155,11 +185,22 @@ pub fn endpoints(
 }
 
 /// Refuses a pool in which probes would be meaningless or harmful.
-fn admit(state: &ClusterState, service: &Service, healthy: usize, mode: ProbeMode) -> Result<(), Unprobed> {
-    let enabled = service.servers.values().filter(|server| takes_new(state, &target(service, server), server)).count();
+fn admit(
+    state: &ClusterState,
+    service: &Service,
+    healthy: usize,
+    mode: ProbeMode,
+) -> Result<(), Unprobed> {
+    let enabled = service
+        .servers
+        .values()
+        .filter(|server| takes_new(state, &target(service, server), server))
+        .count();
     if healthy == 0 {
         Err(Unprobed::NoServer)
-    } else if healthy < service.when_down.min_active(enabled) || state.sorry_server_reason(service, &Verdicts::new()).is_some() {
+    } else if healthy < service.when_down.min_active(enabled)
+        || state.sorry_server_reason(service, &Verdicts::new()).is_some()
+    {
         Err(Unprobed::Degraded)
     } else if mode == ProbeMode::OnDemand {
         Ok(())
@@ -186,29 +227,53 @@ fn ports(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<Vec
     match &service.listener {
         Listener::Ports(protocol, listed) if !listed.is_all() => {
             ports.extend(first.map(|port| (*protocol, port)));
-            let is_listed = |port: u16| listed.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
+            let is_listed = |port: u16| {
+                listed.ranges().iter().any(|range| (range.first..=range.last).contains(&port))
+            };
             ports.extend(checked.filter(|(by, port)| by == protocol && is_listed(*port)));
             // Ranges are mostly for ports that open on demand, as in passive FTP.
-            ports.extend(listed.ranges().iter().filter(|range| range.count() == 1).map(|range| (*protocol, range.first)));
+            ports.extend(
+                listed
+                    .ranges()
+                    .iter()
+                    .filter(|range| range.count() == 1)
+                    .map(|range| (*protocol, range.first)),
+            );
         }
         listener => {
             ports.extend(checked);
-            let mut others = state.rules.services.values().filter(|other| other.vip == service.vip && other.name != service.name);
+            let mut others = state
+                .rules
+                .services
+                .values()
+                .filter(|other| other.vip == service.vip && other.name != service.name);
             // A guessed port could not be credited to one of several such services.
-            if ports.is_empty() && mode == ProbeMode::OnDemand && others.all(|other| other.listener.first_port().is_some()) {
+            if ports.is_empty()
+                && mode == ProbeMode::OnDemand
+                && others.all(|other| other.listener.first_port().is_some())
+            {
                 ports.extend(WEB_PORTS.map(|port| (Protocol::Tcp, port)));
             }
-            ports.retain(|(by, _)| !matches!(listener, Listener::Ports(protocol, _) if protocol != by));
+            ports.retain(
+                |(by, _)| !matches!(listener, Listener::Ports(protocol, _) if protocol != by),
+            );
             ports.dedup();
             ports.retain(|(protocol, port)| !is_taken(state, service, *protocol, *port));
         }
     }
     let mut chosen: Vec<Port> = Vec::new();
     for (protocol, port) in ports {
-        if chosen.len() < MAX_ENDPOINTS && !chosen.iter().any(|other| (other.protocol, other.port) == (protocol, port)) {
+        if chosen.len() < MAX_ENDPOINTS
+            && !chosen.iter().any(|other| (other.protocol, other.port) == (protocol, port))
+        {
             let check = usable_check(service, protocol, port);
             let is_guess = Some(port) != first;
-            chosen.extend((check.is_some() || protocol != Protocol::Udp).then_some(Port { protocol, port, check, is_guess }));
+            chosen.extend((check.is_some() || protocol != Protocol::Udp).then_some(Port {
+                protocol,
+                port,
+                check,
+                is_guess,
+            }));
         }
     }
     match service.listener {
@@ -222,7 +287,8 @@ fn ports(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<Vec
 fn is_taken(state: &ClusterState, service: &Service, protocol: Protocol, port: u16) -> bool {
     state.rules.services.values().filter(|other| other.vip == service.vip).any(|other| {
         let Listener::Ports(by, ports) = &other.listener else { return false };
-        let has_port = *by == protocol && ports.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
+        let has_port = *by == protocol
+            && ports.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
         has_port && !state.rules.addresses_of(other).is_disjoint(&state.rules.addresses_of(service))
     })
 }

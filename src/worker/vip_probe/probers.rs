@@ -1,8 +1,10 @@
 //! Chooses the members that probe a VIP group. Pure.
 
-use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{ForwardMethod, Level, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState};
 use crate::neighbours::holders;
+use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_model::{
+    ForwardMethod, Level, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState,
+};
 use std::collections::BTreeMap;
 
 /// More than one, so that a prober's own fault is outvoted.
@@ -27,7 +29,8 @@ pub struct Candidates<'a>(Vec<(&'a NodeRecord, &'a NodeView)>);
 
 impl<'a> Candidates<'a> {
     pub fn of(state: &'a ClusterState, view: &'a ClusterView) -> Self {
-        let peer = state.nodes.values().filter_map(|node| Some((node, view.nodes.get(&node.name)?)));
+        let peer =
+            state.nodes.values().filter_map(|node| Some((node, view.nodes.get(&node.name)?)));
         let mut able: Vec<_> = peer.filter(|(_, peer)| can_probe(peer)).collect();
         // Directors first: they are sure to be on the VIP's network and to reach the servers.
         able.sort_by_key(|(node, _)| !node.roles.has(Role::Director));
@@ -39,29 +42,40 @@ impl<'a> Candidates<'a> {
         let others = self.0.iter().filter(|(node, _)| node.name != *holder);
         let outside = others.clone().filter(|(_, peer)| !peer.in_place.contains_key(vip));
         let chosen: Vec<_> = outside.take(PROBERS).map(|(node, _)| *node).collect();
-        if chosen.is_empty() { others.take(PROBERS).map(|(node, _)| *node).collect() } else { chosen }
+        if chosen.is_empty() {
+            others.take(PROBERS).map(|(node, _)| *node).collect()
+        } else {
+            chosen
+        }
     }
 }
 
 /// Whether a node is in a state to run probes.
 pub fn can_probe(peer: &NodeView) -> bool {
     let facts = peer.info.as_ref().filter(|_| peer.live);
-    facts.is_some_and(|facts| facts.build.max_level >= PROBING_LEVEL && !facts.withdrawn && !facts.replica.behind)
+    facts.is_some_and(|facts| {
+        facts.build.max_level >= PROBING_LEVEL && !facts.withdrawn && !facts.replica.behind
+    })
 }
 
 /// A real server cannot be its own client, unless the director hides the client's address.
 pub fn may_probe(state: &ClusterState, node: &NodeRecord, service: &Service) -> bool {
     let mut servers = service.servers.values();
-    !servers.any(|server| server.forward != ForwardMethod::SourceNat && state.is_server_at(server, node.addr.ip()))
+    !servers.any(|server| {
+        server.forward != ForwardMethod::SourceNat && state.is_server_at(server, node.addr.ip())
+    })
 }
 
 pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties {
     let candidates = Candidates::of(state, view);
-    let mine = holders(state, view)
-        .into_iter()
-        .filter(|(vip, holder)| candidates.probers(vip, holder.node).iter().any(|node| node.name == *me));
+    let mine = holders(state, view).into_iter().filter(|(vip, holder)| {
+        candidates.probers(vip, holder.node).iter().any(|node| node.name == *me)
+    });
     mine.map(|(vip, holder)| {
-        let is_ready = view.nodes.get(holder.node).is_some_and(|peer| peer.informed && peer.revision >= state.revision);
+        let is_ready = view
+            .nodes
+            .get(holder.node)
+            .is_some_and(|peer| peer.informed && peer.revision >= state.revision);
         (vip.clone(), Duty { holder: holder.node.clone(), tenure: holder.tenure, is_ready })
     })
     .collect()
@@ -70,11 +84,16 @@ pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::name;
     use crate::vip_probe::fixture::{healthy, node};
+    use lvs_model::state::fixture::name;
 
     fn probers(state: &ClusterState, view: &ClusterView) -> Vec<String> {
-        state.nodes.keys().filter(|me| !duties(me, state, view).is_empty()).map(ToString::to_string).collect()
+        state
+            .nodes
+            .keys()
+            .filter(|me| !duties(me, state, view).is_empty())
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]

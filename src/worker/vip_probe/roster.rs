@@ -1,7 +1,7 @@
 //! Numbers the probed services of each VIP group, so that a pass costs one bit in gossip. Pure.
 
-use lvs_model::{Service, ServiceName, VipName, state::RuleSet, verdict::stable_hash};
 use data_encoding::BASE64_NOPAD;
+use lvs_model::{Service, ServiceName, VipName, state::RuleSet, verdict::stable_hash};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the memory of probers, and keeps a group's bits within one gossip value.
@@ -24,8 +24,11 @@ pub(super) struct Roster {
 impl Rosters {
     pub fn of(rules: &RuleSet) -> Self {
         let mut groups = BTreeMap::<VipName, Roster>::new();
-        for service in rules.services.values().filter(|service| !service.no_vip_probe).take(MAX_SERVICES) {
-            let (roster, shape) = (groups.entry(service.vip.clone()).or_default(), shape(rules, service));
+        for service in
+            rules.services.values().filter(|service| !service.no_vip_probe).take(MAX_SERVICES)
+        {
+            let (roster, shape) =
+                (groups.entry(service.vip.clone()).or_default(), shape(rules, service));
             roster.hash = stable_hash(&[roster.hash.to_be_bytes(), shape.to_be_bytes()].concat());
             roster.services.push((service.name.clone(), shape));
         }
@@ -43,16 +46,21 @@ impl Rosters {
     /// The roster of a service, its position there, and its shape.
     pub(super) fn find(&self, service: &Service) -> Option<(&Roster, usize, u64)> {
         let roster = self.group(&service.vip)?;
-        let position = roster.services.binary_search_by(|(name, _)| name.cmp(&service.name)).ok()?;
+        let position =
+            roster.services.binary_search_by(|(name, _)| name.cmp(&service.name)).ok()?;
         Some((roster, position, roster.services[position].1))
     }
 }
 
 pub(super) fn shape(rules: &RuleSet, service: &Service) -> u64 {
     let addresses = rules.addresses_of(service).into_iter().map(|address| address.to_string());
-    let checks = service.common_checks().map(|check| format!("{} {}", check.kind, check.port.unwrap_or(0)));
-    let parts: Vec<String> =
-        [format!("{} {}", service.name, service.listener)].into_iter().chain(addresses).chain(checks).collect();
+    let checks =
+        service.common_checks().map(|check| format!("{} {}", check.kind, check.port.unwrap_or(0)));
+    let parts: Vec<String> = [format!("{} {}", service.name, service.listener)]
+        .into_iter()
+        .chain(addresses)
+        .chain(checks)
+        .collect();
     stable_hash(parts.join(" ").as_bytes())
 }
 
@@ -83,7 +91,10 @@ impl Bits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Listener, Weight, state::fixture::{server_of, service, web}};
+    use lvs_model::{
+        Listener, Weight,
+        state::fixture::{server_of, service, web},
+    };
 
     #[test]
     fn roster_ignores_servers_but_not_the_listener() {
@@ -100,7 +111,10 @@ mod tests {
         [9, MAX_SERVICES - 1].into_iter().for_each(|position| bits.set(position));
         let text = bits.encode();
         let read = Bits::decode(&text);
-        assert_eq!((0..2 * MAX_SERVICES).filter(|position| read.get(*position)).collect::<Vec<_>>(), [9, MAX_SERVICES - 1]);
+        assert_eq!(
+            (0..2 * MAX_SERVICES).filter(|position| read.get(*position)).collect::<Vec<_>>(),
+            [9, MAX_SERVICES - 1]
+        );
         assert!(text.len() < 1024);
     }
 }

@@ -5,7 +5,7 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{NodeName, ServiceName, VipName, Suspicion, WorkingShare, state::ClusterState};
+use lvs_model::{NodeName, ServiceName, Suspicion, VipName, WorkingShare, state::ClusterState};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The initial back-off while the service also fails through the current holder.
@@ -74,7 +74,10 @@ impl Suspicions {
             (Situation::Failing(service, working), previous) => {
                 let is_retest = previous.is_some();
                 *self.strikes.entry(vip.clone()).or_default() += 1;
-                self.records.insert(vip.clone(), Record { service, working, lost_at: None, holds: true, is_retest });
+                self.records.insert(
+                    vip.clone(),
+                    Record { service, working, lost_at: None, holds: true, is_retest },
+                );
             }
             (Situation::Cleared, _) => {
                 self.records.remove(vip);
@@ -83,8 +86,10 @@ impl Suspicions {
             (Situation::Holding, Some(record)) => record.holds = true,
             (Situation::Standby { holder_fails }, Some(record)) => {
                 (record.holds, record.is_retest) = (false, false);
-                let doublings = self.strikes.get(vip).map_or(0, |strikes| (strikes - 1).min(MAX_DOUBLINGS));
-                let back_off = if holder_fails { BACK_OFF_IN_OUTAGE } else { BACK_OFF } * (1 << doublings);
+                let doublings =
+                    self.strikes.get(vip).map_or(0, |strikes| (strikes - 1).min(MAX_DOUBLINGS));
+                let back_off =
+                    if holder_fails { BACK_OFF_IN_OUTAGE } else { BACK_OFF } * (1 << doublings);
                 if now >= *record.lost_at.get_or_insert(now) + back_off {
                     self.records.remove(vip);
                 }
@@ -94,16 +99,34 @@ impl Suspicions {
     }
 
     /// The suspicions for gossip and for the fitness.
-    pub fn report(&self, me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<VipName, Suspicion> {
+    pub fn report(
+        &self,
+        me: &NodeName,
+        state: &ClusterState,
+        view: &ClusterView,
+    ) -> BTreeMap<VipName, Suspicion> {
         let report = |(vip, record): (&VipName, &Record)| {
             let may_do_better = |(node, peer): (&NodeName, &NodeView)| {
-                let can_hold = state.is_director(node) && !state.is_in_maintenance(node) && !peer.hold_blockers.contains_key(vip);
-                can_hold && peer.vip_probes.suspicions.get(vip).is_none_or(|theirs| theirs.working > record.working)
+                let can_hold = state.is_director(node)
+                    && !state.is_in_maintenance(node)
+                    && !peer.hold_blockers.contains_key(vip);
+                can_hold
+                    && peer
+                        .vip_probes
+                        .suspicions
+                        .get(vip)
+                        .is_none_or(|theirs| theirs.working > record.working)
             };
-            let yields = !record.holds || (record.lost_at.is_none() && view.others(me).any(may_do_better));
+            let yields =
+                !record.holds || (record.lost_at.is_none() && view.others(me).any(may_do_better));
             (
                 vip.clone(),
-                Suspicion { service: record.service.clone(), working: record.working, yields, failed_retest: record.is_retest },
+                Suspicion {
+                    service: record.service.clone(),
+                    working: record.working,
+                    yields,
+                    failed_retest: record.is_retest,
+                },
             )
         };
         self.records.iter().map(report).collect()
@@ -113,14 +136,23 @@ impl Suspicions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::name;
     use crate::vip_probe::fixture::{START, healthy, node};
+    use lvs_model::state::fixture::name;
 
     /// Steps d1. Returns whether it yields, if it is suspected. `theirs`: the suspicion of d2.
-    fn step(own: &mut Suspicions, situation: Situation, minute: u64, theirs: Option<WorkingShare>) -> Option<bool> {
+    fn step(
+        own: &mut Suspicions,
+        situation: Situation,
+        minute: u64,
+        theirs: Option<WorkingShare>,
+    ) -> Option<bool> {
         let (state, mut view) = healthy();
-        let theirs = theirs
-            .map(|working| (name("front"), Suspicion { service: name("http"), working, yields: true, failed_retest: false }));
+        let theirs = theirs.map(|working| {
+            (
+                name("front"),
+                Suspicion { service: name("http"), working, yields: true, failed_retest: false },
+            )
+        });
         node(&mut view, "d2").vip_probes.suspicions.extend(theirs);
         own.step(&name("front"), situation, START + Duration::from_secs(60 * minute));
         own.report(&name("d1"), &state, &view).get(&name("front")).map(|suspicion| suspicion.yields)
@@ -132,7 +164,8 @@ mod tests {
 
     #[test]
     fn holder_yields_only_to_a_director_that_may_do_better() {
-        let yields = |own, theirs| step(&mut Suspicions::default(), failing(own), 0, theirs).unwrap();
+        let yields =
+            |own, theirs| step(&mut Suspicions::default(), failing(own), 0, theirs).unwrap();
         assert!(yields(WorkingShare::Nothing, None));
         assert!(!yields(WorkingShare::Nothing, Some(WorkingShare::Nothing)));
         assert!(yields(WorkingShare::Nothing, Some(WorkingShare::Most)));
@@ -144,9 +177,15 @@ mod tests {
         let own = &mut Suspicions::default();
         let standby = |holder_fails| Situation::Standby { holder_fails };
         step(own, failing(WorkingShare::Nothing), 0, None);
-        assert_eq!([0, 59, 60].map(|minute| step(own, standby(false), minute, None)), [Some(true), Some(true), None]);
+        assert_eq!(
+            [0, 59, 60].map(|minute| step(own, standby(false), minute, None)),
+            [Some(true), Some(true), None]
+        );
         step(own, failing(WorkingShare::Nothing), 60, None);
-        assert_eq!([60, 79, 80].map(|minute| step(own, standby(true), minute, None)), [Some(true), Some(true), None]);
+        assert_eq!(
+            [60, 79, 80].map(|minute| step(own, standby(true), minute, None)),
+            [Some(true), Some(true), None]
+        );
     }
 
     #[test]

@@ -8,7 +8,10 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_model::{NodeName, Protocol, ServiceName, GroupProbes, ProbeFailure, ProbeObstacle, VipProbeReport, WorkingShare, state::ClusterState};
+use lvs_model::{
+    GroupProbes, NodeName, ProbeFailure, ProbeObstacle, Protocol, ServiceName, VipProbeReport,
+    WorkingShare, state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -39,7 +42,12 @@ pub struct Key {
 
 impl Key {
     pub fn of(endpoint: &Endpoint, shape: u64) -> Self {
-        Self { service: endpoint.service.name.clone(), address: endpoint.address, protocol: endpoint.protocol, shape }
+        Self {
+            service: endpoint.service.name.clone(),
+            address: endpoint.address,
+            protocol: endpoint.protocol,
+            shape,
+        }
     }
 }
 
@@ -52,13 +60,24 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn of(me: &NodeName, state: &ClusterState, view: &ClusterView, duties: Duties, rosters: Arc<Rosters>) -> Self {
+    pub fn of(
+        me: &NodeName,
+        state: &ClusterState,
+        view: &ClusterView,
+        duties: Duties,
+        rosters: Arc<Rosters>,
+    ) -> Self {
         let mut endpoints = BTreeMap::new();
-        for (name, shape) in duties.keys().filter_map(|vip| rosters.group(vip)).flat_map(|roster| &roster.services) {
+        for (name, shape) in
+            duties.keys().filter_map(|vip| rosters.group(vip)).flat_map(|roster| &roster.services)
+        {
             let service = &state.rules.services[name];
             if state.nodes.get(me).is_some_and(|node| may_probe(state, node, service)) {
-                let planned = plan::endpoints(state, view, service, ProbeMode::Continuous).unwrap_or_default();
-                endpoints.extend(planned.into_iter().map(|endpoint| (Key::of(&endpoint, *shape), endpoint)));
+                let planned = plan::endpoints(state, view, service, ProbeMode::Continuous)
+                    .unwrap_or_default();
+                endpoints.extend(
+                    planned.into_iter().map(|endpoint| (Key::of(&endpoint, *shape), endpoint)),
+                );
             }
         }
         Self { duties, rosters, endpoints }
@@ -102,7 +121,11 @@ struct Entry {
 
 impl Entry {
     fn confirmed(&self) -> Option<&ProbeFailure> {
-        if let Latest::Failed(failure) = &self.latest { failure.layer.map(|_| failure) } else { None }
+        if let Latest::Failed(failure) = &self.latest {
+            failure.layer.map(|_| failure)
+        } else {
+            None
+        }
     }
 }
 
@@ -140,7 +163,13 @@ impl Tracker {
                 None if duty.is_ready => (Latest::Unknown, None),
                 None => continue,
             };
-            let entry = Entry { endpoint: Arc::new(endpoint), latest, running: None, failing_since, paused_until: None };
+            let entry = Entry {
+                endpoint: Arc::new(endpoint),
+                latest,
+                running: None,
+                failing_since,
+                paused_until: None,
+            };
             self.entries.insert(key, entry);
         }
         if !Arc::ptr_eq(&self.rosters, &rosters) {
@@ -153,7 +182,8 @@ impl Tracker {
     /// Records the services that other probers find failing.
     pub fn alarms(&mut self, alarms: BTreeSet<ServiceName>) {
         if !alarms.is_subset(&self.alarms) {
-            let is_new = |key: &&Key| alarms.contains(&key.service) && !self.alarms.contains(&key.service);
+            let is_new =
+                |key: &&Key| alarms.contains(&key.service) && !self.alarms.contains(&key.service);
             self.urgent.extend(self.entries.keys().filter(is_new).cloned());
         }
         self.alarms = alarms;
@@ -161,7 +191,11 @@ impl Tracker {
 
     /// The time from one job to the next. `None`: there is nothing to probe.
     pub fn gap(&self) -> Option<Duration> {
-        Some(PERIOD.checked_div(u32::try_from(self.entries.len()).unwrap_or(u32::MAX))?.max(SHORTEST_GAP))
+        Some(
+            PERIOD
+                .checked_div(u32::try_from(self.entries.len()).unwrap_or(u32::MAX))?
+                .max(SHORTEST_GAP),
+        )
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
@@ -173,7 +207,10 @@ impl Tracker {
     }
 
     pub fn is_running(&self, key: &Key, serial: u64) -> bool {
-        self.entries.get(key).and_then(|entry| entry.running).is_some_and(|(running, _)| running == serial)
+        self.entries
+            .get(key)
+            .and_then(|entry| entry.running)
+            .is_some_and(|(running, _)| running == serial)
     }
 
     /// The next job, or `None` if that endpoint's previous job is still running.
@@ -182,7 +219,8 @@ impl Tracker {
             Some(key) => key,
             None => {
                 let after = self.cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
-                let (key, _) = self.entries.range((after, Bound::Unbounded)).chain(&self.entries).next()?;
+                let (key, _) =
+                    self.entries.range((after, Bound::Unbounded)).chain(&self.entries).next()?;
                 self.cursor.insert(key.clone()).clone()
             }
         };
@@ -203,19 +241,29 @@ impl Tracker {
     /// A running job finds a failure likely.
     pub fn suspect(&mut self, key: &Key, serial: u64, failure: ProbeFailure) {
         if self.is_running(key, serial)
-            && let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.confirmed().is_none())
+            && let Some(entry) =
+                self.entries.get_mut(key).filter(|entry| entry.confirmed().is_none())
         {
             entry.latest = Latest::Failed(failure);
         }
     }
 
     /// A job has ended; `None`: it failed without a diagnosis. Returns whether the report may change.
-    pub fn finish(&mut self, key: &Key, serial: u64, conclusion: Option<Conclusion>, now: BootInstant) -> bool {
+    pub fn finish(
+        &mut self,
+        key: &Key,
+        serial: u64,
+        conclusion: Option<Conclusion>,
+        now: BootInstant,
+    ) -> bool {
         let Some(entry) = self.entries.get_mut(key) else { return false };
-        let Some((_, started)) = entry.running.take_if(|(running, _)| *running == serial) else { return false };
+        let Some((_, started)) = entry.running.take_if(|(running, _)| *running == serial) else {
+            return false;
+        };
         let since = *entry.failing_since.get_or_insert(started);
         let Some(conclusion) = conclusion else { return false };
-        let changed = !matches!((&entry.latest, &conclusion), (Latest::Passed(_), Conclusion::Passed));
+        let changed =
+            !matches!((&entry.latest, &conclusion), (Latest::Passed(_), Conclusion::Passed));
         let [shortest, longest] = PAUSE;
         (entry.latest, entry.paused_until) = match conclusion {
             Conclusion::Passed => {
@@ -227,12 +275,16 @@ impl Tracker {
                 let since_unix_ms = entry.confirmed().unwrap_or(&failure).since_unix_ms;
                 (Latest::Failed(ProbeFailure { since_unix_ms, ..failure }), Some(now + longest))
             }
-            Conclusion::Inconclusive(_) => {
-                (Latest::Unknown, Some(now + (now.saturating_since(since) / 2).clamp(shortest, longest)))
-            }
+            Conclusion::Inconclusive(_) => (
+                Latest::Unknown,
+                Some(now + (now.saturating_since(since) / 2).clamp(shortest, longest)),
+            ),
             Conclusion::Unable(obstacle) => {
                 entry.failing_since = None;
-                (Latest::Unable(obstacle), (obstacle == ProbeObstacle::UnusedPort).then(|| now + longest))
+                (
+                    Latest::Unable(obstacle),
+                    (obstacle == ProbeObstacle::UnusedPort).then(|| now + longest),
+                )
             }
         };
         changed
@@ -242,7 +294,9 @@ impl Tracker {
     pub fn report(&self) -> VipProbeReport {
         let mut report = VipProbeReport::default();
         let mut services = BTreeMap::<&ServiceName, Vec<&Entry>>::new();
-        self.entries.iter().for_each(|(key, entry)| services.entry(&key.service).or_default().push(entry));
+        self.entries
+            .iter()
+            .for_each(|(key, entry)| services.entry(&key.service).or_default().push(entry));
         let mut failures = Vec::new();
         for (vip, duty) in &self.duties {
             let Some(roster) = self.rosters.group(vip) else { continue };
@@ -270,12 +324,23 @@ impl Tracker {
                 }
             }
             let (holder, tenure, working) = (duty.holder.clone(), duty.tenure, working(&of_group));
-            let summary = GroupProbes { holder, tenure, roster: roster.hash, passing: passing.encode(), working };
+            let summary = GroupProbes {
+                holder,
+                tenure,
+                roster: roster.hash,
+                passing: passing.encode(),
+                working,
+            };
             report.groups.extend((!of_group.is_empty()).then(|| (vip.clone(), summary)));
         }
         // The most certain first, and among those the oldest, so that the list is stable.
         failures.sort_by_key(|(_, failure)| {
-            (failure.layer.is_none(), !failure.passed_before, failure.caveat.is_some(), failure.since_unix_ms)
+            (
+                failure.layer.is_none(),
+                !failure.passed_before,
+                failure.caveat.is_some(),
+                failure.since_unix_ms,
+            )
         });
         for (name, failure) in failures {
             if report.failures.len() < MAX_REPORTED {
@@ -288,9 +353,16 @@ impl Tracker {
 
 /// Counts only passes since the latest confirmed fault began; older ones say nothing about it.
 fn working(entries: &[&Entry]) -> WorkingShare {
-    let began = entries.iter().filter(|entry| entry.confirmed().is_some()).filter_map(|entry| entry.failing_since).max();
+    let began = entries
+        .iter()
+        .filter(|entry| entry.confirmed().is_some())
+        .filter_map(|entry| entry.failing_since)
+        .max();
     let Some(began) = began else { return WorkingShare::Most };
-    let passing = entries.iter().filter(|entry| matches!(entry.latest, Latest::Passed(at) if at > began + FAULT_SPREADS)).count();
+    let passing = entries
+        .iter()
+        .filter(|entry| matches!(entry.latest, Latest::Passed(at) if at > began + FAULT_SPREADS))
+        .count();
     let failing = entries.iter().filter(|entry| matches!(entry.latest, Latest::Failed(_))).count();
     match passing {
         0 => WorkingShare::Nothing,

@@ -2,7 +2,11 @@
 //! handshake.
 
 use anyhow::{Context, Result};
-use rustls::{client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier}, pki_types::{CertificateDer, ServerName, UnixTime}, ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
+use rustls::{
+    ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    pki_types::{CertificateDer, ServerName, UnixTime},
+};
 use std::{net::TcpStream, sync::Arc};
 
 /// The server name in node certificates.
@@ -65,7 +69,8 @@ impl AnonymousClient {
     /// timeouts.
     pub fn connect(&self, socket: TcpStream) -> Result<StreamOwned<ClientConnection, TcpStream>> {
         let name = ServerName::try_from(SERVER_NAME).context("parse the server name")?;
-        let connection = ClientConnection::new(self.0.clone(), name).context("create the TLS client")?;
+        let connection =
+            ClientConnection::new(self.0.clone(), name).context("create the TLS client")?;
         Ok(StreamOwned::new(connection, socket))
     }
 }

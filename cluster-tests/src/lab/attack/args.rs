@@ -1,18 +1,27 @@
 //! Command-line definitions of the attack commands.
-#![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
+#![expect(
+    missing_docs,
+    reason = "doc comments here are the help that users read; a name that says it all has none"
+)]
 
-use super::{flood::{self, Kind, Plan}, Endpoint, capture, eavesdrop, frames, replay};
-use crate::lab::{args::seconds, hosts::Host, cli, report};
+use super::{
+    Endpoint, capture, eavesdrop,
+    flood::{self, Kind, Plan},
+    frames, replay,
+};
+use crate::lab::{args::seconds, cli, hosts::Host, report};
 use anyhow::Result;
 use clap::Subcommand;
-use lvs_transport::token::JoinToken;
 use lvs_model::Fingerprint;
+use lvs_transport::token::JoinToken;
 use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 #[derive(Subcommand)]
 pub enum Attack {
     /// Write every frame of the LAN to a file (pcap); prints frames=N bytes=N lost=N
-    #[command(after_help = "Example:\n  capture /tmp/all.pcap --for 10 & on d1 lvs-agent apply cluster.toml; wait")]
+    #[command(
+        after_help = "Example:\n  capture /tmp/all.pcap --for 10 & on d1 lvs-agent apply cluster.toml; wait"
+    )]
     Capture {
         file: PathBuf,
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
@@ -67,7 +76,9 @@ pub enum Attack {
     /// datagrams=N bytes=N spoofed=N longest=N. For raft and api, some connections stay open and
     /// some complete a TLS handshake without a certificate, and it prints: frames=N connections=N
     /// refused=N handshakes=N bytes=N closed=N.
-    #[command(after_help = "Example:\n  on c flood d1 --at lease --kind mutated --count 100000 --capture /tmp/all.pcap")]
+    #[command(
+        after_help = "Example:\n  on c flood d1 --at lease --kind mutated --count 100000 --capture /tmp/all.pcap"
+    )]
     Flood {
         host: Host,
         /// gossip, lease, raft or api
@@ -92,9 +103,15 @@ pub fn run(attack: Attack) -> Result<()> {
             cli::enter_lab()?;
             report::line(capture::run(&file, span)?);
         }
-        Attack::Eavesdrop { file, words, hex, ports } => report::line(eavesdrop::run(&file, &ports, &words, &hex)?),
-        Attack::Replay { file, from, only } => report::line(replay::run(&file, &replay::Plan { from, only })?),
-        Attack::ForgeToken { authority } => report::line(JoinToken::generate(authority).text().as_str()),
+        Attack::Eavesdrop { file, words, hex, ports } => {
+            report::line(eavesdrop::run(&file, &ports, &words, &hex)?)
+        }
+        Attack::Replay { file, from, only } => {
+            report::line(replay::run(&file, &replay::Plan { from, only })?)
+        }
+        Attack::ForgeToken { authority } => {
+            report::line(JoinToken::generate(authority).text().as_str())
+        }
         Attack::Flood { host, at, kind, count, seed, capture } => {
             let plan = Plan { host, endpoint: at, kind, count, seed };
             if at.is_udp() {

@@ -1,9 +1,18 @@
 //! `capture`: writes every frame that crosses the switch to a file.
 
-use super::{super::{lan::BRIDGE, probe::poller::Poller, ticks}, pcap::{MAX_FRAME_BYTES, Writer}};
+use super::{
+    super::{lan::BRIDGE, probe::poller::Poller, ticks},
+    pcap::{MAX_FRAME_BYTES, Writer},
+};
 use anyhow::{Context, Result};
 use rustix::event::epoll::EventFlags;
-use std::{ffi::CString, fmt, os::fd::{AsRawFd, FromRawFd, OwnedFd}, path::Path, time::Duration};
+use std::{
+    ffi::CString,
+    fmt,
+    os::fd::{AsRawFd, FromRawFd, OwnedFd},
+    path::Path,
+    time::Duration,
+};
 
 /// Socket buffer size, enough for seconds of a busy LAN while other processes run.
 const BUFFER_BYTES: libc::c_int = 128 * 1024 * 1024;
@@ -80,9 +89,19 @@ fn listen(interface: &str) -> Result<OwnedFd> {
 fn set<T>(socket: &OwnedFd, level: libc::c_int, option: libc::c_int, value: &T) -> Result<()> {
     // SAFETY: the value outlives the call and its length is passed.
     let done = unsafe {
-        libc::setsockopt(socket.as_raw_fd(), level, option, std::ptr::from_ref(value).cast(), size_of::<T>() as libc::socklen_t)
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            level,
+            option,
+            std::ptr::from_ref(value).cast(),
+            size_of::<T>() as libc::socklen_t,
+        )
     };
-    if done == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()).context("set an option of a packet socket") }
+    if done == 0 {
+        Ok(())
+    } else {
+        Err(std::io::Error::last_os_error()).context("set an option of a packet socket")
+    }
 }
 
 fn lost(socket: &OwnedFd) -> Result<u32> {
@@ -98,5 +117,9 @@ fn lost(socket: &OwnedFd) -> Result<u32> {
             &raw mut length,
         )
     };
-    if done == 0 { Ok(statistics[1]) } else { Err(std::io::Error::last_os_error()).context("count lost frames") }
+    if done == 0 {
+        Ok(statistics[1])
+    } else {
+        Err(std::io::Error::last_os_error()).context("count lost frames")
+    }
 }

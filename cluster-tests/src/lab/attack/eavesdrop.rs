@@ -1,6 +1,11 @@
 //! `eavesdrop`: searches the agents' captured traffic for plaintext.
 
-use super::{packet::{self, Packet}, streams::conversations, Endpoint, pcap};
+use super::{
+    Endpoint,
+    packet::{self, Packet},
+    pcap,
+    streams::conversations,
+};
 use crate::lab::report;
 use anyhow::{Result, bail};
 use std::{fmt, net::Ipv4Addr, path::Path};
@@ -29,13 +34,17 @@ pub struct Stats {
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { datagrams, connections, bytes, patterns, readable } = self;
-        write!(f, "datagrams={datagrams} connections={connections} bytes={bytes} patterns={patterns} readable={readable}")
+        write!(
+            f,
+            "datagrams={datagrams} connections={connections} bytes={bytes} patterns={patterns} readable={readable}"
+        )
     }
 }
 
 /// Encodes a word as text. An IPv4 address also gets its four bytes, in both byte orders.
 fn patterns(word: &str) -> Vec<Pattern> {
-    let pattern = |form: &str, bytes: &[u8]| Pattern { word: format!("{word}{form}"), bytes: bytes.to_vec() };
+    let pattern =
+        |form: &str, bytes: &[u8]| Pattern { word: format!("{word}{form}"), bytes: bytes.to_vec() };
     let mut all = vec![pattern("", word.as_bytes())];
     if let Ok(address) = word.parse::<Ipv4Addr>() {
         let mut octets = address.octets();
@@ -77,7 +86,8 @@ fn count(haystack: &[u8], needle: &[u8]) -> usize {
 
 /// Searches the traffic on `ports` (default: all agent ports) and prints the words found.
 pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Result<Stats> {
-    let inspected_ports: Vec<u16> = if ports.is_empty() { Endpoint::ALL.map(Endpoint::port).to_vec() } else { ports.to_vec() };
+    let inspected_ports: Vec<u16> =
+        if ports.is_empty() { Endpoint::ALL.map(Endpoint::port).to_vec() } else { ports.to_vec() };
     let mut wanted: Vec<Pattern> = words.iter().flat_map(|word| patterns(word)).collect();
     for key in hex {
         wanted.push(secret(key)?);
@@ -90,10 +100,12 @@ pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Resu
     let mut payloads: Vec<(String, Vec<u8>)> = Vec::new();
     for packet in &packets {
         if let Packet::Datagram(datagram) = packet
-            && (inspected_ports.contains(&datagram.from.port()) || inspected_ports.contains(&datagram.to.port()))
+            && (inspected_ports.contains(&datagram.from.port())
+                || inspected_ports.contains(&datagram.to.port()))
         {
             stats.datagrams += 1;
-            payloads.push((format!("udp {} > {}", datagram.from, datagram.to), datagram.body.clone()));
+            payloads
+                .push((format!("udp {} > {}", datagram.from, datagram.to), datagram.body.clone()));
         }
     }
     for conversation in conversations(&packets) {
@@ -106,12 +118,18 @@ pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Resu
     }
     stats.bytes = payloads.iter().map(|(_, bytes)| bytes.len()).sum();
     for pattern in &wanted {
-        let hits: Vec<(&String, usize)> =
-            payloads.iter().map(|(flow, bytes)| (flow, count(bytes, &pattern.bytes))).filter(|(_, hits)| *hits > 0).collect();
+        let hits: Vec<(&String, usize)> = payloads
+            .iter()
+            .map(|(flow, bytes)| (flow, count(bytes, &pattern.bytes)))
+            .filter(|(_, hits)| *hits > 0)
+            .collect();
         let total: usize = hits.iter().map(|(_, hits)| hits).sum();
         if total > max_chance_hits(stats.bytes, pattern.bytes.len()) {
             stats.readable += 1;
-            report::line(format!("readable: {} ({total} times, first in {})", pattern.word, hits[0].0));
+            report::line(format!(
+                "readable: {} ({total} times, first in {})",
+                pattern.word, hits[0].0
+            ));
         }
     }
     Ok(stats)
@@ -125,8 +143,16 @@ mod tests {
     #[test]
     fn chance_threshold_depends_on_size_and_word_length() {
         assert_eq!(max_chance_hits(10_000_000, 8), 0);
-        assert!((1..=4).contains(&max_chance_hits(10_000_000, 4)), "{}", max_chance_hits(10_000_000, 4));
-        assert!((153..400).contains(&max_chance_hits(10_000_000, 2)), "{}", max_chance_hits(10_000_000, 2));
+        assert!(
+            (1..=4).contains(&max_chance_hits(10_000_000, 4)),
+            "{}",
+            max_chance_hits(10_000_000, 4)
+        );
+        assert!(
+            (153..400).contains(&max_chance_hits(10_000_000, 2)),
+            "{}",
+            max_chance_hits(10_000_000, 2)
+        );
         assert_eq!(max_chance_hits(0, 2), 0);
     }
 
@@ -135,14 +161,19 @@ mod tests {
         let bytes = noise(&mut SimRng::new(5), 2_000_000);
         for word in ["d1", "r3", "web", "10.0.0.11"] {
             for pattern in patterns(word) {
-                assert!(count(&bytes, &pattern.bytes) <= max_chance_hits(bytes.len(), pattern.bytes.len()), "{word}");
+                assert!(
+                    count(&bytes, &pattern.bytes)
+                        <= max_chance_hits(bytes.len(), pattern.bytes.len()),
+                    "{word}"
+                );
             }
         }
     }
 
     #[test]
     fn address_is_searched_as_text_and_bytes() {
-        let forms: Vec<Vec<u8>> = patterns("10.0.0.11").into_iter().map(|pattern| pattern.bytes).collect();
+        let forms: Vec<Vec<u8>> =
+            patterns("10.0.0.11").into_iter().map(|pattern| pattern.bytes).collect();
         assert_eq!(forms, [b"10.0.0.11".to_vec(), vec![10, 0, 0, 11], vec![11, 0, 0, 10]]);
         assert_eq!(patterns("shop").len(), 1);
         assert_eq!(secret("00ff10abcd").unwrap().bytes, [0, 255, 16, 171, 205]);

@@ -1,6 +1,13 @@
 //! `flood` over UDP: random and mutated datagrams, from the client's address or a spoofed member's.
 
-use super::{mutate::{MAX_BYTES, mutate, noise}, pace::Pace, packet::{self, Datagram}, raw::Sender, Endpoint, pcap};
+use super::{
+    Endpoint,
+    mutate::{MAX_BYTES, mutate, noise},
+    pace::Pace,
+    packet::{self, Datagram},
+    pcap,
+    raw::Sender,
+};
 use crate::{lab::hosts::Host, sim::rng::SimRng};
 use anyhow::{Result, bail};
 use std::{fmt, net::SocketAddrV4, path::Path};
@@ -85,14 +92,22 @@ impl Generator {
     fn next(&mut self, kind: Kind) -> Datagram {
         match kind {
             Kind::Random => {
-                let from = if self.dice.chance(500) { self.own } else { self.dice.pick(&self.members).unwrap_or(self.own) };
+                let from = if self.dice.chance(500) {
+                    self.own
+                } else {
+                    self.dice.pick(&self.members).unwrap_or(self.own)
+                };
                 Datagram { from, to: self.to, body: self.random() }
             }
             Kind::Mutated => {
                 let at = self.dice.below(self.real.len() as u64) as usize;
                 // Mostly keep the original sender, because the receiver checks the address first.
                 let from = if self.dice.chance(900) { self.real[at].from } else { self.own };
-                Datagram { from, to: self.to, body: mutate(&mut self.dice, &self.bodies[at], &self.bodies) }
+                Datagram {
+                    from,
+                    to: self.to,
+                    body: mutate(&mut self.dice, &self.bodies[at], &self.bodies),
+                }
             }
         }
     }
@@ -117,7 +132,8 @@ pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Stats> {
     if plan.kind == Kind::Mutated && real.is_empty() {
         bail!("the capture has no {} datagram to mutate (--capture FILE)", plan.endpoint);
     }
-    let (mut generator, mut sender, mut pace) = (Generator::new(plan, real), Sender::open()?, Pace::default());
+    let (mut generator, mut sender, mut pace) =
+        (Generator::new(plan, real), Sender::open()?, Pace::default());
     let mut stats = Stats::default();
     for _ in 0..plan.count {
         let datagram = generator.next(plan.kind);
@@ -141,7 +157,8 @@ mod tests {
 
     fn first(kind: Kind, count: usize) -> Vec<Datagram> {
         let (from, to) = ("10.0.0.12:7400".parse().unwrap(), "10.0.0.11:7400".parse().unwrap());
-        let real = vec![Datagram { from, to, body: b"lvsA\x02\x01 and a body that is sealed".to_vec() }];
+        let real =
+            vec![Datagram { from, to, body: b"lvsA\x02\x01 and a body that is sealed".to_vec() }];
         let mut generator = Generator::new(&plan(kind), real);
         (0..count).map(|_| generator.next(kind)).collect()
     }
@@ -165,7 +182,10 @@ mod tests {
 
     #[test]
     fn half_of_random_datagrams_have_a_valid_header() {
-        let real = first(Kind::Random, 1000).iter().filter(|datagram| datagram.body.starts_with(&HEAD)).count();
+        let real = first(Kind::Random, 1000)
+            .iter()
+            .filter(|datagram| datagram.body.starts_with(&HEAD))
+            .count();
         assert!((400..600).contains(&real), "{real}");
     }
 }

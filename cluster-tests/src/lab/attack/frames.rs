@@ -1,12 +1,26 @@
 //! `flood` over TCP: non-TLS bytes, broken records, incomplete handshakes, and frames after a
 //! handshake.
 
-use super::{flood::{Kind, Plan}, hello::{client_hello, record}, mutate::{mutate, noise}, packet, pcap, anonymous_tls::{SERVER_NAME, AnonymousClient}, streams::conversations};
+use super::{
+    anonymous_tls::{AnonymousClient, SERVER_NAME},
+    flood::{Kind, Plan},
+    hello::{client_hello, record},
+    mutate::{mutate, noise},
+    packet, pcap,
+    streams::conversations,
+};
 use crate::sim::rng::SimRng;
 use anyhow::{Result, bail};
 use lvs_model::codec;
 use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
-use std::{collections::VecDeque, fmt, io::{ErrorKind, Read, Write}, net::{IpAddr, SocketAddr, TcpStream}, path::Path, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt,
+    io::{ErrorKind, Read, Write},
+    net::{IpAddr, SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
 
 /// Number of connections that are left open and idle.
 const IDLE_CONNECTIONS: usize = 48;
@@ -99,7 +113,9 @@ impl Generator {
             }
             _ => {
                 let mut frames = vec![client_hello(&mut self.dice, SERVER_NAME)];
-                frames.extend((0..count).map(|_| record(self.dice.pick(&[20, 22, 23]).unwrap_or(23), &self.noise(600))));
+                frames.extend((0..count).map(|_| {
+                    record(self.dice.pick(&[20, 22, 23]).unwrap_or(23), &self.noise(600))
+                }));
                 frames
             }
         }
@@ -129,8 +145,10 @@ fn hello() -> Vec<u8> {
 fn real(capture: Option<&Path>, port: u16) -> Result<Vec<Vec<u8>>> {
     let Some(path) = capture else { return Ok(Vec::new()) };
     let streams = conversations(&packet::read_all(&pcap::read(path)?));
-    let whole = streams.into_iter().filter(|stream| stream.server.port() == port && stream.from_start);
-    let mut all: Vec<Vec<u8>> = whole.map(|stream| stream.client_bytes()).filter(|sent| !sent.is_empty()).collect();
+    let whole =
+        streams.into_iter().filter(|stream| stream.server.port() == port && stream.from_start);
+    let mut all: Vec<Vec<u8>> =
+        whole.map(|stream| stream.client_bytes()).filter(|sent| !sent.is_empty()).collect();
     all.iter_mut().for_each(|sent| sent.truncate(PREFIX_BYTES));
     Ok(all)
 }
@@ -139,10 +157,14 @@ fn real(capture: Option<&Path>, port: u16) -> Result<Vec<Vec<u8>>> {
 pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Stats> {
     let real = real(capture, plan.endpoint.port())?;
     if plan.kind == Kind::Mutated && real.is_empty() {
-        bail!("the capture has no complete {} connection to mutate (--capture FILE)", plan.endpoint);
+        bail!(
+            "the capture has no complete {} connection to mutate (--capture FILE)",
+            plan.endpoint
+        );
     }
     let server = SocketAddr::new(IpAddr::V4(plan.host.address()), plan.endpoint.port());
-    let (mut generator, client) = (Generator { dice: SimRng::new(plan.seed), real }, AnonymousClient::new()?);
+    let (mut generator, client) =
+        (Generator { dice: SimRng::new(plan.seed), real }, AnonymousClient::new()?);
     let (mut stats, mut held) = (Stats::default(), VecDeque::new());
     let mut attempts = 0;
     while stats.frames < plan.count {
@@ -181,7 +203,12 @@ fn prepare(socket: &TcpStream) -> Result<()> {
 }
 
 /// Sends the frames until a write fails. Returns the socket if it is still open.
-fn send_payload(mut socket: TcpStream, client: &AnonymousClient, payload: &Payload, stats: &mut Stats) -> Option<TcpStream> {
+fn send_payload(
+    mut socket: TcpStream,
+    client: &AnonymousClient,
+    payload: &Payload,
+    stats: &mut Stats,
+) -> Option<TcpStream> {
     if !payload.behind_tls {
         for frame in &payload.frames {
             socket.write_all(frame).ok()?;
@@ -220,7 +247,10 @@ mod tests {
     use super::*;
 
     fn payloads(kind: Kind) -> Vec<Payload> {
-        let mut generator = Generator { dice: SimRng::new(3), real: vec![client_hello(&mut SimRng::new(4), SERVER_NAME)] };
+        let mut generator = Generator {
+            dice: SimRng::new(3),
+            real: vec![client_hello(&mut SimRng::new(4), SERVER_NAME)],
+        };
         (0..400).map(|_| generator.next(kind)).collect()
     }
 
@@ -237,7 +267,8 @@ mod tests {
         let some = |is: &dyn Fn(&Payload) -> bool| all.iter().filter(|payload| is(payload)).count();
         assert!(some(&|payload| payload.behind_tls) > 5);
         assert!(some(&|payload| !payload.behind_tls && payload.frames.len() > 1) > 50);
-        let hello = |payload: &Payload| !payload.behind_tls && payload.frames[0].starts_with(&[22, 3, 3]);
+        let hello =
+            |payload: &Payload| !payload.behind_tls && payload.frames[0].starts_with(&[22, 3, 3]);
         assert!(some(&hello) > 50);
     }
 }

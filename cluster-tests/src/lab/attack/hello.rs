@@ -58,7 +58,8 @@ mod tests {
         let hello = client_hello(&mut SimRng::new(1), "node.lvs-agent");
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut &hello[..]).unwrap();
-        let accepted = acceptor.accept().map_err(|(error, _)| error).unwrap().expect("a whole ClientHello");
+        let accepted =
+            acceptor.accept().map_err(|(error, _)| error).unwrap().expect("a whole ClientHello");
         assert_eq!(accepted.client_hello().server_name(), Some("node.lvs-agent"));
         assert_eq!(hello, client_hello(&mut SimRng::new(1), "node.lvs-agent"));
     }

@@ -6,6 +6,7 @@
 //! reaches the parsers. [`raw`] spoofs UDP senders. [`hello`] and [`anonymous_tls`] implement the
 //! TLS that is possible without a certificate.
 
+pub mod anonymous_tls;
 pub mod args;
 pub mod capture;
 pub mod eavesdrop;
@@ -18,7 +19,6 @@ pub mod packet;
 pub mod pcap;
 pub mod raw;
 pub mod replay;
-pub mod anonymous_tls;
 pub mod streams;
 
 use std::{fmt, str::FromStr};

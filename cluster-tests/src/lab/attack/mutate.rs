@@ -6,7 +6,8 @@ use crate::sim::rng::SimRng;
 pub const MAX_BYTES: usize = 65_507;
 
 /// Boundary values for length and count fields.
-const NUMBERS: [u64; 10] = [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fff_ffff, u32::MAX as u64, u64::MAX];
+const NUMBERS: [u64; 10] =
+    [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fff_ffff, u32::MAX as u64, u64::MAX];
 
 /// Random bytes.
 pub fn noise(dice: &mut SimRng, length: usize) -> Vec<u8> {
@@ -124,7 +125,9 @@ mod tests {
     fn most_mutations_keep_the_header() {
         let original = noise(&mut SimRng::new(1), 200);
         let mut dice = SimRng::new(6);
-        let kept = (0..1000).filter(|_| mutate(&mut dice, &original, &[]).starts_with(&original[..6])).count();
+        let kept = (0..1000)
+            .filter(|_| mutate(&mut dice, &original, &[]).starts_with(&original[..6]))
+            .count();
         assert!(kept > 500, "{kept}");
     }
 }

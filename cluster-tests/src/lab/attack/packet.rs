@@ -1,7 +1,10 @@
 //! Parses UDP and TCP over IPv4 from Ethernet frames, with reassembly, and builds fragmented UDP
 //! packets.
 
-use std::{collections::BTreeMap, net::{Ipv4Addr, SocketAddrV4}};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddrV4},
+};
 
 const IP_HEADER_BYTES: usize = 20;
 const UDP_HEADER_BYTES: usize = 8;
@@ -121,13 +124,24 @@ fn parse(from: Ipv4Addr, to: Ipv4Addr, protocol: u8, body: &[u8]) -> Option<Pack
     match protocol {
         UDP => {
             let end = usize::from(short(body, 4)?).min(body.len());
-            Some(Packet::Datagram(Datagram { from, to, body: body.get(UDP_HEADER_BYTES..end)?.to_vec() }))
+            Some(Packet::Datagram(Datagram {
+                from,
+                to,
+                body: body.get(UDP_HEADER_BYTES..end)?.to_vec(),
+            }))
         }
         TCP => {
             let sequence = u32::from_be_bytes(field(body, 4)?);
             let [offset, flags] = field(body, 12)?;
             let data = body.get(usize::from(offset >> 4) * 4..)?;
-            Some(Packet::Segment(Segment { from, to, sequence, syn: flags & 2 != 0, ack: flags & 16 != 0, body: data.to_vec() }))
+            Some(Packet::Segment(Segment {
+                from,
+                to,
+                sequence,
+                syn: flags & 2 != 0,
+                ack: flags & 16 != 0,
+                body: data.to_vec(),
+            }))
         }
         _ => None,
     }
@@ -139,18 +153,23 @@ impl Datagram {
     pub fn packets(&self, id: u16) -> Vec<Vec<u8>> {
         let length = UDP_HEADER_BYTES + self.body.len();
         let mut reassembled = Vec::with_capacity(length);
-        for number in [self.from.port(), self.to.port(), u16::try_from(length).unwrap_or(u16::MAX), 0] {
+        for number in
+            [self.from.port(), self.to.port(), u16::try_from(length).unwrap_or(u16::MAX), 0]
+        {
             reassembled.extend_from_slice(&number.to_be_bytes());
         }
         reassembled.extend_from_slice(&self.body);
         let count = reassembled.chunks(FRAGMENT_BYTES).count();
         let pieces = reassembled.chunks(FRAGMENT_BYTES).enumerate();
-        pieces.map(|(at, piece)| self.packet(id, at * FRAGMENT_BYTES / 8, at + 1 < count, piece)).collect()
+        pieces
+            .map(|(at, piece)| self.packet(id, at * FRAGMENT_BYTES / 8, at + 1 < count, piece))
+            .collect()
     }
 
     fn packet(&self, id: u16, offset_units: usize, more: bool, piece: &[u8]) -> Vec<u8> {
         let length = u16::try_from(IP_HEADER_BYTES + piece.len()).unwrap_or(u16::MAX);
-        let flags = u16::try_from(offset_units).unwrap_or(0) | if more { MORE_FRAGMENTS } else { 0 };
+        let flags =
+            u16::try_from(offset_units).unwrap_or(0) | if more { MORE_FRAGMENTS } else { 0 };
         let mut packet = vec![0x45, 0];
         for number in [length, id, flags] {
             packet.extend_from_slice(&number.to_be_bytes());
@@ -173,7 +192,11 @@ mod tests {
 
     fn datagram(bytes: usize) -> Datagram {
         let body = (0..bytes).map(|at| (at % 251) as u8).collect();
-        Datagram { from: "10.0.0.11:7400".parse().unwrap(), to: "10.0.0.21:7401".parse().unwrap(), body }
+        Datagram {
+            from: "10.0.0.11:7400".parse().unwrap(),
+            to: "10.0.0.21:7401".parse().unwrap(),
+            body,
+        }
     }
 
     #[test]
@@ -200,7 +223,8 @@ mod tests {
     #[test]
     fn fragments_reassemble_in_any_order() {
         let made = datagram(5000);
-        let frames: Vec<Vec<u8>> = made.packets(1).iter().rev().map(|packet| frame(packet)).collect();
+        let frames: Vec<Vec<u8>> =
+            made.packets(1).iter().rev().map(|packet| frame(packet)).collect();
         assert_eq!(datagrams(&frames), [made]);
     }
 

@@ -1,7 +1,12 @@
 //! Reads and writes Ethernet capture files in pcap format.
 
 use anyhow::{Context, Result, bail};
-use std::{fs::File, io::{BufWriter, Write}, path::Path, time::Duration};
+use std::{
+    fs::File,
+    io::{BufWriter, Write},
+    path::Path,
+    time::Duration,
+};
 
 /// Magic number for microsecond timestamps, in native byte order.
 const MAGIC: u32 = 0xa1b2_c3d4;
@@ -18,7 +23,9 @@ pub struct Writer {
 impl Writer {
     /// Creates the file and writes its header.
     pub fn create(path: &Path) -> Result<Self> {
-        let mut file = BufWriter::new(File::create(path).with_context(|| format!("create {}", path.display()))?);
+        let mut file = BufWriter::new(
+            File::create(path).with_context(|| format!("create {}", path.display()))?,
+        );
         file.write_all(&MAGIC.to_ne_bytes())?;
         file.write_all(&[2u16.to_ne_bytes(), 4u16.to_ne_bytes()].concat())?;
         let longest = u32::try_from(MAX_FRAME_BYTES).unwrap_or(u32::MAX);
@@ -29,7 +36,9 @@ impl Writer {
     pub fn add(&mut self, at: Duration, frame: &[u8]) -> Result<()> {
         let length = u32::try_from(frame.len()).context("frame is too long")?;
         let seconds = u32::try_from(at.as_secs()).unwrap_or(u32::MAX);
-        self.file.write_all(&[seconds, at.subsec_micros(), length, length].map(u32::to_ne_bytes).concat())?;
+        self.file.write_all(
+            &[seconds, at.subsec_micros(), length, length].map(u32::to_ne_bytes).concat(),
+        )?;
         Ok(self.file.write_all(frame)?)
     }
 
@@ -46,7 +55,9 @@ pub fn read(path: &Path) -> Result<Vec<Vec<u8>>> {
 }
 
 fn frames(bytes: &[u8]) -> Result<Vec<Vec<u8>>> {
-    let number = |at: usize| -> Option<u32> { Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?)) };
+    let number = |at: usize| -> Option<u32> {
+        Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
+    };
     if number(0) != Some(MAGIC) || number(20) != Some(ETHERNET) {
         bail!("not an Ethernet pcap file in native byte order");
     }

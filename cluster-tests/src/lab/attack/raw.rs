@@ -3,7 +3,11 @@
 use super::packet::Datagram;
 use anyhow::{Context, Result};
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, sendto, socket_with};
-use std::{net::{IpAddr, SocketAddr}, num::NonZeroU32, os::fd::OwnedFd};
+use std::{
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    os::fd::OwnedFd,
+};
 
 /// A raw socket on the caller's host.
 pub struct Sender {
@@ -19,7 +23,8 @@ impl Sender {
         let protocol = NonZeroU32::new(libc::IPPROTO_RAW.unsigned_abs());
         let protocol = protocol.map(rustix::net::Protocol::from_raw);
         let socket =
-            socket_with(AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC, protocol).context("open a raw socket")?;
+            socket_with(AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC, protocol)
+                .context("open a raw socket")?;
         Ok(Self { socket, id: 1 })
     }
 
@@ -27,7 +32,8 @@ impl Sender {
     pub fn send(&mut self, datagram: &Datagram) -> Result<()> {
         let to = SocketAddr::new(IpAddr::V4(*datagram.to.ip()), 0);
         for packet in datagram.packets(self.id) {
-            sendto(&self.socket, &packet, SendFlags::empty(), &to).with_context(|| format!("send to {to}"))?;
+            sendto(&self.socket, &packet, SendFlags::empty(), &to)
+                .with_context(|| format!("send to {to}"))?;
         }
         self.id = self.id.checked_add(1).unwrap_or(1);
         Ok(())

@@ -1,8 +1,21 @@
 //! `replay`: resends captured traffic, with the original or another source address.
 
-use super::{pace::Pace, packet::{self, Packet}, raw::Sender, streams::{Conversation, conversations}, Endpoint, pcap};
+use super::{
+    Endpoint,
+    pace::Pace,
+    packet::{self, Packet},
+    pcap,
+    raw::Sender,
+    streams::{Conversation, conversations},
+};
 use anyhow::Result;
-use std::{fmt, io::{ErrorKind, Read, Write}, net::{Ipv4Addr, SocketAddr, TcpStream}, path::Path, time::Duration};
+use std::{
+    fmt,
+    io::{ErrorKind, Read, Write},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
 
 /// Timeout for the server's response to a replayed connection.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,7 +44,10 @@ pub struct Stats {
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { datagrams, connections, refused, bytes_sent, bytes_received, closed } = self;
-        write!(f, "datagrams={datagrams} connections={connections} refused={refused} said={bytes_sent} heard={bytes_received} closed={closed}")
+        write!(
+            f,
+            "datagrams={datagrams} connections={connections} refused={refused} said={bytes_sent} heard={bytes_received} closed={closed}"
+        )
     }
 }
 
@@ -40,7 +56,11 @@ pub fn run(path: &Path, plan: &Plan) -> Result<Stats> {
     let packets = packet::read_all(&pcap::read(path)?);
     let mut stats = Stats::default();
     let wanted = |udp: bool, port: u16| {
-        ENDPOINTS.iter().any(|&endpoint| endpoint.is_udp() == udp && endpoint.port() == port && plan.only.is_none_or(|only| only == endpoint))
+        ENDPOINTS.iter().any(|&endpoint| {
+            endpoint.is_udp() == udp
+                && endpoint.port() == port
+                && plan.only.is_none_or(|only| only == endpoint)
+        })
     };
     let (mut sender, mut pace) = (Sender::open()?, Pace::default());
     for packet in &packets {
@@ -65,7 +85,8 @@ pub fn run(path: &Path, plan: &Plan) -> Result<Stats> {
 }
 
 fn replay_connection(conversation: &Conversation, stats: &mut Stats) {
-    let Ok(mut socket) = TcpStream::connect_timeout(&SocketAddr::V4(conversation.server), TIMEOUT) else {
+    let Ok(mut socket) = TcpStream::connect_timeout(&SocketAddr::V4(conversation.server), TIMEOUT)
+    else {
         stats.refused += 1;
         return;
     };
@@ -83,7 +104,8 @@ fn replay_connection(conversation: &Conversation, stats: &mut Stats) {
             Ok(bytes_received) => stats.bytes_received += bytes_received as u64,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => {
-                stats.closed += u64::from(!matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
+                stats.closed +=
+                    u64::from(!matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
                 break;
             }
         }

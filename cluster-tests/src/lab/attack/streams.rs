@@ -48,7 +48,8 @@ impl Side {
             let known = next.saturating_sub(offset) as usize;
             if let Some(new) = part.get(known..) {
                 bytes.extend_from_slice(new);
-                next = next.max(offset.saturating_add(u32::try_from(part.len()).unwrap_or(u32::MAX)));
+                next =
+                    next.max(offset.saturating_add(u32::try_from(part.len()).unwrap_or(u32::MAX)));
             }
         }
         bytes
@@ -73,16 +74,33 @@ pub fn conversations(packets: &[Packet]) -> Vec<Conversation> {
         let Packet::Segment(segment) = packet else { continue };
         let opens = segment.syn && !segment.ack;
         let ends = (segment.from.min(segment.to), segment.from.max(segment.to));
-        let known = latest.get(&ends).copied().filter(|&at| !opens || all[at].up.base == Some(segment.sequence.wrapping_add(1)));
+        let known = latest
+            .get(&ends)
+            .copied()
+            .filter(|&at| !opens || all[at].up.base == Some(segment.sequence.wrapping_add(1)));
         let at = known.unwrap_or_else(|| {
             let is_from_client = opens || (!segment.syn && segment.from.port() > segment.to.port());
-            let (client, server) = if is_from_client { (segment.from, segment.to) } else { (segment.to, segment.from) };
-            all.push(Conversation { client, server, from_start: opens, up: Side::default(), down: Side::default() });
+            let (client, server) = if is_from_client {
+                (segment.from, segment.to)
+            } else {
+                (segment.to, segment.from)
+            };
+            all.push(Conversation {
+                client,
+                server,
+                from_start: opens,
+                up: Side::default(),
+                down: Side::default(),
+            });
             latest.insert(ends, all.len() - 1);
             all.len() - 1
         });
         let conversation = &mut all[at];
-        if segment.from == conversation.client { conversation.up.push(segment) } else { conversation.down.push(segment) }
+        if segment.from == conversation.client {
+            conversation.up.push(segment)
+        } else {
+            conversation.down.push(segment)
+        }
     }
     all
 }
@@ -92,7 +110,8 @@ mod tests {
     use super::*;
 
     fn segment(up: bool, sequence: u32, flags: &str, body: &str) -> Packet {
-        let (client, server) = ("10.0.0.12:40000".parse().unwrap(), "10.0.0.11:7400".parse().unwrap());
+        let (client, server) =
+            ("10.0.0.12:40000".parse().unwrap(), "10.0.0.11:7400".parse().unwrap());
         let (from, to) = if up { (client, server) } else { (server, client) };
         let (syn, ack) = (flags.contains('s'), flags.contains('a'));
         Packet::Segment(Segment { from, to, sequence, syn, ack, body: body.as_bytes().to_vec() })
@@ -113,7 +132,10 @@ mod tests {
         let [conversation] = &conversations(&packets)[..] else { panic!("one connection") };
         assert!(conversation.from_start);
         assert_eq!(conversation.client.port(), 40000);
-        assert_eq!((conversation.client_bytes(), conversation.server_bytes()), (b"hello, you".to_vec(), b"yes".to_vec()));
+        assert_eq!(
+            (conversation.client_bytes(), conversation.server_bytes()),
+            (b"hello, you".to_vec(), b"yes".to_vec())
+        );
     }
 
     #[test]
@@ -124,7 +146,8 @@ mod tests {
             segment(true, 500, "s", ""),
             segment(true, 501, "a", "two"),
         ];
-        let said: Vec<Vec<u8>> = conversations(&packets).iter().map(Conversation::client_bytes).collect();
+        let said: Vec<Vec<u8>> =
+            conversations(&packets).iter().map(Conversation::client_bytes).collect();
         assert_eq!(said, [b"one".to_vec(), b"two".to_vec()]);
     }
 

@@ -7,7 +7,8 @@
 use anyhow::{Context, Result, ensure};
 use lvs_base::clock::{BootClock, Clock};
 use rustix::net::{
-    AddressFamily, MMsgHdr, SendAncillaryBuffer, SendFlags, SocketType, addr::SocketAddrArg, ipproto, sendmmsg, socket,
+    AddressFamily, MMsgHdr, SendAncillaryBuffer, SendFlags, SocketType, addr::SocketAddrArg,
+    ipproto, sendmmsg, socket,
 };
 use std::{
     io::IoSlice,
@@ -26,7 +27,8 @@ const STRIDE: u64 = 104_729;
 /// Opens `flows` flows to each target and times `rounds` rounds of `batches` batches. Returns one
 /// line for each round, with the median nanoseconds per datagram of each target.
 pub fn run(targets: &[SocketAddrV4], flows: u32, rounds: u32, batches: u32) -> Result<String> {
-    let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW)).context("open a raw socket")?;
+    let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW))
+        .context("open a raw socket")?;
     for target in targets {
         for first in (0..flows).step_by(BATCH as usize) {
             send_batch(&socket, *target, first..first + BATCH, flows)?;
@@ -42,18 +44,21 @@ pub fn run(targets: &[SocketAddrV4], flows: u32, rounds: u32, batches: u32) -> R
         for batch in round * batches..(round + 1) * batches {
             for turn in 0..targets.len() {
                 let index = (turn + batch as usize) % targets.len();
-                let numbers = (batch * BATCH..(batch + 1) * BATCH).map(|number| scatter(number, flows));
+                let numbers =
+                    (batch * BATCH..(batch + 1) * BATCH).map(|number| scatter(number, flows));
                 times[index].push(send_batch(&socket, targets[index], numbers, flows)?);
             }
         }
-        let medians: Vec<String> = times.into_iter().map(|times| (median(times) / BATCH).as_nanos().to_string()).collect();
+        let medians: Vec<String> =
+            times.into_iter().map(|times| (median(times) / BATCH).as_nanos().to_string()).collect();
         lines.push(format!("ns={}", medians.join(",")));
     }
     Ok(lines.join("\n"))
 }
 
 fn scatter(number: u32, flows: u32) -> u32 {
-    u32::try_from(u64::from(number) * STRIDE % u64::from(flows)).expect("the remainder is below a u32")
+    u32::try_from(u64::from(number) * STRIDE % u64::from(flows))
+        .expect("the remainder is below a u32")
 }
 
 fn median(mut times: Vec<Duration>) -> Duration {
@@ -62,13 +67,22 @@ fn median(mut times: Vec<Duration>) -> Duration {
 }
 
 /// Only the system call is timed.
-fn send_batch(socket: &OwnedFd, target: SocketAddrV4, numbers: impl Iterator<Item = u32>, flows: u32) -> Result<Duration> {
+fn send_batch(
+    socket: &OwnedFd,
+    target: SocketAddrV4,
+    numbers: impl Iterator<Item = u32>,
+    flows: u32,
+) -> Result<Duration> {
     let packets: Vec<[u8; 28]> = numbers.map(|number| datagram(number % flows, target)).collect();
-    let slices: Vec<[IoSlice<'_>; 1]> = packets.iter().map(|packet| [IoSlice::new(packet)]).collect();
+    let slices: Vec<[IoSlice<'_>; 1]> =
+        packets.iter().map(|packet| [IoSlice::new(packet)]).collect();
     let mut controls: Vec<_> = packets.iter().map(|_| SendAncillaryBuffer::default()).collect();
     let address = target.as_any();
-    let mut messages: Vec<MMsgHdr<'_>> =
-        slices.iter().zip(&mut controls).map(|(slice, control)| MMsgHdr::new_with_addr(&address, slice, control)).collect();
+    let mut messages: Vec<MMsgHdr<'_>> = slices
+        .iter()
+        .zip(&mut controls)
+        .map(|(slice, control)| MMsgHdr::new_with_addr(&address, slice, control))
+        .collect();
     let begun = BootClock.now();
     let sent = sendmmsg(socket, &mut messages, SendFlags::empty()).context("send a batch")?;
     let took = BootClock.now() - begun;

@@ -11,8 +11,15 @@ const HEADER_BYTES: u32 = 20;
 
 /// The generation grows by one with each transaction.
 pub fn run() -> Result<u32> {
-    let socket = socket(AddressFamily::NETLINK, SocketType::RAW, Some(netlink::NETFILTER)).context("open a netlink socket")?;
-    let request = [&HEADER_BYTES.to_ne_bytes()[..], &GET_GENERATION.to_ne_bytes(), &REQUEST.to_ne_bytes(), &[0; 12]].concat();
+    let socket = socket(AddressFamily::NETLINK, SocketType::RAW, Some(netlink::NETFILTER))
+        .context("open a netlink socket")?;
+    let request = [
+        &HEADER_BYTES.to_ne_bytes()[..],
+        &GET_GENERATION.to_ne_bytes(),
+        &REQUEST.to_ne_bytes(),
+        &[0; 12],
+    ]
+    .concat();
     send(&socket, &request, SendFlags::empty()).context("ask for the generation")?;
     let mut response = [0; 256];
     recv(&socket, &mut response[..], RecvFlags::empty()).context("read the generation")?;

@@ -1,10 +1,26 @@
 //! `probe http`: an open-loop load generator. Each request starts on schedule on a new connection.
 
-use super::{Plan, sigterm, outage::{Gap, Outage}, target::HttpTarget, poller::Poller};
+use super::{
+    Plan,
+    outage::{Gap, Outage},
+    poller::Poller,
+    sigterm,
+    target::HttpTarget,
+};
 use crate::lab::ticks;
 use anyhow::{Context, Result};
-use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
-use std::{collections::{BTreeMap, VecDeque}, fmt, io::{BufWriter, Write}, os::fd::OwnedFd, time::Duration};
+use rustix::{
+    event::epoll::EventFlags,
+    io::Errno,
+    net::{AddressFamily, SocketFlags, SocketType, socket_with},
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+    io::{BufWriter, Write},
+    os::fd::OwnedFd,
+    time::Duration,
+};
 
 /// Largest response that is read.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
@@ -34,7 +50,8 @@ pub struct Stats {
 
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let servers: Vec<String> = self.servers.iter().map(|(name, count)| format!("{name}:{count}")).collect();
+        let servers: Vec<String> =
+            self.servers.iter().map(|(name, count)| format!("{name}:{count}")).collect();
         write!(
             f,
             "sent={} ok={} failed={} outage_ms={} outage_at_ms={} servers={}",
@@ -80,7 +97,8 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
             }
             open.pop_front();
         }
-        let next_start = (requests.len() < count).then(|| start + plan.every * u32::try_from(requests.len()).unwrap_or(u32::MAX));
+        let next_start = (requests.len() < count)
+            .then(|| start + plan.every * u32::try_from(requests.len()).unwrap_or(u32::MAX));
         let next_timeout = open.front().map(|&key| requests[key].start + plan.timeout);
         let undecided = open.iter().any(|&key| requests[key].outcome.is_none());
         let due = match (next_start, next_timeout) {
@@ -113,9 +131,16 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
 
 fn begin(target: &HttpTarget, now: Duration, key: usize, waker: &Poller) -> Result<Request> {
     let family = if target.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
-        .context("create a socket (too many in flight? lower --timeout or raise --every)")?;
-    let mut request = Request { start: now, socket: None, request_sent: false, received: Vec::new(), outcome: None };
+    let socket =
+        socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
+            .context("create a socket (too many in flight? lower --timeout or raise --every)")?;
+    let mut request = Request {
+        start: now,
+        socket: None,
+        request_sent: false,
+        received: Vec::new(),
+        outcome: None,
+    };
     match rustix::net::connect(&socket, &target.address) {
         Ok(()) | Err(Errno::INPROGRESS) => {
             waker.add(&socket, u64::try_from(key)?, EventFlags::OUT)?;
@@ -206,9 +231,21 @@ fn parse_response(received: &[u8], ended: bool) -> Option<Outcome> {
     if head.split_whitespace().nth(1) != Some("200") {
         return Some(Outcome::Failed("status"));
     }
-    let first = String::from_utf8_lossy(body).lines().next().unwrap_or("").trim().chars().take(32).collect::<String>();
+    let first = String::from_utf8_lossy(body)
+        .lines()
+        .next()
+        .unwrap_or("")
+        .trim()
+        .chars()
+        .take(32)
+        .collect::<String>();
     let name: String =
-        first.chars().map(|letter| if letter.is_whitespace() || letter == ',' || letter == ':' { '_' } else { letter }).collect();
+        first
+            .chars()
+            .map(|letter| {
+                if letter.is_whitespace() || letter == ',' || letter == ':' { '_' } else { letter }
+            })
+            .collect();
     Some(Outcome::Answered(if name.is_empty() { "?".to_owned() } else { name }))
 }
 
@@ -237,14 +274,23 @@ mod tests {
         let whole = b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nr1\n";
         assert_eq!(parse_response(whole, false), Some(Outcome::Answered("r1".into())));
         assert_eq!(parse_response(&whole[..whole.len() - 1], false), None);
-        assert_eq!(parse_response(&whole[..whole.len() - 1], true), Some(Outcome::Failed("closed")));
+        assert_eq!(
+            parse_response(&whole[..whole.len() - 1], true),
+            Some(Outcome::Failed("closed"))
+        );
         assert_eq!(parse_response(b"HTTP/1.0 200 OK\r\n\r\nr1", false), None);
-        assert_eq!(parse_response(b"HTTP/1.0 200 OK\r\n\r\nr1", true), Some(Outcome::Answered("r1".into())));
+        assert_eq!(
+            parse_response(b"HTTP/1.0 200 OK\r\n\r\nr1", true),
+            Some(Outcome::Answered("r1".into()))
+        );
     }
 
     #[test]
     fn status_other_than_200_fails() {
-        assert_eq!(parse_response(b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", false), Some(Outcome::Failed("status")));
+        assert_eq!(
+            parse_response(b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", false),
+            Some(Outcome::Failed("status"))
+        );
         assert_eq!(parse_response(b"", true), Some(Outcome::Failed("closed")));
     }
 }

@@ -1,14 +1,14 @@
 //! Probes that measure the cluster from a client's point of view.
 
-pub mod tcp_many;
-pub mod sigterm;
 pub mod flows;
 pub mod generation;
 pub mod http;
 pub mod outage;
+pub mod poller;
+pub mod sigterm;
 pub mod target;
 pub mod tcp;
-pub mod poller;
+pub mod tcp_many;
 
 use std::{path::PathBuf, time::Duration};
 

@@ -1,8 +1,17 @@
 //! Waits for sockets until an absolute deadline, using epoll and a timerfd.
 
 use anyhow::{Context, Result};
-use rustix::{event::epoll::{self, EventData, EventFlags}, time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime}};
-use std::{os::fd::{AsFd, OwnedFd}, time::Duration};
+use rustix::{
+    event::epoll::{self, EventData, EventFlags},
+    time::{
+        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+        timerfd_settime,
+    },
+};
+use std::{
+    os::fd::{AsFd, OwnedFd},
+    time::Duration,
+};
 
 const TIMER: u64 = u64::MAX;
 
@@ -17,8 +26,11 @@ pub struct Poller {
 impl Poller {
     pub fn new() -> Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC).context("create an epoll")?;
-        let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)
-            .context("create a timer")?;
+        let timer = timerfd_create(
+            TimerfdClockId::Monotonic,
+            TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
+        )
+        .context("create a timer")?;
         epoll::add(&poll, &timer, EventData::new_u64(TIMER), EventFlags::IN)?;
         Ok(Self { poll, timer, events: Vec::with_capacity(256) })
     }
@@ -37,7 +49,10 @@ impl Poller {
     pub fn sleep_until(&mut self, due: Duration) -> Result<Vec<u64>> {
         // A zero deadline would disarm the timer.
         let due = due.max(Duration::from_nanos(1));
-        let at = Timespec { tv_sec: i64::try_from(due.as_secs())?, tv_nsec: i64::from(due.subsec_nanos()) };
+        let at = Timespec {
+            tv_sec: i64::try_from(due.as_secs())?,
+            tv_nsec: i64::from(due.subsec_nanos()),
+        };
         let spec = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: at };
         timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &spec).context("set a timer")?;
         self.events.clear();

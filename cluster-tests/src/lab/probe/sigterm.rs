@@ -17,7 +17,11 @@ pub fn install() -> Result<()> {
         action.sa_sigaction = handler as *const () as libc::sighandler_t;
         libc::sigaction(libc::SIGTERM, &raw const action, std::ptr::null_mut())
     };
-    if done == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()).context("install the SIGTERM handler") }
+    if done == 0 {
+        Ok(())
+    } else {
+        Err(std::io::Error::last_os_error()).context("install the SIGTERM handler")
+    }
 }
 
 /// Returns true once SIGTERM has arrived.

@@ -2,7 +2,10 @@
 //! names.
 
 use super::super::hosts::Host;
-use std::{net::{IpAddr, SocketAddr}, str::FromStr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    str::FromStr,
+};
 
 /// Target of `probe http`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +23,9 @@ fn ip(text: &str) -> Result<IpAddr, String> {
     if let Ok(host) = text.parse::<Host>() {
         return Ok(IpAddr::V4(host.address()));
     }
-    text.parse().map_err(|_| format!("{text:?} is neither an IP address nor a host of the lab ({})", Host::names()))
+    text.parse().map_err(|_| {
+        format!("{text:?} is neither an IP address nor a host of the lab ({})", Host::names())
+    })
 }
 
 fn address(authority: &str, default_port: Option<u16>) -> Result<SocketAddr, String> {
@@ -30,7 +35,9 @@ fn address(authority: &str, default_port: Option<u16>) -> Result<SocketAddr, Str
     let bare = authority.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let (host, port) = match (bare, authority.rsplit_once(':')) {
         (Some(inner), _) => (inner, default_port),
-        (None, Some((host, port))) => (host, Some(port.parse().map_err(|_| format!("{port:?} is not a port"))?)),
+        (None, Some((host, port))) => {
+            (host, Some(port.parse().map_err(|_| format!("{port:?} is not a port"))?))
+        }
         (None, None) => (authority, default_port),
     };
     let port = port.ok_or_else(|| format!("{authority:?} lacks a port: write HOST:PORT"))?;
@@ -41,13 +48,16 @@ impl FromStr for HttpTarget {
     type Err = String;
 
     fn from_str(url: &str) -> Result<Self, String> {
-        let rest = url
-            .strip_prefix("http://")
-            .ok_or_else(|| format!("{url:?} does not begin with http:// (an example: http://10.0.0.100/)"))?;
+        let rest = url.strip_prefix("http://").ok_or_else(|| {
+            format!("{url:?} does not begin with http:// (an example: http://10.0.0.100/)")
+        })?;
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let path = if path.is_empty() { "/" } else { path };
         let address = address(authority, Some(80))?;
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {authority}\r\nUser-Agent: lvs-lab-probe\r\n\r\n").into_bytes();
+        let request = format!(
+            "GET {path} HTTP/1.0\r\nHost: {authority}\r\nUser-Agent: lvs-lab-probe\r\n\r\n"
+        )
+        .into_bytes();
         Ok(Self { address, request })
     }
 }
@@ -81,7 +91,9 @@ mod tests {
 
     #[test]
     fn names_and_missing_ports_are_rejected() {
-        assert!("http://example/".parse::<HttpTarget>().unwrap_err().contains("neither an IP address"));
+        assert!(
+            "http://example/".parse::<HttpTarget>().unwrap_err().contains("neither an IP address")
+        );
         assert!("https://10.0.0.1/".parse::<HttpTarget>().unwrap_err().contains("http://"));
         assert!("10.0.0.1".parse::<TcpTarget>().unwrap_err().contains("lacks a port"));
         assert!("10.0.0.1:x".parse::<TcpTarget>().unwrap_err().contains("not a port"));

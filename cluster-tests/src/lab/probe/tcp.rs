@@ -1,9 +1,13 @@
 //! `probe tcp`: measures the longest stall of one long-lived echo connection.
 
-use super::{Plan, sigterm, outage::Outage, target::TcpTarget, poller::Poller};
+use super::{Plan, outage::Outage, poller::Poller, sigterm, target::TcpTarget};
 use crate::lab::ticks;
 use anyhow::{Context, Result};
-use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
+use rustix::{
+    event::epoll::EventFlags,
+    io::Errno,
+    net::{AddressFamily, SocketFlags, SocketType, socket_with},
+};
 use std::{fmt, io::Write, os::fd::OwnedFd, time::Duration};
 
 pub(super) const MESSAGE: [u8; 32] = *b"lvs-lab probe: are you there? .\n";
@@ -34,7 +38,13 @@ impl fmt::Display for Stats {
             End::Reset => "reset",
             End::Timeout => "timeout",
         };
-        write!(f, "sent={} echoed={} stall_ms={} end={end}", self.sent, self.echoed, ticks::ms(self.stall))
+        write!(
+            f,
+            "sent={} echoed={} stall_ms={} end={end}",
+            self.sent,
+            self.echoed,
+            ticks::ms(self.stall)
+        )
     }
 }
 
@@ -53,11 +63,14 @@ struct Connection {
 pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Stats> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket =
-        socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None).context("create a socket")?;
+        socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
+            .context("create a socket")?;
     rustix::net::sockopt::set_tcp_nodelay(&socket, true)?;
-    let mut log = plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?;
+    let mut log =
+        plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?;
     let mut waker = Poller::new()?;
-    let mut connection = Connection { socket, connected: false, written: 0, echoed_bytes: 0, pending: 0 };
+    let mut connection =
+        Connection { socket, connected: false, written: 0, echoed_bytes: 0, pending: 0 };
     let start = ticks::now();
     let mut stop = start + plan.span;
     sigterm::install()?;
@@ -66,7 +79,9 @@ pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Stats> {
     let mut due = start;
     let size = MESSAGE.len() as u64;
     let begun = match rustix::net::connect(&connection.socket, &address) {
-        Ok(()) | Err(Errno::INPROGRESS) => waker.add(&connection.socket, 0, EventFlags::OUT | EventFlags::IN).map(|()| true)?,
+        Ok(()) | Err(Errno::INPROGRESS) => {
+            waker.add(&connection.socket, 0, EventFlags::OUT | EventFlags::IN).map(|()| true)?
+        }
         Err(_) => false,
     };
     let end = loop {
@@ -77,7 +92,9 @@ pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Stats> {
         if sigterm::received() {
             stop = stop.min(now);
         }
-        let overdue = !connection.connected || connection.written > connection.echoed_bytes || connection.pending > 0;
+        let overdue = !connection.connected
+            || connection.written > connection.echoed_bytes
+            || connection.pending > 0;
         if now >= stop && (!overdue || now >= stop + plan.timeout) {
             break if overdue { End::Timeout } else { End::Alive };
         }
@@ -106,7 +123,12 @@ pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Stats> {
         if received > 0 {
             outage.answered(now - start);
             if let Some(log) = &mut log {
-                writeln!(log, "{:.1} {}", (now - start).as_secs_f64() * 1e3, connection.echoed_bytes / size)?;
+                writeln!(
+                    log,
+                    "{:.1} {}",
+                    (now - start).as_secs_f64() * 1e3,
+                    connection.echoed_bytes / size
+                )?;
             }
         }
         while due <= now && due < stop {

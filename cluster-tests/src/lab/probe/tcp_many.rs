@@ -1,10 +1,22 @@
 //! `probe tcp --connections`: many echo connections on one event loop, each sending periodically.
 
-use super::{Plan, sigterm, target::TcpTarget, tcp::MESSAGE, poller::Poller};
+use super::{Plan, poller::Poller, sigterm, target::TcpTarget, tcp::MESSAGE};
 use crate::lab::{open_files, ticks};
 use anyhow::{Context, Result};
-use rustix::{event::epoll::EventFlags, io::Errno, net::{AddressFamily, SocketFlags, SocketType, socket_with}};
-use std::{collections::VecDeque, fmt, io::{BufWriter, Write}, net::{IpAddr, SocketAddr}, os::fd::OwnedFd, path::Path, time::Duration};
+use rustix::{
+    event::epoll::EventFlags,
+    io::Errno,
+    net::{AddressFamily, SocketFlags, SocketType, socket_with},
+};
+use std::{
+    collections::VecDeque,
+    fmt,
+    io::{BufWriter, Write},
+    net::{IpAddr, SocketAddr},
+    os::fd::OwnedFd,
+    path::Path,
+    time::Duration,
+};
 
 /// Interval between new connections: 2000 a second.
 const PACE: Duration = Duration::from_micros(500);
@@ -46,7 +58,10 @@ impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { connections, reset, closed, unanswered, sent, echoed, stall } = self;
         let (alive, stall_ms) = (connections - reset - closed - unanswered, ticks::ms(*stall));
-        write!(f, "connections={connections} alive={alive} reset={reset} closed={closed} unanswered={unanswered} ")?;
+        write!(
+            f,
+            "connections={connections} alive={alive} reset={reset} closed={closed} unanswered={unanswered} "
+        )?;
         write!(f, "sent={sent} echoed={echoed} stall_ms={stall_ms}")
     }
 }
@@ -67,7 +82,12 @@ struct Connection {
 
 /// Opens the connections, rotating through the source addresses in `from`. Each sends a message
 /// every `plan.every`. Waits for the last echoes.
-pub fn run(TcpTarget(address): TcpTarget, connections: u32, from: &[IpAddr], plan: &Plan) -> Result<Stats> {
+pub fn run(
+    TcpTarget(address): TcpTarget,
+    connections: u32,
+    from: &[IpAddr],
+    plan: &Plan,
+) -> Result<Stats> {
     open_files::allow(u64::from(connections) + OTHER_FILES);
     let count = usize::try_from(connections)?;
     let mut waker = Poller::new()?;
@@ -83,11 +103,14 @@ pub fn run(TcpTarget(address): TcpTarget, connections: u32, from: &[IpAddr], pla
             stop = stop.min(now);
         }
         let is_running = now < stop;
-        if !is_running && (now >= stop + plan.timeout || !connections_open.iter().any(Connection::is_waiting)) {
+        if !is_running
+            && (now >= stop + plan.timeout || !connections_open.iter().any(Connection::is_waiting))
+        {
             break now;
         }
         let opening = |nth: usize| start + PACE * u32::try_from(nth).unwrap_or(u32::MAX);
-        while is_running && connections_open.len() < count && opening(connections_open.len()) <= now {
+        while is_running && connections_open.len() < count && opening(connections_open.len()) <= now
+        {
             let key = connections_open.len();
             let from = from.get(key % from.len().max(1)).copied();
             connections_open.push(Connection::open(address, from, now, key, &waker)?);
@@ -103,17 +126,30 @@ pub fn run(TcpTarget(address): TcpTarget, connections: u32, from: &[IpAddr], pla
                 turns.push_back((due + plan.every, key));
             }
         }
-        let next_opening = (connections_open.len() < count).then(|| opening(connections_open.len()));
-        let next = next_opening.into_iter().chain(turns.front().map(|(due, _)| *due)).fold(stop, Duration::min);
+        let next_opening =
+            (connections_open.len() < count).then(|| opening(connections_open.len()));
+        let next = next_opening
+            .into_iter()
+            .chain(turns.front().map(|(due, _)| *due))
+            .fold(stop, Duration::min);
         for key in waker.sleep_until(if is_running { next } else { stop + plan.timeout })? {
             connections_open[usize::try_from(key)?].on_ready(key, &waker)?;
         }
     };
-    connections_open.iter_mut().filter(|line| line.is_waiting()).for_each(|line| line.lose(end, Loss::Unanswered));
+    connections_open
+        .iter_mut()
+        .filter(|line| line.is_waiting())
+        .for_each(|line| line.lose(end, Loss::Unanswered));
     if let Some(path) = &plan.log {
-        write_log(path, start, &connections_open).with_context(|| format!("write {}", path.display()))?;
+        write_log(path, start, &connections_open)
+            .with_context(|| format!("write {}", path.display()))?;
     }
-    let lost = |how| connections_open.iter().filter(|line| line.lost.is_some_and(|(_, loss)| loss == how)).count();
+    let lost = |how| {
+        connections_open
+            .iter()
+            .filter(|line| line.lost.is_some_and(|(_, loss)| loss == how))
+            .count()
+    };
     Ok(Stats {
         connections: connections_open.len(),
         reset: lost(Loss::Reset),
@@ -130,22 +166,49 @@ fn write_log(path: &Path, start: Duration, connections_open: &[Connection]) -> R
     let mut log = BufWriter::new(std::fs::File::create(path)?);
     for (nth, line) in connections_open.iter().enumerate() {
         if let Some((at, loss)) = line.lost {
-            writeln!(log, "{:.1} {nth} {loss:?} {} {}", (at - start).as_secs_f64() * 1e3, line.sent, line.echoed)?;
+            writeln!(
+                log,
+                "{:.1} {nth} {loss:?} {} {}",
+                (at - start).as_secs_f64() * 1e3,
+                line.sent,
+                line.echoed
+            )?;
         }
     }
     Ok(log.flush()?)
 }
 
 impl Connection {
-    fn open(to: SocketAddr, from: Option<IpAddr>, now: Duration, key: usize, waker: &Poller) -> Result<Self> {
+    fn open(
+        to: SocketAddr,
+        from: Option<IpAddr>,
+        now: Duration,
+        key: usize,
+        waker: &Poller,
+    ) -> Result<Self> {
         let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let socket = socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
-            .context("create a socket (is the open file limit too low?)")?;
+        let socket = socket_with(
+            family,
+            SocketType::STREAM,
+            SocketFlags::NONBLOCK | SocketFlags::CLOEXEC,
+            None,
+        )
+        .context("create a socket (is the open file limit too low?)")?;
         if let Some(from) = from {
-            rustix::net::bind(&socket, &SocketAddr::new(from, 0)).with_context(|| format!("connect from {from}"))?;
+            rustix::net::bind(&socket, &SocketAddr::new(from, 0))
+                .with_context(|| format!("connect from {from}"))?;
         }
         let (asked, stall) = (now, Duration::ZERO);
-        let mut line = Self { socket: None, connected: false, awaited: 0, sent_at: asked, sent: 0, echoed: 0, stall, lost: None };
+        let mut line = Self {
+            socket: None,
+            connected: false,
+            awaited: 0,
+            sent_at: asked,
+            sent: 0,
+            echoed: 0,
+            stall,
+            lost: None,
+        };
         match rustix::net::connect(&socket, &to) {
             Ok(()) | Err(Errno::INPROGRESS) => {
                 waker.add(&socket, u64::try_from(key)?, EventFlags::OUT)?;
@@ -211,7 +274,10 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{io::Read, net::{Ipv4Addr, TcpListener}};
+    use std::{
+        io::Read,
+        net::{Ipv4Addr, TcpListener},
+    };
 
     #[test]
     fn counts_live_and_closed_connections() {
@@ -230,10 +296,19 @@ mod tests {
             }
             kept
         });
-        let plan =
-            Plan { every: Duration::from_secs(60), span: Duration::from_secs(1), timeout: Duration::from_secs(10), log: None };
+        let plan = Plan {
+            every: Duration::from_secs(60),
+            span: Duration::from_secs(1),
+            timeout: Duration::from_secs(10),
+            log: None,
+        };
         let stats = run(target, 10, &[Ipv4Addr::LOCALHOST.into()], &plan).unwrap().to_string();
-        assert!(stats.starts_with("connections=10 alive=9 reset=0 closed=1 unanswered=0 sent=10 echoed=10 "), "{stats}");
+        assert!(
+            stats.starts_with(
+                "connections=10 alive=9 reset=0 closed=1 unanswered=0 sent=10 echoed=10 "
+            ),
+            "{stats}"
+        );
         drop(server.join().unwrap());
     }
 }

@@ -5,9 +5,17 @@ use super::*;
 const TABLE: &str = "| key | default | what |\n|---|---|---|\n| `a` | required | this |\n";
 
 fn render(section: &str) -> Result<String> {
-    let text = format!("# Configuration\nFor all.\n\n## Other\nnot this\n\n## agent.toml\n{section}\n## After\nnor that\n");
+    let text = format!(
+        "# Configuration\nFor all.\n\n## Other\nnot this\n\n## agent.toml\n{section}\n## After\nnor that\n"
+    );
     let stamp = Stamp { date: "2026-01-02".to_owned(), version: "1.2.3".to_owned() };
-    page(&super::super::workspace_root(), &text, &FORMATS[0], &stamp, &["init".to_owned(), "apply".to_owned()])
+    page(
+        &super::super::workspace_root(),
+        &text,
+        &FORMATS[0],
+        &stamp,
+        &["init".to_owned(), "apply".to_owned()],
+    )
 }
 
 fn error(section: &str) -> String {
@@ -16,7 +24,10 @@ fn error(section: &str) -> String {
 
 #[test]
 fn page_has_only_its_section_and_the_introduction() {
-    let page = render(&format!("Text; see `lvs-agent init`.\n\n{TABLE}\n```toml\na = 1\n\n```\nLater.\n\n- p\n")).unwrap();
+    let page = render(&format!(
+        "Text; see `lvs-agent init`.\n\n{TABLE}\n```toml\na = 1\n\n```\nLater.\n\n- p\n"
+    ))
+    .unwrap();
     let expected = ".TH AGENT.TOML 5 \"2026-01-02\" \"lvs\\-agent 1.2.3\" \"File Formats\"\n.ad l\n.nh\n.nr HY 0\n.SH NAME\nagent.toml \\- configuration of one node of an \
                   lvs\\-agent cluster\n.SH DESCRIPTION\nFor all.\n.PP\nText; see \\fBlvs\\-agent init\\fR.\n.SH KEYS\n.TP\n\\fBa\\fR\nThis.\n.br\nRequired.\n\
                   .SH EXAMPLE\n.EX\na = 1\n\n.EE\n.SH NOTES\nLater.\n.IP \\(bu 2\np\n.SH FILES\n\\fI/etc/lvs\\-agent/agent.toml\\fR\n.SH \"SEE ALSO\"\n\
@@ -40,7 +51,8 @@ fn defaults_are_listed_per_key() {
 
 #[test]
 fn toml_table_gets_a_subsection() {
-    let page = render(&format!("**`[[vip]]`**: addresses.\n\n{TABLE}\n**`[b]`**\n\n{TABLE}")).unwrap();
+    let page =
+        render(&format!("**`[[vip]]`**: addresses.\n\n{TABLE}\n**`[b]`**\n\n{TABLE}")).unwrap();
     assert!(page.contains(".SH KEYS\n.SS [[vip]]\nAddresses.\n.TP\n"), "{page}");
     assert!(page.contains("Required.\n.SS [b]\n.TP\n\\fBa\\fR"), "{page}");
 }
@@ -53,7 +65,10 @@ fn links_become_installed_paths() {
             "[security.md](security.md#the-remote-api)",
             "See \\fI/usr/share/doc/lvs\\-agent/security.md\\fR, \"The remote API\".\n",
         ),
-        ("[examples](../examples/README.md)", "See \\fI/usr/share/doc/lvs\\-agent/examples/\\fR.\n"),
+        (
+            "[examples](../examples/README.md)",
+            "See \\fI/usr/share/doc/lvs\\-agent/examples/\\fR.\n",
+        ),
         ("[README](../README.md)", "See README (\\fI/usr/share/doc/lvs\\-agent/README.md\\fR).\n"),
         ("[how](lease.md)", "See how (\\fI/usr/share/doc/lvs\\-agent/lease.md\\fR).\n"),
         ("[there](https://a.org/)", "See there <https://a.org/>.\n"),
@@ -76,20 +91,34 @@ fn links_become_installed_paths() {
 fn malformed_document_fails_with_its_line() {
     let text = format!("# Configuration\n\n## agent.tml\n{TABLE}");
     let stamp = Stamp { date: String::new(), version: String::new() };
-    let missing = page(&super::super::workspace_root(), &text, &FORMATS[0], &stamp, &[]).unwrap_err().to_string();
+    let missing = page(&super::super::workspace_root(), &text, &FORMATS[0], &stamp, &[])
+        .unwrap_err()
+        .to_string();
     assert_eq!(missing, "docs/configuration.md has no section `## agent.toml`");
     for (section, expected) in [
         ("Text.\n", "the section `## agent.toml` has no table".to_owned()),
-        ("**`[a]`**\n\nText.\n", "docs/configuration.md:10: a table of keys is due here".to_owned()),
+        (
+            "**`[a]`**\n\nText.\n",
+            "docs/configuration.md:10: a table of keys is due here".to_owned(),
+        ),
         ("**`[a]`**\n\n- p\n", "docs/configuration.md:8: no table of keys follows".to_owned()),
         ("**`[a]`**\n", "docs/configuration.md:8: no table of keys follows".to_owned()),
         (
             "| key | what |\n|---|---|\n| `a` | b |\n",
             "docs/configuration.md:8: the columns are not key, default, what".to_owned(),
         ),
-        (&format!("{TABLE}| b | c | d |\n"), "docs/configuration.md:11: a row without a key".to_owned()),
-        (&format!("{TABLE}| `b` | | d |\n"), "docs/configuration.md:11: a row with an empty cell".to_owned()),
-        (&format!("{TABLE}\n> quoted\n"), "docs/configuration.md:12: the generator of man pages does not know".to_owned()),
+        (
+            &format!("{TABLE}| b | c | d |\n"),
+            "docs/configuration.md:11: a row without a key".to_owned(),
+        ),
+        (
+            &format!("{TABLE}| `b` | | d |\n"),
+            "docs/configuration.md:11: a row with an empty cell".to_owned(),
+        ),
+        (
+            &format!("{TABLE}\n> quoted\n"),
+            "docs/configuration.md:12: the generator of man pages does not know".to_owned(),
+        ),
     ] {
         let error = error(section);
         assert!(error.contains(&expected), "{section}: {error}");

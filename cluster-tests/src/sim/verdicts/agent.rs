@@ -2,13 +2,28 @@
 
 use super::{
     Millis,
-    gossip::{Observations, Report, Message, GossipView},
-    pools::Director,
     environment::Environment,
+    gossip::{GossipView, Message, Observations, Report},
+    pools::Director,
 };
 use lvs_base::clock::{BootInstant, BothClocks};
-use lvs_health::{Alarm, Assignment, Assignments, assignments, hysteresis::ProbeOutcome, lateness::Lateness, observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult}, abstention::{AbstentionInputs, Abstention}, peer_alarms};
-use lvs_model::{CheckKind, NodeName, Weight, state::{ClusterState, Target}, verdict::{Damping, ObserverCache, TargetIndex, TargetObservers, ObserverPool, max_observers, observers_of_targets, others_suffice, is_replaced}};
+use lvs_health::{
+    Alarm, Assignment, Assignments,
+    abstention::{Abstention, AbstentionInputs},
+    assignments,
+    hysteresis::ProbeOutcome,
+    lateness::Lateness,
+    observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
+    peer_alarms,
+};
+use lvs_model::{
+    CheckKind, NodeName, Weight,
+    state::{ClusterState, Target},
+    verdict::{
+        Damping, ObserverCache, ObserverPool, TargetIndex, TargetObservers, is_replaced,
+        max_observers, observers_of_targets, others_suffice,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -139,26 +154,41 @@ impl Agent {
         let reports = gossip.reports(env.now);
         let witnesses = ObserverPool::from_reports(&state, &reports);
         if self.known.get(&state, &witnesses).is_none() {
-            let observers = self.known.put(&state, &witnesses, observers_of_targets(&state, &witnesses));
+            let observers =
+                self.known.put(&state, &witnesses, observers_of_targets(&state, &witnesses));
             self.max_observers = max_observers(&observers);
             self.take_observers(&witnesses, TargetObservers::clone(&observers), now);
         }
         let alarms = peer_alarms(&self.me, &reports, &self.assignments);
-        let is_known =
-            |target: &Target, alarms: &BTreeSet<Alarm>| self.alarms.get(target).is_some_and(|known| alarms.is_subset(known));
-        let alarmed: Vec<Target> =
-            alarms.iter().filter(|(target, alarms)| !is_known(target, alarms)).map(|(target, _)| target.clone()).collect();
+        let is_known = |target: &Target, alarms: &BTreeSet<Alarm>| {
+            self.alarms.get(target).is_some_and(|known| alarms.is_subset(known))
+        };
+        let alarmed: Vec<Target> = alarms
+            .iter()
+            .filter(|(target, alarms)| !is_known(target, alarms))
+            .map(|(target, _)| target.clone())
+            .collect();
         self.alarms = alarms;
         alarmed.iter().for_each(|target| self.step(target, ObserverEvent::Alarm, now, env));
         let newly_dead: BTreeSet<NodeName> = self.live.difference(&live).cloned().collect();
         self.live = live;
-        let is_on_them = |assignment: &Assignment| assignment.node.as_ref().is_some_and(|node| newly_dead.contains(node));
-        let silent: Vec<Target> =
-            self.assignments.iter().filter(|(_, on)| is_on_them(on)).map(|(target, _)| target.clone()).collect();
-        silent.iter().for_each(|target| self.step(target, ObserverEvent::NodeUnreachable, now, env));
+        let is_on_them = |assignment: &Assignment| {
+            assignment.node.as_ref().is_some_and(|node| newly_dead.contains(node))
+        };
+        let silent: Vec<Target> = self
+            .assignments
+            .iter()
+            .filter(|(_, on)| is_on_them(on))
+            .map(|(target, _)| target.clone())
+            .collect();
+        silent
+            .iter()
+            .for_each(|target| self.step(target, ObserverEvent::NodeUnreachable, now, env));
         let others_suffice = others_suffice(&self.me, &state.nodes, &reports, self.max_observers);
-        let (me, own, assignments, runs_late) = (&self.me, &self.own, &self.assignments, self.runs_late);
-        let findings = AbstentionInputs { me, own, assignments, reports: &reports, runs_late, others_suffice };
+        let (me, own, assignments, runs_late) =
+            (&self.me, &self.own, &self.assignments, self.runs_late);
+        let findings =
+            AbstentionInputs { me, own, assignments, reports: &reports, runs_late, others_suffice };
         self.has_new_results |= self.vote.step(&findings, now);
     }
 
@@ -167,10 +197,20 @@ impl Agent {
         self.vote.told(&self.own).collect()
     }
 
-    fn take_observers(&mut self, witnesses: &ObserverPool, mut observers: TargetObservers, now: BothClocks) {
-        let unable = witnesses.unable.iter().filter(|(_, unable)| unable.contains(&self.me)).map(|(target, _)| target);
-        let tried: Vec<&Target> =
-            unable.filter(|target| is_replaced(&self.state, witnesses, &observers, target, &self.me)).collect();
+    fn take_observers(
+        &mut self,
+        witnesses: &ObserverPool,
+        mut observers: TargetObservers,
+        now: BothClocks,
+    ) {
+        let unable = witnesses
+            .unable
+            .iter()
+            .filter(|(_, unable)| unable.contains(&self.me))
+            .map(|(target, _)| target);
+        let tried: Vec<&Target> = unable
+            .filter(|target| is_replaced(&self.state, witnesses, &observers, target, &self.me))
+            .collect();
         for target in tried {
             if let Some(chosen) = observers.get_mut(target) {
                 chosen.names.insert(self.me.clone());
@@ -179,7 +219,9 @@ impl Agent {
         self.assignments = assignments(&self.me, &self.state, &observers);
         let assigned = &self.assignments;
         self.watched.retain(|target, watched| {
-            assigned.get(target).is_some_and(|new| new.fingerprint == watched.observer.assignment().fingerprint)
+            assigned
+                .get(target)
+                .is_some_and(|new| new.fingerprint == watched.observer.assignment().fingerprint)
         });
         self.own.retain(|target, _| self.watched.contains_key(target));
         self.has_new_results = true;
@@ -189,7 +231,10 @@ impl Agent {
                 Some(watched) => watched.observer.reassign(assignment.clone(), now),
                 None => {
                     let observer = Observer::new(assignment.clone(), now);
-                    self.watched.insert(target.clone(), Watched { first: self.probes_begun + 1, observer, spared: 0 });
+                    self.watched.insert(
+                        target.clone(),
+                        Watched { first: self.probes_begun + 1, observer, spared: 0 },
+                    );
                 }
             }
         }
@@ -197,9 +242,14 @@ impl Agent {
 
     /// Starts the probes that are due.
     pub fn probe(&mut self, now: BothClocks, env: &mut Environment) {
-        let deadlines = self.watched.iter().filter_map(|(target, watched)| Some((watched.observer.deadline()?, target)));
-        let due: Vec<(BootInstant, Target)> =
-            deadlines.filter(|(at, _)| *at <= now.boot).map(|(at, target)| (at, target.clone())).collect();
+        let deadlines = self
+            .watched
+            .iter()
+            .filter_map(|(target, watched)| Some((watched.observer.deadline()?, target)));
+        let due: Vec<(BootInstant, Target)> = deadlines
+            .filter(|(at, _)| *at <= now.boot)
+            .map(|(at, target)| (at, target.clone()))
+            .collect();
         let Some(first) = due.iter().map(|(at, _)| *at).min() else { return };
         let runs_late = self.lateness.record_start(now.boot - first, now.boot);
         self.is_stale |= runs_late != self.runs_late;
@@ -221,7 +271,13 @@ impl Agent {
         }
     }
 
-    fn step(&mut self, target: &Target, event: ObserverEvent, now: BothClocks, env: &mut Environment) {
+    fn step(
+        &mut self,
+        target: &Target,
+        event: ObserverEvent,
+        now: BothClocks,
+        env: &mut Environment,
+    ) {
         let Some(watched) = self.watched.get_mut(target) else { return };
         for effect in watched.observer.step(event, now) {
             match effect {
@@ -234,15 +290,25 @@ impl Agent {
                     if replaces {
                         watched.first = self.probes_begun;
                     }
-                    let reads_file = matches!(watched.observer.assignment().check.kind, CheckKind::File { .. });
+                    let reads_file =
+                        matches!(watched.observer.assignment().check.kind, CheckKind::File { .. });
                     let result = if reads_file && self.lacks_files {
-                        ProbeResult { outcome: ProbeOutcome::Unable, ..failed("there is no such file", Duration::from_millis(1)) }
+                        ProbeResult {
+                            outcome: ProbeOutcome::Unable,
+                            ..failed("there is no such file", Duration::from_millis(1))
+                        }
                     } else {
                         watched.run_probe(timeout, replaces, self.is_blind, env)
                     };
                     let until = env.now + millis(timeout);
                     let ends = env.now + millis(result.took);
-                    self.probes.push(Probe { target: target.clone(), number: self.probes_begun, ends, until, result });
+                    self.probes.push(Probe {
+                        target: target.clone(),
+                        number: self.probes_begun,
+                        ends,
+                        until,
+                        result,
+                    });
                 }
             }
         }
@@ -251,7 +317,13 @@ impl Agent {
 
 impl Watched {
     /// The result of a probe that starts now.
-    fn run_probe(&mut self, timeout: Duration, replaces: bool, is_blind: bool, env: &mut Environment) -> ProbeResult {
+    fn run_probe(
+        &mut self,
+        timeout: Duration,
+        replaces: bool,
+        is_blind: bool,
+        env: &mut Environment,
+    ) -> ProbeResult {
         let Assignment { address, check, .. } = &**self.observer.assignment();
         let server = &env.servers[address];
         let mut answers = server.is_up && !is_blind;
@@ -263,7 +335,8 @@ impl Watched {
         }
         if answers {
             let weight = check.kind.reports_weight().then_some(Weight(server.weight));
-            let what = weight.map_or("connected".to_owned(), |weight| format!("weight {}", weight.0));
+            let what =
+                weight.map_or("connected".to_owned(), |weight| format!("weight {}", weight.0));
             let took = Duration::from_millis(env.rng.between(1, MAX_RESPONSE_TIME));
             ProbeResult { outcome: ProbeOutcome::Passed, reason: what.into(), weight, took }
         } else if env.rng.chance(500) {

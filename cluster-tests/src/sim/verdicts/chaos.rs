@@ -86,9 +86,13 @@ impl Cluster {
     }
 
     fn stop_or_start(&mut self, member: usize) {
-        let off: Vec<usize> = (0..self.members.len()).filter(|member| self.members[*member].agent.is_none()).collect();
+        let off: Vec<usize> = (0..self.members.len())
+            .filter(|member| self.members[*member].agent.is_none())
+            .collect();
         match self.env.rng.pick(&off) {
-            Some(back) if (off.len() >= MAX_STOPPED && !self.crashes_only) || self.env.rng.chance(600) => {
+            Some(back)
+                if (off.len() >= MAX_STOPPED && !self.crashes_only) || self.env.rng.chance(600) =>
+            {
                 self.members[back].start(&self.env);
                 self.members[back].record_verdicts(&self.state, self.env.now);
             }

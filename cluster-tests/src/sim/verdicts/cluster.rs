@@ -1,16 +1,20 @@
 //! The simulated cluster and its main loop.
 
 use super::{
-    RunStats, Millis, VerdictRules, ViolationReport,
+    Millis, RunStats, VerdictRules, ViolationReport,
+    environment::{Environment, Server, Servers},
     gossip::{Arrival, Gossip, Message},
     invariant::VerdictHistory,
     leader::Leadership,
     member::Member,
     pools::POOLS_EVERY,
-    environment::{Server, Servers, Environment},
 };
 use crate::sim::rng::SimRng;
-use lvs_model::{config::cluster, NodeName, PublicKey, Role, Roles, state::{ClusterState, Command, Joining, RuleSet, Target}};
+use lvs_model::{
+    NodeName, PublicKey, Role, Roles,
+    config::cluster,
+    state::{ClusterState, Command, Joining, RuleSet, Target},
+};
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 const STEP: Millis = 10;
@@ -54,7 +58,12 @@ impl Cluster {
         Self::with_members(rng, members, rules, true)
     }
 
-    fn with_members(rng: SimRng, (directors, others): (u64, u64), rules: VerdictRules, crashes_only: bool) -> Self {
+    fn with_members(
+        rng: SimRng,
+        (directors, others): (u64, u64),
+        rules: VerdictRules,
+        crashes_only: bool,
+    ) -> Self {
         let nodes: Vec<Command> = (1..=directors)
             .map(|n| joined("d", n, Role::Director))
             .chain((1..=others).map(|n| joined("r", n, Role::RealServer)))
@@ -82,7 +91,8 @@ impl Cluster {
         };
         cluster.apply_rules();
         let names: Vec<NodeName> = cluster.state.nodes.keys().cloned().collect();
-        cluster.members = names.into_iter().map(|name| Member::new(name, &mut cluster.env)).collect();
+        cluster.members =
+            names.into_iter().map(|name| Member::new(name, &mut cluster.env)).collect();
         cluster
     }
 
@@ -112,7 +122,9 @@ impl Cluster {
         let now = self.env.now;
         let rules = rule_set(self.port, self.witnesses, &self.state);
         let state = Arc::make_mut(&mut self.state);
-        state.apply(&Command::Apply { base_revision: None, rules: rules.into() }).expect("no VIP is a node's address");
+        state
+            .apply(&Command::Apply { base_revision: None, rules: rules.into() })
+            .expect("no VIP is a node's address");
         let targets = self.state.rules.checked_targets();
         let endpoints: BTreeMap<Target, SocketAddr> =
             targets.map(|(target, service, server)| (target, service.endpoint(server))).collect();
@@ -130,7 +142,9 @@ impl Cluster {
         self.env.now += STEP;
         self.stats.steps += 1;
         let now = self.env.now;
-        if let Some((server, next, every, until)) = self.flapping.filter(|(_, next, ..)| *next <= now) {
+        if let Some((server, next, every, until)) =
+            self.flapping.filter(|(_, next, ..)| *next <= now)
+        {
             self.flip_server(server);
             self.flapping = (now < until).then_some((server, next + every, every, until));
         }
@@ -190,7 +204,9 @@ fn joined(kind: &str, number: u64, role: Role) -> Command {
 fn rule_set(port: u16, witnesses: u8, state: &ClusterState) -> RuleSet {
     let server = |(name, last): (&str, u8)| {
         let agentless = state.node_at([10, 0, 0, last].into()).is_none();
-        format!("[[service.server]]\nname = \"{name}\"\naddress = \"10.0.0.{last}\"\nagentless = {agentless}\n")
+        format!(
+            "[[service.server]]\nname = \"{name}\"\naddress = \"10.0.0.{last}\"\nagentless = {agentless}\n"
+        )
     };
     let service = |name: &str, port: u16, check: &str, servers: &[(&str, u8)]| {
         let servers: String = servers.iter().copied().map(server).collect();
@@ -199,9 +215,15 @@ fn rule_set(port: u16, witnesses: u8, state: &ClusterState) -> RuleSet {
         )
     };
     let text = [
-        "[[vip]]\nname = \"front\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n".to_owned(),
+        "[[vip]]\nname = \"front\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n"
+            .to_owned(),
         service("web", port, "type = \"tcp\"", &[("r1", 21), ("r2", 22), ("x1", 31)]),
-        service("app", port + 1_000, "type = \"file\"\npath = \"/run/weight/{server}\"", &[("r2", 22), ("r3", 23)]),
+        service(
+            "app",
+            port + 1_000,
+            "type = \"file\"\npath = \"/run/weight/{server}\"",
+            &[("r2", 22), ("r3", 23)],
+        ),
         "[service.sorry_server]\naddress = \"10.0.0.99\"\n".to_owned(),
     ];
     cluster::parse("the simulated rules", &text.concat()).expect("valid cluster file")

@@ -52,7 +52,10 @@ impl Server {
 
     /// The range of its weights since `since`.
     pub fn weights(&self, since: Millis) -> RangeInclusive<u16> {
-        let previous = self.previous.iter().filter(|(until, _)| *until >= since).map(|(_, weight)| *weight);
-        previous.fold(self.weight..=self.weight, |all, weight| weight.min(*all.start())..=weight.max(*all.end()))
+        let previous =
+            self.previous.iter().filter(|(until, _)| *until >= since).map(|(_, weight)| *weight);
+        previous.fold(self.weight..=self.weight, |all, weight| {
+            weight.min(*all.start())..=weight.max(*all.end())
+        })
     }
 }

@@ -2,7 +2,13 @@
 
 use super::Millis;
 use crate::sim::rng::SimRng;
-use lvs_model::{verdict::{compact, UpBitmap, TargetIndex, TargetIndexes, Observation, ObserverReport, ObserverReports}, NodeName, state::Target};
+use lvs_model::{
+    NodeName,
+    state::Target,
+    verdict::{
+        Observation, ObserverReport, ObserverReports, TargetIndex, TargetIndexes, UpBitmap, compact,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -66,15 +72,26 @@ impl GossipView {
         let reports = self.latest.iter().map(|(name, message)| {
             let Report { all, records: words, found_up } = &*message.report;
             let numbering = self.numberings.get(found_up.index_id).map(|numbering| &**numbering);
-            let (observations, found_up) = if self.uses_full_records { (all, None) } else { (words, Some((numbering, found_up))) };
-            (name, ObserverReport { live: is_live(message, now), observations, up_bitmap: found_up })
+            let (observations, found_up) = if self.uses_full_records {
+                (all, None)
+            } else {
+                (words, Some((numbering, found_up)))
+            };
+            (
+                name,
+                ObserverReport { live: is_live(message, now), observations, up_bitmap: found_up },
+            )
         });
         reports.collect()
     }
 
     /// The reachable members.
     pub fn live(&self, now: Millis) -> BTreeSet<NodeName> {
-        self.latest.iter().filter(|(_, message)| is_live(message, now)).map(|(name, _)| name.clone()).collect()
+        self.latest
+            .iter()
+            .filter(|(_, message)| is_live(message, now))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// All messages, for falsification.

@@ -14,8 +14,14 @@
 //! **Weight:** the effective weight lies within the server's recent weights. Honest observers
 //! disagree during a change, so it may be an intermediate value.
 
-use super::{Cluster, Millis, ViolationReport, Violation, cluster::START, liar::Behaviour, member::Member, environment::Server};
-use lvs_model::{NodeName, state::{Target, Verdict, VerdictChange}};
+use super::{
+    Cluster, Millis, Violation, ViolationReport, cluster::START, environment::Server,
+    liar::Behaviour, member::Member,
+};
+use lvs_model::{
+    NodeName,
+    state::{Target, Verdict, VerdictChange},
+};
 use std::collections::BTreeMap;
 
 /// Maximum age of a result: a full run of probes, some of them lost, plus gossip delay.
@@ -49,7 +55,8 @@ impl VerdictHistory {
 impl Member {
     /// Since when the member has been honest and reachable, if it is.
     fn honest_since(&self) -> Option<Millis> {
-        (self.behaviour == Behaviour::Honest && self.is_up()).then_some(self.behaviour_since.max(self.up_since))
+        (self.behaviour == Behaviour::Honest && self.is_up())
+            .then_some(self.behaviour_since.max(self.up_since))
     }
 }
 
@@ -67,11 +74,17 @@ impl Cluster {
         let since = self.env.now - RECENT;
         let Some(observers) = self.leadership.observers.get(&change.target) else { return };
         let members = observers.keys().filter_map(|observer| self.member(observer));
-        let honest = members.filter(|member| member.behaviour == Behaviour::Honest && member.behaviour_since <= since).count();
+        let honest = members
+            .filter(|member| {
+                member.behaviour == Behaviour::Honest && member.behaviour_since <= since
+            })
+            .count();
         if honest * 2 <= observers.len() {
             return;
         }
-        let was_true = self.server(&change.target).is_some_and(|server| server.was(change.to == Verdict::Up, since));
+        let was_true = self
+            .server(&change.target)
+            .is_some_and(|server| server.was(change.to == Verdict::Up, since));
         self.stats.decisions += 1;
         if !was_true {
             self.report_violation(Violation::WrongDecision, &change.target);
@@ -80,7 +93,11 @@ impl Cluster {
 
     /// Checks convergence and weight.
     pub(super) fn check(&mut self) {
-        let Some(led) = self.leadership.leader.and_then(|leader| self.members[leader].honest_since()) else { return };
+        let Some(led) =
+            self.leadership.leader.and_then(|leader| self.members[leader].honest_since())
+        else {
+            return;
+        };
         // The number of observers depends on the configuration.
         let configured_at = self.env.states.last().map_or(0, |(since, _)| *since);
         let led = led.max(self.leadership.since).max(configured_at);
@@ -89,8 +106,12 @@ impl Cluster {
             let steady = self.steady_for(target, observers, led);
             match (steady, self.wrong_for(target)) {
                 (None, _) => {}
-                (Some(steady), Some(allowed)) if steady > allowed => found.push((Violation::NotCommitted, target.clone())),
-                (Some(steady), Some(COMMIT_WITHIN)) => self.stats.slowest = self.stats.slowest.max(steady),
+                (Some(steady), Some(allowed)) if steady > allowed => {
+                    found.push((Violation::NotCommitted, target.clone()))
+                }
+                (Some(steady), Some(COMMIT_WITHIN)) => {
+                    self.stats.slowest = self.stats.slowest.max(steady)
+                }
                 (Some(_), Some(_)) => {}
                 (Some(steady), None) => {
                     self.stats.right += 1;
@@ -104,22 +125,34 @@ impl Cluster {
     }
 
     /// How long nothing has prevented the correct verdict.
-    fn steady_for(&self, target: &Target, observers: &BTreeMap<NodeName, Millis>, led: Millis) -> Option<Millis> {
-        let since = led.max(self.honest_majority_since(target, observers)?).max(self.server(target)?.changed);
+    fn steady_for(
+        &self,
+        target: &Target,
+        observers: &BTreeMap<NodeName, Millis>,
+        led: Millis,
+    ) -> Option<Millis> {
+        let since = led
+            .max(self.honest_majority_since(target, observers)?)
+            .max(self.server(target)?.changed);
         self.env.now.checked_sub(since)
     }
 
     /// Since when a majority of the observers has been honest, reachable and not lagging.
     /// `observers` holds the time at which each became one. The result may lie in the future,
     /// because a lagging observer regains its down vote only after a delay. Up votes always count.
-    pub(super) fn honest_majority_since(&self, target: &Target, observers: &BTreeMap<NodeName, Millis>) -> Option<Millis> {
+    pub(super) fn honest_majority_since(
+        &self,
+        target: &Target,
+        observers: &BTreeMap<NodeName, Millis>,
+    ) -> Option<Millis> {
         let is_up = self.server(target).is_some_and(|server| server.is_up);
         let honest = |observer: &NodeName| {
             let member = self.member(observer)?;
             let since = member.honest_since()?;
             Some(if is_up { since } else { since.max(member.late_until) })
         };
-        let each = observers.iter().filter_map(|(observer, since)| Some(honest(observer)?.max(*since)));
+        let each =
+            observers.iter().filter_map(|(observer, since)| Some(honest(observer)?.max(*since)));
         let mut each: Vec<Millis> = each.collect();
         each.sort_unstable();
         // The time at which a majority was reached.
@@ -138,20 +171,31 @@ impl Cluster {
 
     fn is_weight_right(&self, target: &Target) -> bool {
         let service = self.state.rules.services.get(&target.service);
-        let reports_weight = service.is_some_and(|service| service.all_checks().any(|check| check.kind.reports_weight()));
+        let reports_weight = service
+            .is_some_and(|service| service.all_checks().any(|check| check.kind.reports_weight()));
         let leader = self.leadership.leader.and_then(|leader| self.members[leader].agent.as_ref());
-        let (Some(server), Some(agent)) = (self.server(target).filter(|server| server.is_up && reports_weight), leader) else {
+        let (Some(server), Some(agent)) =
+            (self.server(target).filter(|server| server.is_up && reports_weight), leader)
+        else {
             return true;
         };
-        let reported = self.weights(&agent.gossip).get(target).and_then(|reported| reported.by_checks);
+        let reported =
+            self.weights(&agent.gossip).get(target).and_then(|reported| reported.by_checks);
         reported.is_some_and(|weight| server.weights(self.env.now - RECENT).contains(&weight.0))
     }
 
     /// Checks damping.
     pub(super) fn check_changes(&mut self) {
         let (most, lasts) = CHANGES;
-        let is_too_often = |changes: &Vec<Millis>| changes.windows(most).any(|some| some[most - 1] - some[0] < lasts);
-        let found = self.history.0.iter().find(|(_, changes)| is_too_often(changes)).map(|(target, _)| target.clone());
+        let is_too_often = |changes: &Vec<Millis>| {
+            changes.windows(most).any(|some| some[most - 1] - some[0] < lasts)
+        };
+        let found = self
+            .history
+            .0
+            .iter()
+            .find(|(_, changes)| is_too_often(changes))
+            .map(|(target, _)| target.clone());
         if let Some(target) = found {
             self.report_violation(Violation::TooOften, &target);
         }
@@ -162,8 +206,14 @@ impl Cluster {
             let member = self.member(observer);
             format!("{observer} {:?}", member.map(|member| (member.behaviour, member.is_up())))
         };
-        let observers = self.leadership.observers.get(target).into_iter().flatten().map(behaves).collect();
+        let observers =
+            self.leadership.observers.get(target).into_iter().flatten().map(behaves).collect();
         let after = self.env.now - START;
-        self.violated.get_or_insert(ViolationReport { kind: what, target: target.clone(), after, observers });
+        self.violated.get_or_insert(ViolationReport {
+            kind: what,
+            target: target.clone(),
+            after,
+            observers,
+        });
     }
 }

@@ -1,9 +1,20 @@
 //! The leader's verdict task on top of a simulated Raft. Disabled rules take effect here.
 
-use super::{Cluster, Millis, gossip::GossipView, liar::Behaviour, member::Member, pools::all_in_place};
-use lvs_model::{shared::Shared, NodeName, state::{Command, Target, VerdictChange}, verdict::{Ballot, ChosenObservers, HealthState, ObserverCache, LostObservers, ObserverReports, TargetObservers, DynamicWeights, ObserverPool, fingerprint_or_zero, ballots, observers_of_targets, dynamic_weights, verdict_changes}};
+use super::{
+    Cluster, Millis, gossip::GossipView, liar::Behaviour, member::Member, pools::all_in_place,
+};
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::reconcile::short_pools;
+use lvs_model::{
+    NodeName,
+    shared::Shared,
+    state::{Command, Target, VerdictChange},
+    verdict::{
+        Ballot, ChosenObservers, DynamicWeights, HealthState, LostObservers, ObserverCache,
+        ObserverPool, ObserverReports, TargetObservers, ballots, dynamic_weights,
+        fingerprint_or_zero, observers_of_targets, verdict_changes,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -56,7 +67,11 @@ impl Cluster {
     pub(super) fn lead(&mut self) {
         let now = self.env.now;
         let lacks_majority = || self.crashes_only && self.able_voters().len() * 2 <= self.voters();
-        if self.leadership.leader.is_some_and(|leader| !can_lead(&self.members[leader]) || lacks_majority()) {
+        if self
+            .leadership
+            .leader
+            .is_some_and(|leader| !can_lead(&self.members[leader]) || lacks_majority())
+        {
             self.depose();
         }
         let Some(leader) = self.leadership.leader else { return self.elect() };
@@ -69,26 +84,48 @@ impl Cluster {
             return;
         }
         let clock = self.members[leader].clocks(now).boot;
-        let Some(agent) = self.members[leader].agent.as_ref().filter(|agent| agent.stalled_until <= now) else { return };
-        let seen = (agent.gossip_changes, agent.gossip.live(now), self.state.revision, self.stats.changes);
+        let Some(agent) =
+            self.members[leader].agent.as_ref().filter(|agent| agent.stalled_until <= now)
+        else {
+            return;
+        };
+        let seen =
+            (agent.gossip_changes, agent.gossip.live(now), self.state.revision, self.stats.changes);
         let is_due = self.leadership.recheck_at.is_some_and(|at| at <= clock);
         if !is_due && self.leadership.last_inputs.as_ref() == Some(&seen) {
             return;
         }
         self.leadership.last_inputs = Some(seen);
         let gossip = agent.gossip.clone();
-        self.leadership.lost.update(&self.state, &gossip.reports(now), self.rules.lost_observers, clock);
+        self.leadership.lost.update(
+            &self.state,
+            &gossip.reports(now),
+            self.rules.lost_observers,
+            clock,
+        );
         self.record_observers(&gossip);
         let due = self.decide(&self.falsified(gossip));
         due.iter().for_each(|change| self.check_decision(change));
         self.members[leader].record_verdicts(&self.state, now);
         let Some(agent) = self.members[leader].agent.as_mut() else { return };
-        let short = short_pools(&self.state, &due, &agent.damping, all_in_place(&self.state), &DynamicWeights::default());
-        for change in due.iter().filter(|change| agent.damping.delays(change) && short.contains(&change.target.service)) {
+        let short = short_pools(
+            &self.state,
+            &due,
+            &agent.damping,
+            all_in_place(&self.state),
+            &DynamicWeights::default(),
+        );
+        for change in due
+            .iter()
+            .filter(|change| agent.damping.delays(change) && short.contains(&change.target.service))
+        {
             self.history.forget(&change.target);
         }
-        let (admitted, again) =
-            if self.rules.damping { agent.damping.admit(due, &self.state.verdicts, &short, clock) } else { (due, None) };
+        let (admitted, again) = if self.rules.damping {
+            agent.damping.admit(due, &self.state.verdicts, &short, clock)
+        } else {
+            (due, None)
+        };
         self.leadership.recheck_at = again.into_iter().chain(self.leadership.lost.deadline()).min();
         if !admitted.is_empty() {
             self.leadership.proposed = Some((now + self.env.rng.between(5, 60), admitted));
@@ -99,7 +136,9 @@ impl Cluster {
     pub(super) fn depose(&mut self) {
         self.leadership.leader = None;
         self.leadership.since = self.env.now + self.env.rng.between(300, 1_500);
-        if let Some((_, changes)) = self.leadership.proposed.take().filter(|_| self.env.rng.chance(500)) {
+        if let Some((_, changes)) =
+            self.leadership.proposed.take().filter(|_| self.env.rng.chance(500))
+        {
             self.commit(changes);
         }
     }
@@ -137,16 +176,22 @@ impl Cluster {
             self.leadership.known.put(&self.state, &witnesses, observers)
         });
         let counted = |target: &Target| -> BTreeMap<NodeName, Millis> {
-            let ballots = ballots(&self.state, &reports, &chosen, target).into_iter().filter(Ballot::counts);
-            let observers: Vec<NodeName> =
-                ballots.map(|ballot| ballot.observer).filter(|name| !self.leadership.lost.names().contains(name)).collect();
+            let ballots =
+                ballots(&self.state, &reports, &chosen, target).into_iter().filter(Ballot::counts);
+            let observers: Vec<NodeName> = ballots
+                .map(|ballot| ballot.observer)
+                .filter(|name| !self.leadership.lost.names().contains(name))
+                .collect();
             let former = self.leadership.observers.get(target);
             // With fewer observers, the honest ones may only now form a majority.
             let fewer = former.filter(|former| observers.len() < former.len());
-            let earliest = fewer.map_or(0, |former| self.honest_majority_since(target, former).unwrap_or(now));
+            let earliest =
+                fewer.map_or(0, |former| self.honest_majority_since(target, former).unwrap_or(now));
             let known = |observer: &NodeName| former?.get(observer).copied();
-            let since: Vec<Millis> =
-                observers.iter().map(|observer| known(observer).map_or(now, |at| at.max(earliest))).collect();
+            let since: Vec<Millis> = observers
+                .iter()
+                .map(|observer| known(observer).map_or(now, |at| at.max(earliest)))
+                .collect();
             observers.into_iter().zip(since).collect()
         };
         let counted = chosen.keys().map(|target| (target.clone(), counted(target))).collect();
@@ -170,7 +215,8 @@ impl Cluster {
             }
             for (target, observation) in &mut Arc::make_mut(&mut message.report).all {
                 if !self.rules.fingerprint {
-                    observation.fingerprint = fingerprint_of(target).unwrap_or(observation.fingerprint);
+                    observation.fingerprint =
+                        fingerprint_of(target).unwrap_or(observation.fingerprint);
                 }
                 if !self.rules.suspicion && observation.state == HealthState::Suspect {
                     observation.state = HealthState::Down;
@@ -186,7 +232,10 @@ impl Cluster {
     fn observers(&self, reports: &ObserverReports<'_>) -> TargetObservers {
         let witnesses = ObserverPool::from_reports(&self.state, reports);
         let known = self.leadership.known.get(&self.state, &witnesses);
-        known.map_or_else(|| observers_of_targets(&self.state, &witnesses), |known| TargetObservers::clone(&known))
+        known.map_or_else(
+            || observers_of_targets(&self.state, &witnesses),
+            |known| TargetObservers::clone(&known),
+        )
     }
 
     /// The verdicts on which a majority of the observers disagrees with the state.
@@ -194,11 +243,18 @@ impl Cluster {
         let reports = gossip.reports(self.env.now);
         let observers = self.observers(&reports);
         if self.rules.majority {
-            return verdict_changes(&self.state, &reports, &observers, self.leadership.lost.names());
+            return verdict_changes(
+                &self.state,
+                &reports,
+                &observers,
+                self.leadership.lost.names(),
+            );
         }
         let mut changes = BTreeMap::new();
         for node in self.state.nodes.keys() {
-            for change in verdict_changes(&self.state, &reports, &alone(node, &observers), &BTreeSet::new()) {
+            for change in
+                verdict_changes(&self.state, &reports, &alone(node, &observers), &BTreeSet::new())
+            {
                 changes.entry(change.target.clone()).or_insert(change);
             }
         }
@@ -210,7 +266,9 @@ impl Cluster {
         let reports = gossip.reports(self.env.now);
         let mut observers = self.observers(&reports);
         if !self.rules.observers_only {
-            observers.values_mut().for_each(|chosen| chosen.names.extend(self.state.nodes.keys().cloned()));
+            observers
+                .values_mut()
+                .for_each(|chosen| chosen.names.extend(self.state.nodes.keys().cloned()));
         }
         if !self.rules.median {
             for (target, chosen) in &mut observers {
@@ -219,7 +277,8 @@ impl Cluster {
                     let observation = report.and_then(|report| report.observations.get(target));
                     observation.is_some_and(|observation| observation.state == HealthState::Up)
                 };
-                let one: BTreeSet<NodeName> = chosen.names.iter().find(finds_up).cloned().into_iter().collect();
+                let one: BTreeSet<NodeName> =
+                    chosen.names.iter().find(finds_up).cloned().into_iter().collect();
                 chosen.names = one.into();
             }
         }
@@ -244,5 +303,8 @@ impl Cluster {
 fn alone(node: &NodeName, observers: &TargetObservers) -> TargetObservers {
     let its = observers.iter().filter(|(_, chosen)| chosen.names.contains(node));
     let names = Shared::from(BTreeSet::from([node.clone()]));
-    its.map(|(target, chosen)| (target.clone(), ChosenObservers { fingerprint: chosen.fingerprint, names: names.clone() })).collect()
+    its.map(|(target, chosen)| {
+        (target.clone(), ChosenObservers { fingerprint: chosen.fingerprint, names: names.clone() })
+    })
+    .collect()
 }

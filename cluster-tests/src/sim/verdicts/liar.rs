@@ -1,7 +1,11 @@
 //! Observer behaviours, including lies.
 
-use super::{Millis, gossip::Observations, environment::Environment};
-use lvs_model::{NodeName, RealServer, Service, Weight, state::{ClusterState, Target}, verdict::{HealthState, Observation, fingerprint_or_zero, stable_hash}};
+use super::{Millis, environment::Environment, gossip::Observations};
+use lvs_model::{
+    NodeName, RealServer, Service, Weight,
+    state::{ClusterState, Target},
+    verdict::{HealthState, Observation, fingerprint_or_zero, stable_hash},
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Behaviour {
@@ -42,10 +46,17 @@ const LIE_PERIOD: Millis = 1_700;
 impl Lie {
     /// The false reports of `me`. Its own server is excluded, because a server's agent is trusted
     /// on its own about it.
-    pub fn observations(self, me: &NodeName, state: &ClusterState, env: &Environment) -> Observations {
+    pub fn observations(
+        self,
+        me: &NodeName,
+        state: &ClusterState,
+        env: &Environment,
+    ) -> Observations {
         let turn = env.now / LIE_PERIOD;
-        let others =
-            state.rules.checked_targets().filter(|(_, _, server)| state.node_of(server).is_none_or(|own| own.name != *me));
+        let others = state
+            .rules
+            .checked_targets()
+            .filter(|(_, _, server)| state.node_of(server).is_none_or(|own| own.name != *me));
         let lie = |(target, service, server): (Target, &Service, &RealServer)| {
             let current = fingerprint_or_zero(service, server);
             let hash = stable_hash(format!("{turn} {target}").as_bytes());
@@ -53,16 +64,36 @@ impl Lie {
                 Lie::Down => (HealthState::Down, current),
                 Lie::Up => (HealthState::Up, current),
                 Lie::Flaps => {
-                    let findings = [HealthState::Up, HealthState::Suspect, HealthState::Down, HealthState::Unable];
+                    let findings = [
+                        HealthState::Up,
+                        HealthState::Suspect,
+                        HealthState::Down,
+                        HealthState::Unable,
+                    ];
                     (findings[(hash % 4) as usize], current)
                 }
                 Lie::StaleCheck => {
-                    let is_up = env.servers.get(&service.endpoint(server)).is_some_and(|server| server.is_up);
-                    (if is_up { HealthState::Down } else { HealthState::Up }, previous_fingerprint(&target, current, env))
+                    let is_up = env
+                        .servers
+                        .get(&service.endpoint(server))
+                        .is_some_and(|server| server.is_up);
+                    (
+                        if is_up { HealthState::Down } else { HealthState::Up },
+                        previous_fingerprint(&target, current, env),
+                    )
                 }
             };
             let weight = Some(Weight((hash / 4 % 100) as u16));
-            (target, Observation { state: seen, reason: "so I say".into(), weight, since_unix_ms: turn, fingerprint })
+            (
+                target,
+                Observation {
+                    state: seen,
+                    reason: "so I say".into(),
+                    weight,
+                    since_unix_ms: turn,
+                    fingerprint,
+                },
+            )
         };
         others.map(lie).collect()
     }

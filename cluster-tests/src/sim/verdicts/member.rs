@@ -3,9 +3,9 @@
 use super::{
     Millis,
     agent::Agent,
-    gossip::{Report, Message},
-    liar::Behaviour,
     environment::Environment,
+    gossip::{Message, Report},
+    liar::Behaviour,
 };
 use lvs_base::clock::{BootInstant, BothClocks};
 use lvs_model::{NodeName, state::ClusterState};
@@ -120,7 +120,10 @@ impl Member {
 
     fn known_state(&self, env: &Environment) -> Arc<ClusterState> {
         let known = env.states.iter().rev().find(|(since, _)| since + self.lag <= env.now);
-        known.or(env.states.first()).map(|(_, state)| state.clone()).expect("there is an initial configuration")
+        known
+            .or(env.states.first())
+            .map(|(_, state)| state.clone())
+            .expect("there is an initial configuration")
     }
 
     /// Does what is due, and returns the message to broadcast, if any.
@@ -131,7 +134,8 @@ impl Member {
             agent.stalled_until = env.now + env.rng.between(300, 1_500);
             return None;
         }
-        (agent.is_blind, agent.lacks_files) = (self.behaviour == Behaviour::Blind, self.lacks_files);
+        (agent.is_blind, agent.lacks_files) =
+            (self.behaviour == Behaviour::Blind, self.lacks_files);
         agent.take_state(state, now.boot);
         agent.poll(now, env);
         agent.probe(now, env);
@@ -141,7 +145,9 @@ impl Member {
                 let is_due = env.now.is_multiple_of(LIES_EVERY) || agent.has_new_results;
                 is_due.then(|| lie.observations(&self.name, &agent.state, env))
             }
-            Behaviour::Honest | Behaviour::Blind | Behaviour::Late => agent.has_new_results.then(|| agent.reported()),
+            Behaviour::Honest | Behaviour::Blind | Behaviour::Late => {
+                agent.has_new_results.then(|| agent.reported())
+            }
         };
         agent.has_new_results = false;
         let report = report.map(|all| Report::new(agent.gossip.numberings.published(), all));
@@ -152,7 +158,11 @@ impl Member {
             return None;
         }
         agent.resend_at = env.now + RESEND_INTERVAL;
-        let message = Message { version: self.version, received_at: env.now, report: agent.published.clone() };
+        let message = Message {
+            version: self.version,
+            received_at: env.now,
+            report: agent.published.clone(),
+        };
         // A member always sees itself as live.
         agent.receive(&self.name, Message { received_at: Millis::MAX, ..message.clone() });
         Some(message)

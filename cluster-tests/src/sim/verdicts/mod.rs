@@ -7,13 +7,13 @@
 mod agent;
 mod chaos;
 mod cluster;
+mod environment;
 mod gossip;
 mod invariant;
 mod leader;
 mod liar;
 mod member;
 mod pools;
-mod environment;
 
 pub use cluster::Cluster;
 

@@ -5,8 +5,15 @@
 
 use super::{Cluster, Millis, Violation, member::Member};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::{kernel::{IpvsService, KernelState}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, VipsReady}};
-use lvs_model::{NodeName, Service, state::ClusterState, verdict::{Leaderless, ObserverPool, local_verdicts, observers_of_targets}};
+use lvs_dataplane::{
+    kernel::{IpvsService, KernelState},
+    reconcile::{ReconcileInputs, ServiceCache, SlowStart, VipsReady},
+};
+use lvs_model::{
+    NodeName, Service,
+    state::ClusterState,
+    verdict::{Leaderless, ObserverPool, local_verdicts, observers_of_targets},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -40,14 +47,25 @@ impl Cluster {
         let (now, mut wrong) = (self.env.now, Vec::new());
         let is_led = self.leadership.leader.is_some();
         let rules_since = self.env.states.last().map_or(0, |(since, _)| *since);
-        for member in self.members.iter_mut().filter(|member| self.state.is_director(&member.name)) {
-            let Some((started, pools)) = pools_of(member, &self.state, is_led, now) else { continue };
+        for member in self.members.iter_mut().filter(|member| self.state.is_director(&member.name))
+        {
+            let Some((started, pools)) = pools_of(member, &self.state, is_led, now) else {
+                continue;
+            };
             for service in self.state.rules.services.values() {
-                let servers: Vec<_> = endpoints(service).map(|address| (address, &self.env.servers[&address])).collect();
-                let changed = servers.iter().map(|(_, server)| server.changed).chain([started, rules_since]).max().unwrap_or(0);
+                let servers: Vec<_> = endpoints(service)
+                    .map(|address| (address, &self.env.servers[&address]))
+                    .collect();
+                let changed = servers
+                    .iter()
+                    .map(|(_, server)| server.changed)
+                    .chain([started, rules_since])
+                    .max()
+                    .unwrap_or(0);
                 let healthy: BTreeSet<SocketAddr> =
                     servers.iter().filter(|(_, server)| server.is_up).map(|(at, _)| *at).collect();
-                let pool: BTreeSet<SocketAddr> = pools.iter().copied().filter(|at| at.port() == servers[0].0.port()).collect();
+                let pool: BTreeSet<SocketAddr> =
+                    pools.iter().copied().filter(|at| at.port() == servers[0].0.port()).collect();
                 // A partitioned director may not have the current configuration.
                 let has_rules = member
                     .agent
@@ -74,7 +92,12 @@ fn endpoints(service: &Service) -> impl Iterator<Item = SocketAddr> {
 }
 
 /// The start time of a director, and the destinations that get new connections from it.
-fn pools_of(member: &mut Member, committed: &Arc<ClusterState>, is_led: bool, real: Millis) -> Option<(Millis, Vec<SocketAddr>)> {
+fn pools_of(
+    member: &mut Member,
+    committed: &Arc<ClusterState>,
+    is_led: bool,
+    real: Millis,
+) -> Option<(Millis, Vec<SocketAddr>)> {
     let now: BootInstant = member.clocks(real).boot;
     let agent = member.agent.as_mut()?;
     let director = &mut agent.director;
@@ -87,8 +110,14 @@ fn pools_of(member: &mut Member, committed: &Arc<ClusterState>, is_led: bool, re
     if state.revision != agent.state.revision {
         return None;
     }
-    let uncommitted =
-        || local_verdicts(&member.name, &state, &reports, &observers_of_targets(&state, &ObserverPool::from_reports(&state, &reports)));
+    let uncommitted = || {
+        local_verdicts(
+            &member.name,
+            &state,
+            &reports,
+            &observers_of_targets(&state, &ObserverPool::from_reports(&state, &reports)),
+        )
+    };
     let is_leaderless = director.leaderless.use_local_verdicts();
     let inputs = ReconcileInputs {
         own: Arc::new(agent.own.clone()),
@@ -96,9 +125,22 @@ fn pools_of(member: &mut Member, committed: &Arc<ClusterState>, is_led: bool, re
         is_leaderless,
         ..ReconcileInputs::for_any_director(state.clone(), all_in_place(&state), Arc::default())
     };
-    let desired = ServiceCache::default().desired(&inputs, &director.kernel, &SlowStart::default(), now);
-    director.kernel.services =
-        desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service))).collect::<BTreeMap<_, _>>().into();
-    let dests = director.kernel.services.values().flat_map(|service| &service.dests).filter(|(_, dest)| dest.weight > 0);
-    Some((*director.started.get_or_insert(real), dests.map(|(key, _)| SocketAddr::new(key.address, key.port)).collect()))
+    let desired =
+        ServiceCache::default().desired(&inputs, &director.kernel, &SlowStart::default(), now);
+    director.kernel.services = desired
+        .services
+        .iter()
+        .map(|(key, service)| (*key, IpvsService::clone(service)))
+        .collect::<BTreeMap<_, _>>()
+        .into();
+    let dests = director
+        .kernel
+        .services
+        .values()
+        .flat_map(|service| &service.dests)
+        .filter(|(_, dest)| dest.weight > 0);
+    Some((
+        *director.started.get_or_insert(real),
+        dests.map(|(key, _)| SocketAddr::new(key.address, key.port)).collect(),
+    ))
 }

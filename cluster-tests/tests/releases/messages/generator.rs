@@ -1,8 +1,8 @@
 //! Generates values of any `Deserialize` type until every enum variant and option has appeared.
 
 use serde::de::{
-    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer, MapAccess, SeqAccess,
-    VariantAccess, Visitor, value::Error,
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer,
+    MapAccess, SeqAccess, VariantAccess, Visitor, value::Error,
 };
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ type Branch = (&'static str, &'static str, &'static str);
 
 /// Values that take every branch of `T` between them. The result is the same on every run.
 pub fn samples<T: DeserializeOwned>() -> Vec<T> {
-    let (mut generator, mut covered, mut samples) = (Generator::default(), BTreeSet::new(), Vec::new());
+    let (mut generator, mut covered, mut samples) =
+        (Generator::default(), BTreeSet::new(), Vec::new());
     for _ in 0..MAX_ATTEMPTS {
         generator.taken.clear();
         // The type's own validation rejects some values, such as an empty set of roles.
@@ -28,7 +29,10 @@ pub fn samples<T: DeserializeOwned>() -> Vec<T> {
         }
     }
     let missing: Vec<_> = generator.offered.difference(&covered).collect();
-    panic!("no valid {} found for {missing:?}: teach the generator a valid value", std::any::type_name::<T>());
+    panic!(
+        "no valid {} found for {missing:?}: teach the generator a valid value",
+        std::any::type_name::<T>()
+    );
 }
 
 #[derive(Default)]
@@ -43,7 +47,10 @@ struct Generator {
 impl Generator {
     /// A number below `bound`, from Knuth's MMIX linear congruential generator.
     fn below(&mut self, bound: u8) -> u8 {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.random = self
+            .random
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         ((self.random >> 33) % u64::from(bound)) as u8
     }
 
@@ -126,18 +133,30 @@ impl<'de> Deserializer<'de> for &mut Generator {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.choose("Option", &["None", "Some"]) == 0 { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.choose("Option", &["None", "Some"]) == 0 {
+            visitor.visit_none()
+        } else {
+            visitor.visit_some(self)
+        }
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         visitor.visit_unit()
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_unit()
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -151,11 +170,20 @@ impl<'de> Deserializer<'de> for &mut Generator {
         visitor.visit_map(self.collection())
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_seq(self.items(length, &[]))
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &str, length: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.deserialize_tuple(length, visitor)
     }
 
@@ -190,11 +218,18 @@ struct Items<'a> {
 impl<'de> SeqAccess<'de> for Items<'_> {
     type Error = Error;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
         if self.left == 0 {
             return Ok(None);
         }
-        self.generator.field = if self.fields.is_empty() { self.outer } else { self.fields[self.fields.len() - self.left] };
+        self.generator.field = if self.fields.is_empty() {
+            self.outer
+        } else {
+            self.fields[self.fields.len() - self.left]
+        };
         self.left -= 1;
         let value = seed.deserialize(&mut *self.generator);
         self.generator.field = self.outer;
@@ -205,7 +240,10 @@ impl<'de> SeqAccess<'de> for Items<'_> {
 impl<'de> MapAccess<'de> for Items<'_> {
     type Error = Error;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Error> {
         self.next_element_seed(seed)
     }
 
@@ -244,7 +282,11 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
         self.generator.deserialize_tuple(length, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.generator.deserialize_struct("", fields, visitor)
     }
 }

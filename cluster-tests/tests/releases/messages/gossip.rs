@@ -2,9 +2,9 @@
 
 use super::{Kind, exact};
 use cluster_tests::fuzz_targets;
+use data_encoding::BASE64_NOPAD;
 use lvs_cluster::gossip::{NodeState, keys, parts, wire::Message};
 use lvs_model::verdict::BLOCK_BITS;
-use data_encoding::BASE64_NOPAD;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,10 @@ type Entries = BTreeMap<String, String>;
 
 pub fn kinds() -> [Kind; 3] {
     let entries = rewrite(&every_key()).expect("this build reads its own keys");
-    let chitchat = fuzz_targets::targets().into_iter().find(|target| target.name == "gossip-message").expect("a fuzz target");
+    let chitchat = fuzz_targets::targets()
+        .into_iter()
+        .find(|target| target.name == "gossip-message")
+        .expect("a fuzz target");
     let parts = parts::split(7, &[b'm'; 2000]).expect("a message of a few parts").collect();
     [
         Kind {
@@ -20,7 +23,11 @@ pub fn kinds() -> [Kind; 3] {
             samples: vec![serde_json::to_vec(&entries).expect("strings are JSON")],
             decode: Box::new(entries_content),
         },
-        Kind { name: "gossip-message".to_owned(), samples: chitchat.seeds, decode: Box::new(message_content) },
+        Kind {
+            name: "gossip-message".to_owned(),
+            samples: chitchat.seeds,
+            decode: Box::new(message_content),
+        },
         exact("gossip-parts", parts),
     ]
 }
@@ -74,7 +81,8 @@ fn every_key() -> Entries {
 
 /// Reads a node's entries, and writes them as this build would for the same node.
 fn rewrite(entries: &Entries) -> Result<Entries, String> {
-    let keys::ParsedState { view, junk } = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let keys::ParsedState { view, junk } =
+        keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     if let Some(key) = junk {
         return Err(format!("the key {key} is not understood"));
     }
@@ -100,7 +108,9 @@ fn rewrite(entries: &Entries) -> Result<Entries, String> {
 /// Values that are JSON objects may gain fields, so they are compared as objects.
 fn entries_content(bytes: &[u8]) -> Result<Value, String> {
     let entries = rewrite(&serde_json::from_slice(bytes).map_err(|error| error.to_string())?)?;
-    let content = |text: String| serde_json::from_str(&text).ok().filter(Value::is_object).unwrap_or(Value::String(text));
+    let content = |text: String| {
+        serde_json::from_str(&text).ok().filter(Value::is_object).unwrap_or(Value::String(text))
+    };
     Ok(entries.into_iter().map(|(key, text)| (key, content(text))).collect())
 }
 

@@ -4,13 +4,21 @@
 //! those and the wire types, too.
 
 use super::{Kind, encode, encoded, exact};
-use lvs_cluster::{rpc::Rpc, raft::{message::{RaftResponse, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote}, RaftMember}};
+use lvs_cluster::{
+    raft::{
+        RaftMember,
+        message::{RaftRequest, RaftResponse},
+        packed_command::PackedCommand,
+        types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote},
+    },
+    rpc::Rpc,
+};
 use lvs_model::state::{Command, Origin};
 use openraft::{
     EntryPayload, Membership,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        TransferLeaderRequest, VoteRequest, VoteResponse,
     },
 };
 use serde_json::{Value, json};
@@ -28,14 +36,19 @@ fn log_id(index: u64) -> LogId {
 }
 
 fn membership() -> Membership<u64, RaftMember> {
-    let member = |id: u8| RaftMember { name: format!("d{id}").parse().expect("a name"), addr: ([192, 0, 2, id], 7400).into() };
-    let nodes: std::collections::BTreeMap<u64, RaftMember> = (1..=4).map(|id| (id.into(), member(id))).collect();
+    let member = |id: u8| RaftMember {
+        name: format!("d{id}").parse().expect("a name"),
+        addr: ([192, 0, 2, id], 7400).into(),
+    };
+    let nodes: std::collections::BTreeMap<u64, RaftMember> =
+        (1..=4).map(|id| (id.into(), member(id))).collect();
     Membership::new(vec![[1, 2, 3].into(), [1, 2].into()], nodes).expect("every voter is a node")
 }
 
 fn requests() -> Vec<RaftRequest> {
     let vote = Vote::new_committed(301, 3);
-    let command = PackedCommand::pack(&Command::NodeLeft("r1".parse().expect("a name"))).expect("a short command");
+    let command = PackedCommand::pack(&Command::NodeLeft("r1".parse().expect("a name")))
+        .expect("a short command");
     let origin = Origin { node: "d1".parse().expect("a name"), unix_ms: 1_800_000_000_000 };
     let payloads = [
         EntryPayload::Blank,
@@ -43,15 +56,29 @@ fn requests() -> Vec<RaftRequest> {
         EntryPayload::Normal(command.with_origin(origin)),
         EntryPayload::Membership(membership()),
     ];
-    let entries = payloads.into_iter().zip(11..).map(|(payload, index)| Entry { log_id: log_id(index), payload }).collect();
-    let append = AppendEntriesRequest { vote, prev_log_id: Some(log_id(10)), entries, leader_commit: Some(log_id(9)) };
-    let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let entries = payloads
+        .into_iter()
+        .zip(11..)
+        .map(|(payload, index)| Entry { log_id: log_id(index), payload })
+        .collect();
+    let append = AppendEntriesRequest {
+        vote,
+        prev_log_id: Some(log_id(10)),
+        entries,
+        leader_commit: Some(log_id(9)),
+    };
+    let heartbeat =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let last_membership = StoredMembership::new(Some(log_id(7)), membership());
     let meta = SnapshotMeta { last_log_id: Some(log_id(8)), last_membership };
     vec![
         RaftRequest::Append { request: append, is_backed: true },
         RaftRequest::Append { request: heartbeat, is_backed: false },
-        RaftRequest::Vote(VoteRequest { vote: Vote::new(302, 1), last_log_id: Some(log_id(6)), leadership_transfer: true }),
+        RaftRequest::Vote(VoteRequest {
+            vote: Vote::new(302, 1),
+            last_log_id: Some(log_id(6)),
+            leadership_transfer: true,
+        }),
         RaftRequest::PreVote(VoteRequest::new(Vote::new(303, 1), None)),
         RaftRequest::Snapshot { vote, is_backed: true, meta, data: vec![1, 2, 255] },
         RaftRequest::Transfer(TransferLeaderRequest::new(vote, 4, Some(log_id(5)))),
@@ -69,8 +96,14 @@ fn responses() -> Vec<RaftResponse> {
         RaftResponse::Vote(VoteResponse::new(vote, None, false)),
         RaftResponse::Snapshot(SnapshotResponse::new(vote)),
         RaftResponse::Transfer(Ok(())),
-        RaftResponse::Transfer(Err(TransferLeaderError::VoteChanged { expected: vote, actual: other })),
-        RaftResponse::Transfer(Err(TransferLeaderError::LogNotFlushed { expected: Some(log_id(5)), actual: Some(log_id(4)) })),
+        RaftResponse::Transfer(Err(TransferLeaderError::VoteChanged {
+            expected: vote,
+            actual: other,
+        })),
+        RaftResponse::Transfer(Err(TransferLeaderError::LogNotFlushed {
+            expected: Some(log_id(5)),
+            actual: Some(log_id(4)),
+        })),
     ]
 }
 
@@ -89,7 +122,9 @@ fn membership_content(membership: &Membership<u64, RaftMember>) -> Value {
 fn entry_content(entry: &Entry) -> Value {
     let payload = match &entry.payload {
         EntryPayload::Blank => Value::Null,
-        EntryPayload::Normal(packed) => json!({ "command": packed.command().ok(), "origin": packed.origin() }),
+        EntryPayload::Normal(packed) => {
+            json!({ "command": packed.command().ok(), "origin": packed.origin() })
+        }
         EntryPayload::Membership(membership) => membership_content(membership),
     };
     json!({ "id": id_content(Some(&entry.log_id)), "payload": payload })
@@ -129,9 +164,13 @@ fn request_content(request: &RaftRequest) -> Value {
 fn response_content(response: &RaftResponse) -> Value {
     match response {
         RaftResponse::Append(AppendEntriesResponse::Success) => json!("appended"),
-        RaftResponse::Append(AppendEntriesResponse::PartialSuccess(id)) => json!({ "appended_up_to": id_content(id.as_ref()) }),
+        RaftResponse::Append(AppendEntriesResponse::PartialSuccess(id)) => {
+            json!({ "appended_up_to": id_content(id.as_ref()) })
+        }
         RaftResponse::Append(AppendEntriesResponse::Conflict) => json!("conflict"),
-        RaftResponse::Append(AppendEntriesResponse::HigherVote(vote)) => json!({ "higher_vote": vote_content(vote) }),
+        RaftResponse::Append(AppendEntriesResponse::HigherVote(vote)) => {
+            json!({ "higher_vote": vote_content(vote) })
+        }
         RaftResponse::Vote(response) => json!({
             "vote": vote_content(&response.vote),
             "granted": response.vote_granted,

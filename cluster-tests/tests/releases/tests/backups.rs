@@ -1,7 +1,7 @@
 //! Backups written by earlier builds open with their full content.
 
-use lvs_cluster::members::Backup;
 use crate::fixtures::{list, read};
+use lvs_cluster::members::Backup;
 use std::path::Path;
 
 #[test]
@@ -9,13 +9,23 @@ fn recorded_backups_open_whole() {
     let files = list(&lvs_base::io::scratch::repository_root().join("cluster-tests/backups"));
     assert!(!files.is_empty(), "the fixtures are missing");
     for file in files {
-        let Backup { made_by, state, authorities, .. } =
-            Backup::decode(&read(&file)).unwrap_or_else(|error| panic!("{} {error}", file.display()));
+        let Backup { made_by, state, authorities, .. } = Backup::decode(&read(&file))
+            .unwrap_or_else(|error| panic!("{} {error}", file.display()));
         let nodes: Vec<String> = state.nodes.keys().map(ToString::to_string).collect();
         assert_eq!(made_by.to_string(), "d1");
         assert_eq!(nodes, ["d1", "d2", "r1", "r2", "r3"]);
-        assert_eq!((state.rules.services.len(), state.maintenance.len()), (1, 2), "{}", file.display());
-        assert_eq!((state.security.identities.len(), authorities.len()), (1, 1), "{}", file.display());
+        assert_eq!(
+            (state.rules.services.len(), state.maintenance.len()),
+            (1, 2),
+            "{}",
+            file.display()
+        );
+        assert_eq!(
+            (state.security.identities.len(), authorities.len()),
+            (1, 1),
+            "{}",
+            file.display()
+        );
         assert!(!state.security.tokens.is_empty(), "{}", file.display());
     }
 }

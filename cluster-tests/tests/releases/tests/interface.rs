@@ -1,12 +1,19 @@
 //! Every command, flag, route, JSON field, event kind and configuration key of a release still
 //! exists. A separate test replays the commands to check their output and exit codes.
 
-use lvs_api::{AdminListener, fake::{Fake, SocketDir}, verification::Verification};
-use lvs_cli::Args;
-use lvs_model::{config::{AgentConfig, cluster}, EventKind};
-use lvs_events::EventHistory;
 use crate::fixtures::{Exchange, assert_none, list, losses, recordings, releases, text};
 use clap::CommandFactory;
+use lvs_api::{
+    AdminListener,
+    fake::{Fake, SocketDir},
+    verification::Verification,
+};
+use lvs_cli::Args;
+use lvs_events::EventHistory;
+use lvs_model::{
+    EventKind,
+    config::{AgentConfig, cluster},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{path::Path, sync::Arc};
@@ -18,26 +25,44 @@ use tokio_util::sync::CancellationToken;
 
 /// The lines of `interface.tsv`: the command, the kind of item, and the item.
 fn items(release: &Path) -> Vec<[String; 3]> {
-    let columns = |line: &str| line.split('\t').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
+    let columns =
+        |line: &str| line.split('\t').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
     text(&release.join("interface.tsv")).lines().map(columns).collect()
 }
 
 fn has_item(command: &clap::Command, kind: &str, item: &str) -> bool {
     let is_named = |arg: &clap::Arg| {
         let longs = arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default());
-        let shorts = arg.get_short().into_iter().chain(arg.get_all_short_aliases().unwrap_or_default());
-        longs.map(|long| format!("--{long}")).chain(shorts.map(|short| format!("-{short}"))).any(|name| name == item)
+        let shorts =
+            arg.get_short().into_iter().chain(arg.get_all_short_aliases().unwrap_or_default());
+        longs
+            .map(|long| format!("--{long}"))
+            .chain(shorts.map(|short| format!("-{short}")))
+            .any(|name| name == item)
     };
     let mut args = command.get_arguments();
     match kind {
         "command" => command.find_subcommand(item).is_some(),
-        "switch" => args.any(|arg| is_named(arg) && arg.get_num_args().is_some_and(|count| count.min_values() == 0)),
+        "switch" => args.any(|arg| {
+            is_named(arg) && arg.get_num_args().is_some_and(|count| count.min_values() == 0)
+        }),
         "value" => args.any(|arg| is_named(arg) && arg.get_action().takes_values()),
         "env" => args.any(|arg| arg.get_env().is_some_and(|name| name == item)),
-        "choice" => args.flat_map(clap::Arg::get_possible_values).any(|value| value.matches(item, false)),
-        "exit" => command.clone().render_long_help().to_string().lines().any(|line| line.starts_with(&format!("  {item} "))),
-        "event" => EventKind::ALL.iter().any(|kind| kind.text() == item && serde_json::to_value(kind).unwrap() == item),
-        "condition" => include_str!("../../../../docs/conditions.md").contains(&format!("`{item}`")),
+        "choice" => {
+            args.flat_map(clap::Arg::get_possible_values).any(|value| value.matches(item, false))
+        }
+        "exit" => command
+            .clone()
+            .render_long_help()
+            .to_string()
+            .lines()
+            .any(|line| line.starts_with(&format!("  {item} "))),
+        "event" => EventKind::ALL
+            .iter()
+            .any(|kind| kind.text() == item && serde_json::to_value(kind).unwrap() == item),
+        "condition" => {
+            include_str!("../../../../docs/conditions.md").contains(&format!("`{item}`"))
+        }
         _ => panic!("unknown kind of item: {kind}"),
     }
 }
@@ -48,10 +73,16 @@ fn the_command_line_loses_nothing() {
     root.build();
     for release in releases() {
         let lost = items(&release).into_iter().filter(|[path, kind, item]| {
-            let command = path.split_whitespace().try_fold(&root, |command, name| command.find_subcommand(name));
+            let command = path
+                .split_whitespace()
+                .try_fold(&root, |command, name| command.find_subcommand(name));
             kind != "route" && !command.is_some_and(|command| has_item(command, kind, item))
         });
-        assert_none(&release, lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone")).collect());
+        assert_none(
+            &release,
+            lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone"))
+                .collect(),
+        );
     }
 }
 
@@ -66,19 +97,33 @@ fn recorded_configuration_files_are_accepted() {
                 cluster::parse(name, &text).err()
             }
         });
-        assert_none(&release, problems.flat_map(|problems| problems.lines().into_iter().collect::<Vec<_>>()).collect());
+        assert_none(
+            &release,
+            problems
+                .flat_map(|problems| problems.lines().into_iter().collect::<Vec<_>>())
+                .collect(),
+        );
     }
 }
 
 /// Sends a request to a fresh fake agent, and returns the status code.
 async fn status_of(request: &str, body: &str) -> u16 {
-    let (place, fake, shutdown) = (SocketDir::new("released-routes"), Arc::new(Fake::default()), CancellationToken::new());
+    let (place, fake, shutdown) =
+        (SocketDir::new("released-routes"), Arc::new(Fake::default()), CancellationToken::new());
     // Lets a join finish.
     fake.gate.notify_one();
-    let server = tokio::spawn(lvs_api::serve(AdminListener::bind(&place.socket()).unwrap(), fake, shutdown.clone()));
-    let head = "host: agent\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length";
+    let server = tokio::spawn(lvs_api::serve(
+        AdminListener::bind(&place.socket()).unwrap(),
+        fake,
+        shutdown.clone(),
+    ));
+    let head =
+        "host: agent\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length";
     let mut stream = UnixStream::connect(place.socket()).await.unwrap();
-    stream.write_all(format!("{request} HTTP/1.1\r\n{head}: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
+    stream
+        .write_all(format!("{request} HTTP/1.1\r\n{head}: {}\r\n\r\n{body}", body.len()).as_bytes())
+        .await
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
     shutdown.cancel();
@@ -98,7 +143,10 @@ async fn routes_exist_and_accept_recorded_requests() {
         for exchange in recordings(&release).into_iter().flat_map(|recording| recording.exchanges) {
             let status = status_of(&exchange.request, &exchange.request_body).await;
             if matches!(status, 400 | 404 | 405) {
-                problems.push(format!("{} {:.200} gets {status}", exchange.request, exchange.request_body));
+                problems.push(format!(
+                    "{} {:.200} gets {status}",
+                    exchange.request, exchange.request_body
+                ));
             }
         }
         assert_none(&release, problems);

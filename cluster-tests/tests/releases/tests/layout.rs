@@ -1,8 +1,11 @@
 //! Detects a field or variant that was added to a replicated type without an entry in `ADDITIONS`.
 
 use super::message_problems;
-use lvs_model::{levels::{layout_seen, level_of}, Level};
 use crate::fixtures::{releases, text};
+use lvs_model::{
+    Level,
+    levels::{layout_seen, level_of},
+};
 
 /// Recorded bytes cannot show a variant that was appended. Only the renaming of a type or member may
 /// change the snapshot: anything else needs a line in `ADDITIONS`.
@@ -10,10 +13,15 @@ use crate::fixtures::{releases, text};
 fn level_1_has_only_the_released_fields_and_variants() {
     let release = releases().into_iter().find(|release| release.ends_with("0badd444")).unwrap();
     let recorded = text(&release.join("messages.jsonl.zst"));
-    let commands: Vec<&str> = recorded.lines().filter(|line| line.contains(r#""kind":"command""#)).collect();
+    let commands: Vec<&str> =
+        recorded.lines().filter(|line| line.contains(r#""kind":"command""#)).collect();
     let layout = layout_seen(|| assert_eq!(message_problems(&commands.join("\n")), [""; 0]));
     let line = |(container, names): (&String, &Vec<&str>)| {
-        let released: Vec<&str> = names.iter().copied().filter(|name| level_of(container, name) == Level::FIRST).collect();
+        let released: Vec<&str> = names
+            .iter()
+            .copied()
+            .filter(|name| level_of(container, name) == Level::FIRST)
+            .collect();
         format!("{container}: {}\n", released.join(" "))
     };
     assert!(layout.len() > 50, "{layout:?}");

@@ -1,10 +1,10 @@
 //! Conversion of a 2ff94a5 log: what it preserves, and how it survives crashes and bad input.
 
 use super::state::{data_dir, open};
+use crate::fixtures::{list, releases};
+use lvs_base::io::scratch::Scratch;
 use lvs_cluster::{members::NodeIdentity, raft::StoreError};
 use lvs_model::NodeId;
-use lvs_base::io::scratch::Scratch;
-use crate::fixtures::{list, releases};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path};
 
@@ -13,7 +13,14 @@ const KEPT: &str = "raft.redb.format-3";
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 
 fn old_data_dir(state: &str) -> Scratch {
-    data_dir(&releases().into_iter().find(|release| release.ends_with("2ff94a5c")).unwrap().join("states").join(state))
+    data_dir(
+        &releases()
+            .into_iter()
+            .find(|release| release.ends_with("2ff94a5c"))
+            .unwrap()
+            .join("states")
+            .join(state),
+    )
 }
 
 /// The records of a log file: the small ones by name, and the entries by index.
@@ -23,13 +30,24 @@ fn records(path: &Path) -> (BTreeMap<String, Vec<u8>>, BTreeMap<u64, Vec<u8>>) {
     let small = transaction.open_table(TableDefinition::<&str, &[u8]>::new("small")).unwrap();
     let entries = transaction.open_table(ENTRIES).unwrap();
     (
-        small.iter().unwrap().map(Result::unwrap).map(|(key, value)| (key.value().to_owned(), value.value().to_vec())).collect(),
-        entries.iter().unwrap().map(Result::unwrap).map(|(key, value)| (key.value(), value.value().to_vec())).collect(),
+        small
+            .iter()
+            .unwrap()
+            .map(Result::unwrap)
+            .map(|(key, value)| (key.value().to_owned(), value.value().to_vec()))
+            .collect(),
+        entries
+            .iter()
+            .unwrap()
+            .map(Result::unwrap)
+            .map(|(key, value)| (key.value(), value.value().to_vec()))
+            .collect(),
     )
 }
 
 fn log_files(dir: &Path) -> Vec<String> {
-    let names = list(dir).into_iter().map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
+    let names =
+        list(dir).into_iter().map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
     names.filter(|name| name.starts_with("raft")).collect()
 }
 
@@ -41,7 +59,10 @@ async fn conversion_keeps_vote_log_ids_and_the_old_file() {
     assert_eq!(log_files(dir.path()), [LOG, KEPT]);
     assert!(records(&dir.path().join(KEPT)) == old);
     for file in [LOG, KEPT] {
-        assert_eq!(fs::metadata(dir.path().join(file)).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(dir.path().join(file)).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 
     let new = records(&dir.path().join(LOG));
@@ -126,7 +147,10 @@ async fn a_damaged_log_is_not_converted() {
 
         let old = records(&log);
         let error = open(dir.path()).await.unwrap_err();
-        assert!(matches!(&error, StoreError::Damaged { path, what } if *path == log && what.contains("entry 7")), "{error}");
+        assert!(
+            matches!(&error, StoreError::Damaged { path, what } if *path == log && what.contains("entry 7")),
+            "{error}"
+        );
         assert!(records(&log) == old);
     }
 }

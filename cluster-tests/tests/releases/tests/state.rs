@@ -1,12 +1,23 @@
 //! The data directories of every release open, with the content that the release reported.
 
-use lvs_model::{config::cluster, state::{ClusterState, Target}, LeaseMembership};
-use lvs_events::{EventLog, EventQuery};
-use lvs_transport::io::files;
-use lvs_cluster::{members::NodeIdentity, raft::{MembershipObserver, MembershipObserverError, StoreError, io::{disk::LogOwner, log_store::LogStore, state_machine::StateMachine}, types::{StoredMembership, Vote}}};
-use lvs_base::io::scratch::Scratch;
-use lvs_dataplane::reconcile::Owned;
 use crate::fixtures::{assert_none, list, losses, releases, text, unpack};
+use lvs_base::io::scratch::Scratch;
+use lvs_cluster::{
+    members::NodeIdentity,
+    raft::{
+        MembershipObserver, MembershipObserverError, StoreError,
+        io::{disk::LogOwner, log_store::LogStore, state_machine::StateMachine},
+        types::{StoredMembership, Vote},
+    },
+};
+use lvs_dataplane::reconcile::Owned;
+use lvs_events::{EventLog, EventQuery};
+use lvs_model::{
+    LeaseMembership,
+    config::cluster,
+    state::{ClusterState, Target},
+};
+use lvs_transport::io::files;
 use openraft::{
     RaftLogReader,
     storage::{RaftLogStorage, RaftStateMachine},
@@ -37,7 +48,9 @@ pub(super) fn data_dir(fixture: &Path) -> Scratch {
     let dir = Scratch::new();
     unpack(&fixture.join("data"), dir.path());
     // Git does not keep file modes.
-    list(dir.path()).iter().for_each(|file| fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap());
+    list(dir.path())
+        .iter()
+        .for_each(|file| fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap());
     dir
 }
 
@@ -56,8 +69,12 @@ pub(super) async fn open(data_dir: &Path) -> Result<Opened, StoreError> {
     let committed = log.read_committed().await.unwrap().unwrap();
     let entries = log.try_get_log_entries(next..=committed.index).await.unwrap();
     assert!(!entries.is_empty(), "the fixture has no log tail");
-    machine.apply(futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await.unwrap();
-    let (vote, membership) = (log.read_vote().await.unwrap().unwrap(), machine.applied_state().await.unwrap().1);
+    machine
+        .apply(futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None)))))
+        .await
+        .unwrap();
+    let (vote, membership) =
+        (log.read_vote().await.unwrap().unwrap(), machine.applied_state().await.unwrap().1);
     let state = published.borrow().state.clone();
     log.close().await.unwrap();
     Ok(Opened { vote, membership, snapshot, state })
@@ -88,7 +105,9 @@ fn status_pair(status: &Value, Opened { vote, membership, state, .. }: &Opened) 
     });
     let server = |target: Target| {
         let verdict = state.verdicts.get(&target).map(|(verdict, _)| verdict);
-        let status = lvs_api::MaintenanceStatus::from(state.maintenance.get(&target).copied().unwrap_or_default());
+        let status = lvs_api::MaintenanceStatus::from(
+            state.maintenance.get(&target).copied().unwrap_or_default(),
+        );
         json!([target.server, verdict, status.state, status.weight])
     };
     let security = &state.security;
@@ -129,9 +148,10 @@ fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
     }
     let [recorded, current] = status_pair(&json_file(&fixture.join("status.json.zst")), opened);
     let mut problems = losses("status", &recorded, &current, Value::eq);
-    for (name, current) in
-        [("tokens", listed(json!(state.security.tokens), "id")), ("identities", listed(json!(state.security.identities), "name"))]
-    {
+    for (name, current) in [
+        ("tokens", listed(json!(state.security.tokens), "id")),
+        ("identities", listed(json!(state.security.identities), "name")),
+    ] {
         let recorded = json_file(&fixture.join(format!("{name}.json")));
         assert_ne!(recorded, json!([]));
         problems.extend(losses(name, &recorded, &current, Value::eq));
@@ -148,11 +168,15 @@ fn check_files(dir: &Path, state: &ClusterState) {
     let issuer = &authorities.trusted[&authorities.issuing.unwrap()];
     assert!(files::trusted(dir).unwrap().contains(issuer));
     assert_eq!(files::authority(dir, issuer).unwrap().is_some(), state.is_director(&me.name));
-    assert!(files::next_session(dir, "gossip", 0).unwrap() > 1_000_000, "the session counter starts again");
+    assert!(
+        files::next_session(dir, "gossip", 0).unwrap() > 1_000_000,
+        "the session counter starts again"
+    );
     assert!(Owned::open(dir).unwrap().claims().vips.contains(&[10, 0, 0, 100].into()));
     if dir.join("events.jsonl").exists() {
         let recorded = text(&dir.join("events.jsonl"));
-        let events = EventLog::open(dir, &state.cluster_id).since(EventQuery { since_unix_ms: 0, most: u32::MAX });
+        let events = EventLog::open(dir, &state.cluster_id)
+            .since(EventQuery { since_unix_ms: 0, most: u32::MAX });
         for line in recorded.lines().skip(1) {
             let recorded: Value = serde_json::from_str(line).unwrap();
             let current = events.iter().find(|event| recorded["id"] == event.id);
@@ -167,7 +191,9 @@ async fn recorded_states_open_with_the_same_content() {
         let mut snapshots = 0;
         for fixture in list(&release.join("states")) {
             let dir = data_dir(&fixture);
-            let opened = open(dir.path()).await.unwrap_or_else(|error| panic!("{}: {error}", fixture.display()));
+            let opened = open(dir.path())
+                .await
+                .unwrap_or_else(|error| panic!("{}: {error}", fixture.display()));
             check_log(&release, &fixture, &opened);
             check_files(dir.path(), &opened.state);
             snapshots += usize::from(opened.snapshot.is_some());

@@ -1,8 +1,12 @@
 //! Handles an existing agent.toml: decides whether to replace it, backs it up and replaces it.
 
-use lvs_base::{errors::with_sources, io::durable, text::decode};
 use crate::{CommandFailure, Exit};
-use lvs_model::config::{AgentConfig, LoadError, agent_file::{AgentFile, FileOrigin, TEMPLATE, keys}, read_agent, load_agent};
+use lvs_base::{errors::with_sources, io::durable, text::decode};
+use lvs_model::config::{
+    AgentConfig, LoadError,
+    agent_file::{AgentFile, FileOrigin, TEMPLATE, keys},
+    load_agent, read_agent,
+};
 use std::{
     fs,
     io::ErrorKind,
@@ -30,18 +34,30 @@ pub(super) struct Replacement {
 impl ExistingFile {
     pub(super) fn read(path: &Path) -> Result<Self, CommandFailure> {
         match read_agent(path) {
-            Ok(bytes) => Ok(Self { config: load_agent(path).ok(), text: Some(decode(bytes.clone()).content), bytes }),
-            Err(LoadError::Missing { .. }) => Ok(Self { bytes: Vec::new(), text: None, config: None }),
+            Ok(bytes) => Ok(Self {
+                config: load_agent(path).ok(),
+                text: Some(decode(bytes.clone()).content),
+                bytes,
+            }),
+            Err(LoadError::Missing { .. }) => {
+                Ok(Self { bytes: Vec::new(), text: None, config: None })
+            }
             Err(error) => Err(error.into()),
         }
     }
 
     /// Plans the replacement. Returns `None` if the file already has the wanted settings. A
     /// hand-edited file is replaced only with `force`.
-    pub(super) fn change(&self, path: &Path, wanted: &AgentFile, force: bool) -> Result<Option<Replacement>, CommandFailure> {
+    pub(super) fn change(
+        &self,
+        path: &Path,
+        wanted: &AgentFile,
+        force: bool,
+    ) -> Result<Option<Replacement>, CommandFailure> {
         let Some(text) = &self.text else { return Ok(Some(Replacement { backup: None })) };
         let origin = FileOrigin::detect(text);
-        let is_up_to_date = self.config.as_ref().is_some_and(|config| wanted.is_satisfied_by(config));
+        let is_up_to_date =
+            self.config.as_ref().is_some_and(|config| wanted.is_satisfied_by(config));
         if is_up_to_date && !(force && origin == FileOrigin::Edited) {
             return Ok(None);
         }
@@ -57,11 +73,21 @@ impl ExistingFile {
         let (former, now) = (keys(self.text.as_ref()?)?, keys(new)?);
         let dropped_keys: Vec<&str> = former.difference(&now).map(String::as_str).collect();
         let kept = backup.display();
-        (!dropped_keys.is_empty()).then(|| format!("the previous file also set {}, which the new one omits: see {kept}", dropped_keys.join(", ")))
+        (!dropped_keys.is_empty()).then(|| {
+            format!(
+                "the previous file also set {}, which the new one omits: see {kept}",
+                dropped_keys.join(", ")
+            )
+        })
     }
 
     /// Writes the backup and the new file.
-    pub(super) fn replace(&self, path: &Path, text: &str, change: &Replacement) -> Result<(), CommandFailure> {
+    pub(super) fn replace(
+        &self,
+        path: &Path,
+        text: &str,
+        change: &Replacement,
+    ) -> Result<(), CommandFailure> {
         let failed = |line: String| {
             let mut failure = CommandFailure::new(Exit::Failed, line);
             if !rustix::process::geteuid().is_root() {
@@ -69,19 +95,24 @@ impl ExistingFile {
             }
             failure
         };
-        create_parent_dir(path).map_err(|error| failed(format!("cannot create the directory for {}: {error}", path.display())))?;
+        create_parent_dir(path).map_err(|error| {
+            failed(format!("cannot create the directory for {}: {error}", path.display()))
+        })?;
         if let Some(backup) = &change.backup {
             durable::write(backup, &self.bytes).map_err(|fault| failed(with_sources(&fault)))?;
         }
         // If the path is a symlink, replace its target.
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        durable::write_world_readable(&target, text.as_bytes()).map_err(|fault| failed(with_sources(&fault)))
+        durable::write_world_readable(&target, text.as_bytes())
+            .map_err(|fault| failed(with_sources(&fault)))
     }
 }
 
 /// Creates the world-readable parent directory if it is missing.
 fn create_parent_dir(path: &Path) -> std::io::Result<()> {
-    let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists()) else { return Ok(()) };
+    let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists()) else {
+        return Ok(());
+    };
     fs::create_dir_all(dir)?;
     fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
     durable::sync_parent(dir)
@@ -89,11 +120,19 @@ fn create_parent_dir(path: &Path) -> std::io::Result<()> {
 
 fn hand_edited_error(path: &Path, wanted: &AgentFile) -> CommandFailure {
     let lines = wanted.text();
-    let settings = lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| format!("  {line}"));
-    let mut lines =
-        vec![format!("{} was edited by hand and has not been changed. Either add these settings to it:", path.display())];
+    let settings = lines
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(|line| format!("  {line}"));
+    let mut lines = vec![format!(
+        "{} was edited by hand and has not been changed. Either add these settings to it:",
+        path.display()
+    )];
     lines.extend(settings);
-    lines.push("and run `systemctl restart lvs-agent`, or pass --force to replace it and keep a backup".to_owned());
+    lines.push(
+        "and run `systemctl restart lvs-agent`, or pass --force to replace it and keep a backup"
+            .to_owned(),
+    );
     CommandFailure { exit: Exit::Refused, lines }
 }
 
@@ -103,7 +142,10 @@ fn backup_path(path: &Path) -> PathBuf {
     let (year, month, day) = now.to_calendar_date();
     let (hour, minute, second) = now.to_hms();
     let mut name = path.as_os_str().to_owned();
-    name.push(format!(".bak-{year:04}{:02}{day:02}-{hour:02}{minute:02}{second:02}", u8::from(month)));
+    name.push(format!(
+        ".bak-{year:04}{:02}{day:02}-{hour:02}{minute:02}{second:02}",
+        u8::from(month)
+    ));
     let numbered = |number: u32| {
         let mut name = name.clone();
         if number > 0 {
@@ -111,6 +153,8 @@ fn backup_path(path: &Path) -> PathBuf {
         }
         PathBuf::from(name)
     };
-    let taken = |name: &PathBuf| !fs::symlink_metadata(name).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let taken = |name: &PathBuf| {
+        !fs::symlink_metadata(name).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    };
     (0..1000).map(numbered).find(|name| !taken(name)).unwrap_or_else(|| numbered(1000))
 }

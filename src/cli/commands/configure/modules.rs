@@ -10,7 +10,8 @@ use std::{
 
 /// Read by systemd-modules-load at boot. Purging the package removes it.
 const FILE: &str = "/etc/modules-load.d/lvs-agent.conf";
-const HEADER: &str = "# Written by `lvs-agent configure`: modules for a Linux Virtual Server node.\n";
+const HEADER: &str =
+    "# Written by `lvs-agent configure`: modules for a Linux Virtual Server node.\n";
 /// Exists once ip_vs is loaded or built in.
 const LOADED: &str = "/proc/net/ip_vs";
 /// Real servers need fou for GUE, and the others for the return path of NAT. Loading `nft_ct`
@@ -22,19 +23,33 @@ const REAL_SERVER_MODULES: [&str; 3] = ["fou", "nf_tables", "nft_ct"];
 /// needs them.
 pub(super) fn load(roles: &Roles) -> Option<String> {
     let is_director = roles.has(Role::Director);
-    let real_server_modules = REAL_SERVER_MODULES.into_iter().filter(|module| roles.has(Role::RealServer) && modprobe(module).is_ok());
-    let names: String = is_director.then_some("ip_vs").into_iter().chain(real_server_modules).map(|module| format!("{module}\n")).collect();
+    let real_server_modules = REAL_SERVER_MODULES
+        .into_iter()
+        .filter(|module| roles.has(Role::RealServer) && modprobe(module).is_ok());
+    let names: String = is_director
+        .then_some("ip_vs")
+        .into_iter()
+        .chain(real_server_modules)
+        .map(|module| format!("{module}\n"))
+        .collect();
     if names.is_empty() {
         return None;
     }
-    if let Err(error) = durable::write_world_readable(Path::new(FILE), [HEADER, &names].concat().as_bytes()) {
-        return Some(format!("cannot write {FILE}, which loads the kernel modules at boot: {}", with_sources(&error)));
+    if let Err(error) =
+        durable::write_world_readable(Path::new(FILE), [HEADER, &names].concat().as_bytes())
+    {
+        return Some(format!(
+            "cannot write {FILE}, which loads the kernel modules at boot: {}",
+            with_sources(&error)
+        ));
     }
     if !is_director || Path::new(LOADED).exists() {
         return None;
     }
     let failed = modprobe("ip_vs").err();
-    failed.map(|reason| format!("`modprobe ip_vs` failed, so this director cannot forward traffic: {reason}"))
+    failed.map(|reason| {
+        format!("`modprobe ip_vs` failed, so this director cannot forward traffic: {reason}")
+    })
 }
 
 fn modprobe(module: &str) -> Result<(), String> {

@@ -1,9 +1,9 @@
 //! Enables and starts lvs-agent.service, then waits for the agent to respond.
 
 use super::super::systemctl::{self, UNIT, property};
+use crate::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress};
 use lvs_api::{Client, ClientError};
 use lvs_base::errors::with_sources;
-use crate::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +35,11 @@ pub(super) async fn start(
         "not-found" => return Ok((ServiceOutcome::NotInstalled, None)),
         "loaded" if !is_default_path => return Ok((ServiceOutcome::OtherFile, None)),
         "loaded" => {}
-        "masked" => return Err(failed(format!("{UNIT} is masked: run `systemctl unmask {UNIT}` and try again"))),
+        "masked" => {
+            return Err(failed(format!(
+                "{UNIT} is masked: run `systemctl unmask {UNIT}` and try again"
+            )));
+        }
         state => return Err(with_status(format!("systemd cannot load {UNIT} ({state})")).await),
     }
     run_systemctl(&["enable", UNIT]).await?;
@@ -89,10 +93,17 @@ async fn wait_for_agent(client: &Client) -> Result<Option<String>, CommandFailur
     loop {
         let waited = started.elapsed();
         match client.status().await {
-            Ok(status) if status.not_started.is_none() || waited >= START_LIMIT => return Ok(status.not_started),
+            Ok(status) if status.not_started.is_none() || waited >= START_LIMIT => {
+                return Ok(status.not_started);
+            }
             Ok(_) => {}
-            Err(error @ (ClientError::NotReachable { .. } | ClientError::Timeout(_))) if waited >= RESPONSE_LIMIT => {
-                let line = format!("the service is running, but the agent did not respond within {} s", RESPONSE_LIMIT.as_secs());
+            Err(error @ (ClientError::NotReachable { .. } | ClientError::Timeout(_)))
+                if waited >= RESPONSE_LIMIT =>
+            {
+                let line = format!(
+                    "the service is running, but the agent did not respond within {} s",
+                    RESPONSE_LIMIT.as_secs()
+                );
                 let mut failure = with_status(format!("{line}: {}", with_sources(&error))).await;
                 failure.exit = Exit::NotReachable;
                 return Err(failure);
@@ -119,8 +130,12 @@ fn failed(line: String) -> CommandFailure {
 /// Builds a failure that includes `systemctl status`, and with it the last log lines.
 async fn with_status(line: String) -> CommandFailure {
     let mut failure = failed(line);
-    if let Ok(output) = systemctl::run(&["status", UNIT, "--full", "--lines=10"], SYSTEMCTL_LIMIT).await {
-        failure.lines.extend(String::from_utf8_lossy(&output.stdout).lines().map(|line| format!("  {line}")));
+    if let Ok(output) =
+        systemctl::run(&["status", UNIT, "--full", "--lines=10"], SYSTEMCTL_LIMIT).await
+    {
+        failure.lines.extend(
+            String::from_utf8_lossy(&output.stdout).lines().map(|line| format!("  {line}")),
+        );
     }
     failure.lines.push(format!("for details, run `journalctl -u {UNIT} -n 50`"));
     failure

@@ -1,7 +1,10 @@
 //! Sizes a director's IPVS connection table through modprobe.d(5), before the module is loaded.
 
 use lvs_base::{errors::with_sources, io::durable};
-use lvs_dataplane::kernel::{io::table_size, table_size::{LoadedTable, MODPROBE_FILE, PARAMETER}};
+use lvs_dataplane::kernel::{
+    io::table_size,
+    table_size::{LoadedTable, MODPROBE_FILE, PARAMETER},
+};
 use std::{fs, path::Path};
 
 /// Writes the setting unless there is one. Returns a warning if it does not take effect now.
@@ -18,7 +21,10 @@ pub(super) fn configure() -> Option<String> {
     // If the directory cannot be created, the write below reports it.
     let _ = path.parent().map(fs::create_dir_all);
     if let Err(error) = durable::write_world_readable(path, text.as_bytes()) {
-        return Some(format!("the IPVS connection table keeps its default size: {}", with_sources(&error)));
+        return Some(format!(
+            "the IPVS connection table keeps its default size: {}",
+            with_sources(&error)
+        ));
     }
     pending(table_size::loaded()?, bits)
 }
@@ -45,8 +51,16 @@ mod tests {
     #[test]
     fn warns_only_about_a_smaller_table() {
         let warning = |bits, built_in| pending(LoadedTable { bits, built_in }, 20);
-        assert!(warning(12, false).unwrap().ends_with("4096 connection buckets: it gets 1048576 at the next reboot"));
-        assert!(warning(12, true).unwrap().contains("`ip_vs.conn_tab_bits=20` to the kernel command line"));
+        assert!(
+            warning(12, false)
+                .unwrap()
+                .ends_with("4096 connection buckets: it gets 1048576 at the next reboot")
+        );
+        assert!(
+            warning(12, true)
+                .unwrap()
+                .contains("`ip_vs.conn_tab_bits=20` to the kernel command line")
+        );
         assert_eq!((warning(20, false), warning(22, true)), (None, None));
     }
 }

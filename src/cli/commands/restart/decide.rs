@@ -1,6 +1,9 @@
 //! Pure decisions for `restart`: whether it is safe, and when the node is ready again.
 
-use lvs_api::{Status, Version, status::{ClusterStatus, NodeStatus, VipStatus}};
+use lvs_api::{
+    Status, Version,
+    status::{ClusterStatus, NodeStatus, VipStatus},
+};
 use lvs_base::build_info;
 use lvs_model::{NodeName, Role};
 use std::time::Duration;
@@ -24,26 +27,33 @@ pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafet
     let Some(cluster) = &status.cluster else { return RestartSafety::Safe };
     let me = &status.this;
     let others: Vec<&NodeStatus> = status.nodes.iter().filter(|node| node.name != *me).collect();
-    let held: Vec<&VipStatus> = status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(me)).collect();
+    let held: Vec<&VipStatus> =
+        status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(me)).collect();
     if let Some(vip) = held.first()
         && !others.iter().any(|node| node.roles.has(Role::Director))
     {
-        return RestartSafety::Never(format!("{me} holds VIP group {}, and there is no other director to take over", vip.name));
+        return RestartSafety::Never(format!(
+            "{me} holds VIP group {}, and there is no other director to take over",
+            vip.name
+        ));
     }
     let needed = cluster.voters.len() / 2 + 1;
     let voters: Vec<&NodeName> = cluster.voters.iter().filter(|voter| *voter != me).collect();
     if !others.is_empty() && voters.len() < needed {
         // Voters are added one at a time, over several seconds after the third member joins.
         return if others.iter().filter(|node| node.reachable).count() >= 2 {
-            RestartSafety::NotYet(vec![format!("a third voter: the cluster has no quorum without {me} yet")])
+            RestartSafety::NotYet(vec![format!(
+                "a third voter: the cluster has no quorum without {me} yet"
+            )])
         } else {
             let role = if voters.is_empty() { "the only voter" } else { "one of two voters" };
             RestartSafety::Never(format!("{me} is {role}, so the cluster has no quorum without it"))
         };
     }
     let mut waits = Vec::new();
-    let (reachable, unreachable): (Vec<&NodeName>, Vec<&NodeName>) =
-        voters.into_iter().partition(|voter| others.iter().any(|node| node.name == **voter && node.reachable));
+    let (reachable, unreachable): (Vec<&NodeName>, Vec<&NodeName>) = voters
+        .into_iter()
+        .partition(|voter| others.iter().any(|node| node.name == **voter && node.reachable));
     if !others.is_empty() && reachable.len() < needed {
         let names: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
         waits.push(format!("quorum without {me} (unreachable: {})", names.join(", ")));
@@ -60,37 +70,56 @@ fn missing_successor(vip: &VipStatus, me: &NodeName, others: &[&NodeStatus]) -> 
     let found = match &vip.could_hold {
         Some(directors) => directors.iter().any(|director| director != me),
         // Older agents do not report candidates, so fall back to reachability.
-        None => others.iter().any(|node| node.roles.has(Role::Director) && node.reachable && !node.withdrawn),
+        None => others
+            .iter()
+            .any(|node| node.roles.has(Role::Director) && node.reachable && !node.withdrawn),
     };
     let directors = others.iter().filter(|node| node.roles.has(Role::Director));
     let describe = |node: &&NodeStatus| match (node.reachable, node.withdrawn) {
         (false, _) => format!("{} is unreachable", node.name),
-        (true, false) if node.maintenance_since_unix_s.is_some() => format!("{} is in maintenance", node.name),
+        (true, false) if node.maintenance_since_unix_s.is_some() => {
+            format!("{} is in maintenance", node.name)
+        }
         (true, true) => format!("{} is withdrawn", node.name),
         (true, false) => format!("{} is not ready", node.name),
     };
     let states: Vec<String> = directors.map(describe).collect();
-    (!found).then(|| format!("another director that can take VIP group {}: {}", vip.name, states.join(", ")))
+    (!found).then(|| {
+        format!("another director that can take VIP group {}: {}", vip.name, states.join(", "))
+    })
 }
 
 /// Lists other nodes that may be restarting right now.
-fn restarting_nodes(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -> Vec<String> {
-    let in_service = others.iter().filter(|node| !node.withdrawn && node.maintenance_since_unix_s.is_none());
+fn restarting_nodes(
+    cluster: &ClusterStatus,
+    status: &Status,
+    others: &[&NodeStatus],
+) -> Vec<String> {
+    let in_service =
+        others.iter().filter(|node| !node.withdrawn && node.maintenance_since_unix_s.is_none());
     let nodes = in_service.clone().filter_map(|node| match node.reachable {
         false => Some(format!("{}, which is unreachable", node.name)),
-        true if node.revision < cluster.revision => Some(format!("{}, which does not have the current configuration yet", node.name)),
+        true if node.revision < cluster.revision => {
+            Some(format!("{}, which does not have the current configuration yet", node.name))
+        }
         true => None,
     });
     let directors = in_service.filter(|node| node.roles.has(Role::Director) && node.reachable);
     let unready = directors.filter_map(|node| {
         let elsewhere = || status.vips.iter().filter(|vip| vip.holder.as_ref() != Some(&node.name));
-        let lacks = |vip: &&VipStatus| vip.could_hold.as_ref().is_some_and(|could| !could.contains(&node.name));
+        let lacks = |vip: &&VipStatus| {
+            vip.could_hold.as_ref().is_some_and(|could| !could.contains(&node.name))
+        };
         if let Some(vip) = elsewhere().find(lacks) {
             return Some(format!("{}, which cannot take VIP group {} now", node.name, vip.name));
         }
         // A director that has just restarted has not synced the open connections yet.
-        let less =
-            |vip: &VipStatus| Some((vip.name.clone(), vip.less_fit.iter().find(|less| less.node == node.name)?.why.clone()));
+        let less = |vip: &VipStatus| {
+            Some((
+                vip.name.clone(),
+                vip.less_fit.iter().find(|less| less.node == node.name)?.why.clone(),
+            ))
+        };
         let (vip, reason) = elsewhere().find_map(less)?;
         Some(format!("{}, which is degraded for VIP group {vip}: {reason}", node.name))
     });
@@ -101,7 +130,11 @@ fn restarting_nodes(cluster: &ClusterStatus, status: &Status, others: &[&NodeSta
 ///
 /// # Errors
 /// The incompatibility and the next step.
-pub(super) fn check_compatible(this: &Version, agent: &Version, status: &Status) -> Result<(), String> {
+pub(super) fn check_compatible(
+    this: &Version,
+    agent: &Version,
+    status: &Status,
+) -> Result<(), String> {
     let (ours, theirs) = (&this.version, &agent.version);
     if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
         return Err(format!(
@@ -131,8 +164,12 @@ pub(super) fn check_compatible(this: &Version, agent: &Version, status: &Status)
 pub(super) fn check_guard_channel(this: &Version, agent: &Version) -> Result<(), String> {
     match (&this.formats, &agent.formats) {
         (Some(this), Some(agent)) if this.guard_channel == agent.guard_channel => Ok(()),
-        (Some(_), Some(_)) => Err("the running guard uses a different guard channel version".to_owned()),
-        (_, None) | (None, _) => Err("the running agent does not report its guard channel version".to_owned()),
+        (Some(_), Some(_)) => {
+            Err("the running guard uses a different guard channel version".to_owned())
+        }
+        (_, None) | (None, _) => {
+            Err("the running agent does not report its guard channel version".to_owned())
+        }
     }
 }
 
@@ -140,32 +177,44 @@ pub(super) fn check_guard_channel(this: &Version, agent: &Version) -> Result<(),
 pub(super) fn not_ready(before: &Status, now: &Status, waited: Duration) -> Option<String> {
     let cluster_before = before.cluster.as_ref()?;
     let Some(cluster) = &now.cluster else {
-        let reason = now.not_started.clone().unwrap_or_else(|| "its member has not started".to_owned());
+        let reason =
+            now.not_started.clone().unwrap_or_else(|| "its member has not started".to_owned());
         return Some(reason);
     };
     let me = &now.this;
     let own = |status: &Status| status.nodes.iter().find(|node| node.name == *me).cloned();
-    let Some(node) = own(now) else { return Some("it has not received the member list yet".to_owned()) };
+    let Some(node) = own(now) else {
+        return Some("it has not received the member list yet".to_owned());
+    };
     if cluster_before.quorum && !cluster.quorum {
         return Some("it has no quorum yet".to_owned());
     }
     let wanted = own(before).map_or(0, |node| node.revision).min(cluster.revision);
     if node.revision < wanted {
-        return Some(format!("its kernel has configuration revision {}, not yet {wanted}", node.revision));
+        return Some(format!(
+            "its kernel has configuration revision {}, not yet {wanted}",
+            node.revision
+        ));
     }
     // Another node may have failed in the meantime, so wait only briefly for it.
-    let reachable = |status: &Status, name: &NodeName| status.nodes.iter().any(|node| node.name == *name && node.reachable);
+    let reachable = |status: &Status, name: &NodeName| {
+        status.nodes.iter().any(|node| node.name == *name && node.reachable)
+    };
     let lost = now.nodes.iter().find(|node| !node.reachable && reachable(before, &node.name));
     if let Some(node) = lost.filter(|_| waited < SETTLE_TIME) {
         return Some(format!("it cannot reach {} yet", node.name));
     }
     let lacks = |vip: &VipStatus| vip.missing.iter().find(|missing| missing.node == *me).cloned();
-    let serves =
-        |vip: &VipStatus| vip.could_hold.as_ref().is_none_or(|could| could.contains(me)) || vip.holder.as_ref() == Some(me);
+    let serves = |vip: &VipStatus| {
+        vip.could_hold.as_ref().is_none_or(|could| could.contains(me))
+            || vip.holder.as_ref() == Some(me)
+    };
     now.vips.iter().find_map(|vip| {
         let previous = before.vips.iter().find(|previous| previous.name == vip.name)?;
         match lacks(vip).filter(|_| lacks(previous).is_none()) {
-            Some(missing) => Some(format!("VIP group {} is not configured on it yet: {}", vip.name, missing.why)),
+            Some(missing) => {
+                Some(format!("VIP group {} is not configured on it yet: {}", vip.name, missing.why))
+            }
             None => (serves(previous) && !serves(vip) && node.roles.has(Role::Director))
                 .then(|| format!("it is not ready to take VIP group {}", vip.name)),
         }

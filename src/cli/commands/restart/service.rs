@@ -14,17 +14,29 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
 /// # Errors
 /// The reason why that could not be confirmed.
 pub(super) async fn manages_guard(data_dir: &Path) -> Result<(), String> {
-    let Some(guard) = guard::lock_holder(data_dir) else { return Err("the guard's process ID is unknown".to_owned()) };
-    let shown = systemctl::run_checked(&["show", UNIT, "--property=ActiveState,MainPID"], QUERY_TIMEOUT).await?;
+    let Some(guard) = guard::lock_holder(data_dir) else {
+        return Err("the guard's process ID is unknown".to_owned());
+    };
+    let shown =
+        systemctl::run_checked(&["show", UNIT, "--property=ActiveState,MainPID"], QUERY_TIMEOUT)
+            .await?;
     check_main_pid(guard, &shown)
 }
 
 fn check_main_pid(guard: u32, shown: &str) -> Result<(), String> {
     let property = |name| systemctl::property(shown, name);
-    match (property("ActiveState"), property("MainPID").and_then(|pid| pid.trim().parse::<u32>().ok())) {
+    match (
+        property("ActiveState"),
+        property("MainPID").and_then(|pid| pid.trim().parse::<u32>().ok()),
+    ) {
         (Some("active"), Some(main)) if main == guard => Ok(()),
-        (Some("active"), Some(main)) => Err(format!("the guard is process {guard}, but systemd's {UNIT} is process {main}")),
-        (state, _) => Err(format!("systemd's {UNIT} is {}, and the guard is process {guard}", state.unwrap_or("unknown"))),
+        (Some("active"), Some(main)) => {
+            Err(format!("the guard is process {guard}, but systemd's {UNIT} is process {main}"))
+        }
+        (state, _) => Err(format!(
+            "systemd's {UNIT} is {}, and the guard is process {guard}",
+            state.unwrap_or("unknown")
+        )),
     }
 }
 
@@ -44,8 +56,14 @@ mod tests {
     fn main_pid_must_be_the_guard() {
         assert_eq!(check_main_pid(7, "MainPID=7\nActiveState=active\n"), Ok(()));
         for (shown, expected) in [
-            ("MainPID=8\nActiveState=active\n", "the guard is process 7, but systemd's lvs-agent.service is process 8"),
-            ("MainPID=0\nActiveState=inactive\n", "systemd's lvs-agent.service is inactive, and the guard is process 7"),
+            (
+                "MainPID=8\nActiveState=active\n",
+                "the guard is process 7, but systemd's lvs-agent.service is process 8",
+            ),
+            (
+                "MainPID=0\nActiveState=inactive\n",
+                "systemd's lvs-agent.service is inactive, and the guard is process 7",
+            ),
             ("", "systemd's lvs-agent.service is unknown, and the guard is process 7"),
         ] {
             assert_eq!(check_main_pid(7, shown).unwrap_err(), expected);

@@ -1,10 +1,13 @@
 //! Interprets one ipvsadm command.
 
 use super::{options::Options, program};
+use clap::Parser;
 use lvs_base::{io::port_names::PortNames, text::characters::Suspect};
 use lvs_dataplane::kernel::{Dest, DestKey, Family, ServiceKey, ServiceOptions};
-use lvs_model::{ConnectionSync, ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight};
-use clap::Parser;
+use lvs_model::{
+    ConnectionSync, ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler,
+    SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight,
+};
 use std::{
     net::{IpAddr, SocketAddrV4},
     time::Duration,
@@ -80,9 +83,11 @@ struct Settings {
 
 /// Parses a command: `ipvsadm` with options, or only the options as in a file for `ipvsadm -R`.
 pub(super) fn read(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
-    interpret(words, names).map_err(|reason| match words.iter().find_map(|word| Suspect::find(word)) {
-        Some((_, suspect)) => format!("this line contains {suspect}"),
-        None => reason,
+    interpret(words, names).map_err(|reason| {
+        match words.iter().find_map(|word| Suspect::find(word)) {
+            Some((_, suspect)) => format!("this line contains {suspect}"),
+            None => reason,
+        }
     })
 }
 
@@ -94,45 +99,62 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
     }
     if is_script && !program::runs(first, "ipvsadm") {
         if program::hides_rule(words.iter().map(String::as_str)) {
-            return Err(format!("cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_SCRIPT_HINT}"));
+            return Err(format!(
+                "cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_SCRIPT_HINT}"
+            ));
         }
         return Ok(Line::Other(format!("`{first:.80}` is not an ipvsadm rule")));
     }
     let words = &words[usize::from(is_script)..];
     let unknown = words.iter().find(|word| word.contains(['$', '`']));
     let options = Options::parse(words);
-    let is_setting = |word: &&String| SETTINGS.contains(&word.split('=').next().unwrap_or_default());
+    let is_setting =
+        |word: &&String| SETTINGS.contains(&word.split('=').next().unwrap_or_default());
     match (options.command(), unknown) {
         (None, _) if let Some(setting) = words.iter().find(is_setting) => match unknown {
             // The table is complete without this setting.
-            Some(word) => {
-                Ok(Line::Other(format!("`ipvsadm {setting}`, because the value of `{word}` is unknown without running the script")))
-            }
+            Some(word) => Ok(Line::Other(format!(
+                "`ipvsadm {setting}`, because the value of `{word}` is unknown without running the script"
+            ))),
             None => settings(words),
         },
         (Some("clear"), _) => Ok(Line::Remove(Removal::All)),
         // Scripts often delete rules before adding them, and in their `stop` action.
         (Some("delete-service" | "delete-server"), _) if is_script => {
-            let unparsed = || Line::Other("a removal that cannot be parsed; only the script's additions are used".to_owned());
+            let unparsed = || {
+                Line::Other(
+                    "a removal that cannot be parsed; only the script's additions are used"
+                        .to_owned(),
+                )
+            };
             Ok(removal(&options, names).map_or_else(|_| unparsed(), Line::Remove))
         }
-        (Some("delete-service" | "delete-server" | "edit-service" | "edit-server" | "restore"), _) => Err(ONLY_ADDITIONS.to_owned()),
+        (
+            Some("delete-service" | "delete-server" | "edit-service" | "edit-server" | "restore"),
+            _,
+        ) => Err(ONLY_ADDITIONS.to_owned()),
         (None | Some("add-service" | "add-server"), Some(word)) => Err(format!(
             "`{word:.80}`: the variable's value is unknown without running the script: set it to a literal value on an earlier line. {RUN_SCRIPT_HINT}"
         )),
-        (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.error => Err(fault.clone()),
+        (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.error => {
+            Err(fault.clone())
+        }
         (Some("add-service" | "add-server"), None) => addition(&options, names).map(Line::Add),
         (None, None) if words.len() > 1 => Err(ONLY_ADDITIONS.to_owned()),
         (None | Some(_), _) => {
             let command = words.first().map_or("", String::as_str);
-            Ok(Line::Other(format!("`{}` does not change the table", ["ipvsadm", command].join(" ").trim_end())))
+            Ok(Line::Other(format!(
+                "`{}` does not change the table",
+                ["ipvsadm", command].join(" ").trim_end()
+            )))
         }
     }
 }
 
 fn service_key(options: &Options<'_>, names: &Resolver<'_>) -> Result<ServiceKey, String> {
     let by_address = ["tcp-service", "udp-service", "sctp-service"].map(|name| options.text(name));
-    let key = named_service(by_address, (options.number("fwmark-service")?, options.has("ipv6")), names)?;
+    let key =
+        named_service(by_address, (options.number("fwmark-service")?, options.has("ipv6")), names)?;
     key.ok_or_else(|| "no service given: use -t, -u, --sctp-service or -f".to_owned())
 }
 
@@ -175,7 +197,8 @@ fn settings(words: &[String]) -> Result<Line, String> {
 
 const SETTINGS: [&str; 2] = ["--set", "--start-daemon"];
 const ONLY_ADDITIONS: &str = "only commands that add a service (-A) or a server (-a) are supported";
-const RUN_SCRIPT_HINT: &str = "Alternatively, run the script and restore the output of `ipvsadm -S -n`";
+const RUN_SCRIPT_HINT: &str =
+    "Alternatively, run the script and restore the output of `ipvsadm -S -n`";
 
 /// Returns the first line of clap's message, which names the option.
 fn first_line(error: &clap::Error) -> String {
@@ -193,19 +216,28 @@ pub fn named_service(
     (mark, ipv6): (Option<u32>, bool),
     names: &Resolver<'_>,
 ) -> Result<Option<ServiceKey>, String> {
-    let mut by_protocol = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().zip(by_address);
-    if let Some((protocol, text)) = by_protocol.find_map(|(protocol, text)| Some((protocol, text?))) {
+    let mut by_protocol =
+        [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().zip(by_address);
+    if let Some((protocol, text)) = by_protocol.find_map(|(protocol, text)| Some((protocol, text?)))
+    {
         let (address, port) = endpoint(text, protocol, names)?;
         return Ok(Some(ServiceKey::Address { protocol, address, port: port.unwrap_or(0) }));
     }
     match mark {
         Some(0) => Err("a firewall mark must be greater than 0".to_owned()),
-        mark => Ok(mark.map(|mark| ServiceKey::Mark { mark, family: if ipv6 { Family::V6 } else { Family::V4 } })),
+        mark => Ok(mark.map(|mark| ServiceKey::Mark {
+            mark,
+            family: if ipv6 { Family::V6 } else { Family::V4 },
+        })),
     }
 }
 
 /// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`. Each part may be a name.
-fn endpoint(text: &str, protocol: Protocol, names: &Resolver<'_>) -> Result<(IpAddr, Option<u16>), String> {
+fn endpoint(
+    text: &str,
+    protocol: Protocol,
+    names: &Resolver<'_>,
+) -> Result<(IpAddr, Option<u16>), String> {
     if let Ok(both) = text.parse::<SocketAddrV4>() {
         return Ok(((*both.ip()).into(), Some(both.port())));
     }
@@ -219,7 +251,8 @@ fn endpoint(text: &str, protocol: Protocol, names: &Resolver<'_>) -> Result<(IpA
     })?;
     let named = || names.ports.port(&protocol.to_string(), port);
     let port = port.parse::<u16>().ok().or_else(named);
-    port.map(|port| (address, Some(port))).ok_or_else(|| format!("`{text}`: no such {protocol} port in /etc/services"))
+    port.map(|port| (address, Some(port)))
+        .ok_or_else(|| format!("`{text}`: no such {protocol} port in /etc/services"))
 }
 
 /// Resolves a host name, to IPv6 if it is in brackets. As in ipvsadm, the first address is used.
@@ -230,15 +263,19 @@ fn resolve_host(host: &str, names: &Resolver<'_>) -> Option<IpAddr> {
 
 fn service_options(options: &Options<'_>, key: &ServiceKey) -> Result<ServiceOptions, String> {
     let name = options.text("scheduler").unwrap_or("wlc");
-    let scheduler =
-        Scheduler::from_kernel_name(&name.to_ascii_lowercase()).ok_or_else(|| format!("`{name}` is not a valid scheduler name"))?;
+    let scheduler = Scheduler::from_kernel_name(&name.to_ascii_lowercase())
+        .ok_or_else(|| format!("`{name}` is not a valid scheduler name"))?;
     let mut flags = SchedulerFlags::default();
     for flag in options.text("sched-flags").into_iter().flat_map(|flags| flags.split(',')) {
         flags = flags | SchedulerFlags::parse_flag(flag, &scheduler)?;
     }
-    let read = ServiceOptions::plain(&scheduler, key.family()).with_flags(flags, options.has("ops"));
+    let read =
+        ServiceOptions::plain(&scheduler, key.family()).with_flags(flags, options.has("ops"));
     let engine = match options.text("pe") {
-        Some(name) => Some(PersistenceEngine::from_kernel_name(name).ok_or_else(|| format!("`{name}` is not a persistence engine"))?),
+        Some(name) => Some(
+            PersistenceEngine::from_kernel_name(name)
+                .ok_or_else(|| format!("`{name}` is not a persistence engine"))?,
+        ),
         None => None,
     };
     if !options.has("persistent") {
@@ -257,7 +294,10 @@ fn service_options(options: &Options<'_>, key: &ServiceKey) -> Result<ServiceOpt
 }
 
 fn prefix_of(mask: &str) -> Result<u8, String> {
-    let bits = mask.parse::<std::net::Ipv4Addr>().map_err(|_| format!("`{mask}` is not a netmask such as 255.255.255.0"))?.to_bits();
+    let bits = mask
+        .parse::<std::net::Ipv4Addr>()
+        .map_err(|_| format!("`{mask}` is not a netmask such as 255.255.255.0"))?
+        .to_bits();
     let prefix = bits.leading_ones();
     if prefix == 0 || bits.count_ones() != prefix {
         return Err(format!("`{mask}` is not a contiguous netmask"));
@@ -265,13 +305,22 @@ fn prefix_of(mask: &str) -> Result<u8, String> {
     u8::try_from(prefix).map_err(|error| error.to_string())
 }
 
-fn real_server(options: &Options<'_>, key: &ServiceKey, names: &Resolver<'_>) -> Result<(IpAddr, Option<u16>), String> {
+fn real_server(
+    options: &Options<'_>,
+    key: &ServiceKey,
+    names: &Resolver<'_>,
+) -> Result<(IpAddr, Option<u16>), String> {
     let text = options.text("real-server").ok_or("-a requires a real server: -r ADDRESS:PORT")?;
-    let protocol = if let ServiceKey::Address { protocol, .. } = key { *protocol } else { Protocol::Tcp };
+    let protocol =
+        if let ServiceKey::Address { protocol, .. } = key { *protocol } else { Protocol::Tcp };
     endpoint(text, protocol, names)
 }
 
-fn destination(options: &Options<'_>, key: &ServiceKey, names: &Resolver<'_>) -> Result<(DestKey, Dest), String> {
+fn destination(
+    options: &Options<'_>,
+    key: &ServiceKey,
+    names: &Resolver<'_>,
+) -> Result<(DestKey, Dest), String> {
     let (address, port) = real_server(options, key, names)?;
     let forward = match (options.has("masquerading"), options.has("ipip")) {
         (true, _) => ForwardMethod::Nat,
@@ -280,8 +329,10 @@ fn destination(options: &Options<'_>, key: &ServiceKey, names: &Resolver<'_>) ->
     };
     // Only NAT can change the port. For other methods, ipvsadm substitutes the service's port.
     let port = port.filter(|_| forward == ForwardMethod::Nat).unwrap_or(key.port());
-    let thresholds =
-        Thresholds { upper: options.number("u-threshold")?.unwrap_or(0), lower: options.number("l-threshold")?.unwrap_or(0) };
+    let thresholds = Thresholds {
+        upper: options.number("u-threshold")?.unwrap_or(0),
+        lower: options.number("l-threshold")?.unwrap_or(0),
+    };
     let weight = Weight(options.number("weight")?.unwrap_or(1));
     Ok((DestKey { address, port }, Dest::plain(weight, forward).with_thresholds(thresholds)))
 }
@@ -296,7 +347,10 @@ fn tunnel(options: &Options<'_>) -> Result<Tunnel, String> {
         "ipip" => Ok(Tunnel::Ipip),
         "gre" => Ok(Tunnel::Gre(checksum)),
         "gue" => Ok(Tunnel::Gue {
-            port: options.number("tun-port")?.filter(|port| *port > 0).ok_or("--tun-type gue requires --tun-port")?,
+            port: options
+                .number("tun-port")?
+                .filter(|port| *port > 0)
+                .ok_or("--tun-type gue requires --tun-port")?,
             checksum,
         }),
         other => Err(format!("`{other}` is not a tunnel type: use ipip, gre or gue")),

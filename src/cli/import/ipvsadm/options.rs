@@ -79,13 +79,21 @@ impl<'w> Options<'w> {
     fn read_word(&mut self, word: &'w str, rest: &mut &'w [String]) -> Result<(), String> {
         let unknown = || format!("unexpected argument '{word:.80}' found");
         if let Some(long) = word.strip_prefix("--") {
-            let (name, attached) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-            let spec = SPECS.iter().find(|(_, long, takes, _)| *long == name && (attached.is_none() || *takes != Takes::Nothing));
+            let (name, attached) =
+                long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
+            let spec = SPECS.iter().find(|(_, long, takes, _)| {
+                *long == name && (attached.is_none() || *takes != Takes::Nothing)
+            });
             return self.take(spec.ok_or_else(unknown)?, attached, rest);
         }
-        let mut letters = word.strip_prefix('-').filter(|letters| !letters.is_empty()).ok_or_else(unknown)?.chars();
+        let mut letters = word
+            .strip_prefix('-')
+            .filter(|letters| !letters.is_empty())
+            .ok_or_else(unknown)?
+            .chars();
         while let Some(letter) = letters.next() {
-            let spec @ (_, _, takes, _) = SPECS.iter().find(|(short, ..)| short.contains(letter)).ok_or_else(unknown)?;
+            let spec @ (_, _, takes, _) =
+                SPECS.iter().find(|(short, ..)| short.contains(letter)).ok_or_else(unknown)?;
             if *takes != Takes::Nothing {
                 let attached = letters.as_str().trim_start_matches('=');
                 return self.take(spec, Some(attached).filter(|value| !value.is_empty()), rest);
@@ -95,16 +103,26 @@ impl<'w> Options<'w> {
         Ok(())
     }
 
-    fn take(&mut self, spec: &'static Spec, attached: Option<&'w str>, rest: &mut &'w [String]) -> Result<(), String> {
+    fn take(
+        &mut self,
+        spec: &'static Spec,
+        attached: Option<&'w str>,
+        rest: &mut &'w [String],
+    ) -> Result<(), String> {
         let (_, name, takes, group) = *spec;
-        let follows = takes != Takes::Nothing && rest.first().is_some_and(|next| !next.starts_with('-'));
-        let value = attached.or_else(|| rest.split_off(..usize::from(follows))?.first().map(String::as_str));
+        let follows =
+            takes != Takes::Nothing && rest.first().is_some_and(|next| !next.starts_with('-'));
+        let value = attached
+            .or_else(|| rest.split_off(..usize::from(follows))?.first().map(String::as_str));
         if takes == Takes::Value && value.is_none() {
             return Err(format!("--{name} needs a value"));
         }
-        match self.given.iter().find(|((_, other, _, its_group), _)| *other == name || (!group.is_empty() && *its_group == group))
-        {
-            Some(((_, other, ..), _)) => return Err(format!("--{name} cannot follow --{other} in one command")),
+        match self.given.iter().find(|((_, other, _, its_group), _)| {
+            *other == name || (!group.is_empty() && *its_group == group)
+        }) {
+            Some(((_, other, ..), _)) => {
+                return Err(format!("--{name} cannot follow --{other} in one command"));
+            }
             None => self.given.push((spec, value)),
         }
         Ok(())
@@ -112,7 +130,10 @@ impl<'w> Options<'w> {
 
     /// Returns the long name of the command option, such as `add-service`.
     pub(super) fn command(&self) -> Option<&'static str> {
-        self.given.iter().find(|((.., group), _)| *group == "command").map(|((_, name, ..), _)| *name)
+        self.given
+            .iter()
+            .find(|((.., group), _)| *group == "command")
+            .map(|((_, name, ..), _)| *name)
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -124,7 +145,9 @@ impl<'w> Options<'w> {
     }
 
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
-        let number = |text: &str| text.parse().map_err(|_| format!("`{text:.80}` is not a valid number for --{name}"));
+        let number = |text: &str| {
+            text.parse().map_err(|_| format!("`{text:.80}` is not a valid number for --{name}"))
+        };
         self.text(name).map(number).transpose()
     }
 }

@@ -13,7 +13,9 @@ pub(super) fn runs(word: &str, program: &str) -> bool {
 /// Returns true if a command reads rules from standard input.
 pub(super) fn restores(words: &[String]) -> bool {
     match words {
-        [program, option, ..] if matches!(option.as_str(), "-R" | "--restore") => runs(program, "ipvsadm"),
+        [program, option, ..] if matches!(option.as_str(), "-R" | "--restore") => {
+            runs(program, "ipvsadm")
+        }
         [program, ..] => program.ends_with("ipvsadm-restore"),
         [] => false,
     }
@@ -22,34 +24,42 @@ pub(super) fn restores(words: &[String]) -> bool {
 /// Returns the output of `echo`, or of `printf` without conversions.
 pub(super) fn printed(words: &[String]) -> Option<String> {
     let (program, arguments) = words.split_first()?;
-    let is_plain = runs(program, "echo") || (runs(program, "printf") && !arguments.iter().any(|word| word.contains('%')));
-    let text = arguments.iter().map(String::as_str).skip_while(|word| matches!(*word, "-e" | "-n" | "--"));
+    let is_plain = runs(program, "echo")
+        || (runs(program, "printf") && !arguments.iter().any(|word| word.contains('%')));
+    let text =
+        arguments.iter().map(String::as_str).skip_while(|word| matches!(*word, "-e" | "-n" | "--"));
     is_plain.then(|| text.collect::<Vec<_>>().join(" ").replace("\\n", "\n"))
 }
 
 /// Returns true if text that is not parsed as an ipvsadm command appears to add a service or
 /// server.
 pub(super) fn hides_rule<'t>(texts: impl IntoIterator<Item = &'t str>) -> bool {
-    let (mut names_ipvsadm, mut adds, mut has_detail, mut names_service) = (false, false, false, false);
+    let (mut names_ipvsadm, mut adds, mut has_detail, mut names_service) =
+        (false, false, false, false);
     let mut previous = "";
     for word in texts.into_iter().flat_map(str::split_whitespace) {
         let dashless = word.trim_start_matches(|c| c == '-' || Suspect::classify(c).is_some());
         let option = if dashless.len() < word.len() { dashless } else { "" };
         let (option, attached) = option.split_once('=').unwrap_or((option, ""));
-        adds |= matches!(option, "A" | "a" | "At" | "at" | "Au" | "au" | "add-service" | "add-server");
+        adds |=
+            matches!(option, "A" | "a" | "At" | "at" | "Au" | "au" | "add-service" | "add-server");
         has_detail |= matches!(option, "r" | "s" | "real-server" | "scheduler");
-        let is_endpoint =
-            |text: &str| text.contains(':') && text.starts_with(|c: char| c.is_ascii_digit() || c == '[' || c == '$');
+        let is_endpoint = |text: &str| {
+            text.contains(':')
+                && text.starts_with(|c: char| c.is_ascii_digit() || c == '[' || c == '$')
+        };
         names_service |= is_endpoint(attached)
             || match previous {
-                "t" | "u" | "At" | "at" | "Au" | "au" | "tcp-service" | "udp-service" | "sctp-service" => {
-                    names_ipvsadm || is_endpoint(word)
+                "t" | "u" | "At" | "at" | "Au" | "au" | "tcp-service" | "udp-service"
+                | "sctp-service" => names_ipvsadm || is_endpoint(word),
+                "f" | "fwmark-service" => {
+                    word.parse::<u32>().is_ok() || (names_ipvsadm && word.starts_with('$'))
                 }
-                "f" | "fwmark-service" => word.parse::<u32>().is_ok() || (names_ipvsadm && word.starts_with('$')),
                 _ => false,
             };
         // A path after an option is an operand, as in `[ -x /sbin/ipvsadm -a -f $RULES ]`.
-        names_ipvsadm |= !matches!(previous, "x" | "f" | "e") && (word.contains("ipvsadm") || word.contains("IPVSADM"));
+        names_ipvsadm |= !matches!(previous, "x" | "f" | "e")
+            && (word.contains("ipvsadm") || word.contains("IPVSADM"));
         previous = option;
     }
     names_service && (adds || (has_detail && !names_ipvsadm))
@@ -63,7 +73,8 @@ fn after<'w>(words: &'w [String], options: &[&str]) -> Option<&'w str> {
 pub(super) fn marked_address(words: &[String]) -> Option<(u32, IpAddr)> {
     let mark = after(words, &["--set-mark", "--set-xmark"])?;
     let mark = mark.split_once('/').map_or(mark, |(mark, _)| mark);
-    let mark = mark.strip_prefix("0x").map_or_else(|| mark.parse(), |hex| u32::from_str_radix(hex, 16));
+    let mark =
+        mark.strip_prefix("0x").map_or_else(|| mark.parse(), |hex| u32::from_str_radix(hex, 16));
     Some((mark.ok()?, value::ip_address(after(words, &["-d", "--dst", "--destination"])?).ok()?))
 }
 

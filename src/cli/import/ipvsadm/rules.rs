@@ -2,7 +2,10 @@
 
 use super::Imported;
 use lvs_dataplane::kernel::{DestKey, Family, Forward, IpvsService, ServiceKey};
-use lvs_model::{ForwardMethod, Listener, OnQuorumLoss, Ports, RealServer, Scheduler, ServerName, Service, ServiceName, Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet};
+use lvs_model::{
+    ForwardMethod, Listener, OnQuorumLoss, Ports, RealServer, Scheduler, ServerName, Service,
+    ServiceName, Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -26,15 +29,28 @@ pub struct ImportOptions {
 ///
 /// # Errors
 /// Everything that a rule set cannot express, one line each.
-pub fn rules(Imported { table, settings, interfaces, .. }: &Imported, import: &ImportOptions) -> Result<RuleSet, Vec<String>> {
-    let addresses: BTreeSet<IpAddr> = table.keys().filter_map(ServiceKey::address).chain(import.vips.iter().copied()).collect();
+pub fn rules(
+    Imported { table, settings, interfaces, .. }: &Imported,
+    import: &ImportOptions,
+) -> Result<RuleSet, Vec<String>> {
+    let addresses: BTreeSet<IpAddr> =
+        table.keys().filter_map(ServiceKey::address).chain(import.vips.iter().copied()).collect();
     let mut rules = RuleSet { ipvs: settings.clone(), ..RuleSet::default() };
     let all: Vec<IpAddr> = addresses.iter().copied().collect();
     for (number, addresses) in (1..).zip(all.chunks(import.group_size)) {
-        let name = name::<VipName>(if number == 1 { "main".to_owned() } else { format!("main-{number}") });
-        let placed = addresses.iter().filter_map(|address| Some((*address, interfaces.get(address)?.clone())));
-        let mut elsewhere: BTreeMap<IpAddr, String> = placed.filter(|_| import.interface.is_none()).collect();
-        let interface = import.interface.as_ref().or(elsewhere.values().next()).map_or("eth0", String::as_str).to_owned();
+        let name =
+            name::<VipName>(if number == 1 { "main".to_owned() } else { format!("main-{number}") });
+        let placed = addresses
+            .iter()
+            .filter_map(|address| Some((*address, interfaces.get(address)?.clone())));
+        let mut elsewhere: BTreeMap<IpAddr, String> =
+            placed.filter(|_| import.interface.is_none()).collect();
+        let interface = import
+            .interface
+            .as_ref()
+            .or(elsewhere.values().next())
+            .map_or("eth0", String::as_str)
+            .to_owned();
         elsewhere.retain(|_, on| *on != interface);
         rules.vips.insert(
             name.clone(),
@@ -60,7 +76,12 @@ pub fn rules(Imported { table, settings, interfaces, .. }: &Imported, import: &I
     if problems.is_empty() { Ok(rules) } else { Err(problems) }
 }
 
-fn service(key: &ServiceKey, kernel_service: &IpvsService, rules: &RuleSet, has_one_vip: bool) -> Result<Service, String> {
+fn service(
+    key: &ServiceKey,
+    kernel_service: &IpvsService,
+    rules: &RuleSet,
+    has_one_vip: bool,
+) -> Result<Service, String> {
     let is_of_family = |address: &IpAddr| Family::of(address) == key.family();
     let (group, vip) = match key.address() {
         Some(vip) => (rules.vips.values().find(|group| group.addresses.contains(&vip)), Some(vip)),
@@ -71,11 +92,17 @@ fn service(key: &ServiceKey, kernel_service: &IpvsService, rules: &RuleSet, has_
         }
     };
     let (Some(group), Some(vip)) = (group, vip) else {
-        return Err(format!("service {key} has no virtual address: pass --vip ADDRESS with the destination of its packets"));
+        return Err(format!(
+            "service {key} has no virtual address: pass --vip ADDRESS with the destination of its packets"
+        ));
     };
     let (listener, name_text) = match key {
-        ServiceKey::Mark { mark, family: Family::V4 } => (Listener::Mark(*mark), format!("mark-{mark}")),
-        ServiceKey::Mark { mark, family: Family::V6 } => (Listener::Mark(*mark), format!("mark-{mark}-ipv6")),
+        ServiceKey::Mark { mark, family: Family::V4 } => {
+            (Listener::Mark(*mark), format!("mark-{mark}"))
+        }
+        ServiceKey::Mark { mark, family: Family::V6 } => {
+            (Listener::Mark(*mark), format!("mark-{mark}-ipv6"))
+        }
         ServiceKey::Address { protocol, port, .. } => {
             let ports = if *port == 0 { Ports::all() } else { Ports::one(*port) };
             let place = if has_one_vip { String::new() } else { format!("{}-", name_part(vip)) };
@@ -83,9 +110,12 @@ fn service(key: &ServiceKey, kernel_service: &IpvsService, rules: &RuleSet, has_
         }
     };
     let options = &kernel_service.options;
-    let scheduler = Scheduler::from_kernel_name(&options.scheduler).ok_or_else(|| format!("service {key}: no such scheduler"))?;
-    let (own, others): (Vec<&DestKey>, Vec<&DestKey>) = kernel_service.dests.keys().partition(|dest| dest.address.is_loopback());
-    let sorry_server = own.first().map(|dest| sorry_server(key, kernel_service, dest)).transpose()?;
+    let scheduler = Scheduler::from_kernel_name(&options.scheduler)
+        .ok_or_else(|| format!("service {key}: no such scheduler"))?;
+    let (own, others): (Vec<&DestKey>, Vec<&DestKey>) =
+        kernel_service.dests.keys().partition(|dest| dest.address.is_loopback());
+    let sorry_server =
+        own.first().map(|dest| sorry_server(key, kernel_service, dest)).transpose()?;
     let mut servers = BTreeMap::new();
     for dest in others {
         let server = server(key, kernel_service, dest)?;
@@ -113,9 +143,15 @@ fn service(key: &ServiceKey, kernel_service: &IpvsService, rules: &RuleSet, has_
 ///
 /// The method is always direct routing: the kernel drops external packets that it would NAT to a
 /// loopback address (`ip_vs_nat_xmit` in net/netfilter/ipvs/ip_vs_xmit.c).
-fn sorry_server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<RealServer, String> {
+fn sorry_server(
+    key: &ServiceKey,
+    service: &IpvsService,
+    dest: &DestKey,
+) -> Result<RealServer, String> {
     let takes_new = |dest: &DestKey| service.dests[dest].weight > 0;
-    if takes_new(dest) && service.dests.keys().any(|other| !other.address.is_loopback() && takes_new(other)) {
+    if takes_new(dest)
+        && service.dests.keys().any(|other| !other.address.is_loopback() && takes_new(other))
+    {
         return Err(format!(
             "{dest} of {key} gets clients alongside other servers: replace it with the director's own address, or give it weight 0 to make it the sorry server"
         ));
@@ -138,10 +174,18 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
             return Err(format!("{dest} of {key}: forwarding method {other} is not supported"));
         }
     };
-    let is_alone = service.dests.range(DestKey { port: 0, ..*dest }..=DestKey { port: u16::MAX, ..*dest }).nth(1).is_none();
-    let name_text = if is_alone { name_part(dest.address) } else { format!("{}-{}", name_part(dest.address), dest.port) };
-    let weight =
-        u16::try_from(properties.weight).map_err(|_| format!("{dest} of {key}: weight {} is above 65535", properties.weight))?;
+    let is_alone = service
+        .dests
+        .range(DestKey { port: 0, ..*dest }..=DestKey { port: u16::MAX, ..*dest })
+        .nth(1)
+        .is_none();
+    let name_text = if is_alone {
+        name_part(dest.address)
+    } else {
+        format!("{}-{}", name_part(dest.address), dest.port)
+    };
+    let weight = u16::try_from(properties.weight)
+        .map_err(|_| format!("{dest} of {key}: weight {} is above 65535", properties.weight))?;
     Ok(RealServer {
         name: name::<ServerName>(name_text),
         address: dest.address,
@@ -149,7 +193,10 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
         port: port_of(key, dest),
         weight: Weight(weight),
         forward,
-        thresholds: Thresholds { upper: properties.upper_threshold, lower: properties.lower_threshold },
+        thresholds: Thresholds {
+            upper: properties.upper_threshold,
+            lower: properties.lower_threshold,
+        },
         agentless: true,
         checks: Vec::new(),
     })

@@ -22,15 +22,20 @@ pub(super) struct Command {
 pub(super) type Stop = Option<(usize, &'static str)>;
 
 /// Reserved words that may come before a command, or alone.
-const KEYWORDS: [&str; 13] = ["if", "then", "elif", "else", "fi", "while", "until", "do", "done", "esac", "{", "}", "!"];
+const KEYWORDS: [&str; 13] =
+    ["if", "then", "elif", "else", "fi", "while", "until", "do", "done", "esac", "{", "}", "!"];
 /// Words that may come before a command or an assignment, with options of their own.
-const PREFIXES: [&str; 8] = ["time", "sudo", "exec", "export", "readonly", "local", "declare", "typeset"];
+const PREFIXES: [&str; 8] =
+    ["time", "sudo", "exec", "export", "readonly", "local", "declare", "typeset"];
 /// Further words are appended to the last one, to save memory.
 const MAX_WORDS: usize = 256;
 
 /// Calls `receive` for each command. Rules that the script passes to `ipvsadm -R` replace that
 /// command.
-pub(super) fn commands(text: &str, receive: &mut dyn FnMut(Command) -> ControlFlow<()>) -> Result<(), Stop> {
+pub(super) fn commands(
+    text: &str,
+    receive: &mut dyn FnMut(Command) -> ControlFlow<()>,
+) -> Result<(), Stop> {
     let (variables, blocks) = (Variables::new(text.len()), Blocks::default());
     let mut script = Script { receive, variables, blocks, is_in_rules: false };
     script.read(text, 1)
@@ -110,7 +115,9 @@ impl Reader<'_, '_, '_> {
                 '\\' => self.escaped(),
                 '$' | '`' => self.expand(char, false)?,
                 '\'' | '"' => self.quoted(char)?,
-                '#' if self.command.word.is_none() => while self.next_if(|char| char != '\n').is_some() {},
+                '#' if self.command.word.is_none() => {
+                    while self.next_if(|char| char != '\n').is_some() {}
+                }
                 '<' | '>' => self.redirect(char),
                 '\n' | ';' | '&' | '|' | '(' | ')' => self.operator(char)?,
                 _ if char.is_whitespace() => self.end_word(),
@@ -148,7 +155,11 @@ impl Reader<'_, '_, '_> {
         loop {
             match self.chars.next().ok_or(unclosed)? {
                 char if char == quote => return Ok(()),
-                '\\' if quote == '"' && self.chars.as_str().starts_with(['$', '`', '"', '\\', '\n']) => self.escaped(),
+                '\\' if quote == '"'
+                    && self.chars.as_str().starts_with(['$', '`', '"', '\\', '\n']) =>
+                {
+                    self.escaped()
+                }
                 char @ ('$' | '`') if quote == '"' => self.expand(char, true)?,
                 char => {
                     self.word().push(char);
@@ -160,7 +171,8 @@ impl Reader<'_, '_, '_> {
 
     /// Expands a variable. Without quotes, its value may split into several words.
     fn expand(&mut self, first: char, is_quoted: bool) -> Result<(), Stop> {
-        let written = self.reference(first).ok_or(Some((self.line, "unterminated substitution")))?;
+        let written =
+            self.reference(first).ok_or(Some((self.line, "unterminated substitution")))?;
         let Some(value) = self.script.variables.expand(&written, &self.script.blocks) else {
             self.word().push_str(&written);
             self.line += written.matches('\n').count();
@@ -181,7 +193,9 @@ impl Reader<'_, '_, '_> {
             Some('{') => ('{', '}'),
             Some('(') => ('(', ')'),
             _ => {
-                written.extend(std::iter::from_fn(|| self.next_if(|char| char.is_ascii_alphanumeric() || char == '_')));
+                written.extend(std::iter::from_fn(|| {
+                    self.next_if(|char| char.is_ascii_alphanumeric() || char == '_')
+                }));
                 return Some(written);
             }
         };
@@ -202,7 +216,9 @@ impl Reader<'_, '_, '_> {
 
     /// Handles `<` or `>`. A digit directly before it is a file descriptor.
     fn redirect(&mut self, first: char) {
-        self.command.word.take_if(|word| word.len() == 1 && word.bytes().all(|byte| byte.is_ascii_digit()));
+        self.command
+            .word
+            .take_if(|word| word.len() == 1 && word.bytes().all(|byte| byte.is_ascii_digit()));
         self.end_word();
         let mut sign = String::from(first);
         sign.extend(std::iter::from_fn(|| self.next_if(|char| matches!(char, '<' | '>' | '&'))));
@@ -223,7 +239,10 @@ impl Reader<'_, '_, '_> {
             }
             (Some("<<<"), _) => self.command.here_string = Some(word),
             (Some(_), _) => {}
-            (None, []) if KEYWORDS.contains(&word.as_str()) && (!blocks.expects_pattern || word == "esac") => {
+            (None, [])
+                if KEYWORDS.contains(&word.as_str())
+                    && (!blocks.expects_pattern || word == "esac") =>
+            {
                 blocks.keyword(&word)
             }
             (None, []) if PREFIXES.contains(&word.as_str()) => self.command.has_prefix = true,
@@ -236,7 +255,9 @@ impl Reader<'_, '_, '_> {
                 blocks.function = Some(word);
                 words.clear();
             }
-            (None, all @ [.., _]) if all.len() >= MAX_WORDS => all[MAX_WORDS - 1].extend([" ", &word]),
+            (None, all @ [.., _]) if all.len() >= MAX_WORDS => {
+                all[MAX_WORDS - 1].extend([" ", &word])
+            }
             (None, _) => words.push(word),
         }
     }
@@ -247,7 +268,9 @@ impl Reader<'_, '_, '_> {
         let is_function = sign == '(' && self.next_if(|next| next == ')').is_some();
         match sign {
             '(' | '|' if self.script.blocks.expects_pattern => {}
-            ')' if self.script.blocks.expects_pattern => self.script.blocks.begin_arm(&take(&mut self.command).words),
+            ')' if self.script.blocks.expects_pattern => {
+                self.script.blocks.begin_arm(&take(&mut self.command).words)
+            }
             '(' if is_function => {
                 let name = take(&mut self.command).words.pop();
                 self.script.blocks.function = name.or(self.script.blocks.function.take());
@@ -263,7 +286,11 @@ impl Reader<'_, '_, '_> {
             }
             _ => {}
         }
-        if self.script.blocks.is_too_deep() { Err(Some((self.line, "the script is nested too deeply"))) } else { Ok(()) }
+        if self.script.blocks.is_too_deep() {
+            Err(Some((self.line, "the script is nested too deeply")))
+        } else {
+            Ok(())
+        }
     }
 
     /// Parses a here-document as rules if it goes to `ipvsadm -R`. Otherwise reports any rule in
@@ -271,7 +298,11 @@ impl Reader<'_, '_, '_> {
     fn read_document(&mut self) -> Result<(), Stop> {
         let Some(Document { delimiter, has_rules }) = self.document.take() else { return Ok(()) };
         let rest = self.chars.as_str();
-        let bytes = rest.split_inclusive('\n').take_while(|line| line.trim() != delimiter).map(str::len).sum();
+        let bytes = rest
+            .split_inclusive('\n')
+            .take_while(|line| line.trim() != delimiter)
+            .map(str::len)
+            .sum();
         let (body, rest) = rest.split_at(bytes);
         self.chars = rest.split_once('\n').map_or("", |(_, rest)| rest).chars();
         let first = self.line;
@@ -279,10 +310,16 @@ impl Reader<'_, '_, '_> {
         if has_rules {
             return self.script.read_rules(body, first);
         }
-        let is_lost = |(_, text): &(usize, &str)| !text.trim_start().starts_with('#') && program::hides_rule([*text]);
+        let is_lost = |(_, text): &(usize, &str)| {
+            !text.trim_start().starts_with('#') && program::hides_rule([*text])
+        };
         let Some((line, text)) = (first..).zip(body.lines()).find(is_lost) else { return Ok(()) };
         let branch = self.script.blocks.branch();
-        self.script.emit(Command { line, words: vec![format!("<<{delimiter}"), text.to_owned()], branch })
+        self.script.emit(Command {
+            line,
+            words: vec![format!("<<{delimiter}"), text.to_owned()],
+            branch,
+        })
     }
 
     fn end_command(&mut self, is_piped: bool) -> Result<(), Stop> {
@@ -299,7 +336,12 @@ impl Reader<'_, '_, '_> {
                 self.script.variables.assign(name, value, &self.script.blocks);
             }
             // `OUT=$(ipvsadm -A …)` runs a command too.
-            if !program::hides_rule(words.iter().map(String::as_str).filter(|word| word.contains("$(") || word.contains('`'))) {
+            if !program::hides_rule(
+                words
+                    .iter()
+                    .map(String::as_str)
+                    .filter(|word| word.contains("$(") || word.contains('`')),
+            ) {
                 return Ok(());
             }
         }
@@ -315,7 +357,9 @@ impl Reader<'_, '_, '_> {
                 document.has_rules = true;
                 return Ok(());
             }
-            let printed = writer.as_ref().and_then(|writer| Some((program::printed(&writer.words)?, writer.line)));
+            let printed = writer
+                .as_ref()
+                .and_then(|writer| Some((program::printed(&writer.words)?, writer.line)));
             if let Some((text, line)) = here_string.clone().map(|text| (text, line)).or(printed) {
                 return self.script.read_rules(&text, line);
             }

@@ -10,8 +10,12 @@ pub type Table = BTreeMap<ServiceKey, IpvsService>;
 /// Whether the table has exactly this rule.
 pub(super) fn has(table: &Table, addition: &Addition) -> bool {
     match addition {
-        Addition::Service(key, options) => table.get(key).is_some_and(|service| service.options == *options),
-        Addition::Dest(key, dest, to) => table.get(key).is_some_and(|service| service.dests.get(dest) == Some(to)),
+        Addition::Service(key, options) => {
+            table.get(key).is_some_and(|service| service.options == *options)
+        }
+        Addition::Dest(key, dest, to) => {
+            table.get(key).is_some_and(|service| service.dests.get(dest) == Some(to))
+        }
     }
 }
 
@@ -19,22 +23,32 @@ pub(super) fn has(table: &Table, addition: &Addition) -> bool {
 pub(super) fn add(table: &mut Table, addition: Addition) -> Result<(), String> {
     match addition {
         Addition::Service(key, options) => {
-            let service = table.entry(key).or_insert_with(|| IpvsService { options: options.clone(), dests: BTreeMap::new() });
+            let service = table.entry(key).or_insert_with(|| IpvsService {
+                options: options.clone(),
+                dests: BTreeMap::new(),
+            });
             if service.options != options {
                 return Err(format!("service {key} already exists with different options"));
             }
         }
         Addition::Dest(key, dest, to) => {
-            let service = table.get_mut(&key).ok_or_else(|| format!("service {key} is not added by an earlier line"))?;
+            let service = table
+                .get_mut(&key)
+                .ok_or_else(|| format!("service {key} is not added by an earlier line"))?;
             if dest.address.is_loopback()
-                && let Some(other) = service.dests.keys().find(|other| other.address.is_loopback() && **other != dest)
+                && let Some(other) = service
+                    .dests
+                    .keys()
+                    .find(|other| other.address.is_loopback() && **other != dest)
             {
                 return Err(format!(
                     "{dest} is the director itself, which {key} already has as {other}: remove one of the two lines"
                 ));
             }
             if *service.dests.entry(dest).or_insert(to) != to {
-                return Err(format!("destination {dest} of {key} already exists with different options"));
+                return Err(format!(
+                    "destination {dest} of {key} already exists with different options"
+                ));
             }
         }
     }
@@ -46,6 +60,8 @@ pub(super) fn remove(table: &mut Table, removal: Removal) {
     match removal {
         Removal::All => table.clear(),
         Removal::Service(key) => drop(table.remove(&key)),
-        Removal::Dest(key, dest) => drop(table.get_mut(&key).and_then(|service| service.dests.remove(&dest))),
+        Removal::Dest(key, dest) => {
+            drop(table.get_mut(&key).and_then(|service| service.dests.remove(&dest)))
+        }
     }
 }

@@ -30,7 +30,8 @@ const SAVED: &str = "\
 /// Parses with no port names and one known host name.
 fn parse(file: &str, text: &str) -> Result<Imported, Vec<String>> {
     let host = |name: &str| -> Vec<IpAddr> {
-        let addresses = ["2001:db8::21", "10.0.0.21", "10.0.0.22"].map(|address| address.parse::<IpAddr>().unwrap());
+        let addresses = ["2001:db8::21", "10.0.0.21", "10.0.0.22"]
+            .map(|address| address.parse::<IpAddr>().unwrap());
         if name == "r1.example" { addresses.into() } else { Vec::new() }
     };
     read(file, text, &Resolver { ports: &PortNames::default(), host: &host })
@@ -57,10 +58,16 @@ fn non_ipvsadm_commands_are_skipped() {
     let script = "#!/bin/sh\niptables -t mangle -A PREROUTING -j MARK --set-mark 8\n/sbin/ipvsadm -C\n\nipvsadm -A -f 8 -s rr  # marked\nipvsadm -a -f 8 -r 192.168.1.198 -w 2 -g\nipvsadm --set 900 120 300\n";
     let read = parse("lvs.sh", script).unwrap();
     let key = ServiceKey::Mark { mark: 8, family: Family::V4 };
-    assert_eq!(read.table[&key].dests.values().map(ToString::to_string).collect::<Vec<_>>(), ["dr weight 2"]);
+    assert_eq!(
+        read.table[&key].dests.values().map(ToString::to_string).collect::<Vec<_>>(),
+        ["dr weight 2"]
+    );
     assert_eq!(read.skipped.len(), 1, "{:?}", read.skipped);
-    let origin =
-        |vips: &[&str]| ImportOptions { interface: None, vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(), group_size: 64 };
+    let origin = |vips: &[&str]| ImportOptions {
+        interface: None,
+        vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(),
+        group_size: 64,
+    };
     assert!(rules(&read, &origin(&[])).unwrap_err()[0].contains("pass --vip ADDRESS"));
     assert_eq!(rules(&read, &origin(&["192.168.1.200"])).unwrap().services.len(), 1);
 }
@@ -69,18 +76,29 @@ fn non_ipvsadm_commands_are_skipped() {
 fn loopback_destination_becomes_the_sorry_server() {
     let restored = |dests: &str| {
         let read = parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{dests}")).unwrap();
-        let rules = rules(&read, &ImportOptions { interface: None, vips: [].into(), group_size: 64 })?;
+        let rules =
+            rules(&read, &ImportOptions { interface: None, vips: [].into(), group_size: 64 })?;
         let text = lvs_model::config::cluster::to_toml(&rules);
         assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
         let service = rules.services.values().next().unwrap();
         let sorry = service.when_down.sorry_server.as_ref().unwrap();
-        Ok::<_, Vec<String>>((sorry.address.to_string(), sorry.forward.name(), service.servers.len()))
+        Ok::<_, Vec<String>>((
+            sorry.address.to_string(),
+            sorry.forward.name(),
+            service.servers.len(),
+        ))
     };
-    let loopback = |method: &str, weight: u8| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:80 {method} -w {weight}\n");
+    let loopback = |method: &str, weight: u8| {
+        format!("-a -t 10.0.0.100:80 -r 127.0.0.1:80 {method} -w {weight}\n")
+    };
     let other = |weight: u8| format!("-a -t 10.0.0.100:80 -r 10.0.0.21:80 -g -w {weight}\n");
     let sorry = |servers| Ok(("127.0.0.1".to_owned(), "dr", servers));
     assert_eq!(restored(&loopback("-g", 1)), sorry(0));
-    assert_eq!(restored(&loopback("-m", 1)), sorry(0), "the kernel would drop what clients send there");
+    assert_eq!(
+        restored(&loopback("-m", 1)),
+        sorry(0),
+        "the kernel would drop what clients send there"
+    );
     assert_eq!(restored(&(other(0) + &loopback("-g", 1))), sorry(1), "while the others are down");
     assert_eq!(restored(&(other(1) + &loopback("-g", 0))), sorry(1), "while they are up");
     let refused = restored(&(other(1) + &loopback("-g", 1))).unwrap_err();
@@ -90,9 +108,10 @@ fn loopback_destination_becomes_the_sorry_server() {
 #[test]
 fn second_loopback_destination_is_refused() {
     let loopback = |port: u16| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:{port} -m -w 0\n");
-    let refused = parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", loopback(81), loopback(80))).unwrap_err();
-    let expected =
-        "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as 127.0.0.1:81: remove one of the two lines";
+    let refused =
+        parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", loopback(81), loopback(80)))
+            .unwrap_err();
+    let expected = "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as 127.0.0.1:81: remove one of the two lines";
     assert_eq!(refused, [format!("t:3: {expected}")]);
 }
 
@@ -100,7 +119,11 @@ fn second_loopback_destination_is_refused() {
 fn timeouts_and_daemons_become_ipvs_settings() {
     let daemons = "ipvsadm --start-daemon master --mcast-interface eth1 --syncid 7\nipvsadm --start-daemon=backup --mcast-interface=eth1 --syncid=7\n";
     let table = "ipvsadm -A -t 10.0.0.100:80 -s rr\n";
-    let read = parse("lvs.sh", &format!("ipvsadm --set 900 120 300\nipvsadm --set 1200 0 77\n{daemons}{table}")).unwrap();
+    let read = parse(
+        "lvs.sh",
+        &format!("ipvsadm --set 900 120 300\nipvsadm --set 1200 0 77\n{daemons}{table}"),
+    )
+    .unwrap();
     assert_eq!(read.skipped, Vec::<String>::new());
     let origin = ImportOptions { interface: None, vips: [].into(), group_size: 64 };
     let text = lvs_model::config::cluster::to_toml(&rules(&read, &origin).unwrap());
@@ -117,32 +140,60 @@ fn timeouts_and_daemons_become_ipvs_settings() {
     // Without options, the daemons get the cluster's defaults.
     let plain = parse("t", &format!("--start-daemon backup\n{table}")).unwrap().settings;
     assert_eq!(plain, IpvsSettings { sync: Some(Default::default()), ..Default::default() });
-    let other = parse("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}")).unwrap();
-    assert!(other.skipped[0].starts_with("lvs.sh:3: all directors of a cluster"), "{:?}", other.skipped);
+    let other =
+        parse("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}"))
+            .unwrap();
+    assert!(
+        other.skipped[0].starts_with("lvs.sh:3: all directors of a cluster"),
+        "{:?}",
+        other.skipped
+    );
     let unknown = parse("lvs.sh", &format!("ipvsadm --start-daemon $STATE\n{table}")).unwrap();
-    assert!(unknown.skipped[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(), "{:?}", unknown.skipped);
-    for wrong in ["--set 900 120", "--set 900 120 2678401", "--start-daemon both", "--start-daemon master --syncid 256"] {
+    assert!(
+        unknown.skipped[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(),
+        "{:?}",
+        unknown.skipped
+    );
+    for wrong in [
+        "--set 900 120",
+        "--set 900 120 2678401",
+        "--start-daemon both",
+        "--start-daemon master --syncid 256",
+    ] {
         assert!(parse("t", wrong).unwrap_err()[0].starts_with("t:1: "), "{wrong}");
     }
 }
 
 #[test]
 fn short_and_long_options_are_equivalent() {
-    let short = table("-A -t 10.0.0.100:80 -s rr -p\n-a -t 10.0.0.100:80 -r 10.0.0.21:8080 -w 5 -x 9 -y 3");
+    let short =
+        table("-A -t 10.0.0.100:80 -s rr -p\n-a -t 10.0.0.100:80 -r 10.0.0.21:8080 -w 5 -x 9 -y 3");
     let long = table(
         "--add-service --tcp-service=10.0.0.100:80 --scheduler=rr --persistent 300\n--add-server --tcp-service 10.0.0.100:80 --real-server 10.0.0.21 --gatewaying --weight=5 --u-threshold 9 --l-threshold 3",
     );
     assert_eq!(short, long, "direct routing ignores the server's port");
-    assert_eq!(table("-A -t [2001:db8::1]:80 -s rr -p 60 -M 64\n").values().next().unwrap().options.netmask, 64);
+    assert_eq!(
+        table("-A -t [2001:db8::1]:80 -s rr -p 60 -M 64\n")
+            .values()
+            .next()
+            .unwrap()
+            .options
+            .netmask,
+        64
+    );
 }
 
 #[test]
 fn named_service_accepts_address_mark_or_nothing() {
     let names = Resolver { ports: &PortNames::default(), host: &|_| Vec::new() };
     let named = |udp: Option<&str>, mark| named_service([None, udp, None], mark, &names);
-    let udp_key = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
+    let udp_key =
+        ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
     assert_eq!(named(Some("10.0.0.100:53"), (None, false)), Ok(Some(udp_key)));
-    assert_eq!(named(None, (Some(8), true)), Ok(Some(ServiceKey::Mark { mark: 8, family: Family::V6 })));
+    assert_eq!(
+        named(None, (Some(8), true)),
+        Ok(Some(ServiceKey::Mark { mark: 8, family: Family::V6 }))
+    );
     assert_eq!(named(None, (None, false)), Ok(None));
     assert!(named(None, (Some(0), false)).is_err());
 }
@@ -154,15 +205,23 @@ fn variables_and_host_names_are_resolved() {
     assert_eq!(table(script), table(rules));
     let ipv6_table = table("-A -t [r1.example]:80 -s rr\n");
     assert_eq!(ipv6_table.keys().next().unwrap().address(), Some("2001:db8::21".parse().unwrap()));
-    let unknown = parse("lvs.sh", "for R in 1 2\ndo ipvsadm -A -t 10.0.0.$R:80\ndone\n").unwrap_err();
-    assert!(unknown[0].starts_with("lvs.sh:2: `10.0.0.$R:80`: the variable's value is unknown"), "{unknown:?}");
+    let unknown =
+        parse("lvs.sh", "for R in 1 2\ndo ipvsadm -A -t 10.0.0.$R:80\ndone\n").unwrap_err();
+    assert!(
+        unknown[0].starts_with("lvs.sh:2: `10.0.0.$R:80`: the variable's value is unknown"),
+        "{unknown:?}"
+    );
 }
 
 #[test]
 fn mark_service_takes_its_vip_from_iptables() {
     let marked = |option: &str| {
         let rule = "iptables -t mangle -A PREROUTING -d 10.0.0.100/32 -p tcp --dport 80 -j MARK";
-        parse("lvs.sh", &format!("{rule} {option}\nipvsadm -A -f 8 -s rr\n")).unwrap().marked.into_iter().collect::<Vec<_>>()
+        parse("lvs.sh", &format!("{rule} {option}\nipvsadm -A -f 8 -s rr\n"))
+            .unwrap()
+            .marked
+            .into_iter()
+            .collect::<Vec<_>>()
     };
     for option in ["--set-mark 8", "--set-xmark 0x8/0xffffffff"] {
         assert_eq!(marked(option), ["10.0.0.100".parse::<IpAddr>().unwrap()], "{option}");

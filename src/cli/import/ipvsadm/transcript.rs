@@ -27,7 +27,9 @@ impl Transcript {
             if line.strip_prefix("# ipvsadm -").is_some_and(|rest| rest.starts_with(['A', 'a'])) {
                 transcript.commented_rule.get_or_insert(number);
             }
-            let rule = transcript.listing_rule(line).map_err(|reason| (number, format!("{reason}: {USE_SAVE}")))?;
+            let rule = transcript
+                .listing_rule(line)
+                .map_err(|reason| (number, format!("{reason}: {USE_SAVE}")))?;
             transcript.script.push_str(rule.as_deref().unwrap_or(line));
             transcript.script.push('\n');
         }
@@ -49,24 +51,36 @@ impl Transcript {
     fn listing_rule(&mut self, line: &str) -> Result<Option<String>, &'static str> {
         /// The longest line has 12 words.
         const MAX_WORDS: usize = 16;
-        if !matches!(line.split_whitespace().next(), Some("IP" | "Prot" | "pro" | "TCP" | "UDP" | "SCTP" | "FWM" | "->")) {
+        if !matches!(
+            line.split_whitespace().next(),
+            Some("IP" | "Prot" | "pro" | "TCP" | "UDP" | "SCTP" | "FWM" | "->")
+        ) {
             return Ok(None);
         }
         let words: Vec<&str> = line.split_whitespace().take(MAX_WORDS).collect();
         let rule = match words.as_slice() {
-            ["IP", "Virtual", "Server", ..] | ["Prot", _, "Scheduler", ..] | ["->", "RemoteAddress:Port", ..] => {
-                Some(String::new())
-            }
+            ["IP", "Virtual", "Server", ..]
+            | ["Prot", _, "Scheduler", ..]
+            | ["->", "RemoteAddress:Port", ..] => Some(String::new()),
             ["Prot", "LocalAddress:Port", ..] | ["pro", "expire", ..] => {
                 return Err("this listing has no schedulers and no forwarding methods");
             }
             ["IP" | "Prot" | "pro", ..] => return Ok(None),
-            [_, word, ..] if !word.contains(|c: char| c == ':' || c.is_ascii_digit()) && self.service.is_none() => {
+            [_, word, ..]
+                if !word.contains(|c: char| c == ':' || c.is_ascii_digit())
+                    && self.service.is_none() =>
+            {
                 return Ok(None);
             }
-            [_, address, ..] if is_hexadecimal(address) => return Err("this is /proc/net/ip_vs, which has its numbers in hex"),
+            [_, address, ..] if is_hexadecimal(address) => {
+                return Err("this is /proc/net/ip_vs, which has its numbers in hex");
+            }
             // The shell parser would treat these as operators.
-            [_, rest @ ..] if rest.iter().any(|word| word.contains(['#', ';', '&', '|', '<', '>'])) => None,
+            [_, rest @ ..]
+                if rest.iter().any(|word| word.contains(['#', ';', '&', '|', '<', '>'])) =>
+            {
+                None
+            }
             ["->", server @ ..] => self.server(server),
             service => self.service(service),
         };
@@ -83,7 +97,9 @@ impl Transcript {
             ["FWM", mark, rest @ ..] => (format!("-f {mark}"), rest),
             _ => return None,
         };
-        let (scheduler, flags) = rest.split_first().filter(|(scheduler, _)| scheduler.starts_with(char::is_alphabetic))?;
+        let (scheduler, flags) = rest
+            .split_first()
+            .filter(|(scheduler, _)| scheduler.starts_with(char::is_alphabetic))?;
         let option = |word: &&str| match *word {
             "persistent" => " -p".to_owned(),
             "mask" => " -M".to_owned(),
@@ -92,7 +108,8 @@ impl Transcript {
             flags if flags.starts_with('(') => format!(" -b {}", flags.trim_matches(['(', ')'])),
             value => format!(" {value}"),
         };
-        let rule = format!("-A {service} -s {scheduler}{}", flags.iter().map(option).collect::<String>());
+        let rule =
+            format!("-A {service} -s {scheduler}{}", flags.iter().map(option).collect::<String>());
         self.service = Some(service);
         Some(rule)
     }
@@ -100,7 +117,9 @@ impl Transcript {
     /// `192.0.2.21:80 Route 1 0 0`. `--tun-info` adds a column before the weight.
     fn server(&mut self, words: &[&str]) -> Option<String> {
         let (address, method, tunnel, weight) = match words {
-            [address, method, weight, ..] if weight.starts_with(|c: char| c.is_ascii_digit()) => (address, method, None, weight),
+            [address, method, weight, ..] if weight.starts_with(|c: char| c.is_ascii_digit()) => {
+                (address, method, None, weight)
+            }
             [address, method, tunnel, weight, ..] => (address, method, Some(tunnel), weight),
             _ => return None,
         };
@@ -108,7 +127,10 @@ impl Transcript {
             ("Route" | "Local", _) => "-g".to_owned(),
             ("Masq", _) => "-m".to_owned(),
             ("Tunnel", Some(tunnel)) => {
-                format!("-i --tun-type {}", tunnel.split(':').map(tunnel_option).collect::<Vec<_>>().join(" "))
+                format!(
+                    "-i --tun-type {}",
+                    tunnel.split(':').map(tunnel_option).collect::<Vec<_>>().join(" ")
+                )
             }
             ("Tunnel", None) => {
                 self.hides_tunnel_type = true;
@@ -133,8 +155,10 @@ fn tunnel_option(field: &str) -> String {
 
 /// `C0000201:0050`, or an IPv6 address with all its zeros.
 fn is_hexadecimal(endpoint: &str) -> bool {
-    let is_hex = |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    endpoint
-        .rsplit_once(':')
-        .is_some_and(|(host, port)| is_hex(port, 4) && (is_hex(host, 8) || (host.len() == 41 && host.contains(":0"))))
+    let is_hex = |text: &str, digits| {
+        text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    endpoint.rsplit_once(':').is_some_and(|(host, port)| {
+        is_hex(port, 4) && (is_hex(host, 8) || (host.len() == 41 && host.contains(":0")))
+    })
 }

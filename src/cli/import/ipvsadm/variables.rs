@@ -25,12 +25,16 @@ struct Variable {
 
 impl Variables {
     pub(super) fn new(script_bytes: usize) -> Self {
-        Self { known: BTreeMap::new(), bytes_left: (script_bytes * MAX_GROWTH).min(MAX_EXPANDED_BYTES) }
+        Self {
+            known: BTreeMap::new(),
+            bytes_left: (script_bytes * MAX_GROWTH).min(MAX_EXPANDED_BYTES),
+        }
     }
 
     /// The value of `$NAME` or `${NAME}`, if it is known.
     pub(super) fn expand(&mut self, written: &str, blocks: &Blocks) -> Option<String> {
-        let variable = self.known.get(written.trim_start_matches(['$', '{']).trim_end_matches('}'))?;
+        let variable =
+            self.known.get(written.trim_start_matches(['$', '{']).trim_end_matches('}'))?;
         if variable.is_contested && variable.block.is_some_and(|block| !blocks.is_open(block)) {
             return None;
         }
@@ -45,9 +49,12 @@ impl Variables {
         let earlier = self.known.remove(name);
         if (is_known || is_ipvsadm) && self.known.len() < MAX_VARIABLES {
             let (value, block) = (if is_known { value } else { "ipvsadm" }, blocks.innermost());
-            let differs = |earlier: Variable| earlier.is_contested || (earlier.block != block && earlier.value != value);
+            let differs = |earlier: Variable| {
+                earlier.is_contested || (earlier.block != block && earlier.value != value)
+            };
             let is_contested = block.is_some() && !is_ipvsadm && earlier.is_some_and(differs);
-            self.known.insert(name.to_owned(), Variable { value: value.to_owned(), block, is_contested });
+            self.known
+                .insert(name.to_owned(), Variable { value: value.to_owned(), block, is_contested });
         }
     }
 

@@ -1,8 +1,8 @@
 //! Snapshot and width tests for tokens, members and identities.
 
 use super::*;
-use lvs_api::{JoinClusterResponse, status::sample};
 use crate::render::text::columns;
+use lvs_api::{JoinClusterResponse, status::sample};
 use lvs_model::{Fingerprint, TokenId};
 
 const PLAIN: Palette = Palette { colours: false };
@@ -26,8 +26,15 @@ fn assert_fits(text: &str) {
 
 #[test]
 fn a_founder_is_told_the_line_for_the_others() {
-    let membership = JoinClusterResponse { cluster_id: "7f3a9c51e2b04d18".to_owned(), node: "d1".parse().unwrap() };
-    let mut founded = InitResponse { membership, seed: "10.0.0.11:7400".parse().unwrap(), token: Some(created_token(100, &Role::ALL)) };
+    let membership = JoinClusterResponse {
+        cluster_id: "7f3a9c51e2b04d18".to_owned(),
+        node: "d1".parse().unwrap(),
+    };
+    let mut founded = InitResponse {
+        membership,
+        seed: "10.0.0.11:7400".parse().unwrap(),
+        token: Some(created_token(100, &Role::ALL)),
+    };
     insta::assert_snapshot!(cluster_created(&founded));
     founded.token = None;
     assert!(cluster_created(&founded).ends_with("agent.toml:\n  lvs-agent join 10.0.0.11\n"));
@@ -39,18 +46,24 @@ fn a_token_comes_with_its_line_and_what_it_is_good_for() {
     let text = token(&created_token(1, &[Role::Director, Role::RealServer]), &members);
     assert_fits(&text);
     insta::assert_snapshot!(text);
-    assert!(token(&created_token(2, &[Role::Witness]), &[]).contains("lvs-agent join SEED --token"));
+    assert!(
+        token(&created_token(2, &[Role::Witness]), &[]).contains("lvs-agent join SEED --token")
+    );
 }
 
 #[test]
 fn lists_are_tables_that_fit() {
-    let identities = [("ann", Access::Admin), ("grafana", Access::ReadOnly)].map(|(name, access)| IdentityStatus {
-        name: name.parse().unwrap(),
-        access,
-        certificate: Fingerprint([0xab; 32]),
-        expires_unix_s: 1_795_000_000,
-    });
-    let tokens = [created_token(1, &[Role::RealServer]).status, created_token(30, &Role::ALL).status];
+    let identities =
+        [("ann", Access::Admin), ("grafana", Access::ReadOnly)].map(|(name, access)| {
+            IdentityStatus {
+                name: name.parse().unwrap(),
+                access,
+                certificate: Fingerprint([0xab; 32]),
+                expires_unix_s: 1_795_000_000,
+            }
+        });
+    let tokens =
+        [created_token(1, &[Role::RealServer]).status, created_token(30, &Role::ALL).status];
     let text = [
         super::tokens(&tokens, PLAIN),
         super::identities(&identities, PLAIN),
@@ -83,6 +96,9 @@ fn barred_names_are_listed_with_the_fix() {
     status.cluster.as_mut().unwrap().security.barred = names.collect();
     let text = barred(&status);
     assert_fits(&text);
-    assert!(text.starts_with("removed and barred until `lvs-agent node allow NAME`: web0, web1"), "{text}");
+    assert!(
+        text.starts_with("removed and barred until `lvs-agent node allow NAME`: web0, web1"),
+        "{text}"
+    );
     assert!(text.contains("web29"), "{text}");
 }

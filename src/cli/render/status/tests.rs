@@ -45,7 +45,8 @@ fn colours_change_no_text() {
         for code in ["0", "1", "2", "31", "32", "33"] {
             bare = bare.replace(&format!("\x1b[{code}m"), "");
         }
-        let strip_ends = |text: &str| text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+        let strip_ends =
+            |text: &str| text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
         assert_eq!(strip_ends(&bare), strip_ends(&status(&sample, true, PLAIN)));
     }
 }

@@ -3,12 +3,21 @@
 //! A message takes one datagram or is split into a few. Longer ones go over the members' TLS
 //! connections, because many networks drop IP fragments.
 
-use lvs_base::clock::{BootClock, BootInstant, Clock};
-use crate::gossip::{pace::Pacer, parts::{self, Reassembler}, invalid::{Invalid, InvalidCounts}, validation::{Validated, Validator, Sender}};
-use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, udp, bulk_message::{Delivery, BulkQueues, BulkMessage}};
+use crate::gossip::{
+    invalid::{Invalid, InvalidCounts},
+    pace::Pacer,
+    parts::{self, Reassembler},
+    validation::{Sender, Validated, Validator},
+};
 use chitchat::{
     ChitchatMessage, Serializable,
     transport::{Socket, Transport},
+};
+use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_transport::{
+    bulk_message::{BulkMessage, BulkQueues, Delivery},
+    datagram::{DatagramCipher, MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected},
+    udp,
 };
 use std::{
     io::ErrorKind,
@@ -65,12 +74,23 @@ impl GossipTransport {
     /// `interval` is the time between gossip rounds.
     pub fn new(cipher: DatagramCipher, validator: Validator, interval: Duration) -> Self {
         let (overtaken, losses, post) = Default::default();
-        Self { cipher, validator: Arc::new(Mutex::new(validator)), interval, overtaken, losses, bulk: post }
+        Self {
+            cipher,
+            validator: Arc::new(Mutex::new(validator)),
+            interval,
+            overtaken,
+            losses,
+            bulk: post,
+        }
     }
 
     /// Enables bulk messages. `session` is this agent's session.
     #[must_use]
-    pub fn with_bulk_queues(self, session: u64, BulkQueues { outbox: out, inbox }: BulkQueues) -> Self {
+    pub fn with_bulk_queues(
+        self,
+        session: u64,
+        BulkQueues { outbox: out, inbox }: BulkQueues,
+    ) -> Self {
         let post = BulkPath { session, out: Some(out), inbox: Mutex::new(Some(inbox)) };
         Self { bulk: Arc::new(post), ..self }
     }
@@ -96,13 +116,24 @@ impl Transport for GossipTransport {
     async fn open(&self, listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         // Register for reads only; otherwise every sent datagram would wake this task.
         // SAFETY: the `AsyncFd` owns the socket, whose descriptor stays the same for its lifetime.
-        let socket = unsafe { AsyncFd::register_with_interest(udp::bind(listen)?, Interest::READABLE) }?;
+        let socket =
+            unsafe { AsyncFd::register_with_interest(udp::bind(listen)?, Interest::READABLE) }?;
         // One extra byte, so that an oversized datagram is rejected instead of silently truncated.
         let buffer = vec![0; MAX_DATAGRAM_BYTES + 1].into_boxed_slice();
         let inbox = self.bulk.inbox.lock().expect("the lock is not poisoned").take();
         let (body, rejections, assembly, multipart_count) = Default::default();
         let pace = Pacer::new(self.interval);
-        Ok(Box::new(GossipSocket { socket, transport: self.clone(), buffer, body, pace, rejections, assembly, multipart_count, inbox }))
+        Ok(Box::new(GossipSocket {
+            socket,
+            transport: self.clone(),
+            buffer,
+            body,
+            pace,
+            rejections,
+            assembly,
+            multipart_count,
+            inbox,
+        }))
     }
 }
 
@@ -132,7 +163,11 @@ impl GossipSocket {
         let Err(error) = sent else { return SendOutcome::Done };
         self.transport.losses.unsent.fetch_add(1, Ordering::Relaxed);
         tracing::debug!(%to, %error, "gossip datagram not sent");
-        if error.raw_os_error() == Some(rustix::io::Errno::MSGSIZE.raw_os_error()) { SendOutcome::TooLarge } else { SendOutcome::Done }
+        if error.raw_os_error() == Some(rustix::io::Errno::MSGSIZE.raw_os_error()) {
+            SendOutcome::TooLarge
+        } else {
+            SendOutcome::Done
+        }
     }
 
     /// Sends without waiting. A full buffer counts as packet loss.
@@ -151,7 +186,9 @@ impl GossipSocket {
         if body.len() <= MAX_BODY_BYTES {
             return self.send_datagram(to, body);
         }
-        let Some(parts) = parts::split(self.multipart_count, body) else { return SendOutcome::TooLarge };
+        let Some(parts) = parts::split(self.multipart_count, body) else {
+            return SendOutcome::TooLarge;
+        };
         self.multipart_count = self.multipart_count.wrapping_add(1);
         for part in parts {
             if self.send_datagram(to, &part) == SendOutcome::TooLarge {
@@ -166,7 +203,10 @@ impl GossipSocket {
         let BulkPath { session, out, .. } = &*self.transport.bulk;
         let member = self.transport.validator().member_at(to);
         let bulk_message = member.map(|member| BulkMessage { member, session: *session, body });
-        if bulk_message.zip(out.as_ref()).is_none_or(|(bulk_message, out)| out.try_send(bulk_message).is_err()) {
+        if bulk_message
+            .zip(out.as_ref())
+            .is_none_or(|(bulk_message, out)| out.try_send(bulk_message).is_err())
+        {
             self.transport.losses.unsent.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(%to, "dropped gossip that is too long for datagrams: the bulk queue is unavailable");
         }
@@ -174,7 +214,11 @@ impl GossipSocket {
 
     /// Validates a bulk message, whose sender TLS has authenticated. Old sessions are rejected, as
     /// for datagrams.
-    fn receive_bulk(&mut self, BulkMessage { member, session, body }: &BulkMessage, now: BootInstant) -> Option<(SocketAddr, ChitchatMessage)> {
+    fn receive_bulk(
+        &mut self,
+        BulkMessage { member, session, body }: &BulkMessage,
+        now: BootInstant,
+    ) -> Option<(SocketAddr, ChitchatMessage)> {
         let from = self.transport.validator().address_of(*member)?;
         if self.transport.cipher.session_of(*member).is_none_or(|latest| *session < latest) {
             tracing::debug!(node = %member, "dropped gossip from an old session");
@@ -195,7 +239,12 @@ impl GossipSocket {
     }
 
     /// Decrypts a datagram and returns the message for chitchat, if it completes one.
-    fn open(&mut self, from: SocketAddr, datagram: &mut [u8], now: BootInstant) -> Option<ChitchatMessage> {
+    fn open(
+        &mut self,
+        from: SocketAddr,
+        datagram: &mut [u8],
+        now: BootInstant,
+    ) -> Option<ChitchatMessage> {
         let cipher = self.transport.cipher.clone();
         match cipher.open(from, datagram, now) {
             Ok(Opened::Body { header, body }) => {
@@ -227,7 +276,12 @@ impl GossipSocket {
 
     /// Counts and logs validation errors, and returns the accepted message. Warns once a minute per
     /// reason.
-    fn accept(&mut self, sender: Sender, from: SocketAddr, validated: Result<Validated, Invalid>) -> Option<ChitchatMessage> {
+    fn accept(
+        &mut self,
+        sender: Sender,
+        from: SocketAddr,
+        validated: Result<Validated, Invalid>,
+    ) -> Option<ChitchatMessage> {
         let losses = &self.transport.losses;
         match validated {
             Ok(Validated { message, dropped: doubts }) => {
@@ -237,7 +291,9 @@ impl GossipSocket {
                         Some(count) => {
                             tracing::warn!(node = %sender.node, %from, %why, count, "ignored part of a member's gossip")
                         }
-                        None => tracing::debug!(node = %sender.node, %from, %why, "ignored part of a member's gossip"),
+                        None => {
+                            tracing::debug!(node = %sender.node, %from, %why, "ignored part of a member's gossip")
+                        }
                     }
                 }
                 Some(message)
@@ -248,7 +304,9 @@ impl GossipSocket {
                     Some(count) => {
                         tracing::warn!(node = %sender.node, %from, %why, count, "rejected a member's gossip: a correct agent of this version would not send it")
                     }
-                    None => tracing::debug!(node = %sender.node, %from, %why, "rejected a member's gossip"),
+                    None => {
+                        tracing::debug!(node = %sender.node, %from, %why, "rejected a member's gossip")
+                    }
                 }
                 None
             }
@@ -293,7 +351,14 @@ impl Socket for GossipSocket {
             };
             let (length, from) = match received {
                 Ok(received) => received,
-                Err(error) if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) => continue,
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset
+                    ) =>
+                {
+                    continue;
+                }
                 Err(error) if error.kind() == ErrorKind::OutOfMemory => {
                     tokio::time::sleep(ENOMEM_BACKOFF).await;
                     continue;

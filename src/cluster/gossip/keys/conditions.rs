@@ -13,20 +13,28 @@ pub(super) fn entries(conditions: &[Condition]) -> impl Iterator<Item = (String,
     let mut by_severity: Vec<&Condition> = conditions.iter().collect();
     by_severity.sort_by_key(|condition| Reverse(condition.severity));
     by_severity.into_iter().take(MAX_CONDITIONS).enumerate().map(|(index, condition)| {
-        let json = serde_json::to_string(&bounded(condition.clone())).expect("a condition is serialisable");
+        let json = serde_json::to_string(&bounded(condition.clone()))
+            .expect("a condition is serialisable");
         (format!("cond/{index:02}"), json)
     })
 }
 
 pub(super) fn read_entry(conditions: &mut Vec<Condition>, value: &str) -> Option<()> {
-    let condition = serde_json::from_str(value).ok().filter(|_| conditions.len() < MAX_CONDITIONS)?;
+    let condition =
+        serde_json::from_str(value).ok().filter(|_| conditions.len() < MAX_CONDITIONS)?;
     conditions.push(bounded(condition));
     Some(())
 }
 
 fn bounded(condition: Condition) -> Condition {
     let Condition { code, subject, message, fix, .. } = &condition;
-    Condition { code: cut(code), subject: cut(subject), message: cut(message), fix: cut(fix), ..condition }
+    Condition {
+        code: cut(code),
+        subject: cut(subject),
+        message: cut(message),
+        fix: cut(fix),
+        ..condition
+    }
 }
 
 /// One line without control characters, of at most [`MAX_TEXT_BYTES`].

@@ -11,7 +11,8 @@ pub(super) fn entries(report: &NeighbourReport) -> impl Iterator<Item = (String,
         (format!("lan/{interface}"), fields.collect::<Vec<_>>().join(" "))
     });
     let answers = answers.into_iter().map(|(vip, macs)| (format!("arp/{vip}"), spaced(&macs)));
-    let stale = stale.into_iter().map(|(vip, gateway)| (format!("stale/{vip}"), gateway.to_string()));
+    let stale =
+        stale.into_iter().map(|(vip, gateway)| (format!("stale/{vip}"), gateway.to_string()));
     lans.chain(answers).chain(stale)
 }
 
@@ -20,7 +21,12 @@ fn spaced<T: Display>(all: &BTreeSet<T>) -> String {
 }
 
 /// Adds an entry to the report. Returns `None` if it is invalid or exceeds the limits.
-pub(super) fn read_entry(report: &mut NeighbourReport, kind: &str, name: &str, value: &str) -> Option<()> {
+pub(super) fn read_entry(
+    report: &mut NeighbourReport,
+    kind: &str,
+    name: &str,
+    value: &str,
+) -> Option<()> {
     let mut fields = value.split_ascii_whitespace();
     match kind {
         "lan" => {
@@ -54,7 +60,9 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    fn read<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> (NeighbourReport, Vec<&'a str>) {
+    fn read<'a>(
+        entries: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> (NeighbourReport, Vec<&'a str>) {
         let (mut report, mut junk) = (NeighbourReport::default(), Vec::new());
         for (key, value) in entries {
             let (kind, name) = key.split_once('/').unwrap();
@@ -66,15 +74,23 @@ mod tests {
     #[test]
     fn report_round_trips() {
         let (one, other) = (Mac([2, 0, 10, 0, 0, 11]), Mac([2, 0, 10, 0, 0, 12]));
-        let (vip, v6) = (|n| IpAddr::from([10, 0, 0, n]), |text: &str| text.parse::<IpAddr>().unwrap());
-        let networks = ["10.0.0.0/24", "192.0.2.0/25", "2001:db8::/64"].map(|text| text.parse().unwrap()).into();
+        let (vip, v6) =
+            (|n| IpAddr::from([10, 0, 0, n]), |text: &str| text.parse::<IpAddr>().unwrap());
+        let networks = ["10.0.0.0/24", "192.0.2.0/25", "2001:db8::/64"]
+            .map(|text| text.parse().unwrap())
+            .into();
         let report = NeighbourReport {
             lans: [
                 ("eth0".to_owned(), Lan { mac: one, networks }),
                 ("bond0.7".to_owned(), Lan { mac: other, networks: [].into() }),
             ]
             .into(),
-            answers: [(vip(100), [one, other].into()), (vip(101), [].into()), (v6("2001:db8::100"), [other].into())].into(),
+            answers: [
+                (vip(100), [one, other].into()),
+                (vip(101), [].into()),
+                (v6("2001:db8::100"), [other].into()),
+            ]
+            .into(),
             stale: [(vip(102), vip(1)), (v6("2001:db8::101"), v6("fe80::1"))].into(),
         };
         let written: BTreeMap<String, String> = entries(&report).collect();
@@ -83,8 +99,14 @@ mod tests {
             (written["arp/2001:db8::100"].as_str(), written["stale/2001:db8::101"].as_str()),
             ("02:00:0a:00:00:0c", "fe80::1")
         );
-        assert_eq!((written["arp/10.0.0.101"].as_str(), written["stale/10.0.0.102"].as_str()), ("", "10.0.0.1"));
-        assert_eq!(read(written.iter().map(|(key, value)| (key.as_str(), value.as_str()))), (report, vec![]));
+        assert_eq!(
+            (written["arp/10.0.0.101"].as_str(), written["stale/10.0.0.102"].as_str()),
+            ("", "10.0.0.1")
+        );
+        assert_eq!(
+            read(written.iter().map(|(key, value)| (key.as_str(), value.as_str()))),
+            (report, vec![])
+        );
     }
 
     #[test]

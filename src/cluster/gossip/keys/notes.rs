@@ -12,7 +12,10 @@ pub(super) fn value(observation: &Observation) -> Option<String> {
         CertificateExpiry::Invalid => "certificate=invalid".to_owned(),
         CertificateExpiry::InDays(days) => format!("certificate={days}"),
     });
-    let words: Vec<String> = certificate.into_iter().chain(no_return_path.then(|| "no-return-path".to_owned())).collect();
+    let words: Vec<String> = certificate
+        .into_iter()
+        .chain(no_return_path.then(|| "no-return-path".to_owned()))
+        .collect();
     (!words.is_empty()).then(|| words.join(" "))
 }
 
@@ -21,8 +24,12 @@ pub(super) fn read(observation: &mut Observation, value: &str) -> Option<()> {
     let mut notes = Notes::default();
     for word in value.split(' ') {
         match word.split_once('=') {
-            Some(("certificate", "invalid")) => notes.certificate = Some(CertificateExpiry::Invalid),
-            Some(("certificate", days)) => notes.certificate = Some(CertificateExpiry::InDays(days.parse().ok()?)),
+            Some(("certificate", "invalid")) => {
+                notes.certificate = Some(CertificateExpiry::Invalid)
+            }
+            Some(("certificate", days)) => {
+                notes.certificate = Some(CertificateExpiry::InDays(days.parse().ok()?))
+            }
             _ => notes.no_return_path |= word == "no-return-path",
         }
     }

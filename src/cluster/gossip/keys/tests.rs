@@ -1,7 +1,10 @@
 //! Tests of writing and reading gossip keys.
 
 use super::*;
-use lvs_model::{NeighbourReport, Role, Roles, verdict::{Cause, CertificateExpiry, Reason}};
+use lvs_model::{
+    NeighbourReport, Role, Roles,
+    verdict::{Cause, CertificateExpiry, Reason},
+};
 use proptest::prelude::*;
 
 fn facts() -> NodeInfo {
@@ -121,19 +124,38 @@ fn each_kind_of_junk_is_refused() {
 #[test]
 fn ipvs_sysctls_require_the_network_key() {
     let net = ("net", "{\"interfaces\":[],\"addresses\":[]}");
-    let sysctls = |entries: &[(&str, &str)]| read(entries.iter().copied()).view.network.map(|network| network.ipvs_sysctls);
-    assert_eq!(sysctls(&[net, ("vs", "est_nice sloppy_tcp")]), Some(["est_nice", "sloppy_tcp"].map(str::to_owned).into()));
+    let sysctls = |entries: &[(&str, &str)]| {
+        read(entries.iter().copied()).view.network.map(|network| network.ipvs_sysctls)
+    };
+    assert_eq!(
+        sysctls(&[net, ("vs", "est_nice sloppy_tcp")]),
+        Some(["est_nice", "sloppy_tcp"].map(str::to_owned).into())
+    );
     assert_eq!(sysctls(&[("vs", "est_nice")]), None);
 }
 
 #[test]
 fn notes_survive_truncated_reason() {
-    let causes = [Cause::Passed("x".repeat(500)), Cause::Certificate(CertificateExpiry::InDays(3)), Cause::NoReturnPath];
+    let causes = [
+        Cause::Passed("x".repeat(500)),
+        Cause::Certificate(CertificateExpiry::InDays(3)),
+        Cause::NoReturnPath,
+    ];
     let reason: Reason = causes.map(Reason::from).into_iter().collect();
-    let sent = Observation { state: HealthState::Up, reason, weight: None, since_unix_ms: 5, fingerprint: 6 };
+    let sent = Observation {
+        state: HealthState::Up,
+        reason,
+        weight: None,
+        since_unix_ms: 5,
+        fingerprint: 6,
+    };
     let (text, notes) = (observation_text(&sent), notes::value(&sent).unwrap());
-    let parsed = read_all(&[("obs/http/r1".to_owned(), text), ("why/http/r1".to_owned(), notes)].into());
-    assert_eq!(parsed.view.observations.values().next().unwrap().reason.notes(), sent.reason.notes());
+    let parsed =
+        read_all(&[("obs/http/r1".to_owned(), text), ("why/http/r1".to_owned(), notes)].into());
+    assert_eq!(
+        parsed.view.observations.values().next().unwrap().reason.notes(),
+        sent.reason.notes()
+    );
 }
 
 #[test]
@@ -163,10 +185,17 @@ fn oversized_value_is_not_published() {
 #[test]
 fn reason_is_truncated_to_one_line() {
     let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000)).into();
-    let text = observation_text(&Observation { state: HealthState::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
+    let text = observation_text(&Observation {
+        state: HealthState::Down,
+        reason,
+        weight: None,
+        since_unix_ms: 5,
+        fingerprint: 6,
+    });
     let read = read_observation(&text).unwrap();
     assert!(
-        read.reason.to_string().starts_with("status  [2J xxx") && read.reason.to_string().chars().count() == MAX_REASON_CHARS
+        read.reason.to_string().starts_with("status  [2J xxx")
+            && read.reason.to_string().chars().count() == MAX_REASON_CHARS
     );
 }
 

@@ -1,13 +1,17 @@
 //! The bitmap of healthy servers as gossip keys: `up` identifies the target index, and each
 //! `up/BLOCK` holds one block of bits.
 
-use lvs_model::verdict::{BLOCK_BITS, UpBitmap};
 use data_encoding::BASE64_NOPAD;
+use lvs_model::verdict::{BLOCK_BITS, UpBitmap};
 
 /// Yields nothing for an empty bitmap.
 pub(super) fn entries(bitmap: &UpBitmap) -> impl Iterator<Item = (String, String)> {
-    let numbering = (bitmap.index_id != 0).then(|| ("up".to_owned(), format!("{:016x}", bitmap.index_id)));
-    let blocks = bitmap.blocks.iter().map(|(block, bits)| (format!("up/{block}"), BASE64_NOPAD.encode(bits)));
+    let numbering =
+        (bitmap.index_id != 0).then(|| ("up".to_owned(), format!("{:016x}", bitmap.index_id)));
+    let blocks = bitmap
+        .blocks
+        .iter()
+        .map(|(block, bits)| (format!("up/{block}"), BASE64_NOPAD.encode(bits)));
     numbering.into_iter().chain(blocks)
 }
 
@@ -33,21 +37,39 @@ pub(super) fn any_bitmap() -> impl proptest::strategy::Strategy<Value = UpBitmap
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{config::cluster::MAX_CHECKED, verdict::{compact, HealthState, TargetIndex, Observation, fingerprint_or_zero}, RealServer, state::fixture::{name, server, service, web}};
+    use lvs_model::{
+        RealServer,
+        config::cluster::MAX_CHECKED,
+        state::fixture::{name, server, service, web},
+        verdict::{HealthState, Observation, TargetIndex, compact, fingerprint_or_zero},
+    };
     use std::collections::BTreeMap;
 
     #[test]
     fn maximum_healthy_servers_take_three_kilobytes() {
         let mut rules = web();
-        let servers = (0..MAX_CHECKED).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
+        let servers =
+            (0..MAX_CHECKED).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
         service(&mut rules).servers = servers.map(|server| (server.name.clone(), server)).collect();
         let numbering = TargetIndex::from_rules(&rules);
         let encode = |down: Option<usize>| {
-            let found = rules.checked_targets().enumerate().map(|(number, (target, service, server))| {
-                let seen = if Some(number) == down { HealthState::Down } else { HealthState::Up };
-                let (reason, fingerprint) = ("connected in 1 ms".to_owned(), fingerprint_or_zero(service, server));
-                (target, Observation { state: seen, reason: reason.into(), weight: None, since_unix_ms: 7, fingerprint })
-            });
+            let found =
+                rules.checked_targets().enumerate().map(|(number, (target, service, server))| {
+                    let seen =
+                        if Some(number) == down { HealthState::Down } else { HealthState::Up };
+                    let (reason, fingerprint) =
+                        ("connected in 1 ms".to_owned(), fingerprint_or_zero(service, server));
+                    (
+                        target,
+                        Observation {
+                            state: seen,
+                            reason: reason.into(),
+                            weight: None,
+                            since_unix_ms: 7,
+                            fingerprint,
+                        },
+                    )
+                });
             let (records, bitmap) = compact(found, &numbering);
             (records.len(), bitmap.count(), entries(&bitmap).collect::<BTreeMap<_, _>>())
         };

@@ -14,13 +14,22 @@ pub(super) fn entries(report: &VipProbeReport) -> impl Iterator<Item = (String, 
         .chain(write("suspicion", suspicions))
 }
 
-fn write(kind: &'static str, values: &BTreeMap<impl Display, impl Serialize>) -> impl Iterator<Item = (String, String)> {
-    let json = |value| serde_json::to_string(value).expect("reports hold only strings, numbers and flags");
+fn write(
+    kind: &'static str,
+    values: &BTreeMap<impl Display, impl Serialize>,
+) -> impl Iterator<Item = (String, String)> {
+    let json =
+        |value| serde_json::to_string(value).expect("reports hold only strings, numbers and flags");
     values.iter().map(move |(name, value)| (format!("probe/{kind}/{name}"), json(value)))
 }
 
 /// Returns `None` for an unknown or invalid entry.
-pub(super) fn read_entry(report: &mut VipProbeReport, kind: &str, name: &str, value: &str) -> Option<()> {
+pub(super) fn read_entry(
+    report: &mut VipProbeReport,
+    kind: &str,
+    name: &str,
+    value: &str,
+) -> Option<()> {
     match kind {
         "group" => read(&mut report.groups, name, value).map(drop),
         "failure" => read(&mut report.failures, name, value).map(|failure: &mut ProbeFailure| {
@@ -35,7 +44,11 @@ pub(super) fn read_entry(report: &mut VipProbeReport, kind: &str, name: &str, va
     }
 }
 
-fn read<'a, K: FromStr + Ord, V: DeserializeOwned>(into: &'a mut BTreeMap<K, V>, name: &str, value: &str) -> Option<&'a mut V> {
+fn read<'a, K: FromStr + Ord, V: DeserializeOwned>(
+    into: &'a mut BTreeMap<K, V>,
+    name: &str,
+    value: &str,
+) -> Option<&'a mut V> {
     let (name, value) = (name.parse().ok()?, serde_json::from_str(value).ok()?);
     Some(into.entry(name).or_insert(value))
 }
@@ -43,11 +56,19 @@ fn read<'a, K: FromStr + Ord, V: DeserializeOwned>(into: &'a mut BTreeMap<K, V>,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Protocol, GroupProbes, HolderEvidence, Layer, ProbeObstacle, Suspicion, WorkingShare, state::fixture::{host, name}};
+    use lvs_model::{
+        GroupProbes, HolderEvidence, Layer, ProbeObstacle, Protocol, Suspicion, WorkingShare,
+        state::fixture::{host, name},
+    };
 
     fn report(reason: &str) -> VipProbeReport {
-        let group =
-            GroupProbes { holder: name("d1"), tenure: 3, roster: u64::MAX, passing: "AQ".to_owned(), working: WorkingShare::Few };
+        let group = GroupProbes {
+            holder: name("d1"),
+            tenure: 3,
+            roster: u64::MAX,
+            passing: "AQ".to_owned(),
+            working: WorkingShare::Few,
+        };
         let failure = ProbeFailure {
             address: (host(100), 80).into(),
             protocol: Protocol::Tcp,
@@ -65,7 +86,12 @@ mod tests {
             evidence: [(name("http"), HolderEvidence::default())].into(),
             suspicions: [(
                 name("back"),
-                Suspicion { service: name("db"), working: WorkingShare::Most, yields: true, failed_retest: false },
+                Suspicion {
+                    service: name("db"),
+                    working: WorkingShare::Most,
+                    yields: true,
+                    failed_retest: false,
+                },
             )]
             .into(),
         }
@@ -84,7 +110,9 @@ mod tests {
     #[test]
     fn junk_is_refused() {
         let mut read = VipProbeReport::default();
-        for (kind, name, value) in [("group", "front", "{}"), ("obstacle", "d+s", "\"no_route\""), ("later", "dns", "1")] {
+        for (kind, name, value) in
+            [("group", "front", "{}"), ("obstacle", "d+s", "\"no_route\""), ("later", "dns", "1")]
+        {
             assert_eq!(read_entry(&mut read, kind, name, value), None);
         }
         assert_eq!(read, VipProbeReport::default());

@@ -4,7 +4,11 @@ use super::*;
 use proptest::prelude::*;
 
 fn sender(node: u64, session: u64, millis: u64) -> Sender {
-    Sender { node: NodeId(node), session, now: BootInstant::from_boot(Duration::from_millis(millis)) }
+    Sender {
+        node: NodeId(node),
+        session,
+        now: BootInstant::from_boot(Duration::from_millis(millis)),
+    }
 }
 
 fn parts(number: u32, message: &[u8]) -> Vec<Vec<u8>> {
@@ -24,8 +28,9 @@ fn only_mid_sized_messages_are_split() {
 fn malformed_parts_are_rejected() {
     let mut assembly = Reassembler::default();
     let good = parts(7, &[1; PART_BYTES * 2 + 5]);
-    let refused =
-        |assembly: &mut Reassembler, body: &[u8]| assert_eq!(assembly.add(sender(1, 1, 0), body), Err(Invalid::Part), "{body:?}");
+    let refused = |assembly: &mut Reassembler, body: &[u8]| {
+        assert_eq!(assembly.add(sender(1, 1, 0), body), Err(Invalid::Part), "{body:?}")
+    };
     let with = |at: usize, to: u8| {
         let mut bytes = good[0].clone();
         bytes[at] = to;

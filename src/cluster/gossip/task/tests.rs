@@ -1,15 +1,25 @@
 //! Tests with real gossip between nodes on loopback.
 
-mod up_bitmap;
+mod bulk;
 mod forgery;
 mod measurement;
-mod bulk;
+mod up_bitmap;
 
 use super::*;
 use crate::gossip::NodeInfo;
-use lvs_model::{KeyId, Roles, Secret, state::{Target, security::KeyRing}, verdict::{HealthState, Observation}, NodeId};
+use lvs_model::{
+    KeyId, NodeId, Roles, Secret,
+    state::{Target, security::KeyRing},
+    verdict::{HealthState, Observation},
+};
 use lvs_transport::node_key::NodeKey;
-use std::{net::{Ipv4Addr, UdpSocket}, sync::{Mutex, atomic::{AtomicU16, Ordering}}};
+use std::{
+    net::{Ipv4Addr, UdpSocket},
+    sync::{
+        Mutex,
+        atomic::{AtomicU16, Ordering},
+    },
+};
 use tokio::task::JoinHandle;
 
 /// Generous, for busy machines.
@@ -57,18 +67,33 @@ fn target(server: &str) -> Target {
 }
 
 fn observation(observation: HealthState, since_unix_ms: u64) -> Observation {
-    Observation { state: observation, reason: "connection refused".into(), weight: None, since_unix_ms, fingerprint: 1 }
+    Observation {
+        state: observation,
+        reason: "connection refused".into(),
+        weight: None,
+        since_unix_ms,
+        fingerprint: 1,
+    }
 }
 
 /// A node's ID (the last byte of its name) and its key, stable across restarts.
 fn key_of(name: &str) -> (NodeId, Arc<NodeKey>) {
     static KEYS: Mutex<BTreeMap<String, Arc<NodeKey>>> = Mutex::new(BTreeMap::new());
-    let key = KEYS.lock().unwrap().entry(name.to_owned()).or_insert_with(|| Arc::new(NodeKey::generate())).clone();
+    let key = KEYS
+        .lock()
+        .unwrap()
+        .entry(name.to_owned())
+        .or_insert_with(|| Arc::new(NodeKey::generate()))
+        .clone();
     (NodeId(name.bytes().last().unwrap().into()), key)
 }
 
 fn keyring() -> KeyRing {
-    KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([7; 32]))].into(), ..KeyRing::default() }
+    KeyRing {
+        primary: Some(KeyId(1)),
+        keys: [(KeyId(1), Secret::new([7; 32]))].into(),
+        ..KeyRing::default()
+    }
 }
 
 fn peer_keys(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
@@ -81,9 +106,23 @@ fn peer_keys(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
     peer_keys
 }
 
-fn settings(name: &str, cluster: &str, listen: SocketAddr, generation: u64, interval: Duration) -> GossipSettings {
+fn settings(
+    name: &str,
+    cluster: &str,
+    listen: SocketAddr,
+    generation: u64,
+    interval: Duration,
+) -> GossipSettings {
     let (id, key) = key_of(name);
-    GossipSettings { node: name.parse().unwrap(), id, cluster_id: cluster.to_owned(), listen, interval, generation, key }
+    GossipSettings {
+        node: name.parse().unwrap(),
+        id,
+        cluster_id: cluster.to_owned(),
+        listen,
+        interval,
+        generation,
+        key,
+    }
 }
 
 struct Node {
@@ -104,10 +143,17 @@ impl Node {
         let (name, mailbox) = (settings.node.clone(), bulk::bulk_queues(&settings, &peer_keys));
         let (seeds, seeds_rx) = watch::channel(seeds.iter().copied().collect());
         let (peer_keys, peer_keys_rx) = watch::channel(Arc::new(peer_keys));
-        let (node_state, node_state_rx) = watch::channel(Arc::new(node_state(settings.listen, settings.generation)));
+        let (node_state, node_state_rx) =
+            watch::channel(Arc::new(node_state(settings.listen, settings.generation)));
         let (numberings, numberings_rx) = watch::channel(TargetIndexes::default());
-        let (shutdown, (view_tx, view)) = (CancellationToken::new(), watch::channel(Arc::default()));
-        let inputs = GossipInputs { seeds: seeds_rx, peer_keys: peer_keys_rx, node_state: node_state_rx, target_indexes: numberings_rx };
+        let (shutdown, (view_tx, view)) =
+            (CancellationToken::new(), watch::channel(Arc::default()));
+        let inputs = GossipInputs {
+            seeds: seeds_rx,
+            peer_keys: peer_keys_rx,
+            node_state: node_state_rx,
+            target_indexes: numberings_rx,
+        };
         let task = tokio::spawn(run(settings, inputs, view_tx, mailbox, shutdown.clone()));
         Self { name, node_state, seeds, peer_keys, numberings, view, shutdown, task }
     }
@@ -121,7 +167,9 @@ impl Node {
     }
 
     async fn wait_for(&mut self, what: &str, expected: impl Fn(&ClusterView) -> bool) {
-        let waited = timeout(TIMEOUT, self.view.wait_for(|view| expected(view))).await.map(|view| view.is_ok());
+        let waited = timeout(TIMEOUT, self.view.wait_for(|view| expected(view)))
+            .await
+            .map(|view| view.is_ok());
         assert_eq!(waited, Ok(true), "{} never saw {what}: {:?}", self.name, self.view.borrow());
     }
 
@@ -132,7 +180,8 @@ impl Node {
 }
 
 fn live(names: &str) -> impl Fn(&ClusterView) -> bool {
-    let expected: BTreeSet<NodeName> = names.split_whitespace().map(|name| name.parse().unwrap()).collect();
+    let expected: BTreeSet<NodeName> =
+        names.split_whitespace().map(|name| name.parse().unwrap()).collect();
     move |view| view.live() == expected
 }
 
@@ -149,7 +198,10 @@ async fn one_seed_connects_all_nodes() {
     };
     let mut nodes: Vec<Node> = members.iter().map(start).collect();
     for node in &mut nodes {
-        node.wait_for("all three", |view| live("a b c")(view) && view.nodes.values().all(|node| node.info.is_some())).await;
+        node.wait_for("all three", |view| {
+            live("a b c")(view) && view.nodes.values().all(|node| node.info.is_some())
+        })
+        .await;
     }
     nodes[2].update_state(|node_state| {
         node_state.observations.insert(target("r1"), observation(HealthState::Down, 7));
@@ -158,13 +210,18 @@ async fn one_seed_connects_all_nodes() {
     let c: NodeName = "c".parse().unwrap();
     for node in &mut nodes {
         let said = |view: &ClusterView| {
-            view.nodes[&c].observations.get(&target("r1")) == Some(&observation(HealthState::Down, 7)) && view.nodes[&c].in_place.len() == 1
+            view.nodes[&c].observations.get(&target("r1"))
+                == Some(&observation(HealthState::Down, 7))
+                && view.nodes[&c].in_place.len() == 1
         };
         node.wait_for("c's observation", said).await;
     }
     nodes[2].update_state(|node_state| node_state.observations.clear());
     for node in &mut nodes {
-        node.wait_for("that c's observation is gone", |view| view.nodes[&c].observations.is_empty()).await;
+        node.wait_for("that c's observation is gone", |view| {
+            view.nodes[&c].observations.is_empty()
+        })
+        .await;
     }
 }
 
@@ -193,9 +250,16 @@ async fn stopping_node_says_goodbye() {
     let peer = settings("a", "blue", one, 1, INTERVAL);
     let seal = DatagramCipher::new(Kind::Gossip, "blue", peer.id, 1, peer.key.clone());
     seal.update(&members.keyring, &members.members);
-    let mut validation = Validator::new(own_id(&peer), "blue".to_owned(), incarnation_retention(&peer));
+    let mut validation =
+        Validator::new(own_id(&peer), "blue".to_owned(), incarnation_retention(&peer));
     validation.update(&members);
-    let peer = spawn_chitchat(config(&peer), Vec::new(), &GossipTransport::new(seal, validation, INTERVAL)).await.unwrap();
+    let peer = spawn_chitchat(
+        config(&peer),
+        Vec::new(),
+        &GossipTransport::new(seal, validation, INTERVAL),
+    )
+    .await
+    .unwrap();
     let goodbye = Arc::new(Notify::new());
     let told = goodbye.clone();
     peer.with_chitchat(|chitchat| {
@@ -242,7 +306,8 @@ async fn view_follows_membership() {
     let start = |(name, addr): (&str, SocketAddr), members| {
         Node::start(settings(name, "blue", addr, 1, INTERVAL), &addrs, peer_keys(members))
     };
-    let (mut one, mut two, mut three) = (start(a, &[a, b]), start(b, &[a, b]), start(c, &[a, b, c]));
+    let (mut one, mut two, mut three) =
+        (start(a, &[a, b]), start(b, &[a, b]), start(c, &[a, b, c]));
     one.wait_for("b", live("a b")).await;
     for node in [&one, &two] {
         node.set_peer_keys(peer_keys(&[a, b, c]));
@@ -254,7 +319,8 @@ async fn view_follows_membership() {
         node.set_peer_keys(peer_keys(&[a, b]));
     }
     for node in [&mut one, &mut two] {
-        node.wait_for("that c is forgotten", |view| live("a b")(view) && view.nodes.len() == 2).await;
+        node.wait_for("that c is forgotten", |view| live("a b")(view) && view.nodes.len() == 2)
+            .await;
     }
     // The removed node keeps gossiping without effect, and loses all peers.
     three.update_state(|node_state| node_state.revision = 99);
@@ -266,8 +332,9 @@ async fn view_follows_membership() {
 async fn key_rotation_keeps_all_nodes_live() {
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];
-    let start =
-        |(name, addr): &(&str, SocketAddr)| Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs, peer_keys(&members));
+    let start = |(name, addr): &(&str, SocketAddr)| {
+        Node::start(settings(name, "blue", *addr, 1, INTERVAL), &addrs, peer_keys(&members))
+    };
     let mut nodes: Vec<Node> = members.iter().map(start).collect();
     for node in &mut nodes {
         node.wait_for("both", live("a b")).await;
@@ -278,11 +345,14 @@ async fn key_rotation_keeps_all_nodes_live() {
     let rings = [(1, both.clone()), (2, both), (2, [secret(2)].into())];
     for (round, (primary, keys)) in (2..).zip(rings) {
         for turn in [0, 1] {
-            let ring = KeyRing { primary: Some(KeyId(primary)), keys: keys.clone(), ..KeyRing::default() };
+            let ring =
+                KeyRing { primary: Some(KeyId(primary)), keys: keys.clone(), ..KeyRing::default() };
             nodes[turn].set_peer_keys(PeerKeys { keyring: ring, ..peer_keys(&members) });
             nodes[turn].update_state(|node_state| node_state.revision = round);
             let (told, publisher) = (1 - turn, ["a", "b"][turn]);
-            nodes[told].wait_for("the new revision", |view| revision(view, publisher) == Some(round)).await;
+            nodes[told]
+                .wait_for("the new revision", |view| revision(view, publisher) == Some(round))
+                .await;
             assert!(live("a b")(&nodes[told].view.borrow()));
         }
     }
@@ -292,8 +362,16 @@ async fn key_rotation_keeps_all_nodes_live() {
 async fn impersonated_state_is_ignored() {
     let (one, two, attacker_addr) = (free_addr(), free_addr(), free_addr());
     let members = peer_keys(&[("a", one), ("b", two), ("z", attacker_addr)]);
-    let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[two, attacker_addr], members.clone());
-    let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one, attacker_addr], members.clone());
+    let mut a = Node::start(
+        settings("a", "blue", one, 1, INTERVAL),
+        &[two, attacker_addr],
+        members.clone(),
+    );
+    let mut b = Node::start(
+        settings("b", "blue", two, 1, INTERVAL),
+        &[one, attacker_addr],
+        members.clone(),
+    );
     a.wait_for("b", live("a b")).await;
     b.wait_for("a", live("a b")).await;
     // Publish under b's name, signed with the attacker's key.
@@ -301,19 +379,33 @@ async fn impersonated_state_is_ignored() {
     let seal = DatagramCipher::new(Kind::Gossip, "blue", attacker.id, 1, attacker.key.clone());
     seal.update(&members.keyring, &members.members);
     (attacker.node, attacker.generation) = ("b".parse().unwrap(), 2);
-    let mut validation = Validator::new(own_id(&attacker), "blue".to_owned(), incarnation_retention(&attacker));
+    let mut validation =
+        Validator::new(own_id(&attacker), "blue".to_owned(), incarnation_retention(&attacker));
     validation.update(&members);
-    let chitchat = spawn_chitchat(config(&attacker), Vec::new(), &GossipTransport::new(seal, validation, INTERVAL)).await.unwrap();
+    let chitchat = spawn_chitchat(
+        config(&attacker),
+        Vec::new(),
+        &GossipTransport::new(seal, validation, INTERVAL),
+    )
+    .await
+    .unwrap();
     let origin = Origin { cluster_id: "blue", node: key_of("b").0, generation: 2 };
     let (forged_entries, _) = keys::entries(&node_state(attacker_addr, 66));
-    chitchat.with_chitchat(|chitchat| LocalState::default().publish(chitchat, &attacker.key, origin, forged_entries.clone())).await;
+    chitchat
+        .with_chitchat(|chitchat| {
+            LocalState::default().publish(chitchat, &attacker.key, origin, forged_entries.clone())
+        })
+        .await;
     let forged = ChitchatId::new("b", 2, attacker_addr);
     for to in [one, two] {
         chitchat.gossip(to).unwrap();
     }
     // Allow several rounds for the forgery to spread.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert!(chitchat.with_chitchat(|chitchat| chitchat.node_states().len()).await > 1, "it does gossip as {forged:?}");
+    assert!(
+        chitchat.with_chitchat(|chitchat| chitchat.node_states().len()).await > 1,
+        "it does gossip as {forged:?}"
+    );
     assert_eq!(revision(&a.view.borrow(), "b"), Some(1));
     assert_eq!(revision(&b.view.borrow(), "b"), Some(1));
     assert!(live("a b")(&a.view.borrow()));
@@ -323,8 +415,11 @@ async fn impersonated_state_is_ignored() {
 async fn bind_error_names_the_address() {
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
-    let error =
-        Node::start(settings("a", "blue", listen, 1, INTERVAL), &[], PeerKeys::default()).task.await.unwrap().unwrap_err();
+    let error = Node::start(settings("a", "blue", listen, 1, INTERVAL), &[], PeerKeys::default())
+        .task
+        .await
+        .unwrap()
+        .unwrap_err();
     assert!(error.to_string().contains(&listen.to_string()), "{error}");
 }
 
@@ -336,7 +431,10 @@ fn push_prefers_directors_and_rotates() {
     for turn in 0..18 {
         let targets = push_targets(&peers, turn);
         assert_eq!(targets.len(), PUSH_FANOUT);
-        assert_eq!(targets[..2].iter().collect::<BTreeSet<_>>(), [addr(19), addr(20)].iter().collect());
+        assert_eq!(
+            targets[..2].iter().collect::<BTreeSet<_>>(),
+            [addr(19), addr(20)].iter().collect()
+        );
         told.extend(targets);
     }
     assert_eq!(told.len(), 20);

@@ -2,8 +2,8 @@
 
 use super::Gossip;
 use crate::gossip::validation::{KEY_BYTES, clear_node_state};
-use lvs_model::NodeName;
 use chitchat::{Chitchat, ChitchatId, Deserializable, Heartbeat};
+use lvs_model::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Gossip {
@@ -28,16 +28,20 @@ impl Gossip {
     /// Measures each node's state and clears those above the size limit.
     fn enforce_size_limits(&mut self, chitchat: &mut Chitchat) {
         let mut validation = self.transport.validator();
-        let (mut held, mut oversized, share) = (BTreeMap::<String, usize>::new(), Vec::new(), validation.state_budget());
+        let (mut held, mut oversized, share) =
+            (BTreeMap::<String, usize>::new(), Vec::new(), validation.state_budget());
         for (id, state) in chitchat.node_states() {
-            let sizes = state.key_values_including_deleted().map(|(key, entry)| key.len() + entry.value.len() + KEY_BYTES);
+            let sizes = state
+                .key_values_including_deleted()
+                .map(|(key, entry)| key.len() + entry.value.len() + KEY_BYTES);
             let size: usize = sizes.sum();
             if size > share && *id.node_id != *self.settings.node.as_str() {
                 oversized.push(id.clone());
             }
             *held.entry(id.node_id.to_string()).or_default() += size;
         }
-        let found: BTreeSet<NodeName> = validation.record_sizes(&held).iter().filter_map(|name| name.parse().ok()).collect();
+        let found: BTreeSet<NodeName> =
+            validation.record_sizes(&held).iter().filter_map(|name| name.parse().ok()).collect();
         drop(validation);
         if self.oversized.poll(&found) {
             self.last_view_inputs = None;
@@ -55,8 +59,9 @@ impl Gossip {
         let mut chitchat = shared.lock().await;
         let mut validation = self.transport.validator();
         let own = chitchat.self_node_state();
-        if let Some(heartbeat) =
-            validation.overtaken().and_then(|count| Heartbeat::deserialize(&mut &count.to_le_bytes()[..]).ok())
+        if let Some(heartbeat) = validation
+            .overtaken()
+            .and_then(|count| Heartbeat::deserialize(&mut &count.to_le_bytes()[..]).ok())
         {
             own.try_set_heartbeat(heartbeat);
         }

@@ -1,10 +1,10 @@
 //! Validation state per member: its own latest claim, and the incarnations that chitchat may hold.
 
-use super::sender::{UNCLAIMED_LIMIT, Sender};
-use lvs_base::clock::BootInstant;
-use crate::gossip::{peer_key::PeerKey, invalid::Invalid, wire::NodeDelta};
-use lvs_model::NodeId;
+use super::sender::{Sender, UNCLAIMED_LIMIT};
+use crate::gossip::{invalid::Invalid, peer_key::PeerKey, wire::NodeDelta};
 use chitchat::ChitchatId;
+use lvs_base::clock::BootInstant;
+use lvs_model::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -128,7 +128,8 @@ impl Member {
     }
 
     pub fn heartbeat_limit(&self, id: &ChitchatId, now: BootInstant) -> u64 {
-        self.claim_of(id).map_or(UNCLAIMED_LIMIT, |claim| limit_since(claim.heartbeat, claim.at, now))
+        self.claim_of(id)
+            .map_or(UNCLAIMED_LIMIT, |claim| limit_since(claim.heartbeat, claim.at, now))
     }
 
     pub fn version_limit(&self, id: &ChitchatId, now: BootInstant) -> u64 {
@@ -137,5 +138,7 @@ impl Member {
 }
 
 fn limit_since(number: u64, at: BootInstant, now: BootInstant) -> u64 {
-    number.saturating_add(MAX_LEAD).saturating_add((now - at).as_secs().saturating_mul(MAX_LEAD_PER_S))
+    number
+        .saturating_add(MAX_LEAD)
+        .saturating_add((now - at).as_secs().saturating_mul(MAX_LEAD_PER_S))
 }

@@ -58,8 +58,11 @@ fn mentioned(
     heartbeat: u64,
     version: u64,
 ) -> (Option<u64>, Vec<Invalid>) {
-    let (text, dropped) = filter(validator, by, &syn("blue", &digest(&[(id, heartbeat, 0, version)])));
-    let left = text.split_once("heartbeat: Heartbeat(").map(|(_, rest)| rest.split(')').next().unwrap().parse().unwrap());
+    let (text, dropped) =
+        filter(validator, by, &syn("blue", &digest(&[(id, heartbeat, 0, version)])));
+    let left = text
+        .split_once("heartbeat: Heartbeat(")
+        .map(|(_, rest)| rest.split(')').next().unwrap().parse().unwrap());
     (left, dropped)
 }
 
@@ -71,7 +74,8 @@ fn passed(
     last_gc_version: u64,
     version: u64,
 ) -> Result<bool, Vec<Invalid>> {
-    let (text, dropped) = filter(validator, by, &ack(&[node(id, last_gc_version, 0), set("k", "v", version)]));
+    let (text, dropped) =
+        filter(validator, by, &ack(&[node(id, last_gc_version, 0), set("k", "v", version)]));
     if dropped.is_empty() { Ok(text.contains("NodeDelta {")) } else { Err(dropped) }
 }
 
@@ -79,9 +83,23 @@ fn passed(
 fn only_members_at_their_addresses_are_accepted() {
     let mut validator = validator();
     let elsewhere = ChitchatId::new("a", 1, addr("z"));
-    for non_member in [id("x", 1), elsewhere, id("me", 6), id("me", 8), ChitchatId::new("\u{1f980}".repeat(9), 1, addr("a"))] {
-        assert_eq!(mentioned(&mut validator, by("z", 0), &non_member, 5, 5), (None, vec![]), "{non_member:?}");
-        assert_eq!(passed(&mut validator, by("z", 0), &non_member, 0, 5), Ok(false), "{non_member:?}");
+    for non_member in [
+        id("x", 1),
+        elsewhere,
+        id("me", 6),
+        id("me", 8),
+        ChitchatId::new("\u{1f980}".repeat(9), 1, addr("a")),
+    ] {
+        assert_eq!(
+            mentioned(&mut validator, by("z", 0), &non_member, 5, 5),
+            (None, vec![]),
+            "{non_member:?}"
+        );
+        assert_eq!(
+            passed(&mut validator, by("z", 0), &non_member, 0, 5),
+            Ok(false),
+            "{non_member:?}"
+        );
     }
     assert_eq!(mentioned(&mut validator, by("z", 0), &id("a", 1), 5, 5), (Some(5), vec![]));
     assert_eq!(passed(&mut validator, by("z", 0), &id("a", 1), 0, 5), Ok(true));
@@ -91,7 +109,10 @@ fn only_members_at_their_addresses_are_accepted() {
 
 #[test]
 fn other_cluster_is_rejected() {
-    assert_eq!(validator().validate(by("a", 0), &syn("green", &digest(&[]))).unwrap_err(), Invalid::Cluster);
+    assert_eq!(
+        validator().validate(by("a", 0), &syn("green", &digest(&[]))).unwrap_err(),
+        Invalid::Cluster
+    );
 }
 
 #[test]
@@ -99,28 +120,49 @@ fn own_claim_bounds_relayed_numbers() {
     let mut validator = validator();
     let a = id("a", 1);
     assert_eq!(mentioned(&mut validator, by("a", 0), &a, 500, 50), (Some(500), vec![]));
-    assert_eq!(mentioned(&mut validator, by("z", 0), &a, 500 + MAX_LEAD, 50), (Some(500 + MAX_LEAD), vec![]));
-    assert_eq!(mentioned(&mut validator, by("z", 0), &a, 501 + MAX_LEAD, 50), (Some(0), vec![Invalid::Ahead]));
+    assert_eq!(
+        mentioned(&mut validator, by("z", 0), &a, 500 + MAX_LEAD, 50),
+        (Some(500 + MAX_LEAD), vec![])
+    );
+    assert_eq!(
+        mentioned(&mut validator, by("z", 0), &a, 501 + MAX_LEAD, 50),
+        (Some(0), vec![Invalid::Ahead])
+    );
     assert_eq!(passed(&mut validator, by("z", 0), &a, 0, 50 + MAX_LEAD), Ok(true));
     assert_eq!(passed(&mut validator, by("z", 0), &a, 0, 51 + MAX_LEAD), Err(vec![Invalid::Ahead]));
     assert_eq!(passed(&mut validator, by("z", 0), &a, 50, 60), Ok(true));
     assert_eq!(passed(&mut validator, by("z", 0), &a, 51, 60), Err(vec![Invalid::GcAhead]));
     // The allowed lead grows with time.
-    assert_eq!(mentioned(&mut validator, by("z", 1), &a, 501 + MAX_LEAD, 50), (Some(501 + MAX_LEAD), vec![]));
+    assert_eq!(
+        mentioned(&mut validator, by("z", 1), &a, 501 + MAX_LEAD, 50),
+        (Some(501 + MAX_LEAD), vec![])
+    );
     assert_eq!(passed(&mut validator, by("z", 1), &a, 0, 51 + MAX_LEAD), Ok(true));
     // A node's claims about itself are not bounded this way.
     assert_eq!(passed(&mut validator, by("a", 1), &a, 1 << 50, 1 << 60), Ok(true));
-    assert_eq!(mentioned(&mut validator, by("a", 1), &a, 1 << 61, 1 << 61), (Some(1 << 61), vec![]));
+    assert_eq!(
+        mentioned(&mut validator, by("a", 1), &a, 1 << 61, 1 << 61),
+        (Some(1 << 61), vec![])
+    );
 }
 
 #[test]
 fn unheard_node_has_a_fixed_bound() {
     let mut validator = validator();
     let a = id("a", 1);
-    assert_eq!(mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT + 1, 5), (None, vec![Invalid::Ahead]));
-    assert_eq!(mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT, 5), (Some(UNCLAIMED_LIMIT), vec![]));
+    assert_eq!(
+        mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT + 1, 5),
+        (None, vec![Invalid::Ahead])
+    );
+    assert_eq!(
+        mentioned(&mut validator, by("z", 0), &a, UNCLAIMED_LIMIT, 5),
+        (Some(UNCLAIMED_LIMIT), vec![])
+    );
     assert_eq!(passed(&mut validator, by("z", 0), &a, 0, UNCLAIMED_LIMIT), Ok(true));
-    assert_eq!(passed(&mut validator, by("z", 0), &a, 0, UNCLAIMED_LIMIT + 1), Err(vec![Invalid::Ahead]));
+    assert_eq!(
+        passed(&mut validator, by("z", 0), &a, 0, UNCLAIMED_LIMIT + 1),
+        Err(vec![Invalid::Ahead])
+    );
     assert_eq!(passed(&mut validator, by("z", 0), &a, 6, 5), Err(vec![Invalid::GcAhead]));
 }
 
@@ -136,7 +178,10 @@ fn older_incarnation_is_ignored() {
     assert_eq!(mentioned(&mut validator, by("z", 0), &next, 5, 5), (Some(5), vec![]));
     // A node may not mention its other incarnations.
     for other in [&former, &next] {
-        assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), other, 7, 7), (Some(0), vec![]));
+        assert_eq!(
+            mentioned(&mut validator, by_session("a", 2, 0), other, 7, 7),
+            (Some(0), vec![])
+        );
         assert_eq!(passed(&mut validator, by_session("a", 2, 0), other, 0, 7), Ok(false));
     }
     assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), &id("a", 9), 7, 7), (None, vec![]));
@@ -145,15 +190,22 @@ fn older_incarnation_is_ignored() {
 #[test]
 fn invented_incarnations_do_not_block_the_real_one() {
     let mut validator = validator();
-    let told =
-        |validator: &mut Validator, by: Sender, generation| mentioned(validator, by, &id("a", generation), 5, 5).0.is_some();
-    let invented = (1..10_000).filter(|generation| told(&mut validator, by("z", 0), *generation)).count();
+    let told = |validator: &mut Validator, by: Sender, generation| {
+        mentioned(validator, by, &id("a", generation), 5, 5).0.is_some()
+    };
+    let invented =
+        (1..10_000).filter(|generation| told(&mut validator, by("z", 0), *generation)).count();
     assert!(invented > 10, "{invented} incarnations fit");
     assert!(told(&mut validator, by_session("a", 20_000, 0), 20_000));
-    let started = (20_001..40_000).filter(|start| told(&mut validator, by_session("a", *start, 0), *start)).count();
+    let started = (20_001..40_000)
+        .filter(|start| told(&mut validator, by_session("a", *start, 0), *start))
+        .count();
     let all = (1 + invented + started) * (DIGEST_ENTRY_BYTES + 1) * NAMES.len();
     assert!(all <= DIGEST_BYTES, "{all} bytes if every member had as many");
-    assert_eq!(mentioned(&mut validator, by_session("a", 50_000, 0), &id("a", 50_000), 5, 5), (None, vec![Invalid::TooManyIncarnations]));
+    assert_eq!(
+        mentioned(&mut validator, by_session("a", 50_000, 0), &id("a", 50_000), 5, 5),
+        (None, vec![Invalid::TooManyIncarnations])
+    );
     // Space is freed once chitchat has forgotten them.
     assert!(told(&mut validator, by_session("a", 50_000, KEPT.as_secs()), 50_000));
 }
@@ -163,9 +215,15 @@ fn claims_about_this_node_are_bounded() {
     let mut validator = validator();
     let me = id("me", 7);
     assert_eq!(passed(&mut validator, by("z", 0), &me, 10, 10 + MAX_OWN_LEAD), Ok(true));
-    assert_eq!(passed(&mut validator, by("z", 0), &me, 0, 11 + MAX_OWN_LEAD), Err(vec![Invalid::Ahead]));
+    assert_eq!(
+        passed(&mut validator, by("z", 0), &me, 0, 11 + MAX_OWN_LEAD),
+        Err(vec![Invalid::Ahead])
+    );
     assert_eq!(passed(&mut validator, by("z", 0), &me, 11, 12), Err(vec![Invalid::GcAhead]));
-    assert_eq!((mentioned(&mut validator, by("z", 0), &me, 1000, 5).0, validator.overtaken()), (Some(1000), None));
+    assert_eq!(
+        (mentioned(&mut validator, by("z", 0), &me, 1000, 5).0, validator.overtaken()),
+        (Some(1000), None)
+    );
     mentioned(&mut validator, by("z", 0), &me, 1002, 5);
     mentioned(&mut validator, by("z", 0), &me, 1001, 5);
     mentioned(&mut validator, by("z", 0), &me, UNCLAIMED_LIMIT + 1, 5);
@@ -180,7 +238,11 @@ fn forged_state_is_taken_only_first_hand() {
     validator.distrust(&a);
     assert_eq!(passed(&mut validator, by("z", 29), &a, 0, 6), Ok(false));
     assert_eq!(passed(&mut validator, by("a", 29), &a, 0, 6), Ok(true));
-    assert_eq!(mentioned(&mut validator, by("z", 29), &a, 6, 5), (Some(6), vec![]), "relayed heartbeats are still accepted");
+    assert_eq!(
+        mentioned(&mut validator, by("z", 29), &a, 6, 5),
+        (Some(6), vec![]),
+        "relayed heartbeats are still accepted"
+    );
     assert_eq!(passed(&mut validator, by("z", 30), &a, 0, 6), Ok(true));
 }
 
@@ -200,9 +262,20 @@ fn state_size_is_bounded() {
     let (of_a, of_me) = (full(&a), full(&me));
     assert_eq!(until_flood(&mut validator, by("z", 0), &of_a), 8);
     assert_eq!(until_flood(&mut validator, by("z", 0), &of_me), 8);
-    assert_eq!(until_flood(&mut validator, by("a", 0), &of_a), 9, "the node itself has twice the budget");
-    assert_eq!(validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()), ["a", "me"].map(str::to_owned).into());
-    assert_eq!(validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()), BTreeSet::new(), "nothing was rejected since");
+    assert_eq!(
+        until_flood(&mut validator, by("a", 0), &of_a),
+        9,
+        "the node itself has twice the budget"
+    );
+    assert_eq!(
+        validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()),
+        ["a", "me"].map(str::to_owned).into()
+    );
+    assert_eq!(
+        validator.record_sizes(&[("a".to_owned(), 12 << 20)].into()),
+        BTreeSet::new(),
+        "nothing was rejected since"
+    );
     assert_eq!(until_flood(&mut validator, by("z", 0), &of_a), 2);
     assert_eq!(until_flood(&mut validator, by("z", 0), &of_me), 8);
 }
@@ -233,7 +306,14 @@ fn invalid_claims_are_dropped_and_the_rest_kept() {
     let mut validator = validator();
     let (a, b, me) = (id("a", 1), id("b", 1), id("me", 7));
     let told = digest(&[(&a, UNCLAIMED_LIMIT + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
-    let items = [node(&b, 0, 0), set("k", "v", 5), node(&me, 0, 0), max_version(UNCLAIMED_LIMIT), node(&a, 0, 0), max_version(5)];
+    let items = [
+        node(&b, 0, 0),
+        set("k", "v", 5),
+        node(&me, 0, 0),
+        max_version(UNCLAIMED_LIMIT),
+        node(&a, 0, 0),
+        max_version(5),
+    ];
     let (left, dropped) = filter(&mut validator, by("z", 0), &syn_ack(&told, &items));
     assert_eq!(dropped, [Invalid::Ahead]);
     assert_eq!(left.matches("b:1:").count(), 2, "{left}");
@@ -251,5 +331,9 @@ fn replaced_node_starts_with_no_claim() {
     };
     validator.update(&peer_keys);
     assert_eq!(mentioned(&mut validator, by("z", 0), &id("a", 1), 6, 5), (Some(6), vec![]));
-    assert_eq!(mentioned(&mut validator, by("z", 0), &id("b", 1), 6, 5), (None, vec![]), "no longer a member");
+    assert_eq!(
+        mentioned(&mut validator, by("z", 0), &id("b", 1), 6, 5),
+        (None, vec![]),
+        "no longer a member"
+    );
 }

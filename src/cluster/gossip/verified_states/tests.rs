@@ -1,8 +1,8 @@
 //! Tests of complete, partial, tampered and stale node states.
 
 use super::*;
-use lvs_transport::node_key::NodeKey;
 use lvs_model::{NodeId, PublicKey};
+use lvs_transport::node_key::NodeKey;
 
 struct Author {
     key: NodeKey,
@@ -19,7 +19,11 @@ impl Author {
 
     fn member(&self, number: u64, key: PublicKey) -> PeerKeys {
         let (id, at) = (NodeId(number), self.id.gossip_advertise_addr);
-        PeerKeys { members: [(id, (at, key))].into(), names: [("a".parse().unwrap(), id)].into(), ..PeerKeys::default() }
+        PeerKeys {
+            members: [(id, (at, key))].into(),
+            names: [("a".parse().unwrap(), id)].into(),
+            ..PeerKeys::default()
+        }
     }
 
     fn peer_keys(&self) -> PeerKeys {
@@ -101,7 +105,11 @@ fn older_state_of_same_incarnation_is_ignored() {
 fn non_member_or_wrong_identity_is_ignored() {
     let (mut a, mut states) = (Author::new(), VerifiedStates::default());
     a.publish(1);
-    for peer_keys in [PeerKeys::default(), a.member(2, a.key.public()), a.member(1, NodeKey::generate().public())] {
+    for peer_keys in [
+        PeerKeys::default(),
+        a.member(2, a.key.public()),
+        a.member(1, NodeKey::generate().public()),
+    ] {
         a.poll_into(&mut states);
         assert_eq!(a.revision(&states), Some(1));
         assert_eq!(states.poll("blue", &peer_keys, &a.id, &a.state), StateChange::Unchanged);

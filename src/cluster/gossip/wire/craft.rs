@@ -8,7 +8,11 @@ pub fn digest(entries: &[(&ChitchatId, u64, u64, u64)]) -> Vec<u8> {
     let mut bytes = (entries.len() as u16).to_le_bytes().to_vec();
     for (id, heartbeat, last_gc_version, max_version) in entries {
         id.serialize(&mut bytes);
-        bytes.extend([heartbeat, last_gc_version, max_version].into_iter().flat_map(|number| number.to_le_bytes()));
+        bytes.extend(
+            [heartbeat, last_gc_version, max_version]
+                .into_iter()
+                .flat_map(|number| number.to_le_bytes()),
+        );
     }
     bytes
 }
@@ -58,7 +62,8 @@ pub fn ack(items: &[Vec<u8>]) -> Vec<u8> {
 
 fn delta(items: &[Vec<u8>]) -> Vec<u8> {
     let items = items.concat();
-    let blocks =
-        items.chunks(super::BLOCK_BYTES).map(|block| [&[PLAIN][..], &(block.len() as u16).to_le_bytes(), block].concat());
+    let blocks = items
+        .chunks(super::BLOCK_BYTES)
+        .map(|block| [&[PLAIN][..], &(block.len() as u16).to_le_bytes(), block].concat());
     blocks.chain([vec![END]]).collect::<Vec<_>>().concat()
 }

@@ -27,7 +27,9 @@ fn decompression_bomb_is_rejected() {
     let refused = ChitchatMessage::deserialize(&mut &ack(&bomb)[..]).unwrap_err();
     assert!(!format!("{refused:#}").contains("decompress"), "{refused:#}");
     assert_eq!(Message::read(&ack(&bomb)), Err(Invalid::Compression));
-    let plain = |bytes: usize| [&[PLAIN][..], &u16::try_from(bytes).unwrap().to_le_bytes(), &vec![0; bytes]].concat();
+    let plain = |bytes: usize| {
+        [&[PLAIN][..], &u16::try_from(bytes).unwrap().to_le_bytes(), &vec![0; bytes]].concat()
+    };
     assert_eq!(Message::read(&ack(&plain(BLOCK_BYTES + 1))), Err(Invalid::Compression));
     let empty = plain(0);
     assert_eq!(Message::read(&ack(&empty.repeat(MAX_BLOCKS))).unwrap().delta, []);
@@ -69,7 +71,9 @@ fn invalid_deltas_are_rejected() {
 #[test]
 fn invalid_digests_are_rejected() {
     let a = id("a");
-    let read = |mentions: &[(&ChitchatId, u64, u64, u64)]| Message::read(&syn("blue", &digest(mentions))).err();
+    let read = |mentions: &[(&ChitchatId, u64, u64, u64)]| {
+        Message::read(&syn("blue", &digest(mentions))).err()
+    };
     assert_eq!(read(&[(&a, MAX_NUMBER, MAX_NUMBER, MAX_NUMBER), (&id("b"), 0, 0, 0)]), None);
     assert_eq!(read(&[(&a, 1, 1, 1), (&a, 1, 1, 1)]), Some(Invalid::DuplicateNode));
     for numbers in [[u64::MAX, 0, 0], [0, u64::MAX, 0], [0, 0, u64::MAX]] {
@@ -84,10 +88,18 @@ fn messages_round_trip() {
     let (a, b) = (id("a"), id("b"));
     let items = [node(&a, 0, 5), set("k", "v", 6), deleted("l", 7), node(&b, 3, 0), max_version(9)];
     let digest = digest(&[(&a, 5, 0, 7), (&b, 6, 3, 9)]);
-    for bytes in [syn("blue", &digest), syn_ack(&digest, &items), ack(&items), [&PREFIX[..], &[BAD_CLUSTER]].concat()] {
+    for bytes in [
+        syn("blue", &digest),
+        syn_ack(&digest, &items),
+        ack(&items),
+        [&PREFIX[..], &[BAD_CLUSTER]].concat(),
+    ] {
         let message = Message::read(&bytes).unwrap();
         assert_eq!(message.to_bytes().unwrap(), bytes);
-        assert_eq!(message.write().unwrap(), ChitchatMessage::deserialize(&mut &bytes[..]).unwrap());
+        assert_eq!(
+            message.write().unwrap(),
+            ChitchatMessage::deserialize(&mut &bytes[..]).unwrap()
+        );
     }
     // chitchat itself checks UTF-8.
     let mut bytes = ack(&[node(&a, 0, 0), set("k", "\u{1}\u{1}", 6)]);
@@ -101,8 +113,11 @@ fn messages_round_trip() {
 async fn real_chitchat_message_is_parsed() {
     const KEYS: usize = 2000;
     let transport = ChannelTransport::default();
-    let (source, newcomer) = (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([127, 0, 0, 1], 2)));
-    let keys = (0..KEYS).map(|n| (format!("obs/http/r{n}"), format!("up {n:08x} 1800000000000 200 OK"))).collect();
+    let (source, newcomer) =
+        (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([127, 0, 0, 1], 2)));
+    let keys = (0..KEYS)
+        .map(|n| (format!("obs/http/r{n}"), format!("up {n:08x} 1800000000000 200 OK")))
+        .collect();
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new("d1".to_owned(), 1, source),
         cluster_id: "blue".to_owned(),
@@ -116,14 +131,22 @@ async fn real_chitchat_message_is_parsed() {
     };
     let mut socket = transport.open(newcomer).await.unwrap();
     let chitchat = spawn_chitchat(config, keys, &transport).await.unwrap();
-    socket.send(source, Message::read(&syn("blue", &digest(&[]))).unwrap().write().unwrap()).await.unwrap();
+    socket
+        .send(source, Message::read(&syn("blue", &digest(&[]))).unwrap().write().unwrap())
+        .await
+        .unwrap();
     let (_, answer) = socket.recv().await.unwrap();
     let mut bytes = Vec::new();
     answer.serialize(&mut bytes);
     let message = Message::read(&bytes).unwrap();
     assert_eq!((message.digest.len(), message.delta.len(), message.delta[0].count), (1, 1, KEYS));
     let uncompressed = message.to_bytes().unwrap();
-    assert!(uncompressed.len() > 2 * bytes.len(), "{} bytes of {}: nothing was compressed", bytes.len(), uncompressed.len());
+    assert!(
+        uncompressed.len() > 2 * bytes.len(),
+        "{} bytes of {}: nothing was compressed",
+        bytes.len(),
+        uncompressed.len()
+    );
     assert_eq!(Message::read(&uncompressed), Ok(message));
     chitchat.shutdown().await.unwrap();
 }

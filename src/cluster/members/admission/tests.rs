@@ -1,9 +1,19 @@
 //! Tests of admission decisions.
 
 use super::*;
-use lvs_transport::{node_key::{NodeKey, Signature}, token::JoinToken};
 use crate::members::request::SignedJoin;
-use lvs_model::{Fingerprint, NodeName, PublicKey, Role, TimingProfile, state::{SecurityChange, fixture::{cluster, name}, security::Token}};
+use lvs_model::{
+    Fingerprint, NodeName, PublicKey, Role, TimingProfile,
+    state::{
+        SecurityChange,
+        fixture::{cluster, name},
+        security::Token,
+    },
+};
+use lvs_transport::{
+    node_key::{NodeKey, Signature},
+    token::JoinToken,
+};
 
 const NOW: u64 = 1_800_000_000;
 /// The fixture's CA.
@@ -52,7 +62,11 @@ impl Case {
         SignedJoin::sign(request, &self.key, Some(&self.token)).unwrap()
     }
 
-    fn decide_as(&self, signed: &SignedJoin, certificate: Option<&Certificate>) -> Result<Admission, JoinRefusal> {
+    fn decide_as(
+        &self,
+        signed: &SignedJoin,
+        certificate: Option<&Certificate>,
+    ) -> Result<Admission, JoinRefusal> {
         let is_reachable = |node: &NodeRecord| self.reachable.contains(&node.name);
         let is_awaited = |node: &NodeRecord| self.awaited.contains(&node.name);
         let join = signed.clone().verify()?;
@@ -114,7 +128,14 @@ fn captured_request_admits_no_other_node() {
     let late = NOW + MAX_REQUEST_AGE_S + 1;
     let never = |_: &NodeRecord| false;
     let (state, join) = (&case.state, &signed.verify().unwrap());
-    let input = AdmissionInput { state, join, certificate: None, is_reachable: &never, is_awaited: &never, now_unix_s: late };
+    let input = AdmissionInput {
+        state,
+        join,
+        certificate: None,
+        is_reachable: &never,
+        is_awaited: &never,
+        now_unix_s: late,
+    };
     assert_eq!(decide(&input), Err(JoinRefusal::Clock { s: 3601 }));
 }
 
@@ -126,7 +147,10 @@ fn any_bit_flip_is_rejected() {
         let mut wrong = signed.clone();
         wrong.request[bit / 8] ^= 1 << (bit % 8);
         let refused = case.decide_as(&wrong, None).unwrap_err();
-        assert!(matches!(refused, JoinRefusal::Forged | JoinRefusal::Unreadable(_)), "bit {bit}: {refused}");
+        assert!(
+            matches!(refused, JoinRefusal::Forged | JoinRefusal::Unreadable(_)),
+            "bit {bit}: {refused}"
+        );
     }
     let cut = SignedJoin { by_node: Signature(Vec::new()), ..signed };
     assert_eq!(case.decide_as(&cut, None), Err(JoinRefusal::Forged));
@@ -153,11 +177,21 @@ fn rejoining_member_needs_no_token() {
     assert_eq!((again.token, again.keeps_id), (None, false));
     let returning = JoinRequest { known: Some(("test".to_owned(), first)), ..case.request() };
     assert_eq!(case.decide(&returning), Ok(Admission::AlreadyMember(first)));
-    let moved = JoinRequest { addr: "192.0.2.98:7420".parse().unwrap(), zone: Some(name("z1")), ..returning.clone() };
+    let moved = JoinRequest {
+        addr: "192.0.2.98:7420".parse().unwrap(),
+        zone: Some(name("z1")),
+        ..returning.clone()
+    };
     let change = joining(case.decide(&moved));
-    assert_eq!((change.addr, change.zone.clone(), change.keeps_id), (moved.addr, moved.zone.clone(), true));
+    assert_eq!(
+        (change.addr, change.zone.clone(), change.keeps_id),
+        (moved.addr, moved.zone.clone(), true)
+    );
     case.reachable.push(name("r9"));
-    assert!(matches!(case.decide(&moved), Err(JoinRefusal::NameTaken { .. })), "it is reachable at its old address, so this is a copy");
+    assert!(
+        matches!(case.decide(&moved), Err(JoinRefusal::NameTaken { .. })),
+        "it is reachable at its old address, so this is a copy"
+    );
     case.state.apply(&Command::NodeLeft(name("r9"))).unwrap();
     assert_eq!(case.decide(&returning), Err(JoinRefusal::Forgotten { id: first }));
 }
@@ -169,7 +203,10 @@ fn replayed_request_cannot_displace_live_member() {
     case.awaited.push(name("r9"));
     assert!(case.decide(&case.request()).is_ok(), "a retry after a lost response is accepted");
     case.reachable.push(name("r9"));
-    assert!(matches!(case.decide(&case.request()), Err(JoinRefusal::NameTaken { .. })), "it would get a new ID");
+    assert!(
+        matches!(case.decide(&case.request()), Err(JoinRefusal::NameTaken { .. })),
+        "it would get a new ID"
+    );
 }
 
 #[test]
@@ -216,34 +253,52 @@ fn real_server_token_cannot_replace_director() {
     let replaces = CommandRefusal::Replaces { name: name("d1"), has: "director".to_owned() };
     assert_eq!(case.decide(&request), Err(JoinRefusal::Refused(replaces)));
     // Even a director's token cannot replace the only director with a real server.
-    let all = Token { roles: Roles::new(Role::ALL).unwrap(), ..case.state.security.tokens[&case.token.id()].clone() };
+    let all = Token {
+        roles: Roles::new(Role::ALL).unwrap(),
+        ..case.state.security.tokens[&case.token.id()].clone()
+    };
     case.state.security.tokens.insert(case.token.id(), all);
     assert!(!joining(case.decide(&request)).keeps_id);
     case.state.apply(&Command::NodeLeft(name("d2"))).unwrap();
-    assert_eq!(case.decide(&request), Err(JoinRefusal::Refused(CommandRefusal::OnlyDirector(name("d1")))));
+    assert_eq!(
+        case.decide(&request),
+        Err(JoinRefusal::Refused(CommandRefusal::OnlyDirector(name("d1"))))
+    );
 }
 
 #[test]
 fn members_address_is_rejected_on_any_port() {
     let case = Case::new();
     let request = JoinRequest { addr: "192.0.2.21:9".parse().unwrap(), ..case.request() };
-    assert!(matches!(case.decide(&request), Err(JoinRefusal::Refused(CommandRefusal::AddressTaken { .. }))));
+    assert!(matches!(
+        case.decide(&request),
+        Err(JoinRefusal::Refused(CommandRefusal::AddressTaken { .. }))
+    ));
 }
 
 #[test]
 fn copied_key_is_rejected_under_another_name() {
     let mut case = Case::new();
     case.commit(&case.request());
-    let copy = JoinRequest { name: name("r8"), addr: "192.0.2.98:7420".parse().unwrap(), ..case.request() };
+    let copy = JoinRequest {
+        name: name("r8"),
+        addr: "192.0.2.98:7420".parse().unwrap(),
+        ..case.request()
+    };
     assert!(matches!(case.decide(&copy), Err(JoinRefusal::KeyTaken { .. })));
 }
 
 #[test]
 fn bad_address_or_timing_is_rejected() {
     let case = Case::new();
-    for addr in ["0.0.0.0:7420", "[::]:7420", "224.0.0.1:7420", "255.255.255.255:7420", "192.0.2.99:0"] {
+    for addr in
+        ["0.0.0.0:7420", "[::]:7420", "224.0.0.1:7420", "255.255.255.255:7420", "192.0.2.99:0"]
+    {
         let addr = addr.parse().unwrap();
-        assert_eq!(case.decide(&JoinRequest { addr, ..case.request() }), Err(JoinRefusal::Address(addr)));
+        assert_eq!(
+            case.decide(&JoinRequest { addr, ..case.request() }),
+            Err(JoinRefusal::Address(addr))
+        );
     }
     let request = JoinRequest { timing: Some(TimingProfile::Wan), ..case.request() };
     assert!(matches!(case.decide(&request), Err(JoinRefusal::Timing { .. })));
@@ -257,7 +312,11 @@ fn external_ca_admits_by_certificate_only() {
     assert_eq!(case.decide(&request), Err(JoinRefusal::NoCertificate));
     let certificate = |node: &str, roles: &[Role]| Certificate {
         fingerprint: CA,
-        subject: Subject::Node { name: name(node), roles: Roles::new(roles.iter().copied()).unwrap(), id: None },
+        subject: Subject::Node {
+            name: name(node),
+            roles: Roles::new(roles.iter().copied()).unwrap(),
+            id: None,
+        },
         cluster_id: None,
         key: Some(PublicKey([9; 32])),
         not_before_unix_s: 0,
@@ -266,14 +325,20 @@ fn external_ca_admits_by_certificate_only() {
     };
     let signed = case.signed(&request);
     for wrong in [certificate("r8", &[Role::RealServer]), certificate("r9", &[Role::Witness])] {
-        assert!(matches!(case.decide_as(&signed, Some(&wrong)), Err(JoinRefusal::Certificate { .. })));
+        assert!(matches!(
+            case.decide_as(&signed, Some(&wrong)),
+            Err(JoinRefusal::Certificate { .. })
+        ));
     }
     let right = certificate("r9", &Role::ALL);
     let joined = joining(case.decide_as(&signed, Some(&right)));
     assert_eq!((&joined.token, &joined.roles), (&None, &request.roles));
     // On a rejoin the certificate's roles apply, not the earlier ones.
     case.state.apply(&Command::NodeJoined(joined)).unwrap();
-    let more = JoinRequest { roles: Roles::new([Role::RealServer, Role::Witness]).unwrap(), ..request.clone() };
+    let more = JoinRequest {
+        roles: Roles::new([Role::RealServer, Role::Witness]).unwrap(),
+        ..request.clone()
+    };
     assert_eq!(joining(case.decide_as(&case.signed(&more), Some(&right))).roles, more.roles);
     // A removed name is barred, whatever the certificate and key.
     case.state.apply(&Command::NodeRemoved(name("r9"))).unwrap();
@@ -282,7 +347,11 @@ fn external_ca_admits_by_certificate_only() {
     case.key = NodeKey::generate();
     let new_key_request = case.signed(&JoinRequest { key: case.key.public(), ..request });
     assert_eq!(case.decide_as(&new_key_request, Some(&right)), barred);
-    assert_eq!(case.decide_as(&new_key_request, None), Err(JoinRefusal::NoCertificate), "the bar is not revealed without a certificate");
+    assert_eq!(
+        case.decide_as(&new_key_request, None),
+        Err(JoinRefusal::NoCertificate),
+        "the bar is not revealed without a certificate"
+    );
     case.state.apply(&Command::Security(SecurityChange::NodeAllowed(name("r9")))).unwrap();
     assert!(case.decide_as(&new_key_request, Some(&right)).is_ok());
 }

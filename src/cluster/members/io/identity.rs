@@ -1,9 +1,12 @@
 //! `identity.json`, which records this node's cluster, ID and name.
 
+use crate::{
+    raft::{MIGRATION_FILES, RejoinHint},
+    rpc::BootstrapPeer,
+};
 use lvs_base::io::durable::{self, FileIoError};
-use lvs_transport::io::files::{self, FileError};
 use lvs_model::{NodeId, NodeName, TimingProfile};
-use crate::{rpc::BootstrapPeer, raft::{MIGRATION_FILES, RejoinHint}};
+use lvs_transport::io::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -49,7 +52,9 @@ impl NodeIdentity {
     pub fn load(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let path = data_dir.join(FILE);
         let Some(bytes) = durable::read(&path, MAX_BYTES)? else { return Ok(None) };
-        serde_json::from_slice(&bytes).map(Some).map_err(|source| IdentityError::Damaged { path: path.clone(), source })
+        serde_json::from_slice(&bytes)
+            .map(Some)
+            .map_err(|source| IdentityError::Damaged { path: path.clone(), source })
     }
 
     /// Writes the identity atomically and durably.

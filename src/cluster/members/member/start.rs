@@ -1,9 +1,12 @@
 //! Starts a member: binds its port, starts Raft and serves other nodes.
 
 use super::{ClusterMember, Inner};
-use lvs_transport::tls::Credentials;
-use crate::{members::{io::identity::NodeIdentity, contact_task}, raft::{MembershipObserver, RaftNode, RaftSettings, RaftStartError}};
+use crate::{
+    members::{contact_task, io::identity::NodeIdentity},
+    raft::{MembershipObserver, RaftNode, RaftSettings, RaftStartError},
+};
 use lvs_model::NodeName;
+use lvs_transport::tls::Credentials;
 use std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +23,9 @@ pub struct MemberSettings {
 
 #[derive(Debug, thiserror::Error)]
 pub enum MemberStartError {
-    #[error("cannot listen on {addr} (TCP): check that this machine has the address and that no other agent is running")]
+    #[error(
+        "cannot listen on {addr} (TCP): check that this machine has the address and that no other agent is running"
+    )]
     Listen {
         addr: SocketAddr,
         #[source]
@@ -43,7 +48,9 @@ impl ClusterMember {
     ) -> Result<Self, MemberStartError> {
         let MemberSettings { data_dir, identity, addr, credentials } = settings;
         // Bind first, so that a repeatedly failing start does not read the log each time.
-        let listener = TcpListener::bind(addr).await.map_err(|source| MemberStartError::Listen { addr, source })?;
+        let listener = TcpListener::bind(addr)
+            .await
+            .map_err(|source| MemberStartError::Listen { addr, source })?;
         let NodeIdentity { cluster_id, node_id, name, timing, bootstrap_peers } = identity.clone();
         let raft = RaftSettings {
             data_dir: data_dir.clone(),
@@ -66,7 +73,11 @@ impl ClusterMember {
         };
         let member = Self { inner: Arc::new(inner) };
         raft.serve(listener, credentials, Arc::new(member.clone()));
-        raft.tasks().spawn("lost contact", &shutdown, contact_task::run(member.clone(), shutdown.clone()));
+        raft.tasks().spawn(
+            "lost contact",
+            &shutdown,
+            contact_task::run(member.clone(), shutdown.clone()),
+        );
         Ok(member)
     }
 }

@@ -11,12 +11,35 @@ mod trust;
 mod voters;
 
 use super::*;
-use lvs_transport::{tls::{Credentials, TlsIdentity, Trust}, io::files::{self, RAFT_LOG as FILE}, token::JoinToken};
-use lvs_model::{NodeName, NodeId, Role, Roles, TimingProfile, state::{Command, CommandRefusal, RuleSet}, LeaseMembership};
-use crate::{raft::{MembershipObserver, MembershipObserverError, ProposeError, RaftFault, RaftStartError, StoreError, packed_command::PackedCommand, types::TypeConfig}, members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join}, rpc::{Peers, PublishedState}};
+use crate::{
+    members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join},
+    raft::{
+        MembershipObserver, MembershipObserverError, ProposeError, RaftFault, RaftStartError,
+        StoreError, packed_command::PackedCommand, types::TypeConfig,
+    },
+    rpc::{Peers, PublishedState},
+};
 use lvs_base::io::scratch::Scratch;
-use std::{collections::{BTreeMap, BTreeSet}, sync::atomic::{AtomicU8, Ordering}, time::Duration, net::SocketAddr};
-use tokio::{time::{sleep, timeout}, net::TcpListener, sync::watch};
+use lvs_model::{
+    LeaseMembership, NodeId, NodeName, Role, Roles, TimingProfile,
+    state::{Command, CommandRefusal, RuleSet},
+};
+use lvs_transport::{
+    io::files::{self, RAFT_LOG as FILE},
+    tls::{Credentials, TlsIdentity, Trust},
+    token::JoinToken,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::atomic::{AtomicU8, Ordering},
+    time::Duration,
+};
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
@@ -61,7 +84,15 @@ struct Member {
 impl Member {
     fn new(name: &str) -> Self {
         let name = name.parse().unwrap();
-        Self { name, addr: address(), dir: Scratch::new(), recorder: Arc::default(), node: None, active_credentials: None, external: None }
+        Self {
+            name,
+            addr: address(),
+            dir: Scratch::new(),
+            recorder: Arc::default(),
+            node: None,
+            active_credentials: None,
+            external: None,
+        }
     }
 
     fn settings(&self, token: Option<&JoinToken>) -> JoinSettings {
@@ -102,12 +133,28 @@ impl Member {
         Credentials::new(presented, Trust::Authorities(files::trusted(dir).unwrap())).unwrap()
     }
 
-    async fn try_start(&mut self, live: &watch::Sender<BTreeSet<NodeName>>) -> Result<(), MemberStartError> {
+    async fn try_start(
+        &mut self,
+        live: &watch::Sender<BTreeSet<NodeName>>,
+    ) -> Result<(), MemberStartError> {
         let identity = NodeIdentity::load(self.dir.path()).unwrap().unwrap();
         let credentials = self.credentials();
         self.active_credentials = Some(credentials.clone());
-        let settings = MemberSettings { data_dir: self.dir.path().to_owned(), identity, addr: self.addr, credentials };
-        self.node = Some(ClusterMember::start(settings, self.recorder.clone(), live.subscribe(), CancellationToken::new()).await?);
+        let settings = MemberSettings {
+            data_dir: self.dir.path().to_owned(),
+            identity,
+            addr: self.addr,
+            credentials,
+        };
+        self.node = Some(
+            ClusterMember::start(
+                settings,
+                self.recorder.clone(),
+                live.subscribe(),
+                CancellationToken::new(),
+            )
+            .await?,
+        );
         live.send_modify(|live| {
             live.insert(self.name.clone());
         });
@@ -178,9 +225,14 @@ impl Cluster {
         let ids: BTreeSet<NodeId> = ids.iter().copied().map(NodeId).collect();
         for member in self.running() {
             let mut view = member.node().view();
-            let seen = timeout(TIMEOUT, view.wait_for(|view| view.voters == ids && view.quorum)).await;
+            let seen =
+                timeout(TIMEOUT, view.wait_for(|view| view.voters == ids && view.quorum)).await;
             if seen.is_err() {
-                panic!("{}: not {ids:?} but {:?}", member.name, member.node().view().borrow().clone());
+                panic!(
+                    "{}: not {ids:?} but {:?}",
+                    member.name,
+                    member.node().view().borrow().clone()
+                );
             }
         }
     }
@@ -189,7 +241,10 @@ impl Cluster {
     async fn wait_for_revision(&self, revision: u64) {
         for member in self.running() {
             let mut state = member.node().state();
-            timeout(TIMEOUT, state.wait_for(|state| state.revision == revision)).await.unwrap().unwrap();
+            timeout(TIMEOUT, state.wait_for(|state| state.revision == revision))
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
@@ -205,7 +260,9 @@ impl Cluster {
 
     /// Waits for a leader, since an election may be in progress on a busy machine.
     async fn leader(&self) -> usize {
-        let leads = |member: &Member| member.node.as_ref().is_some_and(|node| node.raft().is_leader_with_quorum());
+        let leads = |member: &Member| {
+            member.node.as_ref().is_some_and(|node| node.raft().is_leader_with_quorum())
+        };
         let found = async {
             loop {
                 match self.members.iter().position(leads) {
@@ -219,7 +276,12 @@ impl Cluster {
 
     async fn follower(&self) -> &Member {
         let leader = self.leader().await;
-        self.members.iter().enumerate().find(|(n, member)| *n != leader && member.node.is_some()).expect("there is a follower").1
+        self.members
+            .iter()
+            .enumerate()
+            .find(|(n, member)| *n != leader && member.node.is_some())
+            .expect("there is a follower")
+            .1
     }
 
     async fn stop(mut self) {
@@ -262,7 +324,10 @@ async fn three_nodes_survive_losing_the_leader() {
     cluster.follower().await.node().propose(apply(0, 1), TIMEOUT).await.unwrap();
     cluster.wait_for_revision(1).await;
     let stale = cluster.follower().await.node().propose(apply(0, 2), TIMEOUT).await.unwrap_err();
-    assert!(matches!(stale, ProposeError::Refused(CommandRefusal::Stale { base: 0, current: 1 })), "{stale}");
+    assert!(
+        matches!(stale, ProposeError::Refused(CommandRefusal::Stale { base: 0, current: 1 })),
+        "{stale}"
+    );
 
     let leader = cluster.leader().await;
     cluster.members[leader].crash().await;
@@ -280,7 +345,8 @@ async fn three_nodes_survive_losing_the_leader() {
     let leader = cluster.leader().await;
     let term = cluster.members[leader].node().view().borrow().term;
     cluster.members[leader].stop().await;
-    let views: Vec<_> = cluster.running().map(|member| member.node().view().borrow().clone()).collect();
+    let views: Vec<_> =
+        cluster.running().map(|member| member.node().view().borrow().clone()).collect();
     assert!(views.iter().any(|view| view.term > term && view.leader.is_some()), "{views:?}");
     cluster.stop().await;
 }
@@ -298,7 +364,10 @@ async fn minority_has_no_quorum_and_commits_nothing() {
     timeout(TIMEOUT, view.wait_for(|view| !view.quorum)).await.unwrap().unwrap();
     assert!(!node.is_leader_with_quorum());
     let error = node.propose(apply(0, 1), Duration::from_millis(500)).await.unwrap_err();
-    assert!(matches!(error, ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }), "{error}");
+    assert!(
+        matches!(error, ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }),
+        "{error}"
+    );
     cluster.stop().await;
 }
 
@@ -339,8 +408,16 @@ async fn lagging_node_catches_up_by_snapshot() {
     }
     // Once the missing entries are purged everywhere, only a snapshot can help.
     for member in cluster.running() {
-        let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.purged.is_some_and(|id| id.index > has);
-        member.node().openraft().wait(Some(TIMEOUT)).metrics(purged, "entries are purged").await.unwrap();
+        let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| {
+            metrics.purged.is_some_and(|id| id.index > has)
+        };
+        member
+            .node()
+            .openraft()
+            .wait(Some(TIMEOUT))
+            .metrics(purged, "entries are purged")
+            .await
+            .unwrap();
     }
     let live = cluster.live.clone();
     cluster.members[2].try_start(&live).await.unwrap();

@@ -1,9 +1,15 @@
 //! Tests of renewal with a real Raft and disk, including partial failures.
 
 use super::*;
-use crate::{members::{InitSettings, MemberSettings, NodeIdentity, init}, raft::{MembershipObserver, MembershipObserverError}};
-use lvs_model::{Fingerprint, Role, TimingProfile, state::{Command, SecurityChange}, LeaseMembership};
+use crate::{
+    members::{InitSettings, MemberSettings, NodeIdentity, init},
+    raft::{MembershipObserver, MembershipObserverError},
+};
 use lvs_base::io::scratch::Scratch;
+use lvs_model::{
+    Fingerprint, LeaseMembership, Role, TimingProfile,
+    state::{Command, SecurityChange},
+};
 use std::{collections::BTreeSet, net::SocketAddr};
 use tokio::time::timeout;
 
@@ -33,7 +39,10 @@ impl Director {
     /// `before` modifies the data directory before the task starts.
     async fn start(before: impl FnOnce(&std::path::Path)) -> Self {
         let dir = Scratch::new();
-        let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+        let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))
+            .unwrap()
+            .local_addr()
+            .unwrap();
         let config = config(dir.path(), free, "");
         let settings = InitSettings {
             level: lvs_model::Level::MAX,
@@ -49,9 +58,17 @@ impl Director {
         before(dir.path());
         let credentials = load(&config).unwrap();
         let identity = NodeIdentity::load(dir.path()).unwrap().unwrap();
-        let settings = MemberSettings { data_dir: dir.path().to_owned(), identity, addr: free, credentials: credentials.clone() };
+        let settings = MemberSettings {
+            data_dir: dir.path().to_owned(),
+            identity,
+            addr: free,
+            credentials: credentials.clone(),
+        };
         let live = watch::channel(BTreeSet::new()).1;
-        let member = ClusterMember::start(settings, Arc::new(NoGuard), live, CancellationToken::new()).await.unwrap();
+        let member =
+            ClusterMember::start(settings, Arc::new(NoGuard), live, CancellationToken::new())
+                .await
+                .unwrap();
         let (inventory_tx, inventory) = watch::channel(KeyInventory::default());
         let (errors_tx, errors) = watch::channel(Vec::new());
         let renewal = Renewal {
@@ -72,14 +89,23 @@ impl Director {
         self.member.raft().propose(Command::Security(change), TIMEOUT).await.unwrap();
     }
 
-    async fn wait_for_inventory(&mut self, what: impl FnMut(&KeyInventory) -> bool) -> KeyInventory {
-        let reported = timeout(TIMEOUT, self.inventory.wait_for(what)).await.map(|reported| reported.unwrap().clone());
-        reported.unwrap_or_else(|_| panic!("{:?} {:?}", self.inventory.borrow(), self.errors.borrow()))
+    async fn wait_for_inventory(
+        &mut self,
+        what: impl FnMut(&KeyInventory) -> bool,
+    ) -> KeyInventory {
+        let reported = timeout(TIMEOUT, self.inventory.wait_for(what))
+            .await
+            .map(|reported| reported.unwrap().clone());
+        reported
+            .unwrap_or_else(|_| panic!("{:?} {:?}", self.inventory.borrow(), self.errors.borrow()))
     }
 }
 
 fn config(dir: &std::path::Path, addr: SocketAddr, more: &str) -> Arc<AgentConfig> {
-    let text = format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"{addr}\"\ndata_dir = \"{}\"\n{more}", dir.display());
+    let text = format!(
+        "node = \"d1\"\nroles = [\"director\"]\naddress = \"{addr}\"\ndata_dir = \"{}\"\n{more}",
+        dir.display()
+    );
     Arc::new(AgentConfig::parse("agent.toml", &text, "d1").unwrap())
 }
 
@@ -93,23 +119,39 @@ async fn rotation_repairs_a_damaged_ca_key() {
     let mut director = Director::start(|dir| std::fs::write(ca_key(dir), "rubbish").unwrap()).await;
     let reported = director.wait_for_inventory(|inventory| inventory.issuer.is_some()).await;
     let old = reported.issuer.unwrap();
-    assert_eq!((reported.authorities, reported.signs, reported.keys.len()), ([old].into(), BTreeSet::new(), 1));
+    assert_eq!(
+        (reported.authorities, reported.signs, reported.keys.len()),
+        ([old].into(), BTreeSet::new(), 1)
+    );
     let mut errors = director.errors.clone();
-    let lasting = timeout(TIMEOUT, errors.wait_for(|errors| !errors.is_empty())).await.unwrap().unwrap().clone();
+    let lasting = timeout(TIMEOUT, errors.wait_for(|errors| !errors.is_empty()))
+        .await
+        .unwrap()
+        .unwrap()
+        .clone();
     assert!(lasting[0].contains("lvs-agent ca rotate"), "{lasting:?}");
 
     let new = Authority::generate(director.member.raft().cluster_id(), BootClock.unix_now());
     files::save_authority(director.dir.path(), &new).unwrap();
     let fingerprint: Fingerprint = new.fingerprint();
-    director.commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() }).await;
+    director
+        .commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() })
+        .await;
     let reported = director.wait_for_inventory(|inventory| inventory.authorities.len() == 2).await;
-    assert_eq!((reported.issuer, reported.signs), (Some(old), [fingerprint].into()), "it can sign with the new one");
+    assert_eq!(
+        (reported.issuer, reported.signs),
+        (Some(old), [fingerprint].into()),
+        "it can sign with the new one"
+    );
     director.commit(SecurityChange::AuthorityPromoted(fingerprint)).await;
     director.wait_for_inventory(|inventory| inventory.issuer == Some(fingerprint)).await;
     director.commit(SecurityChange::AuthorityDropped(old)).await;
     director.wait_for_inventory(|inventory| inventory.authorities == [fingerprint].into()).await;
     timeout(TIMEOUT, errors.wait_for(Vec::is_empty)).await.unwrap().unwrap();
-    assert!(ca_key(director.dir.path()).to_string_lossy().contains(&fingerprint.to_string()), "the damaged one is gone");
+    assert!(
+        ca_key(director.dir.path()).to_string_lossy().contains(&fingerprint.to_string()),
+        "the damaged one is gone"
+    );
     director.stop.cancel();
     director.member.raft().shutdown().await;
 }
@@ -121,8 +163,14 @@ async fn adopted_ca_stays_trusted_until_in_state() {
         let (key, mut trusted) = (files::node_key(dir).unwrap(), files::trusted(dir).unwrap());
         let (name, roles) = ("d1".parse().unwrap(), Roles::new([Role::Director]).unwrap());
         let cluster_id = NodeIdentity::load(dir).unwrap().unwrap().cluster_id;
-        let subject = authority::NodeSubject { cluster_id: &cluster_id, name: &name, id: lvs_model::NodeId(1), roles: &roles };
-        let leaf = new.sign_node(&authority::request(&key), &subject, BootClock.unix_now()).unwrap();
+        let subject = authority::NodeSubject {
+            cluster_id: &cluster_id,
+            name: &name,
+            id: lvs_model::NodeId(1),
+            roles: &roles,
+        };
+        let leaf =
+            new.sign_node(&authority::request(&key), &subject, BootClock.unix_now()).unwrap();
         files::save_adopted_authorities(dir, &[new.certificate().to_vec()]).unwrap();
         files::save_certificate(dir, &[leaf.der, new.certificate().to_vec()]).unwrap();
         trusted.truncate(1);
@@ -130,14 +178,17 @@ async fn adopted_ca_stays_trusted_until_in_state() {
     })
     .await;
     let fingerprint = new.fingerprint();
-    let reported = director.wait_for_inventory(|inventory| inventory.authorities.contains(&fingerprint)).await;
+    let reported =
+        director.wait_for_inventory(|inventory| inventory.authorities.contains(&fingerprint)).await;
     assert_eq!(
         (reported.issuer, reported.authorities.len()),
         (Some(fingerprint), 2),
         "it must not sign for itself with the old CA key"
     );
     assert_eq!(files::trusted(&director.config.data_dir).unwrap().len(), 2);
-    director.commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() }).await;
+    director
+        .commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() })
+        .await;
     let dir = director.dir.path().to_owned();
     let caught_up = async {
         while !files::adopted_authorities(&dir).unwrap().is_empty() {
@@ -157,29 +208,54 @@ fn mismatched_tls_files_are_reported() {
         std::fs::write(dir.path().join(name), &*text).unwrap();
     };
     let key = lvs_transport::node_key::NodeKey::generate();
-    let (ours, theirs) = (Authority::generate("c", BootClock.unix_now()), Authority::generate("c", BootClock.unix_now()));
+    let (ours, theirs) = (
+        Authority::generate("c", BootClock.unix_now()),
+        Authority::generate("c", BootClock.unix_now()),
+    );
     let put = |ca: &Authority, name: &str| {
         let (name, roles) = (name.parse().unwrap(), Roles::new([Role::Director]).unwrap());
-        let subject = authority::NodeSubject { cluster_id: "c", name: &name, id: lvs_model::NodeId(1), roles: &roles };
+        let subject = authority::NodeSubject {
+            cluster_id: "c",
+            name: &name,
+            id: lvs_model::NodeId(1),
+            roles: &roles,
+        };
         let leaf = ca.sign_node(&authority::request(&key), &subject, BootClock.unix_now()).unwrap();
         file("n.crt", files::pem::CERTIFICATE, &leaf.der);
     };
     file("n.key", files::pem::PRIVATE_KEY, key.pkcs8());
     file("ca.crt", files::pem::CERTIFICATE, ours.certificate());
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let tls = format!("[tls]\ncertificate = \"{}\"\nkey = \"{}\"\nca = \"{}\"\n", at("n.crt"), at("n.key"), at("ca.crt"));
+    let tls = format!(
+        "[tls]\ncertificate = \"{}\"\nkey = \"{}\"\nca = \"{}\"\n",
+        at("n.crt"),
+        at("n.key"),
+        at("ca.crt")
+    );
     let config = config(dir.path(), "192.0.2.1:7400".parse().unwrap(), &tls);
-    let read =
-        |roles: &[Role]| load_external(&config, config.tls.as_ref().unwrap(), Roles::new(roles.iter().copied()).as_ref()).map(|_| ());
+    let read = |roles: &[Role]| {
+        load_external(
+            &config,
+            config.tls.as_ref().unwrap(),
+            Roles::new(roles.iter().copied()).as_ref(),
+        )
+        .map(|_| ())
+    };
     put(&ours, "d1");
     assert_eq!(read(&[Role::Director]), Ok(()));
     let error = read(&[Role::Director, Role::RealServer]).unwrap_err();
     assert!(error.contains("n.crt") && error.contains("OU lvs-real-server"), "{error}");
     put(&ours, "d2");
     let error = read(&[]).unwrap_err();
-    assert!(error.contains("n.crt") && error.contains("CN d2") && error.contains("this node is d1"), "{error}");
+    assert!(
+        error.contains("n.crt") && error.contains("CN d2") && error.contains("this node is d1"),
+        "{error}"
+    );
     put(&theirs, "d1");
     let error = read(&[]).unwrap_err();
-    assert!(error.contains("n.crt was not issued by the CA in") && error.contains("ca.crt"), "{error}");
+    assert!(
+        error.contains("n.crt was not issued by the CA in") && error.contains("ca.crt"),
+        "{error}"
+    );
     assert!(load(&config).is_err(), "startup fails too");
 }

@@ -1,8 +1,15 @@
 //! Tests of message size limits and of decoding malformed input.
 
 use super::*;
-use crate::rpc::{RpcResponse, HelloRefusal, RpcRequest, Method, hello::{Hello, MAX_HELLO_BYTES, Accepted}, message::MAX_NON_MEMBER_REQUEST_BYTES};
-use lvs_model::{codec, Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, Role, Roles, TimingProfile, TokenId};
+use crate::rpc::{
+    HelloRefusal, Method, RpcRequest, RpcResponse,
+    hello::{Accepted, Hello, MAX_HELLO_BYTES},
+    message::MAX_NON_MEMBER_REQUEST_BYTES,
+};
+use lvs_model::{
+    Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, Role, Roles, TimingProfile, TokenId,
+    codec,
+};
 use lvs_transport::node_key::{NodeKey, Signature};
 use proptest::prelude::*;
 
@@ -45,13 +52,21 @@ fn accepted(nodes: u64) -> JoinAccepted {
 
 #[test]
 fn largest_request_and_response_fit() {
-    let request = codec::encode(&RpcRequest::encode(&signed()).unwrap(), MAX_NON_MEMBER_REQUEST_BYTES).unwrap();
+    let request =
+        codec::encode(&RpcRequest::encode(&signed()).unwrap(), MAX_NON_MEMBER_REQUEST_BYTES)
+            .unwrap();
     let frame = codec::decode::<RpcRequest>(&request, MAX_NON_MEMBER_REQUEST_BYTES).unwrap();
     assert!(frame.decode::<SignedJoin>().is_ok_and(|read| read.verify().is_ok()));
-    let RpcResponse::Success(bytes) = RpcResponse::encode::<SignedJoin>(&Ok(accepted(1000))) else { panic!("the response is too long") };
-    let read: Result<JoinAccepted, JoinRefusal> = codec::decode(&bytes, Method::Join.response_limit()).unwrap();
+    let RpcResponse::Success(bytes) = RpcResponse::encode::<SignedJoin>(&Ok(accepted(1000))) else {
+        panic!("the response is too long")
+    };
+    let read: Result<JoinAccepted, JoinRefusal> =
+        codec::decode(&bytes, Method::Join.response_limit()).unwrap();
     assert_eq!(read.unwrap(), accepted(1000));
-    let refusal = Accepted::Refused(HelloRefusal::IdentityMismatch { says: NodeId(u64::MAX), certificate: "x".repeat(100) });
+    let refusal = Accepted::Refused(HelloRefusal::IdentityMismatch {
+        says: NodeId(u64::MAX),
+        certificate: "x".repeat(100),
+    });
     assert!(codec::encode(&refusal, MAX_HELLO_BYTES).is_ok());
 }
 

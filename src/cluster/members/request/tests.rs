@@ -1,7 +1,10 @@
 //! Tests of the join error messages.
 
 use super::*;
-use lvs_model::{TimingProfile, state::{SecurityRefusal, fixture::name}};
+use lvs_model::{
+    TimingProfile,
+    state::{SecurityRefusal, fixture::name},
+};
 
 #[test]
 fn every_refusal_names_a_next_step() {
@@ -29,19 +32,29 @@ fn every_refusal_names_a_next_step() {
         JoinRefusal::TooOften { wait_s: 3 },
         JoinRefusal::NoQuorum(text()),
         JoinRefusal::Refused(CommandRefusal::AddressTaken { addr: text(), owner: name("r1") }),
-        JoinRefusal::Refused(CommandRefusal::OtherFamily { address: addr.ip(), other: addr.ip(), owner: name("r1") }),
+        JoinRefusal::Refused(CommandRefusal::OtherFamily {
+            address: addr.ip(),
+            other: addr.ip(),
+            owner: name("r1"),
+        }),
         JoinRefusal::Refused(CommandRefusal::VipIsNode { address: addr.ip(), node: name("r1") }),
         JoinRefusal::Refused(CommandRefusal::Barred(name("r1"))),
         JoinRefusal::Refused(CommandRefusal::OnlyDirector(name("d1"))),
         JoinRefusal::Refused(CommandRefusal::Replaces { name: name("d1"), has: text() }),
         JoinRefusal::Refused(SecurityRefusal::NoSuchToken(token).into()),
         JoinRefusal::Refused(SecurityRefusal::TokenExpired(token).into()),
-        JoinRefusal::Refused(SecurityRefusal::TokenRoles { id: token, allowed: text(), asked: text() }.into()),
+        JoinRefusal::Refused(
+            SecurityRefusal::TokenRoles { id: token, allowed: text(), asked: text() }.into(),
+        ),
     ];
     for refusal in refusals {
         let message = refusal.to_string();
-        let verbs = ["run", "set", "make", "give", "stop", "wait", "copy", "install", "remove", "have"];
+        let verbs =
+            ["run", "set", "make", "give", "stop", "wait", "copy", "install", "remove", "have"];
         let next = message.split_once([':', ';']).map_or("", |(_, next)| next);
-        assert!(next.split([' ', ',']).any(|word| verbs.contains(&word)), "{refusal:?} says: {message}");
+        assert!(
+            next.split([' ', ',']).any(|word| verbs.contains(&word)),
+            "{refusal:?} says: {message}"
+        );
     }
 }

@@ -8,11 +8,19 @@ pub(crate) mod migration;
 
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;
+use crate::raft::{
+    message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES},
+    record::{self, BadRecord},
+    types::{Entry, LogId, Vote},
+    wire::{Wire, Wired},
+};
 use lvs_base::io::durable::{ignore_not_found, sync_parent};
-use lvs_model::{codec::CodecError, Level};
-use crate::raft::{message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES}, record::{self, BadRecord}, types::{Entry, LogId, Vote}, wire::{Wire, Wired}};
+use lvs_model::{Level, codec::CodecError};
 use openraft::entry::RaftEntry;
-use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, backends::FileBackend};
+use redb::{
+    Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition,
+    backends::FileBackend,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
@@ -121,9 +129,19 @@ impl Disk {
     }
 
     /// Atomically replaces the log at `path`. The old one remains as `kept`.
-    pub fn replace(path: &Path, kept: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
-        let linked = ignore_not_found(fs::remove_file(kept)).and_then(|()| ignore_not_found(fs::hard_link(path, kept)));
-        linked.map_err(|source| StoreError::Io { path: path.to_owned(), doing: "replace", source })?;
+    pub fn replace(
+        path: &Path,
+        kept: &Path,
+        stamp: &LogOwner,
+        content: &[DiskChange],
+    ) -> Result<(), StoreError> {
+        let linked = ignore_not_found(fs::remove_file(kept))
+            .and_then(|()| ignore_not_found(fs::hard_link(path, kept)));
+        linked.map_err(|source| StoreError::Io {
+            path: path.to_owned(),
+            doing: "replace",
+            source,
+        })?;
         Self::build(path, stamp, content)
     }
 
@@ -135,7 +153,10 @@ impl Disk {
         let file = create_private(&unfinished).map_err(io("create"))?;
         let backend = FileBackend::new(file).map_err(|e| failed(e.into()))?;
         let mut builder = redb::Builder::new();
-        let database = builder.set_cache_size(CACHE_BYTES).create_with_backend(backend).map_err(|e| failed(e.into()))?;
+        let database = builder
+            .set_cache_size(CACHE_BYTES)
+            .create_with_backend(backend)
+            .map_err(|e| failed(e.into()))?;
         let disk = Self { database, path: path.to_owned(), owner: stamp.clone() };
         disk.initialise(stamp).map_err(failed)?;
         if !content.is_empty() {
@@ -169,21 +190,24 @@ impl Disk {
     pub fn open(path: &Path, expected: &LogOwner) -> Result<(Self, Contents), StoreError> {
         let length = match fs::metadata(path) {
             Ok(metadata) => metadata.len(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(StoreError::Missing { path: path.to_owned() }),
-            Err(source) => return Err(StoreError::Io { path: path.to_owned(), doing: "open", source }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(StoreError::Missing { path: path.to_owned() });
+            }
+            Err(source) => {
+                return Err(StoreError::Io { path: path.to_owned(), doing: "open", source });
+            }
         };
         if length == 0 {
             return Err(damaged(path, "it is empty"));
         }
         // The log contains the gossip keys.
-        fs::set_permissions(path, fs::Permissions::from_mode(OWNER_ONLY_MODE)).map_err(|source| StoreError::Io {
-            path: path.to_owned(),
-            doing: "open",
-            source,
-        })?;
-        let disk = Self { database: open_database(path)?, path: path.to_owned(), owner: expected.clone() };
+        fs::set_permissions(path, fs::Permissions::from_mode(OWNER_ONLY_MODE))
+            .map_err(|source| StoreError::Io { path: path.to_owned(), doing: "open", source })?;
+        let disk =
+            Self { database: open_database(path)?, path: path.to_owned(), owner: expected.clone() };
         let read = catch_unwind(AssertUnwindSafe(|| disk.read(expected)));
-        let contents = read.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
+        let contents =
+            read.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
         contents.verify().map_err(|what| damaged(path, what))?;
         Ok((disk, contents))
     }
@@ -192,8 +216,9 @@ impl Disk {
         let failed = |error: redb::Error| store_error(&self.path, "read", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;
         let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
-        let stamp: LogOwner =
-            self.value(&small, "stamp", MAX_SMALL_BYTES)?.ok_or_else(|| damaged(&self.path, "it has no owner stamp"))?;
+        let stamp: LogOwner = self
+            .value(&small, "stamp", MAX_SMALL_BYTES)?
+            .ok_or_else(|| damaged(&self.path, "it has no owner stamp"))?;
         let mut contents = Contents {
             level: self.check_stamp(&stamp, expected)?,
             vote: self.small(&small, "vote")?,
@@ -206,7 +231,8 @@ impl Disk {
         for row in log.iter().map_err(|e| failed(e.into()))? {
             let (index, sealed) = row.map_err(|e| failed(e.into()))?;
             let (index, sealed) = (index.value(), sealed.value());
-            let Wired(entry) = record::open(&entry_key(index), sealed, MAX_ENTRY_BYTES).map_err(|e| self.corrupt_record(e))?;
+            let Wired(entry) = record::open(&entry_key(index), sealed, MAX_ENTRY_BYTES)
+                .map_err(|e| self.corrupt_record(e))?;
             contents.entries.insert(index, (entry, sealed.len()));
         }
         Ok(contents)
@@ -214,7 +240,11 @@ impl Disk {
 
     fn check_stamp(&self, found: &LogOwner, expected: &LogOwner) -> Result<Level, StoreError> {
         let Some(level) = found.level() else {
-            return Err(StoreError::Format { path: self.path.clone(), found: found.format, known: format_at(Level::MAX) });
+            return Err(StoreError::Format {
+                path: self.path.clone(),
+                found: found.format,
+                known: format_at(Level::MAX),
+            });
         };
         if *found != expected.at(level) {
             let (found, expected) = (found.describe(), expected.describe());
@@ -238,7 +268,10 @@ impl Disk {
         limit: usize,
     ) -> Result<Option<T>, StoreError> {
         let sealed = table.get(key).map_err(|e| store_error(&self.path, "read", e.into()))?;
-        sealed.map(|sealed| record::open(key, sealed.value(), limit)).transpose().map_err(|e| self.corrupt_record(e))
+        sealed
+            .map(|sealed| record::open(key, sealed.value(), limit))
+            .transpose()
+            .map_err(|e| self.corrupt_record(e))
     }
 
     fn corrupt_record(&self, error: BadRecord) -> StoreError {
@@ -251,7 +284,9 @@ impl Disk {
     /// The file's content is unknown after an error, so the caller must stop writing.
     pub fn write(&self, changes: &[DiskChange]) -> Result<(), StoreError> {
         let written = catch_unwind(AssertUnwindSafe(|| self.try_write(changes)));
-        let written = written.unwrap_or_else(|_| Err(redb::Error::Corrupted("redb panicked while writing".to_owned())));
+        let written = written.unwrap_or_else(|_| {
+            Err(redb::Error::Corrupted("redb panicked while writing".to_owned()))
+        });
         written.map_err(|error| store_error(&self.path, "write", error))
     }
 
@@ -263,17 +298,27 @@ impl Disk {
             let mut log = transaction.open_table(LOG)?;
             for change in changes {
                 match change {
-                    DiskChange::Append { index, sealed } => drop(log.insert(index, sealed.as_slice())?),
+                    DiskChange::Append { index, sealed } => {
+                        drop(log.insert(index, sealed.as_slice())?)
+                    }
                     DiskChange::TruncateFrom(first) => log.retain_in(*first.., |_, _| false)?,
                     DiskChange::Purge(last) => {
                         log.retain_in(..=last.index, |_, _| false)?;
                         small.insert("purged", seal_small("purged", last)?.as_slice())?;
                     }
-                    DiskChange::Vote(vote) => drop(small.insert("vote", seal_small("vote", vote)?.as_slice())?),
-                    DiskChange::Committed(Some(id)) => drop(small.insert("committed", seal_small("committed", id)?.as_slice())?),
+                    DiskChange::Vote(vote) => {
+                        drop(small.insert("vote", seal_small("vote", vote)?.as_slice())?)
+                    }
+                    DiskChange::Committed(Some(id)) => {
+                        drop(small.insert("committed", seal_small("committed", id)?.as_slice())?)
+                    }
                     DiskChange::Committed(None) => drop(small.remove("committed")?),
-                    DiskChange::Snapshot(sealed) => drop(small.insert("snapshot", sealed.as_slice())?),
-                    DiskChange::Level(level) => drop(small.insert("stamp", seal_stamp(&self.owner.at(*level))?.as_slice())?),
+                    DiskChange::Snapshot(sealed) => {
+                        drop(small.insert("snapshot", sealed.as_slice())?)
+                    }
+                    DiskChange::Level(level) => drop(
+                        small.insert("stamp", seal_stamp(&self.owner.at(*level))?.as_slice())?,
+                    ),
                 }
             }
         }
@@ -320,11 +365,13 @@ pub fn seal_snapshot(snapshot: &StoredSnapshot) -> Result<Vec<u8>, CodecError> {
 }
 
 fn seal_small<T: Wire>(key: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
-    record::seal(key, &value.to_wire(), MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
+    record::seal(key, &value.to_wire(), MAX_SMALL_BYTES)
+        .map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
 fn seal_stamp(stamp: &LogOwner) -> Result<Vec<u8>, redb::Error> {
-    record::seal("stamp", stamp, MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
+    record::seal("stamp", stamp, MAX_SMALL_BYTES)
+        .map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
 fn entry_key(index: u64) -> String {
@@ -336,7 +383,9 @@ fn open_database(path: &Path) -> Result<Database, StoreError> {
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
     match catch_unwind(AssertUnwindSafe(|| builder.open(path))) {
         Ok(Ok(database)) => Ok(database),
-        Ok(Err(DatabaseError::DatabaseAlreadyOpen)) => Err(StoreError::InUse { path: path.to_owned() }),
+        Ok(Err(DatabaseError::DatabaseAlreadyOpen)) => {
+            Err(StoreError::InUse { path: path.to_owned() })
+        }
         Ok(Err(error)) => Err(store_error(path, "open", error.into())),
         Err(_) => Err(damaged(path, "redb panicked while opening it")),
     }

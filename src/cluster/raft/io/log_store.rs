@@ -5,9 +5,14 @@ use super::{
     store_error::StoreError,
     writer::{DurabilitySender, LogCommand, LogWriter, QUEUE},
 };
+use crate::raft::{
+    effective_membership::StoredMemberships,
+    membership_observer::MembershipObserver,
+    message::APPEND_BYTES,
+    types::{Entry, LogId, StoredMembership, TypeConfig, Vote, level_of},
+};
+use lvs_model::{Level, packed};
 use lvs_transport::io::files::RAFT_LOG as FILE;
-use lvs_model::{packed, Level};
-use crate::raft::{effective_membership::StoredMemberships, membership_observer::MembershipObserver, message::APPEND_BYTES, types::{Entry, LogId, StoredMembership, TypeConfig, Vote, level_of}};
 use openraft::{
     OptionalSend,
     entry::RaftEntry,
@@ -100,9 +105,16 @@ impl LogStore {
             recheck_due: None,
         };
         let (ready, is_ready) = oneshot::channel();
-        writer.spawn(ready).map_err(|source| StoreError::Io { path: path.clone(), doing: "write", source })?;
+        writer.spawn(ready).map_err(|source| StoreError::Io {
+            path: path.clone(),
+            doing: "write",
+            source,
+        })?;
         let stopped = || StoreError::Stopped { path: path.clone() };
-        is_ready.await.map_err(|_| stopped())?.map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
+        is_ready
+            .await
+            .map_err(|_| stopped())?
+            .map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
         let Contents { level, vote, committed, purged, snapshot, entries } = contents;
         let memory = Arc::new(Mutex::new(LogInMemory { level, vote, committed, purged, entries }));
         Ok((Self { memory, commands, failure, slow_commits, path: Arc::new(path) }, snapshot))
@@ -131,9 +143,11 @@ impl LogStore {
     /// True if a log that contains `id` must lack an entry that this node knows to be committed.
     pub fn contradicts_committed(&self, id: &LogId) -> bool {
         let memory = self.memory();
-        memory.committed.max(memory.purged).is_some_and(|committed| match id.index <= committed.index {
-            true => !memory.has(id),
-            false => *id < committed,
+        memory.committed.max(memory.purged).is_some_and(|committed| {
+            match id.index <= committed.index {
+                true => !memory.has(id),
+                false => *id < committed,
+            }
         })
     }
 
@@ -153,7 +167,8 @@ impl LogStore {
 
     /// Stores a snapshot, unless the stored one is newer.
     pub async fn save_snapshot(&self, snapshot: &StoredSnapshot) -> io::Result<()> {
-        let sealed = seal_snapshot(snapshot).map_err(|error| self.too_long("a snapshot", &error))?;
+        let sealed =
+            seal_snapshot(snapshot).map_err(|error| self.too_long("a snapshot", &error))?;
         let (end, membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
         self.raise_level(packed::level_of(&snapshot.data)).await?;
         self.send_and_wait(|done| LogCommand::Snapshot { end, membership, sealed, done }).await
@@ -164,7 +179,10 @@ impl LogStore {
         self.send_and_wait(LogCommand::Close).await
     }
 
-    async fn send_and_wait(&self, command: impl FnOnce(DurabilitySender) -> LogCommand) -> io::Result<()> {
+    async fn send_and_wait(
+        &self,
+        command: impl FnOnce(DurabilitySender) -> LogCommand,
+    ) -> io::Result<()> {
         let (done, reply) = oneshot::channel();
         self.commands.send(command(done)).await.map_err(|_| self.stopped())?;
         reply.await.map_err(|_| self.stopped())?.map_err(io::Error::other)
@@ -175,7 +193,10 @@ impl LogStore {
     }
 
     fn too_long(&self, what: &str, error: &lvs_model::codec::CodecError) -> io::Error {
-        io::Error::other(StoreError::TooLong { path: self.path.as_ref().clone(), what: format!("{what}: {error}") })
+        io::Error::other(StoreError::TooLong {
+            path: self.path.as_ref().clone(),
+            what: format!("{what}: {error}"),
+        })
     }
 
     fn memory(&self) -> MutexGuard<'_, LogInMemory> {
@@ -208,7 +229,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.memory().entries.range(range).map(|(_, (entry, _))| entry.clone()).collect())
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
         let memory = self.memory();
         let mut total = 0;
         let fits = |bytes: usize| {
@@ -272,9 +297,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             held.push((index, (entry, record.len())));
             sealed.push((index, record));
         }
-        self.raise_level(held.iter().map(|(_, (entry, _))| level_of(entry)).max().unwrap_or_default()).await?;
+        self.raise_level(
+            held.iter().map(|(_, (entry, _))| level_of(entry)).max().unwrap_or_default(),
+        )
+        .await?;
         self.memory().entries.extend(held);
-        self.commands.send(LogCommand::Append { sealed, memberships, done }).await.map_err(|_| self.stopped())
+        self.commands
+            .send(LogCommand::Append { sealed, memberships, done })
+            .await
+            .map_err(|_| self.stopped())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {

@@ -1,16 +1,26 @@
 //! openraft's network implementation, on top of the RPC pool.
 
+use crate::{
+    raft::{
+        higher_term::HigherTermLimiter,
+        message::{RaftRequest, RaftResponse},
+        quorum_flag::QuorumFlag,
+        recipients::Recipients,
+        timing::RaftTiming,
+        types::{RaftMember, TypeConfig, Vote, level_of},
+    },
+    rpc::{CallError, Directory, Peers},
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_model::{packed, NodeId};
-use crate::{rpc::{CallError, Directory, Peers}, raft::{quorum_flag::QuorumFlag, higher_term::HigherTermLimiter, message::{RaftResponse, RaftRequest}, recipients::Recipients, timing::RaftTiming, types::{RaftMember, TypeConfig, Vote, level_of}}};
+use lvs_model::{NodeId, packed};
 use openraft::{
     OptionalSend,
     alias::SnapshotOf,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use std::{
@@ -36,8 +46,20 @@ pub struct RaftNetwork {
 }
 
 impl RaftNetwork {
-    pub fn new(peers: Peers, directory: Option<Directory>, timing: RaftTiming, recipients: Recipients) -> Self {
-        Self { peers, directory, timing, recipients, quorum_flag: QuorumFlag::default(), higher_terms: Arc::default() }
+    pub fn new(
+        peers: Peers,
+        directory: Option<Directory>,
+        timing: RaftTiming,
+        recipients: Recipients,
+    ) -> Self {
+        Self {
+            peers,
+            directory,
+            timing,
+            recipients,
+            quorum_flag: QuorumFlag::default(),
+            higher_terms: Arc::default(),
+        }
     }
 
     /// The quorum flag that its messages carry.
@@ -76,12 +98,19 @@ impl RaftNetworkFactory<TypeConfig> for RaftNetwork {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &RaftMember) -> RaftClient {
-        RaftClient { recipients: Some(self.recipients.clone()), ..self.new_client(target, node).await }
+        RaftClient {
+            recipients: Some(self.recipients.clone()),
+            ..self.new_client(target, node).await
+        }
     }
 }
 
 impl RaftClient {
-    async fn call(&self, request: RaftRequest, within: Duration) -> Result<RaftResponse, Unreachable<TypeConfig>> {
+    async fn call(
+        &self,
+        request: RaftRequest,
+        within: Duration,
+    ) -> Result<RaftResponse, Unreachable<TypeConfig>> {
         // openraft keeps this client when the node's address in the membership changes.
         let addr = self.peers.address_of(self.to).unwrap_or(self.addr);
         match self.peers.call(Some(self.to), addr, &request, within).await {
@@ -92,7 +121,11 @@ impl RaftClient {
     }
 
     /// Filters a higher vote in a response: always accepted from a voter, rate limited from others.
-    fn filter_higher_vote(&self, theirs: Vote, ours: &Vote) -> Result<Vote, Unreachable<TypeConfig>> {
+    fn filter_higher_vote(
+        &self,
+        theirs: Vote,
+        ours: &Vote,
+    ) -> Result<Vote, Unreachable<TypeConfig>> {
         // After a disk restore, the higher vote may be this node's own. openraft would not step
         // down for that.
         let is_own = theirs.leader_id.node_id == ours.leader_id.node_id;
@@ -103,14 +136,23 @@ impl RaftClient {
         let mut higher_terms = self.higher_terms.lock().expect("the lock is not poisoned");
         let believed = higher_terms.accept(&theirs, ours, BootClock.now());
         tracing::warn!(node = %self.to, term = theirs.leader_id.term, believed = believed.is_some(), "a non-voter responded with a higher term");
-        believed.ok_or_else(|| Unreachable::from_string(format!("{} is not a voter and responded with a higher term", self.to)))
+        believed.ok_or_else(|| {
+            Unreachable::from_string(format!(
+                "{} is not a voter and responded with a higher term",
+                self.to
+            ))
+        })
     }
 
     fn unexpected(&self) -> Unreachable<TypeConfig> {
         Unreachable::from_string(format!("{} sent the wrong kind of response", self.addr))
     }
 
-    async fn request_vote(&self, request: RaftRequest, option: &RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
+    async fn request_vote(
+        &self,
+        request: RaftRequest,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, Failed> {
         match self.call(request, option.hard_ttl()).await? {
             RaftResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected().into()),
@@ -135,7 +177,10 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         let within = option.hard_ttl().max(self.append_timeout);
         let ours = request.vote;
         self.peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
-        match self.call(RaftRequest::Append { request, is_backed: self.quorum_flag.get() }, within).await? {
+        match self
+            .call(RaftRequest::Append { request, is_backed: self.quorum_flag.get() }, within)
+            .await?
+        {
             RaftResponse::Append(AppendEntriesResponse::HigherVote(theirs)) => {
                 Ok(AppendEntriesResponse::HigherVote(self.filter_higher_vote(theirs, &ours)?))
             }
@@ -144,7 +189,11 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         }
     }
 
-    async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, Failed> {
         self.request_vote(RaftRequest::Vote(request), &option).await
     }
 
@@ -165,7 +214,8 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let is_backed = self.quorum_flag.get();
         self.peers.require_level(packed::level_of(&snapshot.snapshot));
-        let request = RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
+        let request =
+            RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             // Cancel-safe: dropping a call drops its connection.
             answer = self.call(request, option.hard_ttl()) => match answer.map_err(StreamingError::Unreachable)? {

@@ -2,10 +2,21 @@
 //! installs snapshots.
 
 use super::{disk::StoredSnapshot, log_store::LogStore};
-use lvs_base::clock::thread_cpu_us;
-use lvs_model::{codec::{self, CodecError}, packed, Event, NodeId, state::{EventBaseline, ClusterState, Command}};
-use crate::{rpc::PublishedState, raft::{message::MAX_SNAPSHOT_BYTES, types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig}}};
+use crate::{
+    raft::{
+        message::MAX_SNAPSHOT_BYTES,
+        types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
+    },
+    rpc::PublishedState,
+};
 use futures_util::{Stream, TryStreamExt};
+use lvs_base::clock::thread_cpu_us;
+use lvs_model::{
+    Event, NodeId,
+    codec::{self, CodecError},
+    packed,
+    state::{ClusterState, Command, EventBaseline},
+};
 use openraft::{
     EntryPayload, OptionalSend,
     alias::SnapshotOf,
@@ -41,10 +52,13 @@ pub fn encode(state: &ClusterState) -> Result<Vec<u8>, CodecError> {
 
 /// Decodes a snapshot of any supported level.
 pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
-    let (version, state): (u16, ClusterState) = packed::unpack(data, MAX_SNAPSHOT_BYTES).map_err(io::Error::other)?;
+    let (version, state): (u16, ClusterState) =
+        packed::unpack(data, MAX_SNAPSHOT_BYTES).map_err(io::Error::other)?;
     let level = packed::level_of(data);
     if version != level.format(VERSION) || state.level != level {
-        return Err(io::Error::other(format!("the snapshot has version {version}, which does not match level {level}")));
+        return Err(io::Error::other(format!(
+            "the snapshot has version {version}, which does not match level {level}"
+        )));
     }
     Ok(state)
 }
@@ -115,7 +129,9 @@ impl Snapshots {
     async fn save(&self, snapshot: StoredSnapshot) -> io::Result<()> {
         self.log.save_snapshot(&snapshot).await?;
         let mut newest = self.newest.lock().expect("the lock is not poisoned");
-        let older = newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id);
+        let older = newest
+            .as_ref()
+            .is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id);
         if older {
             *newest = Some(snapshot);
         }
@@ -126,7 +142,10 @@ impl Snapshots {
 impl StateMachine {
     /// Starts with an empty state. openraft then installs the stored snapshot and applies the
     /// committed entries.
-    pub fn new(log: LogStore, stored: Option<StoredSnapshot>) -> (Self, watch::Receiver<PublishedState>) {
+    pub fn new(
+        log: LogStore,
+        stored: Option<StoredSnapshot>,
+    ) -> (Self, watch::Receiver<PublishedState>) {
         let (publish, published) = watch::channel(PublishedState::default());
         let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
@@ -169,7 +188,11 @@ impl StateMachine {
     }
 
     /// Applies an entry and appends its events to `events`.
-    fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> Result<AppliedEntry, CodecError> {
+    fn apply_entry(
+        &mut self,
+        entry: Entry,
+        events: &mut Vec<Event>,
+    ) -> Result<AppliedEntry, CodecError> {
         let id = entry.log_id();
         self.applied = Some(id);
         let before = self.state.revision;
@@ -179,7 +202,10 @@ impl StateMachine {
                 let change = packed.command()?;
                 if matches!(
                     change,
-                    Command::Apply { .. } | Command::Edit { .. } | Command::Maintenance { .. } | Command::NodeMaintenance { .. }
+                    Command::Apply { .. }
+                        | Command::Edit { .. }
+                        | Command::Maintenance { .. }
+                        | Command::NodeMaintenance { .. }
                 ) {
                     self.last_change = Some(id);
                 }
@@ -234,7 +260,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(chunk) = chunks.try_next().await.map_err(|error| error.1)? {
             let (mut results, mut events) = (Vec::with_capacity(chunk.len()), Vec::new());
             for (entry, responder) in chunk {
-                results.push((self.apply_entry(entry, &mut events).map_err(io::Error::other)?, responder));
+                results.push((
+                    self.apply_entry(entry, &mut events).map_err(io::Error::other)?,
+                    responder,
+                ));
             }
             // Publish before responding and before sending events, so that the kernel is updated
             // first.
@@ -253,10 +282,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> StateSnapshotBuilder {
-        StateSnapshotBuilder { meta: self.meta(), state: self.state.clone(), snapshots: self.snapshots.clone() }
+        StateSnapshotBuilder {
+            meta: self.meta(),
+            state: self.state.clone(),
+            snapshots: self.snapshots.clone(),
+        }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        data: Vec<u8>,
+    ) -> Result<(), io::Error> {
         let state = decode(&data)?;
         self.snapshots.save(StoredSnapshot { meta: meta.clone(), data }).await?;
         (self.applied, self.last_change) = (meta.last_log_id, None);
@@ -266,7 +303,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Vec<u8>>>, io::Error> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, Vec<u8>>>, io::Error> {
         let newest = self.snapshots.newest.lock().expect("the lock is not poisoned").clone();
         Ok(newest.map(|snapshot| Snapshot { meta: snapshot.meta, snapshot: snapshot.data }))
     }

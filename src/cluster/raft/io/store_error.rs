@@ -10,21 +10,12 @@ use std::{
 pub enum StoreError {
     /// The node has an identity but no log.
     #[error("the Raft log {} is missing, though this node is a member of a cluster; {}", path.display(), RejoinHint(path))]
-    Missing {
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     #[error("the Raft log {} is damaged: {what}; {}", path.display(), RejoinHint(path))]
-    Damaged {
-        path: PathBuf,
-        what: String,
-    },
+    Damaged { path: PathBuf, what: String },
     /// The log belongs to another node or cluster.
     #[error("the Raft log {} belongs to {found}, but this node is {expected}; {}", path.display(), RejoinHint(path))]
-    Foreign {
-        path: PathBuf,
-        found: String,
-        expected: String,
-    },
+    Foreign { path: PathBuf, found: String, expected: String },
     /// Written by a version with an unknown format.
     #[error("the Raft log {} has format {found}, but this version of lvs-agent reads up to {known}: install the version that wrote it", path.display())]
     Format {
@@ -38,18 +29,11 @@ pub enum StoreError {
         "the Raft log {} cannot be converted and is unchanged: {why}; install the version that wrote it, save the configuration with `lvs-agent export`, and apply it to a new cluster",
         path.display()
     )]
-    Unconvertible {
-        path: PathBuf,
-        why: String,
-    },
+    Unconvertible { path: PathBuf, why: String },
     #[error("the Raft log {} is in use by another process: check whether an agent is already running", path.display())]
-    InUse {
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     #[error("a Raft log already exists at {}: move the data directory away first, or start the agent that it belongs to", path.display())]
-    Exists {
-        path: PathBuf,
-    },
+    Exists { path: PathBuf },
     #[error("cannot {doing} the Raft log {}{}", path.display(), hint(source))]
     Io {
         path: PathBuf,
@@ -60,21 +44,13 @@ pub enum StoreError {
     },
     /// An entry or snapshot exceeds the size limit.
     #[error("the Raft log {} cannot store {what}", path.display())]
-    TooLong {
-        path: PathBuf,
-        what: String,
-    },
+    TooLong { path: PathBuf, what: String },
     /// The guard did not acknowledge a membership.
     #[error("the Raft log {} has stopped accepting writes: {why}", path.display())]
-    GuardUnavailable {
-        path: PathBuf,
-        why: String,
-    },
+    GuardUnavailable { path: PathBuf, why: String },
     /// An earlier write failed, so the file's content is unknown.
     #[error("the Raft log {} has stopped accepting writes after an earlier failure", path.display())]
-    Stopped {
-        path: PathBuf,
-    },
+    Stopped { path: PathBuf },
 }
 
 /// Instructions for rejoining after the log or the identity file is lost. Holds that file's path.
@@ -82,7 +58,8 @@ pub(crate) struct RejoinHint<'a>(pub(crate) &'a Path);
 
 impl fmt::Display for RejoinHint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [log, identity] = [files::RAFT_LOG, files::IDENTITY].map(|file| self.0.with_file_name(file));
+        let [log, identity] =
+            [files::RAFT_LOG, files::IDENTITY].map(|file| self.0.with_file_name(file));
         write!(
             f,
             "stop the agent, move {} and {} away, start the agent, and run `lvs-agent join SEED`: no token is needed while its key and certificate remain",

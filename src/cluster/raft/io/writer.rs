@@ -5,13 +5,13 @@ use super::{
     disk::{Disk, DiskChange},
     store_error::StoreError,
 };
-use lvs_model::Level;
 use crate::raft::{
     effective_membership::StoredMemberships,
     membership_observer::MembershipObserver,
     slow_disk::SlowDisk,
     types::{LogId, StoredMembership, TypeConfig, Vote, lease_membership},
 };
+use lvs_model::Level;
 use openraft::storage::IOFlushed;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
@@ -69,7 +69,9 @@ pub enum LogCommand {
 impl LogCommand {
     fn bytes(&self) -> usize {
         match self {
-            LogCommand::Append { sealed, .. } => sealed.iter().map(|(_, record)| record.len()).sum(),
+            LogCommand::Append { sealed, .. } => {
+                sealed.iter().map(|(_, record)| record.len()).sum()
+            }
             LogCommand::Snapshot { sealed, .. } => sealed.len(),
             LogCommand::Vote(..)
             | LogCommand::Level(_)
@@ -85,8 +87,13 @@ impl LogCommand {
     fn ends_batch(&self) -> bool {
         match self {
             LogCommand::Append { memberships, .. } => !memberships.is_empty(),
-            LogCommand::TruncateFrom(..) | LogCommand::Snapshot { .. } | LogCommand::Close(_) => true,
-            LogCommand::Vote(..) | LogCommand::Level(_) | LogCommand::Committed(_) | LogCommand::Purge(..) => false,
+            LogCommand::TruncateFrom(..) | LogCommand::Snapshot { .. } | LogCommand::Close(_) => {
+                true
+            }
+            LogCommand::Vote(..)
+            | LogCommand::Level(_)
+            | LogCommand::Committed(_)
+            | LogCommand::Purge(..) => false,
         }
     }
 }
@@ -99,7 +106,9 @@ enum WriteReply {
 impl WriteReply {
     fn send(self, result: &Result<(), Arc<StoreError>>) {
         match self {
-            WriteReply::Flushed(done) => done.io_completed(result.clone().map_err(std::io::Error::other)),
+            WriteReply::Flushed(done) => {
+                done.io_completed(result.clone().map_err(std::io::Error::other))
+            }
             // The caller may have been cancelled, which does not affect the log.
             WriteReply::Stored(done) => drop(done.send(result.clone())),
         }
@@ -135,7 +144,9 @@ impl LogWriter {
     pub fn spawn(self, ready: DurabilitySender) -> std::io::Result<std::thread::JoinHandle<()>> {
         // A separate runtime, so that commits block nothing else.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || runtime.block_on(self.run(ready)))
+        std::thread::Builder::new()
+            .name("raft-log".to_owned())
+            .spawn(move || runtime.block_on(self.run(ready)))
     }
 
     async fn run(mut self, ready: DurabilitySender) {
@@ -182,20 +193,30 @@ impl LogWriter {
         Some(batch)
     }
 
-    fn prepare(&mut self, batch: Vec<LogCommand>) -> (Vec<DiskChange>, Vec<WriteReply>, Option<DurabilitySender>) {
+    fn prepare(
+        &mut self,
+        batch: Vec<LogCommand>,
+    ) -> (Vec<DiskChange>, Vec<WriteReply>, Option<DurabilitySender>) {
         let mut changes = Vec::new();
         let mut replies = Vec::new();
         let mut close = None;
         for command in batch {
             match command {
                 LogCommand::Append { sealed, memberships, done } => {
-                    memberships.into_iter().for_each(|(index, membership)| self.memberships.append(index, membership));
-                    changes.extend(sealed.into_iter().map(|(index, sealed)| DiskChange::Append { index, sealed }));
+                    memberships
+                        .into_iter()
+                        .for_each(|(index, membership)| self.memberships.append(index, membership));
+                    changes.extend(
+                        sealed
+                            .into_iter()
+                            .map(|(index, sealed)| DiskChange::Append { index, sealed }),
+                    );
                     replies.push(WriteReply::Flushed(done));
                 }
                 LogCommand::Vote(vote, done) => {
                     changes.extend(self.slow_disk.vote_to_store(vote).map(DiskChange::Vote));
-                    self.recheck_due = self.slow_disk.needs_recheck().then(|| Instant::now() + RECHECK);
+                    self.recheck_due =
+                        self.slow_disk.needs_recheck().then(|| Instant::now() + RECHECK);
                     replies.push(WriteReply::Stored(done));
                 }
                 LogCommand::Committed(id) => {
@@ -229,7 +250,12 @@ impl LogWriter {
 
     /// Updates the guard before writing, so that it knows every membership that is reported as
     /// stored (see docs/internals/lease.md).
-    async fn store(&mut self, mut changes: Vec<DiskChange>, closing: bool, measure: bool) -> Result<(), Arc<StoreError>> {
+    async fn store(
+        &mut self,
+        mut changes: Vec<DiskChange>,
+        closing: bool,
+        measure: bool,
+    ) -> Result<(), Arc<StoreError>> {
         if self.failure.borrow().is_some() {
             (self.committed_due, self.recheck_due) = (None, None);
             return Err(Arc::new(StoreError::Stopped { path: self.path.clone() }));
@@ -238,7 +264,9 @@ impl LogWriter {
         if rechecks {
             changes.extend(self.slow_disk.release().map(DiskChange::Vote));
         }
-        let is_due = self.committed_due.is_some_and(|due| closing || !changes.is_empty() || Instant::now() >= due);
+        let is_due = self
+            .committed_due
+            .is_some_and(|due| closing || !changes.is_empty() || Instant::now() >= due);
         if is_due || rechecks {
             self.committed_due = None;
             changes.push(DiskChange::Committed(self.committed));
@@ -275,7 +303,9 @@ impl LogWriter {
     async fn report_membership(&mut self) -> Result<(), StoreError> {
         let Some(membership) = self.memberships.unreported() else { return Ok(()) };
         let deadline = self.guard_timeout;
-        let reply = timeout(deadline, self.membership_observer.effective(lease_membership(&membership))).await;
+        let reply =
+            timeout(deadline, self.membership_observer.effective(lease_membership(&membership)))
+                .await;
         let unavailable = |why| StoreError::GuardUnavailable { path: self.path.clone(), why };
         match reply {
             Ok(Ok(())) => {

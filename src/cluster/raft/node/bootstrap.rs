@@ -1,11 +1,32 @@
 //! Writes the first log of a new cluster, with this node as the only voter.
 
 use super::start::open_raft;
+use crate::{
+    raft::{
+        io::{
+            disk::{Disk, LogOwner},
+            log_store::LogStore,
+            raft_client::RaftNetwork,
+            state_machine::StateMachine,
+            store_error::StoreError,
+        },
+        membership_observer::NoGuard,
+        packed_command::PackedCommand,
+        recipients::Recipients,
+        timing::RaftTiming,
+        types::RaftMember,
+    },
+    rpc::Peers,
+};
 use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{
+    NodeId, NodeName, TimingProfile,
+    state::{Command, Origin},
+};
 use lvs_transport::io::files::RAFT_LOG as FILE;
-use lvs_model::{NodeId, NodeName, TimingProfile, state::{Command, Origin}};
-use crate::{rpc::Peers, raft::{io::{disk::{Disk, LogOwner}, log_store::LogStore, raft_client::RaftNetwork, state_machine::StateMachine, store_error::StoreError}, membership_observer::NoGuard, packed_command::PackedCommand, recipients::Recipients, timing::RaftTiming, types::RaftMember}};
-use std::{collections::BTreeMap, fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration,
+};
 use tokio::time::timeout;
 
 /// Generous: a single voter commits within milliseconds on a healthy disk.
@@ -53,17 +74,24 @@ async fn write(founder: &Founder<'_>, entries: Vec<Command>) -> Result<(), Boots
     let (machine, _published) = StateMachine::new(log.clone(), snapshot);
     let timing = RaftTiming::for_profile(timing);
     let network = RaftNetwork::new(Peers::disabled(), None, timing, Recipients::default());
-    let raft = open_raft(cluster_id, me, timing, network, log.clone(), machine).await.map_err(BootstrapError::Raft)?;
+    let raft = open_raft(cluster_id, me, timing, network, log.clone(), machine)
+        .await
+        .map_err(BootstrapError::Raft)?;
     let node = RaftMember { name: name.clone(), addr };
     raft.initialize(BTreeMap::from([(me.0, node)])).await.map_err(|error| failed(&error))?;
-    raft.wait(Some(TIMEOUT)).current_leader(me.0, "the only voter leads").await.map_err(|error| failed(&error))?;
+    raft.wait(Some(TIMEOUT))
+        .current_leader(me.0, "the only voter leads")
+        .await
+        .map_err(|error| failed(&error))?;
     for change in entries {
         let packed = PackedCommand::pack(&change).map_err(|error| failed(&error))?;
         let packed = packed.with_origin(Origin::new(name, BootClock.unix_now()));
         let response = raft.client_write(packed).await.map_err(|error| failed(&error))?;
         let id = response.data.result.map_err(|error| failed(&error))?;
         if id.is_some_and(|id| id != me) {
-            return Err(BootstrapError::Raft("the first node was assigned an unexpected ID".to_owned()));
+            return Err(BootstrapError::Raft(
+                "the first node was assigned an unexpected ID".to_owned(),
+            ));
         }
     }
     let _ = raft.shutdown().await;

@@ -50,8 +50,11 @@ impl LeaderContact {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::{
+        quorum_flag::has_quorum,
+        timing::{LEARNER_HEARTBEAT_DIVISOR, RaftTiming},
+    };
     use lvs_model::TimingProfile;
-    use crate::raft::{quorum_flag::has_quorum, timing::{LEARNER_HEARTBEAT_DIVISOR, RaftTiming}};
     use std::ops::Range;
 
     fn ms(duration: Duration) -> u64 {
@@ -72,7 +75,8 @@ mod tests {
                 let silence = now - acknowledged;
                 let is_recent = silence <= ms(timing.contact_timeout(true));
                 let is_backed = has_quorum(is_recent, Duration::from_millis(now), timing);
-                let is_for_all = beats.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR) || is_backed != was_backed;
+                let is_for_all =
+                    beats.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR) || is_backed != was_backed;
                 let is_sent = silence < lease || (silence - lease) / turn % 2 == 1;
                 if is_sent && (votes || is_for_all) {
                     contact = Some(Contact { at, had_quorum: is_backed });
@@ -82,7 +86,8 @@ mod tests {
                 }
                 (beats, was_backed) = (beats + 1, is_backed);
             }
-            let has_majority = contact.is_some_and(|contact| contact.has_majority(timing.contact_timeout(votes), at));
+            let has_majority = contact
+                .is_some_and(|contact| contact.has_majority(timing.contact_timeout(votes), at));
             if changes.last().is_none_or(|(_, last)| *last != has_majority) {
                 changes.push((now, has_majority));
             }
@@ -92,10 +97,13 @@ mod tests {
 
     #[test]
     fn quorum_loss_is_reported_without_flapping() {
-        for timing in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan].map(RaftTiming::for_profile) {
+        for timing in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan]
+            .map(RaftTiming::for_profile)
+        {
             let (turn, beat) = (2 * ms(timing.election_max), ms(timing.heartbeat));
-            for (votes, sevenths) in
-                [true, false].into_iter().flat_map(|votes| [18, 22, 31, 45].map(|sevenths| (votes, sevenths)))
+            for (votes, sevenths) in [true, false]
+                .into_iter()
+                .flat_map(|votes| [18, 22, 31, 45].map(|sevenths| (votes, sevenths)))
             {
                 let gone = 5 * turn..5 * turn + sevenths * turn / 7;
                 let found = changes(timing, votes, gone.clone());
@@ -103,9 +111,15 @@ mod tests {
                     panic!("{timing:?} {votes} {gone:?}: {found:?}")
                 };
                 let longest = ms(timing.election_max + timing.contact_timeout(votes));
-                assert!(gone.contains(&lost) && lost <= gone.start + longest + 1, "{timing:?} {votes} {gone:?}: {found:?}");
+                assert!(
+                    gone.contains(&lost) && lost <= gone.start + longest + 1,
+                    "{timing:?} {votes} {gone:?}: {found:?}"
+                );
                 // The leader may have just entered a silent phase.
-                assert!((gone.end..=gone.end + turn + 3 * beat).contains(&back), "{timing:?} {votes} {gone:?}: {found:?}");
+                assert!(
+                    (gone.end..=gone.end + turn + 3 * beat).contains(&back),
+                    "{timing:?} {votes} {gone:?}: {found:?}"
+                );
             }
         }
     }

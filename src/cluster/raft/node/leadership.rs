@@ -1,8 +1,11 @@
 //! Decides whether the current leader has a quorum, and which voter should succeed it.
 
 use super::leader_contact::LeaderContact;
+use crate::raft::{
+    timing::RaftTiming,
+    types::{StoredMembership, TypeConfig},
+};
 use lvs_model::{NodeId, state::ClusterState};
-use crate::raft::{timing::RaftTiming, types::{StoredMembership, TypeConfig}};
 use openraft::{RaftMetrics, ServerState};
 use std::time::Duration;
 
@@ -16,14 +19,20 @@ pub fn is_sole_voter(metrics: &Metrics) -> bool {
 /// Time since a majority acknowledged this leader. Always zero for a sole voter.
 pub fn quorum_age(metrics: &Metrics) -> Option<Duration> {
     use openraft::Instant;
-    if is_sole_voter(metrics) { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|acked| acked.elapsed()) }
+    if is_sole_voter(metrics) {
+        Some(Duration::ZERO)
+    } else {
+        metrics.last_quorum_acked.map(|acked| acked.elapsed())
+    }
 }
 
 /// The best successor: a voter that is still a member, with the most complete log.
 pub fn successor(metrics: &Metrics, state: &ClusterState) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
     let others = metrics.membership_config.membership().voter_ids().filter(|id| *id != metrics.id);
-    others.max_by_key(|id| (state.node_by_id(NodeId(*id)).is_some(), replication.get(id).cloned().flatten()))
+    others.max_by_key(|id| {
+        (state.node_by_id(NodeId(*id)).is_some(), replication.get(id).cloned().flatten())
+    })
 }
 
 /// Uses the time of the last contact, because openraft stays in `Leader` state long after losing
@@ -35,7 +44,9 @@ pub fn has_quorum(metrics: &Metrics, contact: &LeaderContact, timing: RaftTiming
     let recent = contact_timeout(metrics, timing);
     match metrics.state {
         ServerState::Leader => quorum_age(metrics).is_some_and(|age| age <= recent),
-        ServerState::Follower | ServerState::Learner => follows(metrics) && contact.has_majority(recent),
+        ServerState::Follower | ServerState::Learner => {
+            follows(metrics) && contact.has_majority(recent)
+        }
         ServerState::Candidate | ServerState::Shutdown => false,
     }
 }

@@ -56,7 +56,9 @@ impl RaftNode {
         match timeout_at(until, settled).await {
             Ok(true) => Ok(()),
             Ok(false) => self.wait_removal_committed(until).await,
-            Err(_) => Err(ProposeError::Unknown { why: "it is no longer a member, but is still a voter".to_owned() }),
+            Err(_) => Err(ProposeError::Unknown {
+                why: "it is no longer a member, but is still a voter".to_owned(),
+            }),
         }
     }
 
@@ -72,7 +74,9 @@ impl RaftNode {
                 && metrics.committed_membership_config.membership().voter_ids().any(|id| id == me)
         } {
             if !matches!(timeout_at(until, metrics.changed()).await, Ok(Ok(()))) {
-                return Err(ProposeError::Unknown { why: "its removal is not committed yet".to_owned() });
+                return Err(ProposeError::Unknown {
+                    why: "its removal is not committed yet".to_owned(),
+                });
             }
         }
         Ok(())

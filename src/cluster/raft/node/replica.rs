@@ -1,9 +1,22 @@
 //! Compares this node's replica with other members', and fetches theirs.
 
 use super::RaftNode;
+use crate::{
+    raft::{
+        io::{
+            disk::{LogOwner, StoredSnapshot},
+            state_machine::{self, AppliedState},
+            store_error::StoreError,
+        },
+        message::{FetchState, RaftRequest, StateResponse},
+        replacement::{RECOVERY_TERMS, Replacement},
+        sender_trust::is_director,
+        types::LogId,
+    },
+    rpc::CallError,
+};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_model::{NodeId, state::ClusterState};
-use crate::{rpc::CallError, raft::{io::{disk::{LogOwner, StoredSnapshot}, state_machine::{self, AppliedState}, store_error::StoreError}, message::{FetchState, RaftRequest, StateResponse}, replacement::{RECOVERY_TERMS, Replacement}, types::LogId, sender_trust::is_director}};
 use openraft::async_runtime::WatchReceiver;
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking};
@@ -56,13 +69,19 @@ impl RaftNode {
                 let entries = request.entries.iter().map(|entry| entry.log_id);
                 (request.vote, request.prev_log_id.into_iter().chain(entries).collect(), *is_backed)
             }
-            RaftRequest::Snapshot { vote, meta, is_backed, .. } => (*vote, meta.last_log_id.into_iter().collect(), *is_backed),
-            RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => return false,
+            RaftRequest::Snapshot { vote, meta, is_backed, .. } => {
+                (*vote, meta.last_log_id.into_iter().collect(), *is_backed)
+            }
+            RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => {
+                return false;
+            }
         };
         // A deposed leader's log may differ legitimately; openraft rejects it with the higher vote.
-        let conflicts = Some(vote) >= self.log().vote() && ids.iter().any(|id| self.log().contradicts_committed(id));
+        let conflicts = Some(vote) >= self.log().vote()
+            && ids.iter().any(|id| self.log().contradicts_committed(id));
         if conflicts && is_backed {
-            *self.inner.conflict.lock().expect("the lock is not poisoned") = Some((request.claimed_sender(), BootClock.now()));
+            *self.inner.conflict.lock().expect("the lock is not poisoned") =
+                Some((request.claimed_sender(), BootClock.now()));
         }
         conflicts
     }
@@ -79,37 +98,69 @@ impl RaftNode {
         addr: SocketAddr,
         within: Duration,
     ) -> Result<Option<NewerReplica>, CallError> {
-        let request = FetchState { snapshot: false, entry: self.inner.applied.borrow().last_change };
+        let request =
+            FetchState { snapshot: false, entry: self.inner.applied.borrow().last_change };
         let (response, certificate) = self.peers().call_at(id, addr, &request, within).await?;
-        let is_director = self.directory().status(&certificate, response.node).is_ok_and(|status| is_director(&status, &certificate));
-        let is_ahead = !response.lacks_entry && response.applied.is_some_and(|applied| !self.log().has(&applied));
+        let is_director = self
+            .directory()
+            .status(&certificate, response.node)
+            .is_ok_and(|status| is_director(&status, &certificate));
+        let is_ahead = !response.lacks_entry
+            && response.applied.is_some_and(|applied| !self.log().has(&applied));
         let own_term = self.log().vote().map_or(0, |vote| vote.leader_id.term);
         let is_recovered = response.term >= own_term.saturating_add(RECOVERY_TERMS);
-        Ok((is_director && is_ahead).then_some(NewerReplica { id: response.node, addr, revision: response.revision, is_recovered }))
+        Ok((is_director && is_ahead).then_some(NewerReplica {
+            id: response.node,
+            addr,
+            revision: response.revision,
+            is_recovered,
+        }))
     }
 
     /// Fetches a member's applied state. The error is a one-line message.
     pub async fn fetch_state(&self, id: NodeId, addr: SocketAddr) -> Result<FetchedState, String> {
-        let called = self.peers().call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_TIMEOUT).await;
+        let called = self
+            .peers()
+            .call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_TIMEOUT)
+            .await;
         let (response, _) = called.map_err(|error| error.to_string())?;
         let snapshot = response.snapshot.ok_or("it sent no state")?;
         let index = snapshot.meta.last_log_id.ok_or("it has no state yet")?.index;
-        let state = state_machine::decode(&snapshot.data).map_err(|error| error.to_string())?.deduplicated();
+        let state = state_machine::decode(&snapshot.data)
+            .map_err(|error| error.to_string())?
+            .deduplicated();
         if state.cluster_id != self.cluster_id() {
             return Err("its state belongs to another cluster".to_owned());
         }
-        Ok(FetchedState { index, state, replacement: Replacement { snapshot, term: response.term } })
+        Ok(FetchedState {
+            index,
+            state,
+            replacement: Replacement { snapshot, term: response.term },
+        })
     }
 
-    pub(in crate::raft) async fn handle_fetch_state(&self, request: FetchState) -> Result<StateResponse, String> {
+    pub(in crate::raft) async fn handle_fetch_state(
+        &self,
+        request: FetchState,
+    ) -> Result<StateResponse, String> {
         let applied = self.inner.applied.borrow().clone();
         let term = self.raft().metrics().borrow_watched().current_term;
         let (meta, revision) = (applied.meta.clone(), applied.state.revision);
         let lacks_entry = request.entry.is_some_and(|entry| !self.log().has(&entry));
-        let mut response = StateResponse { lacks_entry, node: self.id(), term, applied: meta.last_log_id, revision, snapshot: None };
+        let mut response = StateResponse {
+            lacks_entry,
+            node: self.id(),
+            term,
+            applied: meta.last_log_id,
+            revision,
+            snapshot: None,
+        };
         if request.snapshot {
-            let encoded = spawn_blocking(move || applied.encode()).await.map_err(|error| error.to_string())?;
-            response.snapshot = Some(StoredSnapshot { meta, data: encoded.map_err(|error| error.to_string())? });
+            let encoded = spawn_blocking(move || applied.encode())
+                .await
+                .map_err(|error| error.to_string())?;
+            response.snapshot =
+                Some(StoredSnapshot { meta, data: encoded.map_err(|error| error.to_string())? });
         }
         Ok(response)
     }
@@ -118,7 +169,15 @@ impl RaftNode {
     ///
     /// # Errors
     /// As [`Replacement::install`].
-    pub fn replace_log(&self, data_dir: &Path, replacement: &Replacement) -> Result<(), StoreError> {
-        replacement.install_keeping(self.log().vote(), data_dir, &LogOwner::new(self.cluster_id(), self.id().0))
+    pub fn replace_log(
+        &self,
+        data_dir: &Path,
+        replacement: &Replacement,
+    ) -> Result<(), StoreError> {
+        replacement.install_keeping(
+            self.log().vote(),
+            data_dir,
+            &LogOwner::new(self.cluster_id(), self.id().0),
+        )
     }
 }

@@ -42,7 +42,10 @@ impl RaftNode {
         let metrics = self.inner.raft.metrics();
         let (leads, successor) = {
             let metrics = metrics.borrow_watched();
-            (metrics.state == ServerState::Leader, leadership::successor(&metrics, &self.state().borrow()))
+            (
+                metrics.state == ServerState::Leader,
+                leadership::successor(&metrics, &self.state().borrow()),
+            )
         };
         let Some(successor) = successor.filter(|_| leads) else { return };
         tracing::info!(node = %NodeId(successor), "transferring raft leadership");
@@ -91,6 +94,10 @@ impl RaftNode {
             let sets = metrics.membership_config.membership().get_joint_config();
             sets.len() == 1 && sets[0].len() == count
         };
-        self.raft().wait(Some(within)).metrics(settled, "the expected number of voters").await.unwrap();
+        self.raft()
+            .wait(Some(within))
+            .metrics(settled, "the expected number of voters")
+            .await
+            .unwrap();
     }
 }

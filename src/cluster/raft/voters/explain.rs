@@ -15,12 +15,21 @@ pub fn reasons(input: &MembershipInput) -> BTreeMap<NodeName, String> {
     let voters: BTreeSet<NodeId> = input.members.voters.iter().flatten().copied().collect();
     let plan = wanted_move(input, &voters, true).unwrap_or_default();
     let why = |node: &NodeRecord| {
-        if voters.contains(&node.id) { describe_voter(input, &voters, node, &plan) } else { describe_learner(input, &voters, node, &plan) }
+        if voters.contains(&node.id) {
+            describe_voter(input, &voters, node, &plan)
+        } else {
+            describe_learner(input, &voters, node, &plan)
+        }
     };
     input.nodes.values().map(|node| (node.name.clone(), why(node))).collect()
 }
 
-fn describe_voter(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+fn describe_voter(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+    node: &NodeRecord,
+    plan: &Move,
+) -> String {
     let Some(unreachable) = unreachable_for(input, node) else {
         return format!("votes: {}", voter_reason(input, voters, node, plan));
     };
@@ -50,7 +59,8 @@ enum Fate {
 fn fate_when_dead(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord) -> Fate {
     let mut unreachable_for: BTreeMap<NodeName, Duration> = input.unreachable_for.clone();
     unreachable_for.insert(node.name.clone(), DEAD_AFTER);
-    let then = wanted_move(&MembershipInput { unreachable_for: &unreachable_for, ..*input }, voters, true);
+    let then =
+        wanted_move(&MembershipInput { unreachable_for: &unreachable_for, ..*input }, voters, true);
     match then.filter(|plan| plan.demote.contains(&node.id)) {
         None => Fate::Stays,
         Some(plan) if plan.promote.is_empty() => Fate::Dropped,
@@ -58,7 +68,12 @@ fn fate_when_dead(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Nod
     }
 }
 
-fn voter_reason(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+fn voter_reason(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+    node: &NodeRecord,
+    plan: &Move,
+) -> String {
     let role = role(node);
     if plan.demote.contains(&node.id) {
         return match plan.promote.first().and_then(|id| record(input, *id)) {
@@ -73,7 +88,8 @@ fn voter_reason(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeR
         let others = voters.iter().filter(|id| **id != node.id).filter_map(|id| record(input, *id));
         !others.into_iter().any(|other| other.zone == node.zone)
     });
-    let idle = |other: &NodeRecord| precedence(other) > precedence(node) && !voters.contains(&other.id);
+    let idle =
+        |other: &NodeRecord| precedence(other) > precedence(node) && !voters.contains(&other.id);
     match (alone_in_zone, input.nodes.values().any(idle)) {
         (Some(zone), _) => format!("{role}, zone {zone} has no other voter"),
         (None, false) => format!("{role}, there are not enough directors"),
@@ -81,10 +97,16 @@ fn voter_reason(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeR
     }
 }
 
-fn describe_learner(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
+fn describe_learner(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+    node: &NodeRecord,
+    plan: &Move,
+) -> String {
     let why = if let Some(unreachable) = unreachable_for(input, node) {
         format!("unreachable for {}", format_duration(unreachable))
-    } else if !input.members.addresses.contains_key(&node.id) || !input.caught_up.contains(&node.id) {
+    } else if !input.members.addresses.contains_key(&node.id) || !input.caught_up.contains(&node.id)
+    {
         "its log is not up to date yet".to_owned()
     } else if plan.promote.contains(&node.id) {
         return "does not vote yet: about to be promoted".to_owned();
@@ -109,7 +131,9 @@ fn enough_others(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Node
     }
     match (full, input.on_probation.contains(&node.name)) {
         (false, true) => format!("{others}, and it only recently came back"),
-        (true, _) if voters.len() + 1 == input.nodes.len() => format!("{others}, and one more would not tolerate more failures"),
+        (true, _) if voters.len() + 1 == input.nodes.len() => {
+            format!("{others}, and one more would not tolerate more failures")
+        }
         (true, _) | (false, false) => others,
     }
 }

@@ -4,12 +4,18 @@
 use super::{
     explain,
     liveness::Liveness,
-    next_change::{STABLE_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change},
+    next_change::{MembershipChange, MembershipInput, RaftMembers, STABLE_AFTER, next_change},
+};
+use crate::raft::{
+    node::{RaftNode, leadership},
+    timing::RaftTiming,
+    types::{LogId, RaftMember, TypeConfig},
 };
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_model::{NodeId, NodeName, NodeRecord};
-use crate::raft::{node::{RaftNode, leadership}, timing::RaftTiming, types::{LogId, RaftMember, TypeConfig}};
-use openraft::{ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver};
+use openraft::{
+    ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -72,7 +78,13 @@ impl Stability {
     fn poll_interval(&self, now: BootInstant) -> Duration {
         match self.leads {
             None => FOLLOWER_POLL_INTERVAL,
-            Some(_) if self.quiet_for(now).is_none_or(|quiet| quiet <= STABLE_AFTER + STABLE_POLL_INTERVAL) => POLL_INTERVAL,
+            Some(_)
+                if self
+                    .quiet_for(now)
+                    .is_none_or(|quiet| quiet <= STABLE_AFTER + STABLE_POLL_INTERVAL) =>
+            {
+                POLL_INTERVAL
+            }
             Some(_) => STABLE_POLL_INTERVAL,
         }
     }
@@ -87,7 +99,11 @@ fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
 }
 
 /// Manages the membership while this node leads, and always publishes the members' liveness.
-pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdown: CancellationToken) {
+pub async fn run(
+    node: RaftNode,
+    liveness: watch::Sender<Arc<Liveness>>,
+    shutdown: CancellationToken,
+) {
     let mut server = node.raft().server_metrics();
     let (mut state, mut live) = (node.state(), node.live());
     let mut stability = Stability::default();
@@ -192,7 +208,8 @@ impl RaftNode {
     pub fn voter_reasons(&self) -> BTreeMap<NodeName, String> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let now = BootClock.now();
-        let (state, live, current_liveness) = (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
+        let (state, live, current_liveness) =
+            (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
         let members = members(&metrics);
         // Only the leader knows the other nodes' log positions.
         let caught_up = match &metrics.replication {
@@ -231,7 +248,11 @@ fn own_term_committed(metrics: &RaftMetrics<TypeConfig>) -> bool {
 fn members(metrics: &RaftMetrics<TypeConfig>) -> RaftMembers {
     let membership = metrics.membership_config.membership();
     RaftMembers {
-        voters: membership.get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect()).collect(),
+        voters: membership
+            .get_joint_config()
+            .iter()
+            .map(|set| set.iter().copied().map(NodeId).collect())
+            .collect(),
         addresses: membership.nodes().map(|(id, node)| (NodeId(*id), node.addr)).collect(),
     }
 }
@@ -248,7 +269,8 @@ fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<Nod
     use openraft::Instant;
     let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
     let heartbeats = metrics.heartbeat.iter().flatten();
-    let recent = heartbeats.filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.contact_timeout(votes(id))));
+    let recent = heartbeats
+        .filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.contact_timeout(votes(id))));
     recent.map(|(id, _)| NodeId(*id)).collect()
 }
 
@@ -265,9 +287,16 @@ async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: M
     // Apply the change only under the leader and the membership for which it was planned.
     let preconditions = [
         Precondition::CommittedLeaderId { committed_leader_id: seen.vote.leader_id },
-        Precondition::LastMembershipLogId { last_membership_log_id: *seen.membership_config.log_id() },
+        Precondition::LastMembershipLogId {
+            last_membership_log_id: *seen.membership_config.log_id(),
+        },
     ];
-    match timeout(CHANGE_TIMEOUT, node.raft().change_membership_if(to_openraft(&change), KEEP_AS_LEARNER, preconditions)).await {
+    match timeout(
+        CHANGE_TIMEOUT,
+        node.raft().change_membership_if(to_openraft(&change), KEEP_AS_LEARNER, preconditions),
+    )
+    .await
+    {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => tracing::warn!(?change, %error, "membership change failed"),
         Err(_) => tracing::warn!(?change, "membership change was not committed in time"),
@@ -276,11 +305,15 @@ async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: M
 
 fn to_openraft(change: &MembershipChange) -> ChangeMembers<u64, RaftMember> {
     let one = |id: &NodeId| BTreeSet::from([id.0]);
-    let with = |record: &NodeRecord| BTreeMap::from([(record.id.0, RaftMember { name: record.name.clone(), addr: record.addr })]);
+    let with = |record: &NodeRecord| {
+        BTreeMap::from([(record.id.0, RaftMember { name: record.name.clone(), addr: record.addr })])
+    };
     match change {
         // An empty addition makes openraft move from the joint configuration to the new set.
         MembershipChange::Complete => ChangeMembers::AddVoterIds(BTreeSet::new()),
-        MembershipChange::RemoveVoter(id) | MembershipChange::Demote(id) => ChangeMembers::RemoveVoters(one(id)),
+        MembershipChange::RemoveVoter(id) | MembershipChange::Demote(id) => {
+            ChangeMembers::RemoveVoters(one(id))
+        }
         MembershipChange::Promote(id) => ChangeMembers::AddVoterIds(one(id)),
         MembershipChange::AddLearner(record) => ChangeMembers::AddNodes(with(record)),
         MembershipChange::SetAddress(record) => ChangeMembers::SetNodes(with(record)),

@@ -37,11 +37,19 @@ struct Period {
 impl Liveness {
     /// Records the currently reachable members and drops non-members. Returns true if anything
     /// changed.
-    pub fn update<'a>(&mut self, members: impl Iterator<Item = &'a NodeName>, live: &BTreeSet<NodeName>, now: BootInstant) -> bool {
+    pub fn update<'a>(
+        &mut self,
+        members: impl Iterator<Item = &'a NodeName>,
+        live: &BTreeSet<NodeName>,
+        now: BootInstant,
+    ) -> bool {
         let next: BTreeMap<NodeName, Period> = members
             .map(|name| {
                 let is_live = live.contains(name);
-                let period = self.nodes.get(name).map_or_else(|| Period::first(is_live, now), |period| period.next(is_live, now));
+                let period = self.nodes.get(name).map_or_else(
+                    || Period::first(is_live, now),
+                    |period| period.next(is_live, now),
+                );
                 (name.clone(), period)
             })
             .collect();
@@ -53,17 +61,26 @@ impl Liveness {
     /// The unreachable members, and for how long.
     pub fn unreachable_for(&self, now: BootInstant) -> BTreeMap<NodeName, Duration> {
         let unreachable = self.nodes.iter().filter(|(_, period)| !period.live);
-        unreachable.map(|(name, period)| (name.clone(), now.saturating_since(period.since))).collect()
+        unreachable
+            .map(|(name, period)| (name.clone(), now.saturating_since(period.since)))
+            .collect()
     }
 
     /// When a previously reachable member became unreachable.
     pub fn lost_at(&self, name: &NodeName) -> Option<BootInstant> {
-        self.nodes.get(name).filter(|period| period.was_reachable && !period.live).map(|period| period.since)
+        self.nodes
+            .get(name)
+            .filter(|period| period.was_reachable && !period.live)
+            .map(|period| period.since)
     }
 
     /// Members that recently returned from being dead, or failed again soon after.
     pub fn on_probation(&self, now: BootInstant) -> BTreeSet<NodeName> {
-        self.nodes.iter().filter(|(_, period)| period.is_on_probation(now)).map(|(name, _)| name.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, period)| period.is_on_probation(now))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 
@@ -78,9 +95,12 @@ impl Period {
             (true, true) if lasted >= RESET_AFTER => Self { deaths: 0, ..self },
             (true, true) | (false, false) => self,
             (true, false) => Self { live, since: now, ..self },
-            (false, true) if lasted >= DEAD_AFTER => {
-                Self { live, since: now, was_reachable: true, deaths: self.deaths.saturating_add(1) }
-            }
+            (false, true) if lasted >= DEAD_AFTER => Self {
+                live,
+                since: now,
+                was_reachable: true,
+                deaths: self.deaths.saturating_add(1),
+            },
             // A short outage does not count as a death.
             (false, true) => Self { live, since: now, was_reachable: true, ..self },
         }
@@ -118,10 +138,16 @@ mod tests {
         assert_eq!(liveness.unreachable_for(at(12)), BTreeMap::new());
         assert!(update(&mut liveness, false, 13));
         update(&mut liveness, false, 40);
-        assert_eq!(liveness.unreachable_for(at(43)), BTreeMap::from([(name(), Duration::from_secs(30))]));
+        assert_eq!(
+            liveness.unreachable_for(at(43)),
+            BTreeMap::from([(name(), Duration::from_secs(30))])
+        );
         let mut new_observer = Liveness::default();
         update(&mut new_observer, false, 43);
-        assert_eq!(new_observer.unreachable_for(at(44)), BTreeMap::from([(name(), Duration::from_secs(1))]));
+        assert_eq!(
+            new_observer.unreachable_for(at(44)),
+            BTreeMap::from([(name(), Duration::from_secs(1))])
+        );
         assert!(liveness.update(std::iter::empty(), &BTreeSet::new(), at(50)));
         assert_eq!(liveness.unreachable_for(at(50)), BTreeMap::new());
     }
@@ -150,7 +176,11 @@ mod tests {
         assert_eq!(liveness.on_probation(at(219)), BTreeSet::from([name()]));
         assert!(liveness.on_probation(at(220)).is_empty());
         update(&mut liveness, false, 300);
-        assert_eq!(liveness.on_probation(at(300)), BTreeSet::from([name()]), "it is unreachable again");
+        assert_eq!(
+            liveness.on_probation(at(300)),
+            BTreeSet::from([name()]),
+            "it is unreachable again"
+        );
         update(&mut liveness, true, 360);
         assert_eq!(liveness.on_probation(at(479)), BTreeSet::from([name()]));
         assert!(liveness.on_probation(at(480)).is_empty());

@@ -1,7 +1,9 @@
 //! Plans the next membership change. The goal is an odd number of up to five live voters, directors
 //! and witnesses first, spread over zones. Changes are made one at a time.
 
-use super::selection::{self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, voter_limit};
+use super::selection::{
+    self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, voter_limit,
+};
 use lvs_model::{NodeId, NodeName, NodeRecord, Role};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -90,12 +92,18 @@ pub fn next_change(input: &MembershipInput) -> Option<MembershipChange> {
         [_, _, ..] => Some(MembershipChange::Complete),
         [voters] => {
             let voters_may_change = input.quiet_for >= input.spacing;
-            voters_may_change.then(|| change_of_voters(input, voters)).flatten().or_else(|| change_of_learners(input, voters))
+            voters_may_change
+                .then(|| change_of_voters(input, voters))
+                .flatten()
+                .or_else(|| change_of_learners(input, voters))
         }
     }
 }
 
-fn change_of_voters(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
+fn change_of_voters(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+) -> Option<MembershipChange> {
     if voters.iter().any(|id| record(input, *id).is_none()) {
         return remove_departed(input, voters).or_else(|| promote_replacement(input, voters));
     }
@@ -108,7 +116,11 @@ fn change_of_voters(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Optio
 }
 
 /// The best move from `voters`, all of which must be members.
-pub(super) fn wanted_move(input: &MembershipInput, voters: &BTreeSet<NodeId>, is_stable: bool) -> Option<selection::Move> {
+pub(super) fn wanted_move(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+    is_stable: bool,
+) -> Option<selection::Move> {
     let (voting, others) = split_candidates(input, voters);
     let (voting, others): (Vec<_>, Vec<_>) = (voting.iter().collect(), others.iter().collect());
     selection::next_move(&voting, &others, is_stable)
@@ -120,16 +132,21 @@ pub(super) fn wanted_move(input: &MembershipInput, voters: &BTreeSet<NodeId>, is
 fn remove_departed(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
     let (staying, _) = split_candidates(input, voters);
     let able = staying.iter().filter(|voter| voter.usable).count();
-    let mut departed: Vec<NodeId> = voters.iter().copied().filter(|id| record(input, *id).is_none()).collect();
+    let mut departed: Vec<NodeId> =
+        voters.iter().copied().filter(|id| record(input, *id).is_none()).collect();
     departed.sort_by_key(|id| (still_participates(input, *id), *id == input.me));
     let waiting = departed.iter().filter(|id| still_participates(input, **id)).count();
     let rest = voters.len() - 1;
-    let can_go = |id: &NodeId| (able + waiting - usize::from(still_participates(input, *id))) * 2 > rest;
+    let can_go =
+        |id: &NodeId| (able + waiting - usize::from(still_participates(input, *id))) * 2 > rest;
     departed.into_iter().find(can_go).map(MembershipChange::RemoveVoter)
 }
 
 /// Promotes a member when the rest have no majority without the departed voters.
-fn promote_replacement(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
+fn promote_replacement(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+) -> Option<MembershipChange> {
     let (staying, others) = split_candidates(input, voters);
     let (staying, others): (Vec<_>, Vec<_>) = (staying.iter().collect(), others.iter().collect());
     // A departing leader still counts; other departed voters may not respond.
@@ -137,7 +154,10 @@ fn promote_replacement(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Op
     let able = staying.iter().filter(|voter| voter.usable).count() + me;
     let wanted = staying.len() < wanted_voters(input);
     let reachable = able * 2 > voters.len() && (able + 1) * 2 > voters.len() + 1;
-    (wanted && reachable).then(|| best_addition(&staying, &others)).flatten().map(MembershipChange::Promote)
+    (wanted && reachable)
+        .then(|| best_addition(&staying, &others))
+        .flatten()
+        .map(MembershipChange::Promote)
 }
 
 /// True if a departed voter still takes part in Raft.
@@ -146,26 +166,49 @@ fn still_participates(input: &MembershipInput, id: NodeId) -> bool {
 }
 
 /// Splits the members into voters and non-voters.
-fn split_candidates<'a>(input: &MembershipInput<'a>, voters: &BTreeSet<NodeId>) -> (Vec<VoterCandidate<'a>>, Vec<VoterCandidate<'a>>) {
+fn split_candidates<'a>(
+    input: &MembershipInput<'a>,
+    voters: &BTreeSet<NodeId>,
+) -> (Vec<VoterCandidate<'a>>, Vec<VoterCandidate<'a>>) {
     // Members stop gossiping with a leader that has left, so it must use Raft acknowledgements
     // instead.
     let lacks_gossip = record(input, input.me).is_none();
-    input.nodes.values().map(|record| candidate(input, record, lacks_gossip)).partition(|candidate| voters.contains(&candidate.id))
+    input
+        .nodes
+        .values()
+        .map(|record| candidate(input, record, lacks_gossip))
+        .partition(|candidate| voters.contains(&candidate.id))
 }
 
-fn candidate<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, lacks_gossip: bool) -> VoterCandidate<'a> {
+fn candidate<'a>(
+    input: &MembershipInput<'a>,
+    record: &'a NodeRecord,
+    lacks_gossip: bool,
+) -> VoterCandidate<'a> {
     let is_me = record.id == input.me;
-    let follows = input.members.addresses.contains_key(&record.id) && input.caught_up.contains(&record.id);
-    let is_reachable = if lacks_gossip { input.acking.contains(&record.id) } else { input.live.contains(&record.name) };
+    let follows =
+        input.members.addresses.contains_key(&record.id) && input.caught_up.contains(&record.id);
+    let is_reachable = if lacks_gossip {
+        input.acking.contains(&record.id)
+    } else {
+        input.live.contains(&record.name)
+    };
     // A director or witness regains its vote as soon as it returns, so a flapping one keeps it
     // longer.
-    let is_awaited = precedence(record) > Precedence::RealServer && input.on_probation.contains(&record.name);
+    let is_awaited =
+        precedence(record) > Precedence::RealServer && input.on_probation.contains(&record.name);
     VoterCandidate {
         id: record.id,
         is_me,
         precedence: precedence(record),
         zone: record.zone.as_ref().map_or(Zone::Own(record.id), Zone::Named),
-        present: is_me || lacks_gossip || is_awaited || input.unreachable_for.get(&record.name).is_none_or(|unreachable| *unreachable < DEAD_AFTER),
+        present: is_me
+            || lacks_gossip
+            || is_awaited
+            || input
+                .unreachable_for
+                .get(&record.name)
+                .is_none_or(|unreachable| *unreachable < DEAD_AFTER),
         usable: is_me || (follows && is_reachable),
         steady: !input.on_probation.contains(&record.name),
     }
@@ -184,18 +227,43 @@ pub fn precedence(record: &NodeRecord) -> Precedence {
 
 /// The target number of voters.
 pub(super) fn wanted_voters(input: &MembershipInput) -> usize {
-    voter_limit(input.nodes.len(), input.nodes.values().filter(|node| precedence(node) > Precedence::RealServer).count())
+    voter_limit(
+        input.nodes.len(),
+        input.nodes.values().filter(|node| precedence(node) > Precedence::RealServer).count(),
+    )
 }
 
-fn change_of_learners(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
+fn change_of_learners(
+    input: &MembershipInput,
+    voters: &BTreeSet<NodeId>,
+) -> Option<MembershipChange> {
     let addresses = &input.members.addresses;
-    let moved = input.nodes.values().find(|record| addresses.get(&record.id).is_some_and(|addr| *addr != record.addr));
-    let missing = || input.nodes.values().filter(|record| !addresses.contains_key(&record.id)).min_by_key(|record| record.id);
+    let moved = input
+        .nodes
+        .values()
+        .find(|record| addresses.get(&record.id).is_some_and(|addr| *addr != record.addr));
+    let missing = || {
+        input
+            .nodes
+            .values()
+            .filter(|record| !addresses.contains_key(&record.id))
+            .min_by_key(|record| record.id)
+    };
     // A departed node learns of its demotion only while it is a learner. Learners do not affect
     // leases, so this timer runs across leader changes.
-    let is_informed =
-        |id: &NodeId| input.settled_for >= if input.has_membership.contains(id) { input.spacing } else { DEPARTED_GRACE.max(input.spacing) };
-    let departed = || addresses.keys().find(|id| !voters.contains(id) && record(input, **id).is_none() && is_informed(id));
+    let is_informed = |id: &NodeId| {
+        input.settled_for
+            >= if input.has_membership.contains(id) {
+                input.spacing
+            } else {
+                DEPARTED_GRACE.max(input.spacing)
+            }
+    };
+    let departed = || {
+        addresses
+            .keys()
+            .find(|id| !voters.contains(id) && record(input, **id).is_none() && is_informed(id))
+    };
     moved
         .map(|record| MembershipChange::SetAddress(record.clone()))
         .or_else(|| missing().map(|record| MembershipChange::AddLearner(record.clone())))

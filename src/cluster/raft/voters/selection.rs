@@ -88,7 +88,11 @@ struct Policy {
 
 impl Policy {
     fn for_members(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Self {
-        let core: Vec<_> = voters.iter().chain(others).filter(|node| node.precedence > Precedence::RealServer).collect();
+        let core: Vec<_> = voters
+            .iter()
+            .chain(others)
+            .filter(|node| node.precedence > Precedence::RealServer)
+            .collect();
         let spares_servers = core.len() >= 2 && core.iter().all(|node| node.present);
         Self { max_voters: voter_limit(voters.len() + others.len(), core.len()), spares_servers }
     }
@@ -135,7 +139,11 @@ pub fn has_usable_majority(voters: &[&VoterCandidate<'_>]) -> bool {
 ///
 /// The current set and every intermediate one have a usable majority, so each joint quorum can be
 /// reached.
-pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>], is_stable: bool) -> Option<Move> {
+pub fn next_move(
+    voters: &[&VoterCandidate<'_>],
+    others: &[&VoterCandidate<'_>],
+    is_stable: bool,
+) -> Option<Move> {
     if !has_usable_majority(voters) {
         return None;
     }
@@ -147,8 +155,15 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
         let now = Score::for_voters(voters, policy);
         // Urgent, because until the quorum is independent of real servers, one scale-in could lose
         // it permanently.
-        let is_urgent = |plan: &PlannedMove<'_, '_>| plan.set.score.servers_needed > now.servers_needed;
-        moves.into_iter().filter(|plan| is_urgent(plan) || (plan.set.score > now && is_due(plan, voters, min_voters, is_stable))).collect()
+        let is_urgent =
+            |plan: &PlannedMove<'_, '_>| plan.set.score.servers_needed > now.servers_needed;
+        moves
+            .into_iter()
+            .filter(|plan| {
+                is_urgent(plan)
+                    || (plan.set.score > now && is_due(plan, voters, min_voters, is_stable))
+            })
+            .collect()
     } else {
         even_moves(voters, &candidates, min_voters, policy)
     };
@@ -157,7 +172,10 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
 }
 
 /// The best of `others` to promote while departed voters cannot be removed yet.
-pub fn best_addition(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Option<NodeId> {
+pub fn best_addition(
+    voters: &[&VoterCandidate<'_>],
+    others: &[&VoterCandidate<'_>],
+) -> Option<NodeId> {
     let (candidates, policy) = (representatives(others), Policy::for_members(voters, others));
     let plans = candidates.iter().map(|new| PlannedMove::new(voters, &[], &[new], policy));
     plans.max_by_key(|plan| (plan.set.clone(), plan.tie_breaker())).map(|plan| plan.into[0].id)
@@ -165,7 +183,12 @@ pub fn best_addition(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'
 
 /// Live voters are displaced only when the membership is stable and no voter is unreachable. A node
 /// on probation neither displaces a voter nor enlarges the set.
-fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], min_voters: usize, is_stable: bool) -> bool {
+fn is_due(
+    plan: &PlannedMove<'_, '_>,
+    voters: &[&VoterCandidate<'_>],
+    min_voters: usize,
+    is_stable: bool,
+) -> bool {
     let displaces = plan.out.iter().any(|voter| voter.present);
     let grows = plan.into.len() > plan.out.len() && voters.len() >= min_voters;
     let undecided_fate = || voters.iter().any(|voter| voter.present && !voter.usable);
@@ -201,8 +224,8 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
     ) -> Self {
         let set = changed(voters, out, into);
         let score = Score::for_voters(&set, policy);
-        let removes_first =
-            policy.servers_needed(&changed(voters, &[], into)) > policy.servers_needed(&changed(voters, out, &[]));
+        let removes_first = policy.servers_needed(&changed(voters, &[], into))
+            > policy.servers_needed(&changed(voters, out, &[]));
         let set = Rank {
             survives: (score.servers_needed, score.survives_a_zone, score.spare, score.size),
             unsteady: Reverse(into.iter().filter(|new| !new.steady).count()),
@@ -250,7 +273,8 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
     }
 
     fn to_move_of(&self, out: &[&VoterCandidate<'_>], into: &[&VoterCandidate<'_>]) -> Move {
-        let ids = |electors: &[&VoterCandidate<'_>]| electors.iter().map(|elector| elector.id).collect();
+        let ids =
+            |electors: &[&VoterCandidate<'_>]| electors.iter().map(|elector| elector.id).collect();
         Move { demote: ids(out), promote: ids(into), removes_first: self.removes_first }
     }
 
@@ -275,9 +299,9 @@ fn odd_moves<'p, 'a>(
     }
     // A sole voter keeps its vote, because a swap passes through a set that needs both nodes.
     if voters.len() >= 3 {
-        plans.extend(
-            voters.iter().flat_map(|old| candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new], policy))),
-        );
+        plans.extend(voters.iter().flat_map(|old| {
+            candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new], policy))
+        }));
     }
     plans
 }
@@ -300,8 +324,12 @@ fn even_moves<'p, 'a>(
     plans
 }
 
-fn pairs<'p, 'a>(of: &[&'p VoterCandidate<'a>]) -> impl Iterator<Item = [&'p VoterCandidate<'a>; 2]> {
-    of.iter().enumerate().flat_map(|(at, first)| of[at + 1..].iter().map(|second| [*first, *second]))
+fn pairs<'p, 'a>(
+    of: &[&'p VoterCandidate<'a>],
+) -> impl Iterator<Item = [&'p VoterCandidate<'a>; 2]> {
+    of.iter()
+        .enumerate()
+        .flat_map(|(at, first)| of[at + 1..].iter().map(|second| [*first, *second]))
 }
 
 fn changed<'p, 'a>(
@@ -344,11 +372,13 @@ fn zones(voters: &[&VoterCandidate<'_>]) -> impl Iterator<Item = usize> {
 impl Score {
     fn for_voters(voters: &[&VoterCandidate<'_>], policy: Policy) -> Self {
         let quorum = voters.len() / 2 + 1;
-        let present: Vec<&VoterCandidate<'_>> = voters.iter().copied().filter(|voter| voter.present).collect();
+        let present: Vec<&VoterCandidate<'_>> =
+            voters.iter().copied().filter(|voter| voter.present).collect();
         let spare = present.len().cast_signed() - quorum.cast_signed();
         let largest_present = zones(&present).max().unwrap_or(0);
         let largest = zones(voters).max().unwrap_or(0);
-        let having = |precedence| present.iter().filter(|voter| voter.precedence == precedence).count();
+        let having =
+            |precedence| present.iter().filter(|voter| voter.precedence == precedence).count();
         Self {
             servers_needed: Reverse(policy.servers_needed(voters)),
             survives_a_zone: spare >= largest_present.cast_signed(),

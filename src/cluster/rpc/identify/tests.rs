@@ -1,8 +1,17 @@
 //! Tests of classifying certificates against cluster states.
 
 use super::*;
-use lvs_transport::{authority::{Authority, NodeSubject, request}, node_key::NodeKey};
-use lvs_model::{Fingerprint, PublicKey, Roles, state::{Command, fixture::{cluster, external_ca_cluster, name}}};
+use lvs_model::{
+    Fingerprint, PublicKey, Roles,
+    state::{
+        Command,
+        fixture::{cluster, external_ca_cluster, name},
+    },
+};
+use lvs_transport::{
+    authority::{Authority, NodeSubject, request},
+    node_key::NodeKey,
+};
 use std::time::Duration;
 
 fn roles(roles: &[Role]) -> Roles {
@@ -22,9 +31,18 @@ fn certificate(node: &str, id: u64, roles_: &[Role]) -> Certificate {
     }
 }
 
-fn status(state: &ClusterState, certificate: &Certificate, claimed: u64) -> Result<PeerStatus, HelloRefusal> {
-    let bootstrap_peers = [BootstrapPeer { id: NodeId(1), name: name("d1"), addr: "192.0.2.11:7420".parse().unwrap() }];
-    KnownMembers { cluster_id: "test", state, bootstrap_peers: &bootstrap_peers }.status(certificate, NodeId(claimed))
+fn status(
+    state: &ClusterState,
+    certificate: &Certificate,
+    claimed: u64,
+) -> Result<PeerStatus, HelloRefusal> {
+    let bootstrap_peers = [BootstrapPeer {
+        id: NodeId(1),
+        name: name("d1"),
+        addr: "192.0.2.11:7420".parse().unwrap(),
+    }];
+    KnownMembers { cluster_id: "test", state, bootstrap_peers: &bootstrap_peers }
+        .status(certificate, NodeId(claimed))
 }
 
 #[test]
@@ -38,7 +56,10 @@ fn member_needs_matching_name_id_and_key() {
     let other = Certificate { cluster_id: Some("other".to_owned()), ..d1.clone() };
     assert!(matches!(status(&state, &other, 1), Err(HelloRefusal::WrongCluster { .. })));
     let person = Subject::Identity { name: name("d1"), access: lvs_model::Access::Admin };
-    assert!(matches!(status(&state, &Certificate { subject: person, ..d1.clone() }, 1), Err(HelloRefusal::IdentityMismatch { .. })));
+    assert!(matches!(
+        status(&state, &Certificate { subject: person, ..d1.clone() }, 1),
+        Err(HelloRefusal::IdentityMismatch { .. })
+    ));
     let numberless = Subject::Node { name: name("d1"), roles: roles(&[Role::Director]), id: None };
     assert!(
         status(&state, &Certificate { subject: numberless, ..d1 }, 1).is_err(),
@@ -50,10 +71,16 @@ fn member_needs_matching_name_id_and_key() {
 fn director_needs_role_in_certificate_and_record() {
     let mut state = cluster();
     let as_real_server = certificate("d1", 1, &[Role::RealServer]);
-    assert!(matches!(status(&state, &as_real_server, 1), Ok(PeerStatus::Member { director: false, .. })));
+    assert!(matches!(
+        status(&state, &as_real_server, 1),
+        Ok(PeerStatus::Member { director: false, .. })
+    ));
     state.nodes.get_mut(&name::<NodeName>("d1")).unwrap().roles = roles(&[Role::RealServer]);
     let as_director = certificate("d1", 1, &[Role::Director]);
-    assert!(matches!(status(&state, &as_director, 1), Ok(PeerStatus::Member { director: false, .. })));
+    assert!(matches!(
+        status(&state, &as_director, 1),
+        Ok(PeerStatus::Member { director: false, .. })
+    ));
 }
 
 #[test]
@@ -61,9 +88,16 @@ fn removed_and_later_nodes_are_distinguished() {
     let mut state = cluster();
     state.apply(&Command::NodeLeft(name("r1"))).unwrap();
     let server = [Role::RealServer];
-    assert_eq!(status(&state, &certificate("r1", 3, &server), 3), Err(HelloRefusal::Removed { id: NodeId(3), barred: None }));
+    assert_eq!(
+        status(&state, &certificate("r1", 3, &server), 3),
+        Err(HelloRefusal::Removed { id: NodeId(3), barred: None })
+    );
     assert_eq!(status(&state, &certificate("r1", 9, &server), 9), Ok(PeerStatus::Later));
-    assert_eq!(status(&state, &certificate("r2", 9, &server), 9), Ok(PeerStatus::Later), "r2 with a new disk");
+    assert_eq!(
+        status(&state, &certificate("r2", 9, &server), 9),
+        Ok(PeerStatus::Later),
+        "r2 with a new disk"
+    );
 }
 
 #[test]
@@ -78,13 +112,21 @@ fn bootstrap_peers_count_before_the_state() {
         cluster_id: None,
         ..certificate("d1", 1, &director)
     };
-    assert_eq!(status(&empty, &elsewhere, 1), Ok(PeerStatus::Bootstrap), "external certificates have no node ID");
+    assert_eq!(
+        status(&empty, &elsewhere, 1),
+        Ok(PeerStatus::Bootstrap),
+        "external certificates have no node ID"
+    );
 }
 
 /// A certificate from an external CA: no cluster ID, no node ID, and its own key.
 fn external(node: &str) -> Certificate {
     Certificate {
-        subject: Subject::Node { name: name(node), roles: roles(&[Role::Director, Role::RealServer]), id: None },
+        subject: Subject::Node {
+            name: name(node),
+            roles: roles(&[Role::Director, Role::RealServer]),
+            id: None,
+        },
         cluster_id: None,
         key: None,
         ..certificate(node, 1, &[Role::Director])
@@ -94,7 +136,10 @@ fn external(node: &str) -> Certificate {
 #[test]
 fn external_certificate_needs_a_members_name() {
     let state = external_ca_cluster();
-    assert!(matches!(status(&state, &external("d1"), 1), Ok(PeerStatus::Member { director: true, .. })));
+    assert!(matches!(
+        status(&state, &external("d1"), 1),
+        Ok(PeerStatus::Member { director: true, .. })
+    ));
     assert_eq!(
         status(&state, &external("d1"), 1_000_000_000),
         Ok(PeerStatus::Later),
@@ -103,10 +148,17 @@ fn external_certificate_needs_a_members_name() {
     let unknown = HelloRefusal::Unknown { name: name("r9") };
     assert_eq!(status(&state, &external("r9"), 1_000_000_000), Err(unknown.clone()));
     assert!(unknown.to_string().contains("restart the leader's agent"), "{unknown}");
-    assert_eq!(status(&state, &external("r9"), 1), Err(HelloRefusal::Removed { id: NodeId(1), barred: None }));
+    assert_eq!(
+        status(&state, &external("r9"), 1),
+        Err(HelloRefusal::Removed { id: NodeId(1), barred: None })
+    );
     let empty = ClusterState::default();
     assert_eq!(status(&empty, &external("d1"), 1), Ok(PeerStatus::Bootstrap));
-    assert_eq!(status(&empty, &external("d1"), 9), Ok(PeerStatus::Later), "it may have rejoined with a new ID");
+    assert_eq!(
+        status(&empty, &external("d1"), 9),
+        Ok(PeerStatus::Later),
+        "it may have rejoined with a new ID"
+    );
     assert_eq!(status(&empty, &external("r9"), 9), Err(unknown));
 }
 
@@ -129,9 +181,15 @@ fn removed_node_is_told_how_to_rejoin() {
 #[test]
 fn issued_certificate_identifies_its_member() {
     let mut state = cluster();
-    let (key, ca) = (NodeKey::generate(), Authority::generate("test", Duration::from_secs(1_000_000_000)));
+    let (key, ca) =
+        (NodeKey::generate(), Authority::generate("test", Duration::from_secs(1_000_000_000)));
     state.nodes.get_mut(&name::<NodeName>("d2")).unwrap().key = key.public();
-    let subject = NodeSubject { cluster_id: "test", name: &name("d2"), id: NodeId(2), roles: &roles(&[Role::Director]) };
+    let subject = NodeSubject {
+        cluster_id: "test",
+        name: &name("d2"),
+        id: NodeId(2),
+        roles: &roles(&[Role::Director]),
+    };
     let made = ca.sign_node(&request(&key), &subject, Duration::from_secs(1_000_000_000)).unwrap();
     assert!(matches!(status(&state, &made, 2), Ok(PeerStatus::Member { director: true, .. })));
 }

@@ -1,9 +1,9 @@
 //! The RPC that carries bulk gossip messages between members.
 
 use super::{call_error::CallError, directory::Directory, pool::Peers};
-use lvs_transport::bulk_message::{BulkMessage, BulkInbox};
+use crate::rpc::message::{Method, Rpc, RpcRequest, RpcResponse};
 use lvs_model::NodeId;
-use crate::rpc::message::{RpcResponse, Rpc, RpcRequest, Method};
+use lvs_transport::bulk_message::{BulkInbox, BulkMessage};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -36,7 +36,11 @@ pub enum BulkSendError {
 ///
 /// # Errors
 /// The message may not have arrived.
-pub async fn send_bulk_message(peers: &Peers, directory: &Directory, message: BulkMessage) -> Result<(), BulkSendError> {
+pub async fn send_bulk_message(
+    peers: &Peers,
+    directory: &Directory,
+    message: BulkMessage,
+) -> Result<(), BulkSendError> {
     let BulkMessage { member, session, body } = message;
     let addr = directory.address_of(member).ok_or(BulkSendError::NoMember)?;
     Ok(peers.call(Some(member), addr, &BulkRequest { session, body }, TIMEOUT).await?)
@@ -46,7 +50,11 @@ pub async fn send_bulk_message(peers: &Peers, directory: &Directory, message: Bu
 ///
 /// # Errors
 /// The error response, if the request cannot be decoded.
-pub fn receive_bulk_message(inbox: &BulkInbox, member: NodeId, request: &RpcRequest) -> Result<RpcResponse, RpcResponse> {
+pub fn receive_bulk_message(
+    inbox: &BulkInbox,
+    member: NodeId,
+    request: &RpcRequest,
+) -> Result<RpcResponse, RpcResponse> {
     let BulkRequest { session, body } = request.decode()?;
     let queued = inbox.push(BulkMessage { member, session, body });
     Ok(RpcResponse::from_result::<BulkRequest>(queued.map_err(|why| why.to_string())))

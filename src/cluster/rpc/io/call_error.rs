@@ -1,8 +1,8 @@
 //! The error type for failed RPCs.
 
+use crate::rpc::hello::HelloRefusal;
 use lvs_model::codec::CodecError;
 use lvs_transport::frame::FrameError;
-use crate::rpc::hello::HelloRefusal;
 use std::{error::Error, fmt, io, net::SocketAddr, time::Duration};
 
 /// A failed RPC. The message includes its causes, because it is printed in lists of attempts, and
@@ -68,9 +68,13 @@ impl CallError {
         match self {
             CallError::Connect { source, .. } => format!("cannot connect: {source}"),
             CallError::Tls { source, .. } => format!("TLS handshake failed: {source}"),
-            CallError::WrongNode { found, .. } => format!("that address belongs to another node: {found}"),
+            CallError::WrongNode { found, .. } => {
+                format!("that address belongs to another node: {found}")
+            }
             CallError::Refused { refusal, .. } => format!("it refused the connection: {refusal}"),
-            CallError::Broken { source, .. } => format!("the connection failed: {source}{}", source_suffix(source)),
+            CallError::Broken { source, .. } => {
+                format!("the connection failed: {source}{}", source_suffix(source))
+            }
             CallError::Closed { .. } => "it closed the connection".to_owned(),
             CallError::Timeout { within, .. } => format!("no response within {within:?}"),
             CallError::Failed { reason: why, .. } => why.clone(),
@@ -155,7 +159,11 @@ mod tests {
                 message = format!("{message}: {source_suffix}");
                 cause = source_suffix.source();
             }
-            assert!(message.starts_with("10.0.0.11:7400: ") && message.matches("10.0.0.11").count() == 1, "{message}");
+            assert!(
+                message.starts_with("10.0.0.11:7400: ")
+                    && message.matches("10.0.0.11").count() == 1,
+                "{message}"
+            );
             assert!(message.matches("the cause").count() <= 1, "{message}");
             assert_eq!(message, format!("10.0.0.11:7400: {}", error.reason()));
         }

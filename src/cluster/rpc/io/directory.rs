@@ -1,9 +1,13 @@
 //! Looks up cluster members and their addresses.
 
+use crate::rpc::{
+    address_hints::AddressHints,
+    hello::HelloRefusal,
+    identify::{BootstrapPeer, KnownMembers, PeerStatus},
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::certificate::Certificate;
 use lvs_model::{Level, NodeId, NodeName, state::ClusterState};
-use crate::rpc::{hello::HelloRefusal, identify::{BootstrapPeer, KnownMembers, PeerStatus}, address_hints::AddressHints};
+use lvs_transport::certificate::Certificate;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -32,8 +36,17 @@ pub struct Directory {
 }
 
 impl Directory {
-    pub fn new(cluster_id: &str, published: watch::Receiver<PublishedState>, bootstrap_peers: &[BootstrapPeer]) -> Self {
-        Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into(), address_hints: Arc::default() }
+    pub fn new(
+        cluster_id: &str,
+        published: watch::Receiver<PublishedState>,
+        bootstrap_peers: &[BootstrapPeer],
+    ) -> Self {
+        Self {
+            cluster_id: cluster_id.into(),
+            published,
+            bootstrap_peers: bootstrap_peers.into(),
+            address_hints: Arc::default(),
+        }
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -54,7 +67,11 @@ impl Directory {
     ///
     /// # Errors
     /// The reason for rejecting the peer.
-    pub fn status(&self, certificate: &Certificate, claimed: NodeId) -> Result<PeerStatus, HelloRefusal> {
+    pub fn status(
+        &self,
+        certificate: &Certificate,
+        claimed: NodeId,
+    ) -> Result<PeerStatus, HelloRefusal> {
         self.with_members(|known| known.status(certificate, claimed))
     }
 
@@ -70,7 +87,9 @@ impl Directory {
     /// A member's announced address if it has moved, otherwise its registered one.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let moved = self.moved().get(&id).copied();
-        self.with_members(|known| known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr)))
+        self.with_members(|known| {
+            known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr))
+        })
     }
 
     /// Temporarily overrides a member's registered address.
@@ -94,7 +113,10 @@ impl Directory {
     /// They may include a director that this node does not know yet.
     pub fn unknown_callers(&self, me: NodeId) -> Vec<SocketAddr> {
         let Some(own) = self.address_of(me) else { return Vec::new() };
-        self.address_hints().callers(BootClock.now()).map(|ip| SocketAddr::new(ip, own.port())).collect()
+        self.address_hints()
+            .callers(BootClock.now())
+            .map(|ip| SocketAddr::new(ip, own.port()))
+            .collect()
     }
 
     fn address_hints(&self) -> MutexGuard<'_, AddressHints> {
@@ -121,6 +143,10 @@ impl Directory {
 
     fn with_members<T>(&self, f: impl FnOnce(&KnownMembers<'_>) -> T) -> T {
         let state = self.published.borrow().state.clone();
-        f(&KnownMembers { cluster_id: &self.cluster_id, state: &state, bootstrap_peers: &self.bootstrap_peers })
+        f(&KnownMembers {
+            cluster_id: &self.cluster_id,
+            state: &state,
+            bootstrap_peers: &self.bootstrap_peers,
+        })
     }
 }

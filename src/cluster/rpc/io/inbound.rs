@@ -1,6 +1,6 @@
 //! Queues other members' requests about this machine for the task that handles them.
 
-use crate::rpc::message::{RpcResponse, RpcRequest};
+use crate::rpc::message::{RpcRequest, RpcResponse};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
@@ -29,13 +29,18 @@ impl RequestInbox {
     /// Queues a request and waits for the response. The caller sets the timeout.
     pub async fn submit(&self, request: RpcRequest) -> RpcResponse {
         let (respond, response) = oneshot::channel();
-        let queued = self.0.get().map(|requests| requests.try_send(InboundRequest { request, respond }));
-        let not_ready = || RpcResponse::Failed("this node is not ready to handle the request: try again".to_owned());
+        let queued =
+            self.0.get().map(|requests| requests.try_send(InboundRequest { request, respond }));
+        let not_ready = || {
+            RpcResponse::Failed(
+                "this node is not ready to handle the request: try again".to_owned(),
+            )
+        };
         match queued {
             Some(Ok(())) => response.await.unwrap_or_else(|_| not_ready()),
-            Some(Err(mpsc::error::TrySendError::Full(_))) => {
-                RpcResponse::Failed("this node is busy with other such requests: try again".to_owned())
-            }
+            Some(Err(mpsc::error::TrySendError::Full(_))) => RpcResponse::Failed(
+                "this node is busy with other such requests: try again".to_owned(),
+            ),
             Some(Err(mpsc::error::TrySendError::Closed(_))) | None => not_ready(),
         }
     }
@@ -48,12 +53,20 @@ mod tests {
 
     #[tokio::test]
     async fn request_is_handled_only_while_inbox_is_open() {
-        let (inbox, request) = (RequestInbox::default(), RpcRequest { method: Method::Machine, body: vec![7] });
-        assert!(matches!(inbox.submit(request.clone()).await, RpcResponse::Failed(why) if why.starts_with("this node is not ready")));
+        let (inbox, request) =
+            (RequestInbox::default(), RpcRequest { method: Method::Machine, body: vec![7] });
+        assert!(
+            matches!(inbox.submit(request.clone()).await, RpcResponse::Failed(why) if why.starts_with("this node is not ready"))
+        );
         let mut requests = inbox.open();
         let (response, ()) = tokio::join!(inbox.submit(request.clone()), async {
             let inbound = requests.recv().await.expect("a request was sent");
-            assert!(inbound.respond.send(RpcResponse::Failed(format!("{:?}", inbound.request.body))).is_ok());
+            assert!(
+                inbound
+                    .respond
+                    .send(RpcResponse::Failed(format!("{:?}", inbound.request.body)))
+                    .is_ok()
+            );
         });
         assert!(matches!(response, RpcResponse::Failed(message) if message == "[7]"));
         drop(requests);

@@ -1,6 +1,11 @@
 //! Limits on inbound connections: in total, per source, and on a source's failures.
 
-use lvs_base::{host::host_near, per_source::{PerSource, SourcePermit}, rate_limit::RateLimit, clock::{BootClock, BootInstant, Clock}};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    host::host_near,
+    per_source::{PerSource, SourcePermit},
+    rate_limit::RateLimit,
+};
 use std::{
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard},
@@ -84,11 +89,18 @@ impl ConnectionLimits {
     pub fn admit(&self, source: IpAddr, class: AddressClass) -> Option<ConnectionSlot> {
         // Members are counted per address, not per IPv6 network.
         let (source, slots) = match class {
-            AddressClass::Voters => (ConnectionSource::Member(source.to_canonical()), &self.inner.pending_voters),
-            AddressClass::Members => (ConnectionSource::Member(source.to_canonical()), &self.inner.pending_members),
-            AddressClass::NonMembers => (ConnectionSource::NonMember(self.host(source)), &self.inner.pending_non_members),
+            AddressClass::Voters => {
+                (ConnectionSource::Member(source.to_canonical()), &self.inner.pending_voters)
+            }
+            AddressClass::Members => {
+                (ConnectionSource::Member(source.to_canonical()), &self.inner.pending_members)
+            }
+            AddressClass::NonMembers => {
+                (ConnectionSource::NonMember(self.host(source)), &self.inner.pending_non_members)
+            }
         };
-        let pending = slots.clone().try_acquire_owned().ok().zip(self.inner.by_source.try_acquire(source));
+        let pending =
+            slots.clone().try_acquire_owned().ok().zip(self.inner.by_source.try_acquire(source));
         if pending.is_none() {
             self.warn_full(source);
         }
@@ -112,7 +124,9 @@ impl ConnectionLimits {
     fn warn_full(&self, source: ConnectionSource) {
         let now = BootClock.now();
         let mut last_warning = lock(&self.inner.last_warning);
-        if last_warning.is_none_or(|last_warning| now.saturating_since(last_warning) >= WARNING_INTERVAL) {
+        if last_warning
+            .is_none_or(|last_warning| now.saturating_since(last_warning) >= WARNING_INTERVAL)
+        {
             *last_warning = Some(now);
             let (ConnectionSource::Member(from) | ConnectionSource::NonMember(from)) = source;
             tracing::warn!(%from, "raft connection closed: too many are open");
@@ -157,7 +171,8 @@ mod tests {
         let limits = limits();
         let (greedy, other) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         let admit = |from| limits.admit(from, AddressClass::NonMembers);
-        let mut slots: Vec<ConnectionSlot> = (0..MAX_UNAUTHENTICATED_PER_SOURCE).map(|_| admit(greedy).unwrap()).collect();
+        let mut slots: Vec<ConnectionSlot> =
+            (0..MAX_UNAUTHENTICATED_PER_SOURCE).map(|_| admit(greedy).unwrap()).collect();
         assert!(admit(greedy).is_none());
         assert!(admit(other).is_some());
         assert!(slots[0].promote(false), "authentication frees the source's slot");
@@ -176,7 +191,10 @@ mod tests {
             limits.record_failure(format!("2001:db8:0:1::{n}").parse().unwrap());
             limits.record_failure("2001:db8::66".parse().unwrap());
         }
-        assert!(waits("2001:db8:0:1::ffff") && !waits("2001:db8:0:2::1"), "remote hosts are counted by /64");
+        assert!(
+            waits("2001:db8:0:1::ffff") && !waits("2001:db8:0:2::1"),
+            "remote hosts are counted by /64"
+        );
         assert!(waits("2001:db8::66") && !waits("2001:db8::12"));
     }
 
@@ -184,10 +202,14 @@ mod tests {
     fn non_members_have_a_separate_limit() {
         let limits = limits();
         let sources = (0..MAX_UNAUTHENTICATED as u8).map(|n| IpAddr::from([192, 0, 2, n]));
-        let slots: Vec<ConnectionSlot> = sources.map(|source| limits.admit(source, AddressClass::NonMembers).unwrap()).collect();
+        let slots: Vec<ConnectionSlot> =
+            sources.map(|source| limits.admit(source, AddressClass::NonMembers).unwrap()).collect();
         let late = IpAddr::from([198, 51, 100, 1]);
         assert!(limits.admit(late, AddressClass::NonMembers).is_none());
-        assert!(limits.admit(late, AddressClass::Members).is_some(), "a member's address has other slots");
+        assert!(
+            limits.admit(late, AddressClass::Members).is_some(),
+            "a member's address has other slots"
+        );
         drop(slots);
         assert!(limits.admit(late, AddressClass::NonMembers).is_some());
     }
@@ -204,11 +226,13 @@ mod tests {
             .collect();
         assert_eq!(proven.len(), MAX_MEMBER_CONNECTIONS);
         // As many again connect and never authenticate.
-        let silent: Vec<ConnectionSlot> = (0..300).filter_map(|n| arrive(n, AddressClass::Members)).collect();
+        let silent: Vec<ConnectionSlot> =
+            (0..300).filter_map(|n| arrive(n, AddressClass::Members)).collect();
         assert_eq!(silent.len(), MAX_UNAUTHENTICATED);
         let from_voters: Vec<ConnectionSlot> = (0..5 * 4)
             .map(|n| {
-                let mut slot = arrive(1000 + n % 5, AddressClass::Voters).expect("a voter's address has slots of its own");
+                let mut slot = arrive(1000 + n % 5, AddressClass::Voters)
+                    .expect("a voter's address has slots of its own");
                 assert!(slot.promote(true), "voter {} is shut out", n % 5);
                 slot
             })

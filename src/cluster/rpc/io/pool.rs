@@ -6,10 +6,18 @@ use super::{
     directory::Directory,
     stream::{OpenConnection, Stream},
 };
+use crate::rpc::{
+    hello::HelloRefusal,
+    message::{MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse, transfer_time},
+    removal_report::RemovalReports,
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_model::{codec, Fingerprint, Level, NodeId};
-use lvs_transport::{frame::{FrameError, read_frame, write_frame}, handshake, tls::Credentials};
-use crate::rpc::{hello::HelloRefusal, message::{RpcResponse, Rpc, MAX_FRAME_BYTES, RpcRequest, transfer_time}, removal_report::RemovalReports};
+use lvs_model::{Fingerprint, Level, NodeId, codec};
+use lvs_transport::{
+    frame::{FrameError, read_frame, write_frame},
+    handshake,
+    tls::Credentials,
+};
 use std::{
     collections::BTreeMap,
     io,
@@ -49,7 +57,8 @@ impl PooledConnection {
     /// readable means that it was closed.
     fn is_usable(&self) -> bool {
         let would_block = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
-        self.since.elapsed() < MAX_CONNECTION_AGE && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(would_block)
+        self.since.elapsed() < MAX_CONNECTION_AGE
+            && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(would_block)
     }
 }
 
@@ -57,7 +66,10 @@ impl PooledConnection {
 enum LocalSide {
     /// A node that only requests to join, or requests its certificate.
     NonMember,
-    Member { me: NodeId, directory: Directory },
+    Member {
+        me: NodeId,
+        directory: Directory,
+    },
 }
 
 /// A pool of connections to other nodes. Clones share state.
@@ -98,7 +110,17 @@ impl Peers {
     fn new(local: LocalSide, credentials: Option<Credentials>) -> Self {
         let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
         let (removed, untrusted) = (watch::channel(None).0, watch::channel(None).0);
-        let inner = Inner { local, credentials, idle, connecting, refusals, removed, removal_reports, untrusted, required_level };
+        let inner = Inner {
+            local,
+            credentials,
+            idle,
+            connecting,
+            refusals,
+            removed,
+            removal_reports,
+            untrusted,
+            required_level,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -136,7 +158,8 @@ impl Peers {
         rpc: &Q,
         within: Duration,
     ) -> Result<Q::Response, CallError> {
-        let request = RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
+        let request =
+            RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
         // Allow extra time for large requests, such as a whole configuration or a snapshot.
         let within = within + transfer_time(request.body.len());
         let reply = timeout(within, self.send((to, addr), &request)).await.unwrap_or_else(|_| {
@@ -156,18 +179,21 @@ impl Peers {
     ) -> Result<Q::Response, CallError> {
         let exchanged = async {
             let mut connected = self.connect((None, addr)).await?;
-            let request =
-                RpcRequest::encode(&rpc(&connected.authorities)).map_err(|source| CallError::TooLong { addr, source })?;
+            let request = RpcRequest::encode(&rpc(&connected.authorities))
+                .map_err(|source| CallError::TooLong { addr, source })?;
             self.check_reply(addr, exchange(&mut connected.stream, addr, &request).await?)
         };
-        let reply = timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }));
+        let reply =
+            timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }));
         decode_response::<Q>(addr, reply?)
     }
 
     async fn send(&self, key: PoolKey, request: &RpcRequest) -> Result<RpcResponse, CallError> {
         if let Some(mut pooled) = self.take_idle(key) {
             match exchange(&mut pooled.stream, key.1, request).await {
-                Ok(RpcResponse::Refused(HelloRefusal::Stale)) | Err(_) => drop(self.idle().remove(&key)),
+                Ok(RpcResponse::Refused(HelloRefusal::Stale)) | Err(_) => {
+                    drop(self.idle().remove(&key))
+                }
                 Ok(reply) => return self.finish_call(key, pooled, reply),
             }
         }
@@ -177,7 +203,12 @@ impl Peers {
         self.finish_call(key, pooled, reply)
     }
 
-    fn finish_call(&self, key: PoolKey, pooled: PooledConnection, reply: RpcResponse) -> Result<RpcResponse, CallError> {
+    fn finish_call(
+        &self,
+        key: PoolKey,
+        pooled: PooledConnection,
+        reply: RpcResponse,
+    ) -> Result<RpcResponse, CallError> {
         let reply = self.check_reply(key.1, reply)?;
         self.put_idle(key, pooled);
         Ok(reply)
@@ -209,13 +240,16 @@ impl Peers {
     async fn connect_detached(&self, key: PoolKey) -> Result<OpenConnection, CallError> {
         let addr = key.1;
         self.check_removal_backoff(addr)?;
-        let Some(permit) = ConnectPermit::acquire(self, key) else { return Err(CallError::Connecting { addr }) };
+        let Some(permit) = ConnectPermit::acquire(self, key) else {
+            return Err(CallError::Connecting { addr });
+        };
         let (done, connected) = oneshot::channel();
         let peers = self.clone();
         tokio::spawn(async move {
             let connected = timeout(CONNECT_TIMEOUT, peers.connect(key)).await;
             drop(permit);
-            let connected = connected.unwrap_or(Err(CallError::Timeout { addr, within: CONNECT_TIMEOUT }));
+            let connected =
+                connected.unwrap_or(Err(CallError::Timeout { addr, within: CONNECT_TIMEOUT }));
             if let Err(Ok(OpenConnection { stream, .. })) = done.send(connected) {
                 peers.put_idle(key, PooledConnection { stream, since: Instant::now() });
             }
@@ -226,10 +260,18 @@ impl Peers {
     fn refused(&self, addr: SocketAddr, refusal: HelloRefusal) -> CallError {
         self.idle().retain(|(_, pooled), _| *pooled != addr);
         self.log_refusal(addr, &refusal.to_string());
-        if let (HelloRefusal::Removed { .. }, LocalSide::Member { me, directory }) = (&refusal, &self.inner.local)
-            && self.removal_reports().record(addr, refusal.clone(), directory.other_member_count(*me), BootClock.now())
+        if let (HelloRefusal::Removed { .. }, LocalSide::Member { me, directory }) =
+            (&refusal, &self.inner.local)
+            && self.removal_reports().record(
+                addr,
+                refusal.clone(),
+                directory.other_member_count(*me),
+                BootClock.now(),
+            )
         {
-            self.inner.removed.send_if_modified(|removed| removed.replace(refusal.clone()).is_none());
+            self.inner
+                .removed
+                .send_if_modified(|removed| removed.replace(refusal.clone()).is_none());
         }
         CallError::Refused { addr, refusal }
     }
@@ -297,7 +339,11 @@ impl Drop for ConnectPermit {
     }
 }
 
-async fn exchange(stream: &mut Stream, addr: SocketAddr, request: &RpcRequest) -> Result<RpcResponse, CallError> {
+async fn exchange(
+    stream: &mut Stream,
+    addr: SocketAddr,
+    request: &RpcRequest,
+) -> Result<RpcResponse, CallError> {
     // Allow for the response frame's overhead.
     let limit = request.method.response_limit() + 64;
     write_frame(stream, request, MAX_FRAME_BYTES).await.map_err(|error| broken(addr, error))?;
@@ -307,9 +353,8 @@ async fn exchange(stream: &mut Stream, addr: SocketAddr, request: &RpcRequest) -
 
 fn decode_response<Q: Rpc>(addr: SocketAddr, reply: RpcResponse) -> Result<Q::Response, CallError> {
     match reply {
-        RpcResponse::Success(bytes) => {
-            codec::decode(&bytes, Q::TOPIC.response_limit()).map_err(|source| CallError::BadResponse { addr, source })
-        }
+        RpcResponse::Success(bytes) => codec::decode(&bytes, Q::TOPIC.response_limit())
+            .map_err(|source| CallError::BadResponse { addr, source }),
         RpcResponse::Refused(refusal) => Err(CallError::Refused { addr, refusal }),
         RpcResponse::Failed(why) => Err(CallError::Failed { addr, reason: why }),
     }

@@ -6,11 +6,18 @@ use super::{
     limits::{AddressClass, ConnectionLimits, ConnectionSlot},
     stream::{self, Stream},
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::{certificate::{Certificate, Subject}, frame::{read_frame, write_frame}, tls::Credentials};
-use lvs_model::{Level, NodeId, NodeName};
-use crate::rpc::{hello::{Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, message::{RpcResponse, MAX_FRAME_BYTES, MAX_NON_MEMBER_REQUEST_BYTES, RpcRequest, Method}};
+use crate::rpc::{
+    hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
+    message::{MAX_FRAME_BYTES, MAX_NON_MEMBER_REQUEST_BYTES, Method, RpcRequest, RpcResponse},
+};
 use futures_util::future::BoxFuture;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{Level, NodeId, NodeName};
+use lvs_transport::{
+    certificate::{Certificate, Subject},
+    frame::{read_frame, write_frame},
+    tls::Credentials,
+};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -72,7 +79,8 @@ pub struct VotingPeer {
 impl VotingPeer {
     /// True if both `id` and the certificate's name match. The certificate may have no node ID.
     pub fn matches(&self, id: NodeId, certificate: &Certificate) -> bool {
-        self.id == id && matches!(&certificate.subject, Subject::Node { name, .. } if *name == self.name)
+        self.id == id
+            && matches!(&certificate.subject, Subject::Node { name, .. } if *name == self.name)
     }
 }
 
@@ -134,7 +142,8 @@ pub async fn serve(listener: TcpListener, server: RpcServer, shutdown: Cancellat
 fn classify_address(server: &RpcServer, address: IpAddr) -> AddressClass {
     let here = |at: SocketAddr| at.ip().to_canonical() == address.to_canonical();
     // A voter may have moved since the membership was written.
-    let is_there = |voter: &VotingPeer| here(server.directory.address_of(voter.id).unwrap_or(voter.addr));
+    let is_there =
+        |voter: &VotingPeer| here(server.directory.address_of(voter.id).unwrap_or(voter.addr));
     if server.handler.voters().iter().any(is_there) {
         AddressClass::Voters
     } else if server.directory.is_member_address(address) {
@@ -144,10 +153,17 @@ fn classify_address(server: &RpcServer, address: IpAddr) -> AddressClass {
     }
 }
 
-async fn serve_connection(stream: TcpStream, from: SocketAddr, server: &RpcServer, limits: ConnectionLimits, mut slot: ConnectionSlot) {
+async fn serve_connection(
+    stream: TcpStream,
+    from: SocketAddr,
+    server: &RpcServer,
+    limits: ConnectionLimits,
+    mut slot: ConnectionSlot,
+) {
     let since = Instant::now();
-    let accepted =
-        timeout(HELLO_TIMEOUT, accept_hello(stream, server)).await.unwrap_or(Err(HelloError::Rejected("timed out waiting for the hello".to_owned())));
+    let accepted = timeout(HELLO_TIMEOUT, accept_hello(stream, server))
+        .await
+        .unwrap_or(Err(HelloError::Rejected("timed out waiting for the hello".to_owned())));
     let (mut stream, identity) = match accepted {
         Ok(accepted) => accepted,
         Err(HelloError::Harmless) => return,
@@ -174,14 +190,28 @@ async fn serve_connection(stream: TcpStream, from: SocketAddr, server: &RpcServe
     }
     // A non-member may only request to join or request a certificate. Idle or endless connections
     // would waste slots.
-    let serving = serve_requests(&mut stream, &caller, server, since, (MAX_NON_MEMBER_REQUEST_BYTES, NON_MEMBER_IDLE_TIMEOUT));
-    if timeout(NON_MEMBER_MAX_DURATION, serving).await.unwrap_or(0) == 0 && caller.limits.record_failure(from.ip()) {
+    let serving = serve_requests(
+        &mut stream,
+        &caller,
+        server,
+        since,
+        (MAX_NON_MEMBER_REQUEST_BYTES, NON_MEMBER_IDLE_TIMEOUT),
+    );
+    if timeout(NON_MEMBER_MAX_DURATION, serving).await.unwrap_or(0) == 0
+        && caller.limits.record_failure(from.ip())
+    {
         tracing::warn!(%from, "closed a non-member's connection that sent no request or lasted too long");
     }
 }
 
 /// Serves requests until the client disconnects or times out. Returns their number.
-async fn serve_requests(stream: &mut Stream, caller: &Caller, server: &RpcServer, since: Instant, (limit, idle): (usize, Duration)) -> u64 {
+async fn serve_requests(
+    stream: &mut Stream,
+    caller: &Caller,
+    server: &RpcServer,
+    since: Instant,
+    (limit, idle): (usize, Duration),
+) -> u64 {
     let mut count = 0;
     while let Ok(Ok(Some(request))) = timeout(idle, read_frame::<RpcRequest>(stream, limit)).await {
         count += 1;
@@ -207,7 +237,9 @@ fn lacks_membership(caller: &Caller, method: Method) -> bool {
 
 fn is_stale(since: Instant, caller: &Caller) -> bool {
     let has_expired = match &caller.identity {
-        ClientIdentity::Member { certificate, .. } => certificate.not_after_unix_s <= BootClock.unix_now().as_secs(),
+        ClientIdentity::Member { certificate, .. } => {
+            certificate.not_after_unix_s <= BootClock.unix_now().as_secs()
+        }
         ClientIdentity::NonMember { .. } => false,
     };
     has_expired || since.elapsed() > MAX_CONNECTION_AGE
@@ -221,22 +253,30 @@ enum HelloError {
     Harmless,
 }
 
-async fn accept_hello(stream: TcpStream, server: &RpcServer) -> Result<(Stream, ClientIdentity), HelloError> {
+async fn accept_hello(
+    stream: TcpStream,
+    server: &RpcServer,
+) -> Result<(Stream, ClientIdentity), HelloError> {
     let reason = |error: &dyn std::fmt::Display| HelloError::Rejected(error.to_string());
-    let (mut stream, certificate) = stream::accept_tls(stream, &server.credentials).await.map_err(|e| reason(&e))?;
+    let (mut stream, certificate) =
+        stream::accept_tls(stream, &server.credentials).await.map_err(|e| reason(&e))?;
     let hello = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await.map_err(|e| reason(&e))?;
     // Probably a port check.
     let hello = hello.ok_or(HelloError::Harmless)?;
-    let refusal =
-        wrong_version(hello.version, server.directory.level()).or_else(|| check_destination(&hello, server.directory.cluster_id(), server.me));
+    let refusal = wrong_version(hello.version, server.directory.level())
+        .or_else(|| check_destination(&hello, server.directory.cluster_id(), server.me));
     let accepted = refusal.map_or_else(|| identify_client(&hello, certificate, server), Err);
-    let welcome = accepted.as_ref().map_or_else(|refusal| Accepted::Refused(refusal.clone()), |_| Accepted::Accepted);
+    let welcome = accepted
+        .as_ref()
+        .map_or_else(|refusal| Accepted::Refused(refusal.clone()), |_| Accepted::Accepted);
     write_frame(&mut stream, &welcome, MAX_HELLO_BYTES).await.map_err(|_| HelloError::Harmless)?;
     match accepted {
         Ok(identity) => Ok((stream, identity)),
         Err(HelloRefusal::WrongNode { .. }) => Err(HelloError::Harmless),
         // A node that does not know the cluster's level yet retries at once.
-        Err(HelloRefusal::WrongVersion { .. }) if Level::from_format(hello.version, PROTOCOL_VERSION).is_some() => {
+        Err(HelloRefusal::WrongVersion { .. })
+            if Level::from_format(hello.version, PROTOCOL_VERSION).is_some() =>
+        {
             Err(HelloError::Harmless)
         }
         Err(refusal) => Err(HelloError::Rejected(refusal.to_string())),
@@ -245,7 +285,8 @@ async fn accept_hello(stream: TcpStream, server: &RpcServer) -> Result<(Stream, 
 
 /// Accepts any version from the cluster's level up to this build's, since this node may be lagging.
 fn wrong_version(version: u16, cluster: Level) -> Option<HelloRefusal> {
-    let is_accepted = Level::from_format(version, PROTOCOL_VERSION).is_some_and(|level| level >= cluster);
+    let is_accepted =
+        Level::from_format(version, PROTOCOL_VERSION).is_some_and(|level| level >= cluster);
     (!is_accepted).then(|| HelloRefusal::WrongVersion { theirs: cluster.format(PROTOCOL_VERSION) })
 }
 
@@ -258,7 +299,11 @@ fn check_destination(hello: &Hello, cluster_id: &str, me: NodeId) -> Option<Hell
 
 /// Identifies the client. If its hello names a cluster, it must be a member or still a voter. Each
 /// request is authorised again later.
-fn identify_client(hello: &Hello, certificate: Option<Certificate>, server: &RpcServer) -> Result<ClientIdentity, HelloRefusal> {
+fn identify_client(
+    hello: &Hello,
+    certificate: Option<Certificate>,
+    server: &RpcServer,
+) -> Result<ClientIdentity, HelloRefusal> {
     if hello.cluster_id.is_none() {
         return Ok(ClientIdentity::NonMember { certificate });
     }
@@ -266,7 +311,9 @@ fn identify_client(hello: &Hello, certificate: Option<Certificate>, server: &Rpc
     let id = hello.from.ok_or(HelloRefusal::NoCertificate)?;
     match server.directory.status(&certificate, id) {
         Err(refusal @ HelloRefusal::Removed { .. }) if !still_votes(server, id) => Err(refusal),
-        Ok(_) | Err(HelloRefusal::Removed { .. }) => Ok(ClientIdentity::Member { id, certificate: Box::new(certificate) }),
+        Ok(_) | Err(HelloRefusal::Removed { .. }) => {
+            Ok(ClientIdentity::Member { id, certificate: Box::new(certificate) })
+        }
         Err(refusal) => Err(refusal),
     }
 }
@@ -286,24 +333,49 @@ mod tests {
     use super::*;
 
     fn hello() -> Hello {
-        Hello { version: PROTOCOL_VERSION, cluster_id: Some("a".to_owned()), from: Some(NodeId(2)), to: Some(NodeId(1)) }
+        Hello {
+            version: PROTOCOL_VERSION,
+            cluster_id: Some("a".to_owned()),
+            from: Some(NodeId(2)),
+            to: Some(NodeId(1)),
+        }
     }
 
     #[test]
     fn own_members_and_non_members_are_accepted() {
         assert_eq!(check_destination(&hello(), "a", NodeId(1)), None);
-        assert_eq!(check_destination(&Hello { cluster_id: None, from: None, to: None, ..hello() }, "a", NodeId(1)), None);
+        assert_eq!(
+            check_destination(
+                &Hello { cluster_id: None, from: None, to: None, ..hello() },
+                "a",
+                NodeId(1)
+            ),
+            None
+        );
     }
 
     #[test]
     fn wrong_version_cluster_or_node_is_rejected() {
         let newer = Hello { version: PROTOCOL_VERSION + 1, ..hello() };
-        assert_eq!(wrong_version(newer.version, Level::FIRST), None, "the caller may apply `upgrade finish` first");
+        assert_eq!(
+            wrong_version(newer.version, Level::FIRST),
+            None,
+            "the caller may apply `upgrade finish` first"
+        );
         let wanted = |theirs| Some(HelloRefusal::WrongVersion { theirs });
         assert_eq!(wrong_version(PROTOCOL_VERSION, Level(2)), wanted(PROTOCOL_VERSION + 1));
         assert_eq!(wrong_version(PROTOCOL_VERSION - 1, Level::FIRST), wanted(PROTOCOL_VERSION));
-        assert_eq!(wrong_version(Level::MAX.format(PROTOCOL_VERSION) + 1, Level::FIRST), wanted(PROTOCOL_VERSION));
-        assert_eq!(check_destination(&hello(), "b", NodeId(1)), Some(HelloRefusal::WrongCluster { theirs: "b".to_owned() }));
-        assert_eq!(check_destination(&hello(), "a", NodeId(7)), Some(HelloRefusal::WrongNode { theirs: NodeId(7) }));
+        assert_eq!(
+            wrong_version(Level::MAX.format(PROTOCOL_VERSION) + 1, Level::FIRST),
+            wanted(PROTOCOL_VERSION)
+        );
+        assert_eq!(
+            check_destination(&hello(), "b", NodeId(1)),
+            Some(HelloRefusal::WrongCluster { theirs: "b".to_owned() })
+        );
+        assert_eq!(
+            check_destination(&hello(), "a", NodeId(7)),
+            Some(HelloRefusal::WrongNode { theirs: NodeId(7) })
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! Opens and accepts TLS 1.3 connections between nodes. All such connections are made here.
 
-use lvs_transport::{certificate::Certificate, fingerprint::fingerprint, handshake, TlsStream, tls::Credentials};
 use lvs_model::Fingerprint;
+use lvs_transport::{
+    TlsStream, certificate::Certificate, fingerprint::fingerprint, handshake, tls::Credentials,
+};
 use socket2::{SockRef, TcpKeepalive};
 use std::{
     io,
@@ -34,9 +36,15 @@ pub enum ConnectError {
 
 /// Connects to `addr`; members connect from their `own` address. Cancel-safe. The caller sets the
 /// timeout.
-pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Credentials) -> Result<OpenConnection, ConnectError> {
-    let stream = connect_tcp(addr, own).await.and_then(set_socket_options).map_err(ConnectError::Tcp)?;
-    let (stream, certificate) = handshake::connect(stream, credentials).await.map_err(ConnectError::Tls)?;
+pub async fn connect(
+    addr: SocketAddr,
+    own: Option<IpAddr>,
+    credentials: &Credentials,
+) -> Result<OpenConnection, ConnectError> {
+    let stream =
+        connect_tcp(addr, own).await.and_then(set_socket_options).map_err(ConnectError::Tcp)?;
+    let (stream, certificate) =
+        handshake::connect(stream, credentials).await.map_err(ConnectError::Tls)?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let authorities = chain.iter().skip(1).map(|der| fingerprint(der)).collect();
     Ok(OpenConnection { stream: Box::new(stream), certificate, authorities })
@@ -45,7 +53,9 @@ pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Creden
 /// An IPv6 host usually has several addresses. Bind to the registered one, or the peer would treat
 /// this node as a non-member.
 async fn connect_tcp(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
-    let Some(own) = own.filter(|own| own.is_ipv6() && addr.is_ipv6()) else { return TcpStream::connect(addr).await };
+    let Some(own) = own.filter(|own| own.is_ipv6() && addr.is_ipv6()) else {
+        return TcpStream::connect(addr).await;
+    };
     let socket = TcpSocket::new_v6()?;
     if let Err(error) = socket.bind(SocketAddr::new(own, 0)) {
         // This node's address has changed and the cluster does not know yet.
@@ -63,7 +73,10 @@ pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr
 
 /// Runs the server side of the TLS handshake and returns the client's certificate, if any. The
 /// caller sets the timeout.
-pub async fn accept_tls(stream: TcpStream, credentials: &Credentials) -> io::Result<(Stream, Option<Certificate>)> {
+pub async fn accept_tls(
+    stream: TcpStream,
+    credentials: &Credentials,
+) -> io::Result<(Stream, Option<Certificate>)> {
     let (stream, certificate) = handshake::accept(stream, credentials).await?;
     Ok((Box::new(stream), certificate))
 }
@@ -73,7 +86,8 @@ pub async fn accept_tls(stream: TcpStream, credentials: &Credentials) -> io::Res
 fn set_socket_options(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     let (retries, interval) = KEEPALIVE_PROBES;
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(interval).with_retries(retries);
+    let keepalive =
+        TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(interval).with_retries(retries);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     Ok(stream)
 }

@@ -11,7 +11,9 @@ fn at(millis: u64) -> BootInstant {
 }
 
 fn elements(guarded: &[IpAddr], closed: &[IpAddr]) -> Elements {
-    let of = |vips: &[IpAddr]| vips.iter().map(|vip| Element { vip: *vip, stops_packets: true }).collect();
+    let of = |vips: &[IpAddr]| {
+        vips.iter().map(|vip| Element { vip: *vip, stops_packets: true }).collect()
+    };
     Elements { guarded: of(guarded), closed: of(closed) }
 }
 
@@ -66,7 +68,10 @@ fn a_shorter_lease_is_always_renewed() {
 fn earliest_lease_end_wins() {
     let mut fence = held();
     fence.open(OTHER, at(500), at(3000), Packets::Stop, at(200));
-    assert_eq!((fence.change(), fence.lease_end()), (edit(Elements::default(), elements(&[OTHER], &[])), at(300)));
+    assert_eq!(
+        (fence.change(), fence.lease_end()),
+        (edit(Elements::default(), elements(&[OTHER], &[])), at(300))
+    );
     fence.open(OTHER, at(900), at(3000), Packets::Stop, at(600));
     assert_eq!(fence.lease_end(), at(900), "no lease was running");
 }
@@ -99,13 +104,17 @@ fn a_closed_vip_stays_until_it_is_forgotten() {
 fn a_handover_stops_only_claims() {
     let mut fence = held();
     fence.close(VIP, Closed::Claims);
-    let add = Elements { closed: vec![Element { vip: VIP, stops_packets: false }], ..elements(&[VIP], &[]) };
+    let add = Elements {
+        closed: vec![Element { vip: VIP, stops_packets: false }],
+        ..elements(&[VIP], &[])
+    };
     assert_eq!(fence.change(), edit(elements(&[VIP], &[]), add));
 }
 
 #[test]
 fn expired_addresses_are_swept() {
-    for (now, expected) in [(2999, None), (3000, edit(elements(&[VIP], &[]), Elements::default()))] {
+    for (now, expected) in [(2999, None), (3000, edit(elements(&[VIP], &[]), Elements::default()))]
+    {
         let mut fence = held();
         fence.sweep(at(now));
         assert_eq!(fence.change(), expected);

@@ -65,7 +65,8 @@ impl Timeouts {
 
     /// The steps of a table, in ascending order. Packets need none for a lease that is long over.
     pub fn steps(self, stops: Stops) -> impl Iterator<Item = Duration> {
-        let next = |ticks: &u32| ticks.checked_add(((1 << ticks.ilog2()) / STEPS_PER_DOUBLING).max(1));
+        let next =
+            |ticks: &u32| ticks.checked_add(((1 << ticks.ilog2()) / STEPS_PER_DOUBLING).max(1));
         let (shortest, longest) = (stops.linger() / 2, self.longest_lease + stops.linger());
         let scale = successors(Some(1), next).map(|ticks| TICK * ticks);
         scale.skip_while(move |step| *step < shortest).take_while(move |step| *step <= longest)
@@ -97,9 +98,17 @@ mod tests {
         for lease in [98, 294, 1960, 765_000] {
             let timeouts = covering(lease);
             for remaining in (30..=lease).step_by(7).map(ms) {
-                for (stops, remaining) in [(Stops::Claims, remaining), (Stops::Packets, remaining + LINGER)] {
-                    let (step, usable) = (timeouts.step_within(stops, remaining).unwrap(), remaining - TICKET_LIFETIME);
-                    assert!(step <= usable && usable - step < TICK.max(step / 8), "{step:?} for {remaining:?}");
+                for (stops, remaining) in
+                    [(Stops::Claims, remaining), (Stops::Packets, remaining + LINGER)]
+                {
+                    let (step, usable) = (
+                        timeouts.step_within(stops, remaining).unwrap(),
+                        remaining - TICKET_LIFETIME,
+                    );
+                    assert!(
+                        step <= usable && usable - step < TICK.max(step / 8),
+                        "{step:?} for {remaining:?}"
+                    );
                 }
             }
         }
@@ -107,7 +116,10 @@ mod tests {
 
     #[test]
     fn no_step_at_the_end_of_a_lease() {
-        assert_eq!([0, 29, 30].map(|remaining| covering(294).step_within(Stops::Claims, ms(remaining))), [None, None, Some(ms(10))]);
+        assert_eq!(
+            [0, 29, 30].map(|remaining| covering(294).step_within(Stops::Claims, ms(remaining))),
+            [None, None, Some(ms(10))]
+        );
     }
 
     #[test]
@@ -116,6 +128,9 @@ mod tests {
         timeouts.cover(ms(294), ms(4794));
         assert_eq!(timeouts, covering(280));
         assert_eq!(timeouts.armed(), ms(6000));
-        assert_eq!([Stops::Claims, Stops::Packets].map(|stops| timeouts.steps(stops).count()), [23, 12]);
+        assert_eq!(
+            [Stops::Claims, Stops::Packets].map(|stops| timeouts.steps(stops).count()),
+            [23, 12]
+        );
     }
 }

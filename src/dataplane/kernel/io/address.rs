@@ -1,13 +1,13 @@
 //! Adds, removes and lists interface addresses over rtnetlink, optionally with a kernel lifetime.
 
+use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_model::{host_prefix, is_same_network};
-use futures_util::StreamExt as _;
 use rtnetlink::{
     Handle,
     packet_core::{
-        ErrorMessage, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
-        NetlinkPayload,
+        ErrorMessage, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE,
+        NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
     },
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
@@ -22,8 +22,8 @@ use std::{
     time::Duration,
 };
 
-mod error;
 mod batch;
+mod error;
 mod vrf;
 
 pub use error::AddressError;
@@ -99,24 +99,49 @@ impl Addresses {
     /// never.
     ///
     /// A host address is its own subnet, so it is independent of the interface's other addresses.
-    pub async fn install(&self, interface: &str, address: IpAddr, valid_lft: Option<Duration>) -> Result<(), AddressError> {
-        self.add((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE).await
+    pub async fn install(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        valid_lft: Option<Duration>,
+    ) -> Result<(), AddressError> {
+        self.add((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE)
+            .await
     }
 
     /// Like `install`, but bounded by a lease.
-    pub async fn install_for(&self, interface: &str, address: IpAddr, lease: LeaseLifetime) -> Result<(), AddressError> {
-        self.add((interface, interface_index(interface)?), address, Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
+    pub async fn install_for(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        lease: LeaseLifetime,
+    ) -> Result<(), AddressError> {
+        self.add(
+            (interface, interface_index(interface)?),
+            address,
+            Some(lease.valid_lft),
+            Some(lease.until),
+            NLM_F_REPLACE,
+        )
+        .await
     }
 
     /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
-    pub async fn refresh_for(&self, interface: &str, address: IpAddr, lease: LeaseLifetime) -> Result<bool, AddressError> {
+    pub async fn refresh_for(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        lease: LeaseLifetime,
+    ) -> Result<bool, AddressError> {
         // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
         // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
         let on = (interface, interface_index(interface)?);
         let add = |flag| self.add(on, address, Some(lease.valid_lft), Some(lease.until), flag);
         match add(NLM_F_EXCL).await {
             Ok(()) => Ok(false),
-            Err(AddressError::Kernel { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => {
+            Err(AddressError::Kernel { source, .. })
+                if source.kind() == io::ErrorKind::AlreadyExists =>
+            {
                 add(NLM_F_REPLACE).await.map(|()| true)
             }
             Err(other) => Err(other),
@@ -149,7 +174,11 @@ impl Addresses {
         let request = RouteNetlinkMessage::NewAddress(message);
         let done = self.request_until(request, NLM_F_CREATE | flag, until).await.map(|_| ());
         let what = || format!("add {address} to {interface}");
-        done.map_err(|source| AddressError::Kernel { what: what(), interface: interface.to_owned(), source })
+        done.map_err(|source| AddressError::Kernel {
+            what: what(),
+            interface: interface.to_owned(),
+            source,
+        })
     }
 
     /// Removes `address` from `interface`. Succeeds if either is already gone.
@@ -169,10 +198,18 @@ impl Addresses {
             }
             match self.request(RouteNetlinkMessage::DelAddress(message), 0).await {
                 Ok(_) => (),
-                Err(gone) if matches!(gone.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => return Ok(()),
+                Err(gone)
+                    if matches!(gone.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) =>
+                {
+                    return Ok(());
+                }
                 Err(source) => {
                     let what = format!("remove {address} from {interface}");
-                    return Err(AddressError::Kernel { what, interface: interface.to_owned(), source });
+                    return Err(AddressError::Kernel {
+                        what,
+                        interface: interface.to_owned(),
+                        source,
+                    });
                 }
             }
         }
@@ -205,7 +242,11 @@ impl Addresses {
     ///
     /// If the socket is broken, reopens it and retries once: the guard must always be able to
     /// remove addresses.
-    pub(super) async fn request(&self, request: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
+    pub(super) async fn request(
+        &self,
+        request: RouteNetlinkMessage,
+        flags: u16,
+    ) -> io::Result<Vec<RouteNetlinkMessage>> {
         self.request_until(request, flags, None).await
     }
 
@@ -218,7 +259,12 @@ impl Addresses {
     ) -> io::Result<Vec<RouteNetlinkMessage>> {
         let handle = self.handle.lock().expect("lock is not poisoned").clone();
         match exchange(handle, request.clone(), flags, response_timeout(until)?).await {
-            Err(lost) if matches!(lost.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut) => {
+            Err(lost)
+                if matches!(
+                    lost.kind(),
+                    io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut
+                ) =>
+            {
                 let limit = response_timeout(until)?;
                 tracing::warn!(error = %lost, "netlink socket failed, reopening it");
                 let handle = connect()?;
@@ -242,8 +288,13 @@ fn connect() -> io::Result<Handle> {
 
 /// Returns the response timeout, or an error if the lease has expired.
 fn response_timeout(until: Option<BootInstant>) -> io::Result<Duration> {
-    let left = until.map_or(RESPONSE_TIMEOUT, |until| (until - BootClock.now()).min(RESPONSE_TIMEOUT));
-    if left.is_zero() { Err(io::Error::new(io::ErrorKind::Interrupted, "the lease has expired")) } else { Ok(left) }
+    let left =
+        until.map_or(RESPONSE_TIMEOUT, |until| (until - BootClock.now()).min(RESPONSE_TIMEOUT));
+    if left.is_zero() {
+        Err(io::Error::new(io::ErrorKind::Interrupted, "the lease has expired"))
+    } else {
+        Ok(left)
+    }
 }
 
 async fn exchange(
@@ -255,11 +306,14 @@ async fn exchange(
     let mut message = NetlinkMessage::from(request);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     // Fails only if the socket's task has ended.
-    let mut responses = handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
+    let mut responses =
+        handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
     let mut found = Vec::new();
     loop {
         let response = match tokio::time::timeout(limit, responses.next()).await {
-            Err(_) => tokio::time::timeout(READ_GRACE, responses.next()).await.map_err(|_| io::ErrorKind::TimedOut)?,
+            Err(_) => tokio::time::timeout(READ_GRACE, responses.next())
+                .await
+                .map_err(|_| io::ErrorKind::TimedOut)?,
             Ok(response) => response,
         };
         match response.ok_or(io::ErrorKind::ConnectionAborted)?.payload {
@@ -280,7 +334,8 @@ async fn exchange(
 fn host_address(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.index = index;
-    message.header.family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    message.header.family =
+        if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     message.header.prefix_len = host_prefix(&address);
     message.attributes.push(AddressAttribute::Local(address));
     message
@@ -297,7 +352,10 @@ fn whole_seconds(lifetime: Duration) -> u32 {
     u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, FOREVER - 1)
 }
 
-pub(super) fn parse_address(socket: &UnixDatagram, message: &AddressMessage) -> Option<InstalledAddress> {
+pub(super) fn parse_address(
+    socket: &UnixDatagram,
+    message: &AddressMessage,
+) -> Option<InstalledAddress> {
     let mut address = None;
     let (mut proto, mut valid_lft) = (None, None);
     for attribute in &message.attributes {
@@ -306,26 +364,41 @@ pub(super) fn parse_address(socket: &UnixDatagram, message: &AddressMessage) -> 
             AddressAttribute::Local(local) => address = Some(*local),
             AddressAttribute::Address(other) => address = address.or(Some(*other)),
             AddressAttribute::Protocol(mark) => proto = Some(u8::from(*mark)),
-            AddressAttribute::CacheInfo(cache) => valid_lft = (cache.ifa_valid != FOREVER).then_some(cache.ifa_valid),
+            AddressAttribute::CacheInfo(cache) => {
+                valid_lft = (cache.ifa_valid != FOREVER).then_some(cache.ifa_valid)
+            }
             _ => (),
         }
     }
     let index = message.header.index;
     // Skip the address if its interface has just been removed.
     let interface = rustix::net::netdevice::index_to_name(socket, index).ok()?;
-    Some(InstalledAddress { interface, index, address: address?, prefix: message.header.prefix_len, proto, valid_lft })
+    Some(InstalledAddress {
+        interface,
+        index,
+        address: address?,
+        prefix: message.header.prefix_len,
+        proto,
+        valid_lft,
+    })
 }
 
 /// Returns true if `address` is configured on this host and can be bound.
 pub fn is_local_address(address: IpAddr) -> bool {
-    !UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+    !UdpSocket::bind((address, 0))
+        .is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
 pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
-    let index = ioctl_socket().and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
+    let index = ioctl_socket()
+        .and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
     index.map_err(|source| match source.raw_os_error() {
         Some(libc::ENODEV) => AddressError::NoInterface { interface: interface.to_owned(), source },
-        _ => AddressError::Kernel { what: format!("find {interface}"), interface: interface.to_owned(), source },
+        _ => AddressError::Kernel {
+            what: format!("find {interface}"),
+            interface: interface.to_owned(),
+            source,
+        },
     })
 }
 
@@ -363,7 +436,9 @@ mod tests {
     #[tokio::test]
     async fn loopback_is_listed_with_its_address() {
         let list = Addresses::open().unwrap().list().await.unwrap();
-        let found = list.iter().find(|found| found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1]));
+        let found = list.iter().find(|found| {
+            found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1])
+        });
         assert_eq!(found.map(|found| (found.prefix, found.valid_lft)), Some((8, None)), "{list:?}");
     }
 }

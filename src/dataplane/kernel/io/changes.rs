@@ -48,9 +48,7 @@ pub enum Change {
         has_arp: bool,
     },
     /// An interface was removed.
-    LinkGone {
-        index: u32,
-    },
+    LinkGone { index: u32 },
     /// An address was added, changed or removed.
     Address {
         /// The interface index.
@@ -125,7 +123,9 @@ impl LinkEvents {
                     Ok(_) => (),
                     Err(_) => return Drained::Lost,
                 },
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Drained::All(changes),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Drained::All(changes);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
                 // ENOBUFS, mostly.
                 Err(_) => return Drained::Lost,
@@ -150,7 +150,8 @@ pub fn list() -> Result<Vec<Change>, DataPlaneError> {
 
 /// Returns `None` if the list changed during the dump.
 fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError> {
-    let failed = |source| DataPlaneError::Netlink { action: "list interfaces and addresses", source };
+    let failed =
+        |source| DataPlaneError::Netlink { action: "list interfaces and addresses", source };
     let mut changes = Vec::new();
     for kind in [wire::RTM_GETLINK, wire::RTM_GETADDR] {
         // One socket per dump, so responses cannot mix. The kernel produces each part during the
@@ -169,7 +170,11 @@ fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError
         match ended {
             Some(DumpEnd::Complete) => (),
             Some(DumpEnd::Interrupted) => return Ok(None),
-            None => return Err(DataPlaneError::Malformed("the list of interfaces or addresses does not end")),
+            None => {
+                return Err(DataPlaneError::Malformed(
+                    "the list of interfaces or addresses does not end",
+                ));
+            }
         }
     }
     Ok(Some(changes))
@@ -200,7 +205,10 @@ fn read(datagram: &[u8], into: &mut Vec<Change>) -> Result<Option<DumpEnd>, Data
         }
         if let Some(Err(refused)) = frame.acknowledgement().transpose()? {
             let source = io::Error::from_raw_os_error(refused.errno);
-            return Err(DataPlaneError::Netlink { action: "list interfaces and addresses", source });
+            return Err(DataPlaneError::Netlink {
+                action: "list interfaces and addresses",
+                source,
+            });
         }
         into.extend(wire::change(&frame)?);
     }
@@ -216,9 +224,18 @@ mod tests {
     #[tokio::test]
     async fn lists_loopback_before_its_address() {
         let listed = list().unwrap();
-        let lo = |change: &Change| matches!(change, Change::Link { index: 1, name, .. } if name == "lo");
-        let home = Change::Address { index: 1, address: Ipv4Addr::LOCALHOST.into(), prefix: 8, gone: false };
-        let (link, address) = (listed.iter().position(lo).unwrap(), listed.iter().position(|change| *change == home).unwrap());
+        let lo =
+            |change: &Change| matches!(change, Change::Link { index: 1, name, .. } if name == "lo");
+        let home = Change::Address {
+            index: 1,
+            address: Ipv4Addr::LOCALHOST.into(),
+            prefix: 8,
+            gone: false,
+        };
+        let (link, address) = (
+            listed.iter().position(lo).unwrap(),
+            listed.iter().position(|change| *change == home).unwrap(),
+        );
         assert!(link < address, "{listed:?}");
     }
 
@@ -227,7 +244,10 @@ mod tests {
         let mut changes = LinkEvents::open().unwrap();
         assert!(matches!(changes.take(), Drained::All(_)));
         // Another process may be changing an interface right now.
-        while tokio::time::timeout(std::time::Duration::from_millis(20), changes.readable()).await.is_ok() {
+        while tokio::time::timeout(std::time::Duration::from_millis(20), changes.readable())
+            .await
+            .is_ok()
+        {
             assert!(matches!(changes.take(), Drained::All(_) | Drained::Partial(_)));
         }
     }

@@ -1,6 +1,10 @@
 //! Contract tests for [`DataPlane`], run against both the fake and a real kernel.
 
-use crate::kernel::{AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep, IpvsUse, KernelState, ServiceKey, ServiceOptions, SettingStep, Step, StepError, StepFailure, settings::{ARP_SILENCE, RESCHEDULING, Setting}};
+use crate::kernel::{
+    AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep,
+    IpvsUse, KernelState, ServiceKey, ServiceOptions, SettingStep, Step, StepError, StepFailure,
+    settings::{ARP_SILENCE, RESCHEDULING, Setting},
+};
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Tunnel, TunnelChecksum, Weight};
 use std::net::IpAddr;
 
@@ -49,7 +53,13 @@ pub async fn observe<P: DataPlane>(plane: &mut P) -> KernelState {
 /// Executes steps that must succeed.
 pub async fn execute_ok<P: DataPlane>(plane: &mut P, steps: &[Step]) {
     let failures = plane.execute(steps).await;
-    assert!(failures.is_empty(), "{} of {} steps failed, first: {}", failures.len(), steps.len(), failures[0]);
+    assert!(
+        failures.is_empty(),
+        "{} of {} steps failed, first: {}",
+        failures.len(),
+        steps.len(),
+        failures[0]
+    );
     // The reconciler does this after every change. Until then a drift check reports pending work.
     plane.normalize_hash_order(&Default::default()).await.expect("no service has a hash scheduler");
 }
@@ -80,11 +90,15 @@ async fn additions_are_observed<P: DataPlane>(plane: &mut P) {
     let service_80 = IpvsService { options: options(Scheduler::Wlc), dests };
     assert_eq!(*observe(plane).await.services, [(service(80), service_80.clone())].into());
     let to_remove = plane.observe(IpvsUse::ToRemove).await.unwrap();
-    assert_eq!(*to_remove.services, [(service(80), IpvsService { dests: [].into(), ..service_80 })].into());
+    assert_eq!(
+        *to_remove.services,
+        [(service(80), IpvsService { dests: [].into(), ..service_80 })].into()
+    );
 }
 
 async fn cache_follows_executed_steps<P: DataPlane>(plane: &mut P) {
-    let (edited, one_less) = (options(Scheduler::Sh), observe(plane).await.services[&service(80)].dests[&dest(22)]);
+    let (edited, one_less) =
+        (options(Scheduler::Sh), observe(plane).await.services[&service(80)].dests[&dest(22)]);
     let steps = [
         Step::Ipvs(IpvsStep::AddService(service(81), options(Scheduler::Rr))),
         Step::Ipvs(IpvsStep::AddDest(service(81), dest(21), weight(4))),
@@ -106,7 +120,8 @@ async fn cache_follows_executed_steps<P: DataPlane>(plane: &mut P) {
 
 async fn cache_omits_rejected_steps<P: DataPlane>(plane: &mut P) {
     let before = observe(plane).await.services[&service(80)].dests[&dest(21)];
-    let unknown_scheduler = ServiceOptions { scheduler: "no-such".to_owned(), ..options(Scheduler::Rr) };
+    let unknown_scheduler =
+        ServiceOptions { scheduler: "no-such".to_owned(), ..options(Scheduler::Rr) };
     let steps = [
         Step::Ipvs(IpvsStep::AddService(service(81), unknown_scheduler.clone())),
         Step::Ipvs(IpvsStep::EditService(service(80), unknown_scheduler)),
@@ -114,19 +129,32 @@ async fn cache_omits_rejected_steps<P: DataPlane>(plane: &mut P) {
         Step::Ipvs(IpvsStep::EditDest(service(80), dest(21), weight(7))),
     ];
     let failures = plane.execute(&steps).await;
-    assert_eq!(failures.iter().map(errno).collect::<Vec<_>>(), [libc::ENOENT, libc::ENOENT, libc::ESRCH]);
+    assert_eq!(
+        failures.iter().map(errno).collect::<Vec<_>>(),
+        [libc::ENOENT, libc::ENOENT, libc::ESRCH]
+    );
     let cached = plane.observe_cached(IpvsUse::Required).await.unwrap();
     assert_eq!(cached, observe(plane).await);
-    assert!(!failures.iter().any(|failure| failure.invalidates_cache(&cached.services)), "these failures must not invalidate the cache");
+    assert!(
+        !failures.iter().any(|failure| failure.invalidates_cache(&cached.services)),
+        "these failures must not invalidate the cache"
+    );
     execute_ok(plane, &[Step::Ipvs(IpvsStep::EditDest(service(80), dest(21), before))]).await;
 }
 
 async fn edits_leave_other_entries_alone<P: DataPlane>(plane: &mut P) {
     let before = observe(plane).await.services[&service(80)].dests.clone();
-    let persistent =
-        ServiceOptions { flags: 1, timeout_s: 360, netmask: u32::from_ne_bytes([255, 255, 255, 0]), ..options(Scheduler::Sh) };
+    let persistent = ServiceOptions {
+        flags: 1,
+        timeout_s: 360,
+        netmask: u32::from_ne_bytes([255, 255, 255, 0]),
+        ..options(Scheduler::Sh)
+    };
     execute_ok(plane, &[Step::Ipvs(IpvsStep::EditService(service(80), persistent.clone()))]).await;
-    assert_eq!(observe(plane).await.services[&service(80)], IpvsService { options: persistent, dests: before.clone() });
+    assert_eq!(
+        observe(plane).await.services[&service(80)],
+        IpvsService { options: persistent, dests: before.clone() }
+    );
 
     execute_ok(
         plane,
@@ -143,7 +171,8 @@ async fn edits_leave_other_entries_alone<P: DataPlane>(plane: &mut P) {
 
 async fn rejections_do_not_stop_the_batch<P: DataPlane>(plane: &mut P) {
     let before = observe(plane).await;
-    let unknown_scheduler = ServiceOptions { scheduler: "no-such".to_owned(), ..options(Scheduler::Rr) };
+    let unknown_scheduler =
+        ServiceOptions { scheduler: "no-such".to_owned(), ..options(Scheduler::Rr) };
     let inverted_limits = Dest { lower_threshold: 9, upper_threshold: 3, ..weight(1) };
     let wrong = [
         (Step::Ipvs(IpvsStep::AddService(service(80), options(Scheduler::Rr))), libc::EEXIST),
@@ -159,61 +188,102 @@ async fn rejections_do_not_stop_the_batch<P: DataPlane>(plane: &mut P) {
         (Step::Ipvs(IpvsStep::RemoveDest(service(81), dest(21), weight(1))), libc::ESRCH),
     ];
     // A good step between any two bad ones.
-    let good = |round: usize| Step::Ipvs(IpvsStep::EditDest(service(80), dest(21), weight(u16::try_from(round).unwrap() + 10)));
-    let steps: Vec<Step> = wrong.iter().enumerate().flat_map(|(round, (step, _))| [step.clone(), good(round)]).collect();
+    let good = |round: usize| {
+        Step::Ipvs(IpvsStep::EditDest(
+            service(80),
+            dest(21),
+            weight(u16::try_from(round).unwrap() + 10),
+        ))
+    };
+    let steps: Vec<Step> = wrong
+        .iter()
+        .enumerate()
+        .flat_map(|(round, (step, _))| [step.clone(), good(round)])
+        .collect();
     let failures = plane.execute(&steps).await;
-    let seen: Vec<(Step, i32)> = failures.iter().map(|failure| (failure.step.clone(), errno(failure))).collect();
+    let seen: Vec<(Step, i32)> =
+        failures.iter().map(|failure| (failure.step.clone(), errno(failure))).collect();
     assert_eq!(seen, wrong);
     // Two entries already exist, and two destinations are missing.
-    assert_eq!(failures.iter().filter(|failure| failure.invalidates_cache(&before.services)).count(), 4);
+    assert_eq!(
+        failures.iter().filter(|failure| failure.invalidates_cache(&before.services)).count(),
+        4
+    );
 
     let mut after = observe(plane).await;
-    assert_eq!(after.services.get_mut(&service(80)).unwrap().dests.insert(dest(21), weight(1)), Some(weight(20)));
+    assert_eq!(
+        after.services.get_mut(&service(80)).unwrap().dests.insert(dest(21), weight(1)),
+        Some(weight(20))
+    );
     assert_eq!(after, before);
-    let steps =
-        [Step::Ipvs(IpvsStep::RemoveDest(service(80), dest(21), weight(1))), Step::Ipvs(IpvsStep::RemoveService(service(80)))];
+    let steps = [
+        Step::Ipvs(IpvsStep::RemoveDest(service(80), dest(21), weight(1))),
+        Step::Ipvs(IpvsStep::RemoveService(service(80))),
+    ];
     execute_ok(plane, &steps).await;
 }
 
 async fn all_schedulers_are_accepted<P: DataPlane>(plane: &mut P) {
     let key = |index: usize| service(u16::try_from(1000 + index).unwrap());
-    let add = Scheduler::ALL
-        .iter()
-        .enumerate()
-        .map(|(index, scheduler)| Step::Ipvs(IpvsStep::AddService(key(index), options(scheduler.clone()))));
+    let add = Scheduler::ALL.iter().enumerate().map(|(index, scheduler)| {
+        Step::Ipvs(IpvsStep::AddService(key(index), options(scheduler.clone())))
+    });
     execute_ok(plane, &add.collect::<Vec<_>>()).await;
     let seen = observe(plane).await.services;
     for (index, scheduler) in Scheduler::ALL.iter().enumerate() {
         assert_eq!(seen[&key(index)].options, options(scheduler.clone()));
     }
-    execute_ok(plane, &seen.keys().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>()).await;
+    execute_ok(
+        plane,
+        &seen.keys().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>(),
+    )
+    .await;
 }
 
 async fn one_port_serves_both_protocols_and_both_families<P: DataPlane>(plane: &mut P) {
     let v6 = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x100]);
-    let keys = [vip(), v6]
-        .map(|address| [Protocol::Tcp, Protocol::Udp].map(|protocol| ServiceKey::Address { protocol, address, port: 53 }));
+    let keys = [vip(), v6].map(|address| {
+        [Protocol::Tcp, Protocol::Udp].map(|protocol| ServiceKey::Address {
+            protocol,
+            address,
+            port: 53,
+        })
+    });
     let steps: Vec<Step> = keys
         .as_flattened()
         .iter()
-        .map(|key| Step::Ipvs(IpvsStep::AddService(*key, ServiceOptions::plain(&Scheduler::Rr, key.family()))))
+        .map(|key| {
+            Step::Ipvs(IpvsStep::AddService(
+                *key,
+                ServiceOptions::plain(&Scheduler::Rr, key.family()),
+            ))
+        })
         .collect();
     execute_ok(plane, &steps).await;
     let v6_dest = DestKey { address: IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x21]), port: 53 };
     execute_ok(
         plane,
-        &[Step::Ipvs(IpvsStep::AddDest(keys[1][1], v6_dest, weight(4))), Step::Ipvs(IpvsStep::RemoveService(keys[0][0]))],
+        &[
+            Step::Ipvs(IpvsStep::AddDest(keys[1][1], v6_dest, weight(4))),
+            Step::Ipvs(IpvsStep::RemoveService(keys[0][0])),
+        ],
     )
     .await;
     let seen = observe(plane).await.services;
     assert_eq!(seen.keys().copied().collect::<Vec<_>>(), [keys[1][0], keys[0][1], keys[1][1]]);
     assert_eq!(seen[&keys[1][1]].dests, [(v6_dest, weight(4))].into());
-    execute_ok(plane, &seen.keys().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>()).await;
+    execute_ok(
+        plane,
+        &seen.keys().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>(),
+    )
+    .await;
 }
 
 async fn mark_services_are_per_family<P: DataPlane>(plane: &mut P) {
     let keys = [Family::V4, Family::V6].map(|family| ServiceKey::Mark { mark: 8, family });
-    let add = keys.map(|key| Step::Ipvs(IpvsStep::AddService(key, ServiceOptions::plain(&Scheduler::Rr, key.family()))));
+    let add = keys.map(|key| {
+        Step::Ipvs(IpvsStep::AddService(key, ServiceOptions::plain(&Scheduler::Rr, key.family())))
+    });
     let server = DestKey { port: 0, ..dest(21) };
     execute_ok(plane, &add).await;
     execute_ok(plane, &[Step::Ipvs(IpvsStep::AddDest(keys[0], server, weight(1)))]).await;
@@ -231,9 +301,14 @@ async fn tunnels_round_trip<P: DataPlane>(plane: &mut P) {
         Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None },
         Tunnel::Gue { port: 6081, checksum: TunnelChecksum::Remote },
     ];
-    let dests = tunnels.iter().zip(21..).map(|(tunnel, host)| (dest(host), Dest::plain(Weight(1), ForwardMethod::Tun(*tunnel))));
+    let dests = tunnels
+        .iter()
+        .zip(21..)
+        .map(|(tunnel, host)| (dest(host), Dest::plain(Weight(1), ForwardMethod::Tun(*tunnel))));
     let mut steps = vec![Step::Ipvs(IpvsStep::AddService(service(80), options(Scheduler::Rr)))];
-    steps.extend(dests.clone().map(|(key, dest)| Step::Ipvs(IpvsStep::AddDest(service(80), key, dest))));
+    steps.extend(
+        dests.clone().map(|(key, dest)| Step::Ipvs(IpvsStep::AddDest(service(80), key, dest))),
+    );
     execute_ok(plane, &steps).await;
     assert_eq!(observe(plane).await.services[&service(80)].dests, dests.collect());
     execute_ok(plane, &[Step::Ipvs(IpvsStep::RemoveService(service(80)))]).await;
@@ -244,19 +319,32 @@ async fn lo_addresses_are_added_and_removed<P: DataPlane>(plane: &mut P) {
     let add = [vip(), other, vip()].map(|address| Step::Address(AddressStep::Add(address)));
     execute_ok(plane, &add).await;
     assert_eq!(observe(plane).await.lo_addresses, [vip(), other].into());
-    execute_ok(plane, &[vip(), other, other].map(|address| Step::Address(AddressStep::Remove(address)))).await;
+    execute_ok(
+        plane,
+        &[vip(), other, other].map(|address| Step::Address(AddressStep::Remove(address))),
+    )
+    .await;
 }
 
 async fn settings_are_set_and_restored<P: DataPlane>(plane: &mut P) {
     let before = observe(plane).await.settings;
-    let set = |setting: &Setting| Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()));
+    let set = |setting: &Setting| {
+        Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()))
+    };
     let all = || ARP_SILENCE.iter().chain(&RESCHEDULING);
-    assert!(!observe(plane).await.satisfies(&ARP_SILENCE) && !observe(plane).await.satisfies(&RESCHEDULING));
+    assert!(
+        !observe(plane).await.satisfies(&ARP_SILENCE)
+            && !observe(plane).await.satisfies(&RESCHEDULING)
+    );
     execute_ok(plane, &all().chain(all()).map(set).collect::<Vec<_>>()).await;
     let seen = observe(plane).await;
     assert!(seen.satisfies(&ARP_SILENCE) && seen.satisfies(&RESCHEDULING));
     let former = seen.original_settings.iter().all(|(name, value)| before[name] == *value);
-    assert!(former && seen.original_settings.len() == all().count(), "{:?}", seen.original_settings);
+    assert!(
+        former && seen.original_settings.len() == all().count(),
+        "{:?}",
+        seen.original_settings
+    );
     let restore = |setting: &Setting| Step::Setting(SettingStep::Restore(setting.name.to_string()));
     execute_ok(plane, &all().chain(all()).map(restore).collect::<Vec<_>>()).await;
     assert_eq!(observe(plane).await.settings, before);
@@ -271,10 +359,13 @@ async fn fake_passes_the_contract() {
 async fn step_is_skipped_when_its_prerequisite_failed() {
     let mut fake = FakeDataPlane::default();
     let silence = ARP_SILENCE[0].name.to_string();
-    let (set, remove) =
-        (Step::Setting(SettingStep::Set(silence.clone(), "1".to_owned())), Step::Address(AddressStep::Remove(vip())));
+    let (set, remove) = (
+        Step::Setting(SettingStep::Set(silence.clone(), "1".to_owned())),
+        Step::Address(AddressStep::Remove(vip())),
+    );
     fake.fail_steps(vec![set.clone(), remove.clone()]);
-    let (restore, add) = (Step::Setting(SettingStep::Restore(silence)), Step::Address(AddressStep::Add(vip())));
+    let (restore, add) =
+        (Step::Setting(SettingStep::Restore(silence)), Step::Address(AddressStep::Add(vip())));
     let failures = fake.execute(&[remove, restore, set, add]).await;
     let is_skipped = |failure: &StepFailure| matches!(failure.error, StepError::Skipped(_));
     assert_eq!(failures.iter().map(is_skipped).collect::<Vec<_>>(), [false, true, false, true]);

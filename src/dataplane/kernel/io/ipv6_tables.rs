@@ -64,7 +64,11 @@ fn read(list: &str) -> io::Result<String> {
 /// Parses the format of `ipv6_route_native_seq_show` in net/ipv6/ip6_fib.c.
 fn route(line: &str) -> Option<Ipv6Route> {
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [to, length, _source, _its_length, gateway, _metric, _users, _uses, flags, interface] = fields[..] else { return None };
+    let [to, length, _source, _its_length, gateway, _metric, _users, _uses, flags, interface] =
+        fields[..]
+    else {
+        return None;
+    };
     let to = IpPrefix::new(address(to)?.into(), u8::from_str_radix(length, 16).ok()?)?;
     let has_gateway = u32::from_str_radix(flags, 16).ok()? & RTF_GATEWAY != 0;
     let gateway = if has_gateway { Some(address(gateway)?) } else { None };
@@ -93,29 +97,50 @@ mod tests {
     #[test]
     fn on_link_excludes_gateway_link_local_and_multicast_routes() {
         let read = |to: &str, length: &str, gateway: &str, flags: &str| {
-            let line = format!("{to} {length} {NONE} 00 {gateway} 00000100 00000001 00000000 {flags}     eth0");
+            let line = format!(
+                "{to} {length} {NONE} 00 {gateway} 00000100 00000001 00000000 {flags}     eth0"
+            );
             let route = route(&line).unwrap();
             assert_eq!(route.interface, "eth0");
-            (route.to.to_string(), route.gateway.map(|gateway| gateway.to_string()), route.is_on_link())
+            (
+                route.to.to_string(),
+                route.gateway.map(|gateway| gateway.to_string()),
+                route.is_on_link(),
+            )
         };
-        let (global, local, all) =
-            ("20010db8000000000000000000000000", "fe800000000000000000000000000000", "ff000000000000000000000000000000");
+        let (global, local, all) = (
+            "20010db8000000000000000000000000",
+            "fe800000000000000000000000000000",
+            "ff000000000000000000000000000000",
+        );
         assert_eq!(read(global, "40", NONE, "00000001"), ("2001:db8::/64".to_owned(), None, true));
         assert_eq!(read(local, "40", NONE, "00000001"), ("fe80::/64".to_owned(), None, false));
         assert_eq!(read(all, "08", NONE, "00000001"), ("ff00::/8".to_owned(), None, false));
-        assert_eq!(read(global, "80", NONE, "80200001"), ("2001:db8::/128".to_owned(), None, false));
+        assert_eq!(
+            read(global, "80", NONE, "80200001"),
+            ("2001:db8::/128".to_owned(), None, false)
+        );
         let gateway = "fe800000000000000000000000000001";
-        assert_eq!(read(NONE, "00", gateway, "00000003"), ("::/0".to_owned(), Some("fe80::1".to_owned()), false));
+        assert_eq!(
+            read(NONE, "00", gateway, "00000003"),
+            ("::/0".to_owned(), Some("fe80::1".to_owned()), false)
+        );
         assert_eq!(route("Iface Destination"), None);
     }
 
     #[test]
     fn own_address_excludes_host_and_tentative_addresses() {
         let read = |length: &str, flags: &str, name: &str| {
-            own_address(&format!("fe8000000000000000000afffe00000b 02 {length} 20 {flags}     {name}"), "eth0")
+            own_address(
+                &format!("fe8000000000000000000afffe00000b 02 {length} 20 {flags}     {name}"),
+                "eth0",
+            )
         };
         assert_eq!(read("40", "80", "eth0"), Some("fe80::aff:fe00:b".parse().unwrap()));
-        assert_eq!((read("80", "a0", "eth0"), read("40", "c0", "eth0"), read("40", "80", "eth1")), (None, None, None));
+        assert_eq!(
+            (read("80", "a0", "eth0"), read("40", "c0", "eth0"), read("40", "80", "eth1")),
+            (None, None, None)
+        );
     }
 
     #[test]

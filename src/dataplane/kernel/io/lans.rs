@@ -20,7 +20,10 @@ pub fn lans() -> io::Result<BTreeMap<String, Lan>> {
             lans.insert(interface.to_owned(), Lan { mac, networks: BTreeSet::new() });
         }
         Address::Ipv4(address, prefix) if prefix < 32 => {
-            networks.entry(interface.to_owned()).or_default().extend(IpPrefix::new(address.into(), prefix));
+            networks
+                .entry(interface.to_owned())
+                .or_default()
+                .extend(IpPrefix::new(address.into(), prefix));
         }
         Address::Ethernet(_) | Address::Ipv4(..) => {}
     })?;
@@ -37,7 +40,8 @@ pub fn lans() -> io::Result<BTreeMap<String, Lan>> {
 
 /// Returns true if the interface is up and has a carrier.
 pub fn has_carrier(interface: &str) -> bool {
-    fs::read_to_string(format!("/sys/class/net/{interface}/carrier")).is_ok_and(|carrier| carrier.trim_end() == "1")
+    fs::read_to_string(format!("/sys/class/net/{interface}/carrier"))
+        .is_ok_and(|carrier| carrier.trim_end() == "1")
 }
 
 /// The member interfaces of a bond, which may send ARP replies with their own MAC addresses
@@ -45,8 +49,12 @@ pub fn has_carrier(interface: &str) -> bool {
 /// on it, like a VLAN.
 pub fn bond_members(interface: &str) -> Vec<String> {
     let listed = fs::read_dir(format!("/sys/class/net/{interface}")).into_iter().flatten();
-    let lower = listed.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_prefix("lower_")?.to_owned()));
-    let slaves = |bond: String| fs::read_to_string(format!("/sys/class/net/{bond}/bonding/slaves")).unwrap_or_default();
+    let lower = listed.filter_map(|entry| {
+        Some(entry.ok()?.file_name().to_str()?.strip_prefix("lower_")?.to_owned())
+    });
+    let slaves = |bond: String| {
+        fs::read_to_string(format!("/sys/class/net/{bond}/bonding/slaves")).unwrap_or_default()
+    };
     let slaves: Vec<String> = lower.chain([interface.to_owned()]).map(slaves).collect();
     slaves.iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect()
 }
@@ -89,9 +97,17 @@ fn address_of(entry: &libc::ifaddrs) -> Option<Address> {
         libc::AF_INET => {
             family(entry.ifa_netmask)?;
             // SAFETY: an AF_INET address and its mask are `sockaddr_in`s, possibly unaligned.
-            let [address, mask] = [entry.ifa_addr, entry.ifa_netmask]
-                .map(|value| u32::from_be(unsafe { ptr::read_unaligned(value.cast::<libc::sockaddr_in>()) }.sin_addr.s_addr));
-            Some(Address::Ipv4(Ipv4Addr::from_bits(address), u8::try_from(mask.leading_ones()).ok()?))
+            let [address, mask] = [entry.ifa_addr, entry.ifa_netmask].map(|value| {
+                u32::from_be(
+                    unsafe { ptr::read_unaligned(value.cast::<libc::sockaddr_in>()) }
+                        .sin_addr
+                        .s_addr,
+                )
+            });
+            Some(Address::Ipv4(
+                Ipv4Addr::from_bits(address),
+                u8::try_from(mask.leading_ones()).ok()?,
+            ))
         }
         _ => None,
     }
@@ -99,7 +115,8 @@ fn address_of(entry: &libc::ifaddrs) -> Option<Address> {
 
 fn family(address: *const libc::sockaddr) -> Option<i32> {
     // SAFETY: a non-null address begins with its family, possibly unaligned.
-    (!address.is_null()).then(|| i32::from(unsafe { ptr::read_unaligned(&raw const (*address).sa_family) }))
+    (!address.is_null())
+        .then(|| i32::from(unsafe { ptr::read_unaligned(&raw const (*address).sa_family) }))
 }
 
 #[cfg(test)]

@@ -1,11 +1,26 @@
 //! The Linux data plane: IPVS, addresses on `lo`, routes and settings of the agent's network
 //! namespace.
 
-use super::{address::{AddressError, Addresses, InstalledAddress, LOOPBACK}, ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size}, reply_routes::ReplyFilters, settings::Settings, table_size::PROC_FILE};
+use super::{
+    address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
+    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
+    reply_routes::ReplyFilters,
+    settings::Settings,
+    table_size::PROC_FILE,
+};
+use crate::kernel::{
+    AddressStep, DataPlane, DataPlaneError, DriftCheck, IpvsService, IpvsStep, IpvsUse,
+    KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey, SettingStep, Step, StepError,
+    StepFailure, data_plane::skipped_after, hash_order::HashedServices,
+};
 use lvs_base::errors::with_sources;
 use lvs_model::{shared::Shared, tables::fill};
-use crate::kernel::{AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, DriftCheck, ReplyRoute, ReturnPathState, RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::skipped_after, hash_order::HashedServices};
-use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr, path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    path::Path,
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// How long the cached `HostState` is reused during a run of changes. When idle, drift checks
@@ -75,7 +90,8 @@ impl Linux {
         let summary = Summary::read(Path::new(PROC_FILE)).await.ok()?;
         let host = self.read_host_state().await.ok()?;
         let differing = self.summary.differences(&summary);
-        let summary_matches = differing.is_empty() && self.last_checked_host.as_ref() == Some(&host);
+        let summary_matches =
+            differing.is_empty() && self.last_checked_host.as_ref() == Some(&host);
         // The /proc file omits thresholds and rarer options, so also read a rotating slice of
         // services.
         let (mut slices, mut changed) = (self.slices, Vec::new());
@@ -86,7 +102,8 @@ impl Linux {
             }
         }
         drop(cached);
-        let is_same = summary_matches && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
+        let is_same =
+            summary_matches && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
         // No awaits from here on, so a cancelled check leaves the cache unchanged. Keep the summary
         // as it was read even if netlink did not confirm it, or the same services would be suspect
         // at every check.
@@ -109,26 +126,55 @@ impl Linux {
             None => (Instant::now(), self.read_host_state().await?),
         };
         let (_, host) = self.host.insert(host).clone();
-        let HostState { lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings } = host;
-        Ok(KernelState { services, lo_addresses, lo_networks, networks, reply_routes, return_path, settings, original_settings: former_settings })
+        let HostState {
+            lo_addresses,
+            lo_networks,
+            networks,
+            reply_routes,
+            return_path,
+            settings,
+            former_settings,
+        } = host;
+        Ok(KernelState {
+            services,
+            lo_addresses,
+            lo_networks,
+            networks,
+            reply_routes,
+            return_path,
+            settings,
+            original_settings: former_settings,
+        })
     }
 
     async fn read_host_state(&self) -> Result<HostState, DataPlaneError> {
         let listed = self.addresses.list().await.map_err(DataPlaneError::Addresses)?;
-        let reply_routes = self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?;
+        let reply_routes =
+            self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?;
         let return_path = self.reply_filters.observe(!reply_routes.is_empty(), &listed);
-        let (hosts, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(InstalledAddress::is_host);
-        let on_lo = hosts.into_iter().filter(|installed| installed.interface == LOOPBACK && !installed.address.is_loopback());
-        let (on_loopback, on_other_links): (Vec<_>, Vec<_>) = others.into_iter().partition(|installed| installed.interface == LOOPBACK);
+        let (hosts, others): (Vec<_>, Vec<_>) =
+            listed.into_iter().partition(InstalledAddress::is_host);
+        let on_lo = hosts.into_iter().filter(|installed| {
+            installed.interface == LOOPBACK && !installed.address.is_loopback()
+        });
+        let (on_loopback, on_other_links): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|installed| installed.interface == LOOPBACK);
         let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
         let former_settings = self.settings.original_values()?;
         let ipv4 = on_other_links.iter().filter(|installed| installed.address.is_ipv4());
-        let mut settings = self.settings.rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
+        let mut settings = self
+            .settings
+            .rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
         settings.extend(self.settings.current_values(&former_settings).await?);
         Ok(HostState {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
-            lo_networks: on_loopback.filter(|address| address.is_ipv4() && !address.is_loopback()).collect(),
-            networks: on_other_links.into_iter().map(|installed| ((installed.address, installed.prefix), installed.interface)).collect(),
+            lo_networks: on_loopback
+                .filter(|address| address.is_ipv4() && !address.is_loopback())
+                .collect(),
+            networks: on_other_links
+                .into_iter()
+                .map(|installed| ((installed.address, installed.prefix), installed.interface))
+                .collect(),
             reply_routes,
             return_path,
             settings,
@@ -150,8 +196,12 @@ impl Linux {
         }
         match step {
             RouteStep::Add(route) => self.addresses.add_reply_route(route).await.map_err(failed),
-            RouteStep::Remove(route) => self.addresses.remove_reply_route(route).await.map_err(failed),
-            RouteStep::SetFilter(family, filter) => self.reply_filters.install(*family, filter).map_err(failed),
+            RouteStep::Remove(route) => {
+                self.addresses.remove_reply_route(route).await.map_err(failed)
+            }
+            RouteStep::SetFilter(family, filter) => {
+                self.reply_filters.install(*family, filter).map_err(failed)
+            }
             RouteStep::RemoveFilter(family) => self.reply_filters.remove(*family).map_err(failed),
         }
     }
@@ -220,13 +270,17 @@ impl DataPlane for Linux {
             let done = match step {
                 Step::Ipvs(first) => {
                     // Pipeline consecutive IPVS steps. Other steps are rare.
-                    let run: Vec<&IpvsStep> = std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
+                    let run: Vec<&IpvsStep> =
+                        std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
                     let failed = self.ipvs.change(&run).await;
                     self.hash_tables.record(&run);
-                    self.cached = self.cached.take().and_then(|cached| changed(cached, &run, &failed));
+                    self.cached =
+                        self.cached.take().and_then(|cached| changed(cached, &run, &failed));
                     if let Some(cached) = &self.cached {
-                        self.summary.update(cached, run.iter().map(|step| *step.service()).collect()).await;
+                        self.summary
+                            .update(cached, run.iter().map(|step| *step.service()).collect())
+                            .await;
                     }
                     failures.extend(failed);
                     continue;
@@ -253,7 +307,10 @@ fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> O
     }
     // A mostly new map was filled in key order, which leaves its nodes half empty. Repack it.
     for service_steps in steps.chunk_by(|one, next| one.service() == next.service()) {
-        if let Some(service) = tables.get_mut(service_steps[0].service()).filter(|service| service_steps.len() > service.dests.len() / 2) {
+        if let Some(service) = tables
+            .get_mut(service_steps[0].service())
+            .filter(|service| service_steps.len() > service.dests.len() / 2)
+        {
             fill(&mut service.dests);
         }
     }

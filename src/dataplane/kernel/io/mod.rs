@@ -16,6 +16,7 @@ mod nft;
 mod own_address;
 mod packet;
 mod reply_routes;
+mod routing_entries;
 mod secondaries;
 mod settings;
 mod sync_beacon;
@@ -24,18 +25,24 @@ pub mod table_size;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tunnels;
-mod routing_entries;
 mod virtual_links;
 
-pub use ipvs::{ImportResult, connections_to, load_modules, sample_connections, Ipvs, connections};
-pub use linux::{Linux, capabilities};
-pub use nft::{handover::{HandoverRules, HandoverTable}, Firewall, probe_bypass};
-pub use settings::ipvs_sysctls;
-pub use sync_beacon::{Beacon, BeaconSocket};
 pub use ipv6_tables::{ipv6_routes, own_ipv6_addresses};
+pub use ipvs::{ImportResult, Ipvs, connections, connections_to, load_modules, sample_connections};
+pub use linux::{Linux, capabilities};
 pub use modules::Modules;
 pub use network::{is_own, is_unresolvable};
+pub use nft::{
+    Firewall,
+    handover::{HandoverRules, HandoverTable},
+    probe_bypass,
+};
 pub use own_address::primary_name;
-pub use packet::{ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address, neighbour_socket};
+pub use packet::{
+    ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address,
+    neighbour_socket,
+};
 pub use secondaries::PromoteSecondaries;
+pub use settings::ipvs_sysctls;
+pub use sync_beacon::{Beacon, BeaconSocket};
 pub use virtual_links::{parent_index, virtual_link};

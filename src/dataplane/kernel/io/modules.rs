@@ -18,14 +18,18 @@ impl Modules {
     /// The modules that are neither built in nor loadable. Empty if there is no `modules.dep`
     /// (depmod(8)), since nothing can be said about a kernel without modules.
     pub fn missing(&mut self) -> &BTreeSet<String> {
-        let folder = PathBuf::from("/lib/modules").join(&*rustix::system::uname().release().to_string_lossy());
+        let folder = PathBuf::from("/lib/modules")
+            .join(&*rustix::system::uname().release().to_string_lossy());
         let folder = if folder.is_dir() { folder } else { UNIT_MODULES_DIR.into() };
         let list = folder.join("modules.dep");
         let modified = fs::metadata(&list).and_then(|found| found.modified()).ok();
         if modified != self.modified {
             self.modified = modified;
-            let (loadable, builtin) = (fs::read_to_string(list), fs::read_to_string(folder.join("modules.builtin")));
-            self.missing = loadable.map(|loadable| absent(&loadable, &builtin.unwrap_or_default())).unwrap_or_default();
+            let (loadable, builtin) =
+                (fs::read_to_string(list), fs::read_to_string(folder.join("modules.builtin")));
+            self.missing = loadable
+                .map(|loadable| absent(&loadable, &builtin.unwrap_or_default()))
+                .unwrap_or_default();
         }
         &self.missing
     }
@@ -39,7 +43,8 @@ fn absent(loadable: &str, builtin: &str) -> BTreeSet<String> {
         let (name, _) = path.rsplit('/').next()?.split_once(".ko")?;
         Some(name.replace('-', "_"))
     };
-    let found: BTreeSet<String> = loadable.lines().chain(builtin.lines()).filter_map(module).collect();
+    let found: BTreeSet<String> =
+        loadable.lines().chain(builtin.lines()).filter_map(module).collect();
     let others = PersistenceEngine::MODULES.into_iter().chain(Tunnel::MODULES);
     let wanted = Scheduler::ALL.iter().map(Scheduler::module).chain(others.map(str::to_owned));
     wanted.filter(|name| !found.contains(name)).collect()
@@ -52,10 +57,15 @@ mod tests {
     #[test]
     fn builtin_and_loadable_modules_are_not_missing() {
         let all = Scheduler::ALL.iter().filter(|scheduler| **scheduler != Scheduler::Mh);
-        let loadable: String =
-            all.map(|one| format!("kernel/net/netfilter/ipvs/{}.ko.xz: kernel/net/x.ko\n", one.module())).collect();
-        let builtin =
-            "kernel/net/ipv4/ipip.ko\nkernel/net/ipv4/ip_gre.ko\nkernel/net/ipv6/sit.ko\nkernel/net/ipv6/ip6_tunnel.ko\n";
-        assert_eq!(absent(&loadable, builtin), ["fou", "ip6_gre", "ip_vs_mh", "ip_vs_pe_sip"].map(str::to_owned).into());
+        let loadable: String = all
+            .map(|one| {
+                format!("kernel/net/netfilter/ipvs/{}.ko.xz: kernel/net/x.ko\n", one.module())
+            })
+            .collect();
+        let builtin = "kernel/net/ipv4/ipip.ko\nkernel/net/ipv4/ip_gre.ko\nkernel/net/ipv6/sit.ko\nkernel/net/ipv6/ip6_tunnel.ko\n";
+        assert_eq!(
+            absent(&loadable, builtin),
+            ["fou", "ip6_gre", "ip_vs_mh", "ip_vs_pe_sip"].map(str::to_owned).into()
+        );
     }
 }

@@ -2,18 +2,30 @@
 
 use super::address::{AddressError, Addresses};
 use lvs_model::Mac;
-use rtnetlink::{packet_core::{NLM_F_CREATE, NLM_F_REPLACE}, packet_route::{AddressFamily, RouteNetlinkMessage, neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage}}};
+use rtnetlink::{
+    packet_core::{NLM_F_CREATE, NLM_F_REPLACE},
+    packet_route::{
+        AddressFamily, RouteNetlinkMessage,
+        neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
+    },
+};
 use std::{io, net::IpAddr};
 
 impl Addresses {
     /// Returns the MAC address of `address` on an interface. If it is unknown, starts resolution
     /// and returns `None`, so a later call may succeed.
-    pub async fn neighbour(&self, index: u32, address: IpAddr) -> Result<Option<Mac>, AddressError> {
-        let known = match self.request(RouteNetlinkMessage::GetNeighbour(message(index, address)), 0).await {
-            Ok(known) => known,
-            Err(unknown) if unknown.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(AddressError::Neighbour(error)),
-        };
+    pub async fn neighbour(
+        &self,
+        index: u32,
+        address: IpAddr,
+    ) -> Result<Option<Mac>, AddressError> {
+        let known =
+            match self.request(RouteNetlinkMessage::GetNeighbour(message(index, address)), 0).await
+            {
+                Ok(known) => known,
+                Err(unknown) if unknown.kind() == io::ErrorKind::NotFound => Vec::new(),
+                Err(error) => return Err(AddressError::Neighbour(error)),
+            };
         let mac = known.iter().find_map(|message| match message {
             RouteNetlinkMessage::NewNeighbour(neighbour) => mac_of(neighbour),
             _ => None,
@@ -21,7 +33,9 @@ impl Addresses {
         if mac.is_none() {
             let mut wanted = message(index, address);
             wanted.header.flags = NeighbourFlags::Use;
-            let requested = self.request(RouteNetlinkMessage::NewNeighbour(wanted), NLM_F_CREATE | NLM_F_REPLACE).await;
+            let requested = self
+                .request(RouteNetlinkMessage::NewNeighbour(wanted), NLM_F_CREATE | NLM_F_REPLACE)
+                .await;
             requested.map_err(AddressError::Neighbour)?;
         }
         Ok(mac)

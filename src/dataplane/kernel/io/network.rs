@@ -26,22 +26,37 @@ impl Addresses {
         let mut interfaces = names(&text);
         interfaces.extend(self.alternative_names().await?);
         let permanent = self.list().await?.into_iter().filter(is_permanent);
-        let (published, others): (Vec<_>, Vec<_>) = permanent.partition(|found| is_own(found) && !is_unresolvable(found));
+        let (published, others): (Vec<_>, Vec<_>) =
+            permanent.partition(|found| is_own(found) && !is_unresolvable(found));
         let addresses = published.into_iter().map(|found| found.address).collect();
         let in_vrf = self.vrf_tables().await?.into_keys().collect();
-        Ok(NodeNetwork { interfaces, in_vrf, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
+        Ok(NodeNetwork {
+            interfaces,
+            in_vrf,
+            addresses,
+            more_addresses: !others.is_empty(),
+            ..NodeNetwork::default()
+        })
     }
 
     /// Returns true if an interface other than `lo` has this address as part of a subnet.
     pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
-        let matches = |found: &InstalledAddress| found.address == address && found.interface != LOOPBACK && !found.is_host();
+        let matches = |found: &InstalledAddress| {
+            found.address == address && found.interface != LOOPBACK && !found.is_host()
+        };
         Ok(self.list().await?.iter().any(matches))
     }
 
     /// The MTU of the interface that has this address, if any.
     pub async fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>, AddressError> {
-        let found = self.list().await?.into_iter().find(|found| found.address == address && found.interface != LOOPBACK);
-        let read = found.and_then(|found| std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok());
+        let found = self
+            .list()
+            .await?
+            .into_iter()
+            .find(|found| found.address == address && found.interface != LOOPBACK);
+        let read = found.and_then(|found| {
+            std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok()
+        });
         Ok(read.and_then(|text| text.trim().parse().ok()))
     }
 
@@ -49,10 +64,15 @@ impl Addresses {
     pub async fn has_carrier(&self, interface: &str) -> Result<Option<bool>, AddressError> {
         let mut all = LinkMessage::default();
         all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
-        let messages = self.request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP).await.map_err(AddressError::Interfaces)?;
+        let messages = self
+            .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Interfaces)?;
         let is_named = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::IfName(name) if name == interface);
         let link = messages.into_iter().find_map(|message| match message {
-            RouteNetlinkMessage::NewLink(link) if link.attributes.iter().any(is_named) => Some(link),
+            RouteNetlinkMessage::NewLink(link) if link.attributes.iter().any(is_named) => {
+                Some(link)
+            }
             _ => None,
         });
         Ok(link.map(|link| link.header.flags.contains(LinkFlags::LowerUp)))
@@ -62,7 +82,10 @@ impl Addresses {
     async fn alternative_names(&self) -> Result<BTreeSet<String>, AddressError> {
         let mut all = LinkMessage::default();
         all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
-        let messages = self.request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP).await.map_err(AddressError::Interfaces)?;
+        let messages = self
+            .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Interfaces)?;
         let links = messages.into_iter().filter_map(|message| match message {
             RouteNetlinkMessage::NewLink(link) => Some(link.attributes),
             _ => None,
@@ -142,9 +165,14 @@ mod tests {
         ] {
             assert_eq!(is_own(&address), own, "{address:?}");
         }
-        let on_lo = [("10.255.0.11", 32, None), ("10.0.0.100", 32, Some(MARK)), ("127.0.0.1", 8, None)];
+        let on_lo =
+            [("10.255.0.11", 32, None), ("10.0.0.100", 32, Some(MARK)), ("127.0.0.1", 8, None)];
         let on_lo = on_lo.map(|(address, prefix, proto)| found("lo", address, prefix, proto, None));
-        assert_eq!(on_lo.each_ref().map(is_permanent), [true, false, false], "the first can be a source address");
+        assert_eq!(
+            on_lo.each_ref().map(is_permanent),
+            [true, false, false],
+            "the first can be a source address"
+        );
     }
 
     #[tokio::test]
@@ -152,6 +180,9 @@ mod tests {
         let (addresses, localhost) = (Addresses::open().unwrap(), IpAddr::from([127, 0, 0, 1]));
         let network = addresses.network().await.unwrap();
         assert!(network.interfaces.contains(LOOPBACK) && !network.more, "{network:?}");
-        assert!(!network.addresses.contains(&localhost) && !addresses.is_on_network(localhost).await.unwrap());
+        assert!(
+            !network.addresses.contains(&localhost)
+                && !addresses.is_on_network(localhost).await.unwrap()
+        );
     }
 }

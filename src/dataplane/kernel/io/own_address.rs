@@ -1,6 +1,8 @@
 //! Reads the interfaces, addresses and default routes from which the node's address is chosen.
 
-use super::address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, ioctl_socket, parse_address};
+use super::address::{
+    AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, ioctl_socket, parse_address,
+};
 use crate::kernel::{
     Family,
     own_address::{AddressKind, DefaultRoute, HostAddress, HostNetwork, is_link_local},
@@ -10,7 +12,10 @@ use rtnetlink::{
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
         address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope},
-        route::{RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteNextHopFlags, RouteType},
+        route::{
+            RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteNextHopFlags,
+            RouteType,
+        },
     },
 };
 use std::{net::IpAddr, os::unix::net::UnixDatagram};
@@ -29,8 +34,14 @@ impl Addresses {
         }
         Ok(HostNetwork {
             interfaces: self.network().await?.interfaces,
-            addresses: addresses.iter().filter_map(|message| host_address(&socket, message)).collect(),
-            default_routes: routes.iter().flat_map(|message| default_routes_of(&socket, message)).collect(),
+            addresses: addresses
+                .iter()
+                .filter_map(|message| host_address(&socket, message))
+                .collect(),
+            default_routes: routes
+                .iter()
+                .flat_map(|message| default_routes_of(&socket, message))
+                .collect(),
         })
     }
 }
@@ -63,15 +74,24 @@ fn host_address(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Option<
 }
 
 /// Classifies an address. Every IPv6 VIP is deprecated, while a fresh DHCP address is not.
-fn classify(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprecated: bool) -> AddressKind {
-    let global = matches!(scope, AddressScope::Universe | AddressScope::Site | AddressScope::Other(_));
+fn classify(
+    found: &InstalledAddress,
+    scope: AddressScope,
+    peer: bool,
+    is_deprecated: bool,
+) -> AddressKind {
+    let global =
+        matches!(scope, AddressScope::Universe | AddressScope::Site | AddressScope::Other(_));
     if found.proto == Some(MARK) {
         AddressKind::Vip
     } else if found.interface == LOOPBACK || found.address.is_loopback() {
         AddressKind::Loopback
     } else if is_link_local(found.address) || !global {
         AddressKind::LinkScope
-    } else if found.is_host() && found.valid_lft.is_some() && (found.address.is_ipv4() || is_deprecated) {
+    } else if found.is_host()
+        && found.valid_lft.is_some()
+        && (found.address.is_ipv4() || is_deprecated)
+    {
         AddressKind::HostWithLifetime
     } else if peer {
         AddressKind::PointToPoint
@@ -82,7 +102,9 @@ fn classify(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprec
 
 /// The live next hops of a default route in the main table. Empty for other routes.
 fn default_routes_of(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Vec<DefaultRoute> {
-    let RouteNetlinkMessage::NewRoute(RouteMessage { header, attributes, .. }) = message else { return Vec::new() };
+    let RouteNetlinkMessage::NewRoute(RouteMessage { header, attributes, .. }) = message else {
+        return Vec::new();
+    };
     let table = attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::Table(table) => Some(*table),
         _ => None,
@@ -91,7 +113,8 @@ fn default_routes_of(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Ve
     if !main || header.destination_prefix_length != 0 || header.kind != RouteType::Unicast {
         return Vec::new();
     }
-    let family = if header.address_family == AddressFamily::Inet6 { Family::V6 } else { Family::V4 };
+    let family =
+        if header.address_family == AddressFamily::Inet6 { Family::V6 } else { Family::V4 };
     let mut metric = 0;
     let mut source = None;
     let mut hops = Vec::new();
@@ -143,34 +166,82 @@ mod tests {
     #[tokio::test]
     async fn host_network_classifies_loopback() {
         let network = Addresses::open().unwrap().host_network().await.unwrap();
-        let loopback = network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));
-        assert_eq!(loopback.map(|found| (found.address_kind, found.prefix)), Some((AddressKind::Loopback, 8)), "{network:?}");
+        let loopback =
+            network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(
+            loopback.map(|found| (found.address_kind, found.prefix)),
+            Some((AddressKind::Loopback, 8)),
+            "{network:?}"
+        );
         assert!(network.interfaces.contains(LOOPBACK));
-        assert_eq!((primary_name(LOOPBACK).as_deref(), primary_name("no-such-if")), (Some(LOOPBACK), None));
+        assert_eq!(
+            (primary_name(LOOPBACK).as_deref(), primary_name("no-such-if")),
+            (Some(LOOPBACK), None)
+        );
     }
 
     #[test]
     fn classifies_vips_and_link_local_addresses() {
         let installed = |interface: &str, address: &str, prefix, proto, valid_lft| {
             let address = address.parse().unwrap();
-            InstalledAddress { interface: interface.to_owned(), index: 2, address, prefix, proto, valid_lft }
+            InstalledAddress {
+                interface: interface.to_owned(),
+                index: 2,
+                address,
+                prefix,
+                proto,
+                valid_lft,
+            }
         };
         let classified = |interface: &str, address: &str, prefix, proto, valid_lft, scope, peer| {
             classify(&installed(interface, address, prefix, proto, valid_lft), scope, peer, false)
         };
         let global = AddressScope::Universe;
-        assert_eq!(classified("eth0", "10.0.0.11", 24, None, None, global, false), AddressKind::Own);
-        assert_eq!(classified("eth0", "10.0.0.11", 24, None, Some(3600), global, false), AddressKind::Own);
-        assert_eq!(classified("eth0", "10.0.0.100", 32, Some(MARK), Some(1), global, false), AddressKind::Vip);
-        assert_eq!(classified("lo", "10.0.0.100", 32, Some(MARK), None, global, false), AddressKind::Vip);
-        assert_eq!(classified("lo", "10.0.0.100", 32, None, None, global, false), AddressKind::Loopback);
-        assert_eq!(classified("eth0", "10.0.0.100", 32, None, Some(1), global, false), AddressKind::HostWithLifetime);
-        assert_eq!(classified("tun0", "10.8.0.1", 32, None, None, global, true), AddressKind::PointToPoint);
-        assert_eq!(classified("eth0", "169.254.1.1", 16, None, None, AddressScope::Link, false), AddressKind::LinkScope);
-        assert_eq!(classified("eth0", "10.0.0.11", 24, None, None, AddressScope::Link, false), AddressKind::LinkScope);
-        assert_eq!(classified("eth0", "fe80::11", 64, None, None, global, false), AddressKind::LinkScope);
+        assert_eq!(
+            classified("eth0", "10.0.0.11", 24, None, None, global, false),
+            AddressKind::Own
+        );
+        assert_eq!(
+            classified("eth0", "10.0.0.11", 24, None, Some(3600), global, false),
+            AddressKind::Own
+        );
+        assert_eq!(
+            classified("eth0", "10.0.0.100", 32, Some(MARK), Some(1), global, false),
+            AddressKind::Vip
+        );
+        assert_eq!(
+            classified("lo", "10.0.0.100", 32, Some(MARK), None, global, false),
+            AddressKind::Vip
+        );
+        assert_eq!(
+            classified("lo", "10.0.0.100", 32, None, None, global, false),
+            AddressKind::Loopback
+        );
+        assert_eq!(
+            classified("eth0", "10.0.0.100", 32, None, Some(1), global, false),
+            AddressKind::HostWithLifetime
+        );
+        assert_eq!(
+            classified("tun0", "10.8.0.1", 32, None, None, global, true),
+            AddressKind::PointToPoint
+        );
+        assert_eq!(
+            classified("eth0", "169.254.1.1", 16, None, None, AddressScope::Link, false),
+            AddressKind::LinkScope
+        );
+        assert_eq!(
+            classified("eth0", "10.0.0.11", 24, None, None, AddressScope::Link, false),
+            AddressKind::LinkScope
+        );
+        assert_eq!(
+            classified("eth0", "fe80::11", 64, None, None, global, false),
+            AddressKind::LinkScope
+        );
         // DHCPv6 assigns host addresses too, but a VIP is deprecated from the start.
-        assert_eq!(classified("eth0", "2001:db8::11", 128, None, Some(3600), global, false), AddressKind::Own);
+        assert_eq!(
+            classified("eth0", "2001:db8::11", 128, None, Some(3600), global, false),
+            AddressKind::Own
+        );
         let unmarked_vip = installed("eth0", "2001:db8::100", 128, None, Some(1));
         assert_eq!(classify(&unmarked_vip, global, false, true), AddressKind::HostWithLifetime);
     }

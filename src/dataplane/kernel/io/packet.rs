@@ -26,7 +26,8 @@ pub struct PacketSocket(Option<Socket>);
 impl PacketSocket {
     /// Opens a socket that receives nothing until it is bound to a protocol.
     pub fn open() -> io::Result<Self> {
-        Socket::new(Domain::PACKET, Type::RAW.nonblocking().cloexec(), None).map(|socket| Self(Some(socket)))
+        Socket::new(Domain::PACKET, Type::RAW.nonblocking().cloexec(), None)
+            .map(|socket| Self(Some(socket)))
     }
 }
 
@@ -48,7 +49,10 @@ impl Drop for PacketSocket {
     fn drop(&mut self) {
         let socket = self.0.take();
         // If spawning fails, the closure is dropped and the socket closes here.
-        let _ = thread::Builder::new().name("close-packets".to_owned()).stack_size(STACK_BYTES).spawn(move || drop(socket));
+        let _ = thread::Builder::new()
+            .name("close-packets".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(move || drop(socket));
     }
 }
 
@@ -79,7 +83,11 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
 fn byte_filter(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
     let (load, equals, end) = (0x30, 0x15, 0x06); // BPF_LD | BPF_B | BPF_ABS, BPF_JMP | BPF_JEQ, BPF_RET
     let test = |(at, byte): &(u32, u8)| {
-        [SockFilter::new(load, 0, 0, *at), SockFilter::new(equals, 1, 0, u32::from(*byte)), SockFilter::new(end, 0, 0, 0)]
+        [
+            SockFilter::new(load, 0, 0, *at),
+            SockFilter::new(equals, 1, 0, u32::from(*byte)),
+            SockFilter::new(end, 0, 0, 0),
+        ]
     };
     bytes.iter().flat_map(test).chain([SockFilter::new(end, 0, 0, u32::MAX)]).collect()
 }
@@ -92,11 +100,13 @@ pub fn link_address(index: u32, protocol: u16) -> io::Result<SockAddr> {
     let ((), address) = unsafe {
         SockAddr::try_init(|storage, length| {
             let mut link: libc::sockaddr_ll = mem::zeroed();
-            link.sll_family = u16::try_from(libc::AF_PACKET).expect("an address family has 16 bits");
+            link.sll_family =
+                u16::try_from(libc::AF_PACKET).expect("an address family has 16 bits");
             link.sll_protocol = protocol.to_be();
             link.sll_ifindex = index;
             storage.cast::<libc::sockaddr_ll>().write(link);
-            *length = u32::try_from(size_of::<libc::sockaddr_ll>()).expect("sockaddr_ll is 20 bytes");
+            *length =
+                u32::try_from(size_of::<libc::sockaddr_ll>()).expect("sockaddr_ll is 20 bytes");
             Ok(())
         })?
     };

@@ -43,7 +43,10 @@ impl Addresses {
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut all = RuleMessage::default();
             all.header.family = family;
-            let response = self.request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
+            let response = self
+                .request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP)
+                .await
+                .map_err(AddressError::Routes)?;
             rules.extend(response.into_iter().filter_map(|message| match message {
                 RouteNetlinkMessage::NewRule(rule) => read_rule(&rule),
                 _ => None,
@@ -66,7 +69,10 @@ impl Addresses {
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut all = RouteMessage::default();
             all.header.address_family = family;
-            let response = self.request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
+            let response = self
+                .request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP)
+                .await
+                .map_err(AddressError::Routes)?;
             for message in response {
                 let RouteNetlinkMessage::NewRoute(route) = message else { continue };
                 if route.header.protocol != RouteProtocol::from(MARK) {
@@ -76,8 +82,12 @@ impl Addresses {
                 for attribute in &route.attributes {
                     match attribute {
                         RouteAttribute::Table(number) => table = Some(*number),
-                        RouteAttribute::Gateway(RouteAddress::Inet(address)) => gateway = Some(IpAddr::V4(*address)),
-                        RouteAttribute::Gateway(RouteAddress::Inet6(address)) => gateway = Some(IpAddr::V6(*address)),
+                        RouteAttribute::Gateway(RouteAddress::Inet(address)) => {
+                            gateway = Some(IpAddr::V4(*address))
+                        }
+                        RouteAttribute::Gateway(RouteAddress::Inet6(address)) => {
+                            gateway = Some(IpAddr::V6(*address))
+                        }
                         _ => {}
                     }
                 }
@@ -91,20 +101,37 @@ impl Addresses {
     pub async fn add_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
         let by_gateway = RouteNetlinkMessage::NewRoute(default_route(route.gateway));
         self.change(by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
-        self.change(RouteNetlinkMessage::NewRule(rule(route)), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, &[libc::EEXIST]).await
+        self.change(
+            RouteNetlinkMessage::NewRule(rule(route)),
+            NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL,
+            &[libc::EEXIST],
+        )
+        .await
     }
 
     /// Removes the rule, and the route unless another rule uses it.
     pub async fn remove_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
         self.change(RouteNetlinkMessage::DelRule(rule(route)), NLM_F_ACK, &[libc::ENOENT]).await?;
-        if self.reply_routes().await?.iter().any(|other| other.gateway == route.gateway) || route.gateway.is_unspecified() {
+        if self.reply_routes().await?.iter().any(|other| other.gateway == route.gateway)
+            || route.gateway.is_unspecified()
+        {
             return Ok(());
         }
-        self.change(RouteNetlinkMessage::DelRoute(default_route(route.gateway)), NLM_F_ACK, &[libc::ESRCH]).await
+        self.change(
+            RouteNetlinkMessage::DelRoute(default_route(route.gateway)),
+            NLM_F_ACK,
+            &[libc::ESRCH],
+        )
+        .await
     }
 
     /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
-    async fn change(&self, message: RouteNetlinkMessage, flags: u16, ignored: &[i32]) -> Result<(), AddressError> {
+    async fn change(
+        &self,
+        message: RouteNetlinkMessage,
+        flags: u16,
+        ignored: &[i32],
+    ) -> Result<(), AddressError> {
         match self.request(message, flags).await {
             Err(error) if !error.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
                 Err(AddressError::ChangeRoute(error))
@@ -129,7 +156,8 @@ fn default_route(gateway: IpAddr) -> RouteMessage {
     message.header.protocol = RouteProtocol::from(MARK);
     message.header.scope = RouteScope::Universe;
     message.header.kind = RouteType::Unicast;
-    message.attributes = vec![RouteAttribute::Table(table_of(gateway)), RouteAttribute::Gateway(address(gateway))];
+    message.attributes =
+        vec![RouteAttribute::Table(table_of(gateway)), RouteAttribute::Gateway(address(gateway))];
     message
 }
 
@@ -139,25 +167,38 @@ fn rule(route: &ReplyRoute) -> RuleMessage {
     message.header.family = family;
     message.header.action = RuleAction::ToTable;
     let (priority, protocol, selection) = match route.selector {
-        Selector::Mark(ReplyMark(mark)) => {
-            (PRIORITY, RULE_PROTOCOL, vec![RuleAttribute::FwMark(mark), RuleAttribute::FwMask(ReplyMark::MASK)])
+        Selector::Mark(ReplyMark(mark)) => (
+            PRIORITY,
+            RULE_PROTOCOL,
+            vec![RuleAttribute::FwMark(mark), RuleAttribute::FwMask(ReplyMark::MASK)],
+        ),
+        Selector::UnroutedFrom(address) => {
+            (LAST_RESORT, RULE_PROTOCOL, vec![RuleAttribute::Source(address)])
         }
-        Selector::UnroutedFrom(address) => (LAST_RESORT, RULE_PROTOCOL, vec![RuleAttribute::Source(address)]),
-        Selector::UnroutedPorts(protocol, ports) => (LAST_RESORT, RULE_PROTOCOL, by_port(protocol, ports).collect()),
+        Selector::UnroutedPorts(protocol, ports) => {
+            (LAST_RESORT, RULE_PROTOCOL, by_port(protocol, ports).collect())
+        }
         Selector::SourcePort(Endpoint { address, protocol, ports }) => {
             // SCTP looks for a route before it has a source address. IPv4 has no such flag, and
             // needs a second rule from 0.0.0.0.
             if protocol == Protocol::Sctp && address.is_ipv6() {
                 message.header.flags = RuleFlags::from_bits_retain(FINDS_SOURCE);
             }
-            (PRIORITY, MARK, by_port(protocol, ports).chain([RuleAttribute::Source(address)]).collect())
+            (
+                PRIORITY,
+                MARK,
+                by_port(protocol, ports).chain([RuleAttribute::Source(address)]).collect(),
+            )
         }
     };
     if selection.iter().any(|attribute| matches!(attribute, RuleAttribute::Source(_))) {
         message.header.src_len = host_bits;
     }
     message.attributes = selection;
-    message.attributes.extend([RuleAttribute::Priority(priority), RuleAttribute::Protocol(RouteProtocol::from(protocol))]);
+    message.attributes.extend([
+        RuleAttribute::Priority(priority),
+        RuleAttribute::Protocol(RouteProtocol::from(protocol)),
+    ]);
     if !route.gateway.is_unspecified() {
         message.attributes.push(RuleAttribute::Table(table_of(route.gateway)));
     }
@@ -177,14 +218,17 @@ fn by_port(protocol: Protocol, ports: PortRange) -> impl Iterator<Item = RuleAtt
 /// Parses one of the agent's rules into its table and a route without a gateway. `None` for other
 /// programs' rules.
 fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
-    let (mut from, mut protocol, mut ports, mut mark, mut table, mut owner) = (None, None, None, None, None, None);
+    let (mut from, mut protocol, mut ports, mut mark, mut table, mut owner) =
+        (None, None, None, None, None, None);
     for attribute in &message.attributes {
         match attribute {
             RuleAttribute::Source(address) => from = Some(*address),
             RuleAttribute::IpProtocol(IpProtocol::Tcp) => protocol = Some(Protocol::Tcp),
             RuleAttribute::IpProtocol(IpProtocol::Udp) => protocol = Some(Protocol::Udp),
             RuleAttribute::IpProtocol(IpProtocol::Sctp) => protocol = Some(Protocol::Sctp),
-            RuleAttribute::SourcePortRange(range) => ports = Some(PortRange { first: range.start, last: range.end }),
+            RuleAttribute::SourcePortRange(range) => {
+                ports = Some(PortRange { first: range.start, last: range.end })
+            }
             RuleAttribute::FwMark(value) => mark = Some(ReplyMark(*value)),
             RuleAttribute::Table(number) => table = Some(*number),
             RuleAttribute::Protocol(by) => owner = Some(u8::from(*by)),
@@ -194,8 +238,12 @@ fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
     let selector = match (owner?, mark, from, protocol.zip(ports)) {
         (RULE_PROTOCOL, Some(mark), None, None) => Selector::Mark(mark),
         (RULE_PROTOCOL, None, Some(address), None) => Selector::UnroutedFrom(address),
-        (RULE_PROTOCOL, None, None, Some((protocol, ports))) => Selector::UnroutedPorts(protocol, ports),
-        (MARK, None, Some(address), Some((protocol, ports))) => Selector::SourcePort(Endpoint { address, protocol, ports }),
+        (RULE_PROTOCOL, None, None, Some((protocol, ports))) => {
+            Selector::UnroutedPorts(protocol, ports)
+        }
+        (MARK, None, Some(address), Some((protocol, ports))) => {
+            Selector::SourcePort(Endpoint { address, protocol, ports })
+        }
         _ => return None,
     };
     let family = if message.header.family == AddressFamily::Inet { Family::V4 } else { Family::V6 };

@@ -12,7 +12,10 @@ use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL},
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        route::{RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
+        route::{
+            RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol,
+            RouteScope, RouteType,
+        },
         rule::{RuleAction, RuleAttribute, RuleMessage},
     },
 };
@@ -20,16 +23,27 @@ use std::{net::IpAddr, time::Duration};
 
 impl Addresses {
     /// Adds a route or rule, or renews its lifetime. Its source address must be configured.
-    pub async fn add_routing_entry(&self, entry: &RoutingEntry, valid_lft: Duration) -> Result<(), AddressError> {
-        let request = match entry {
-            RoutingEntry::Route { interface, route: spec } => {
-                RouteNetlinkMessage::NewRoute(route(interface_index(interface)?, spec, Some(valid_lft)))
-            }
-            RoutingEntry::Rule { from, rule: spec } => RouteNetlinkMessage::NewRule(rule(*from, spec)),
-        };
+    pub async fn add_routing_entry(
+        &self,
+        entry: &RoutingEntry,
+        valid_lft: Duration,
+    ) -> Result<(), AddressError> {
+        let request =
+            match entry {
+                RoutingEntry::Route { interface, route: spec } => RouteNetlinkMessage::NewRoute(
+                    route(interface_index(interface)?, spec, Some(valid_lft)),
+                ),
+                RoutingEntry::Rule { from, rule: spec } => {
+                    RouteNetlinkMessage::NewRule(rule(*from, spec))
+                }
+            };
         // Rules can be duplicated, so they need `NLM_F_EXCL`. Routes cannot, and an existing one is
         // not replaced because it may belong to another program.
-        let flags = if matches!(entry, RoutingEntry::Rule { .. }) { NLM_F_CREATE | NLM_F_EXCL } else { NLM_F_CREATE };
+        let flags = if matches!(entry, RoutingEntry::Rule { .. }) {
+            NLM_F_CREATE | NLM_F_EXCL
+        } else {
+            NLM_F_CREATE
+        };
         self.change_routing_entry(request, flags, &[libc::EEXIST], || format!("add {entry}")).await
     }
 
@@ -42,9 +56,14 @@ impl Addresses {
                 Err(AddressError::NoInterface { .. }) => return Ok(()),
                 Err(other) => return Err(other),
             },
-            RoutingEntry::Rule { from, rule: spec } => RouteNetlinkMessage::DelRule(rule(*from, spec)),
+            RoutingEntry::Rule { from, rule: spec } => {
+                RouteNetlinkMessage::DelRule(rule(*from, spec))
+            }
         };
-        self.change_routing_entry(request, 0, &[libc::ESRCH, libc::ENOENT], || format!("remove {entry}")).await
+        self.change_routing_entry(request, 0, &[libc::ESRCH, libc::ENOENT], || {
+            format!("remove {entry}")
+        })
+        .await
     }
 
     /// Removes the routes and rules left by a previous run.
@@ -57,8 +76,12 @@ impl Addresses {
             let routes = self.dump(RouteNetlinkMessage::GetRoute(routes)).await?;
             for message in rules.into_iter().chain(routes) {
                 let request = match message {
-                    RouteNetlinkMessage::NewRule(rule) if is_vip_rule(&rule) => RouteNetlinkMessage::DelRule(rule),
-                    RouteNetlinkMessage::NewRoute(route) if is_vip_route(&route) => RouteNetlinkMessage::DelRoute(route),
+                    RouteNetlinkMessage::NewRule(rule) if is_vip_rule(&rule) => {
+                        RouteNetlinkMessage::DelRule(rule)
+                    }
+                    RouteNetlinkMessage::NewRoute(route) if is_vip_route(&route) => {
+                        RouteNetlinkMessage::DelRoute(route)
+                    }
                     _ => continue,
                 };
                 let what = || "remove a route or policy rule left by a previous run".to_owned();
@@ -68,10 +91,17 @@ impl Addresses {
         Ok(())
     }
 
-    async fn dump(&self, all: RouteNetlinkMessage) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
+    async fn dump(
+        &self,
+        all: RouteNetlinkMessage,
+    ) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
         match self.request(all, NLM_F_DUMP).await {
             // A kernel without policy rules, or without IPv6.
-            Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT)) => Ok(Vec::new()),
+            Err(error)
+                if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT)) =>
+            {
+                Ok(Vec::new())
+            }
             found => found.map_err(AddressError::Routes),
         }
     }
@@ -85,7 +115,9 @@ impl Addresses {
         what: impl FnOnce() -> String,
     ) -> Result<(), AddressError> {
         match self.request(request, flags).await {
-            Err(source) if !source.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
+            Err(source)
+                if !source.raw_os_error().is_some_and(|number| ignored.contains(&number)) =>
+            {
                 Err(AddressError::RoutingEntry { what: what(), source })
             }
             Ok(_) | Err(_) => Ok(()),
@@ -105,7 +137,11 @@ pub(super) fn address(address: IpAddr) -> RouteAddress {
 }
 
 /// `expires_in` is the lifetime of an IPv6 route that is being added.
-fn route(interface: u32, VipRoute { to, via, source, metric, .. }: &VipRoute, expires_in: Option<Duration>) -> RouteMessage {
+fn route(
+    interface: u32,
+    VipRoute { to, via, source, metric, .. }: &VipRoute,
+    expires_in: Option<Duration>,
+) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(to.address);
     message.header.destination_prefix_length = to.length;

@@ -17,7 +17,8 @@ pub struct PromoteSecondaries {
 impl PromoteSecondaries {
     pub fn enable(interface: &str) -> Result<Self, AddressError> {
         // An interface name cannot contain a slash.
-        let path = PathBuf::from(format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries"));
+        let path =
+            PathBuf::from(format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries"));
         let changed = match turn_on(&path) {
             // The interface is gone or has no IPv4, so there is nothing to protect.
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
@@ -63,7 +64,8 @@ mod tests {
         let path = std::env::temp_dir().join(format!("lvs-agent-promote-{}", std::process::id()));
         for (before, meanwhile, after) in [("0\n", "1", "0"), ("1\n", "1\n", "1\n")] {
             fs::write(&path, before).unwrap();
-            let kept = PromoteSecondaries { changed: turn_on(&path).unwrap().then(|| path.clone()) };
+            let kept =
+                PromoteSecondaries { changed: turn_on(&path).unwrap().then(|| path.clone()) };
             assert_eq!(fs::read_to_string(&path).unwrap(), meanwhile);
             drop(kept);
             assert_eq!(fs::read_to_string(&path).unwrap(), after);

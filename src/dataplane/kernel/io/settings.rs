@@ -11,9 +11,16 @@ use super::{
     sync_binding::SyncBindings,
     tunnels::{gue_ports, link_state, set_gue_port},
 };
-use lvs_model::ipvs::TIMEOUTS;
+use crate::kernel::{
+    DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon,
+    settings::{
+        ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ONLY, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS,
+        LOCAL_PORTS, MSS_CLAMP, NOT_TAKEN, OwnTunnel, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
+        forwarding::loose_rp_filter, is_equivalent,
+    },
+};
 use lvs_base::{errors::with_sources, io::durable};
-use crate::kernel::{DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon, settings::{ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ONLY, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS, LOCAL_PORTS, NOT_TAKEN, OwnTunnel, RESCHEDULING, MSS_CLAMP, SYNC_DAEMONS, TAKEN, UP, forwarding::loose_rp_filter, is_equivalent}};
+use lvs_model::ipvs::TIMEOUTS;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -89,10 +96,14 @@ impl Settings {
 
     /// The current values of the settings that the agent may need, and of those in `held`. Omits
     /// any that this kernel lacks.
-    pub async fn current_values(&self, held: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, DataPlaneError> {
+    pub async fn current_values(
+        &self,
+        held: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let fixed = ARP_SILENCE.iter().chain(&RESCHEDULING).map(|setting| setting.name.to_string());
         let fixed = fixed.chain([ALL_RP_FILTER, LOCAL_PORTS].map(str::to_owned));
-        let ipvs_sysctl_names = ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
+        let ipvs_sysctl_names =
+            ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
         let mut present = BTreeMap::new();
         for name in fixed.chain(ipvs_sysctl_names).chain(held.keys().cloned()) {
             if let Some(value) = self.value(&name).await? {
@@ -114,9 +125,15 @@ impl Settings {
     }
 
     /// The `rp_filter` of each interface, by sysctl name.
-    pub fn rp_filters(&self, interfaces: BTreeSet<&str>) -> Result<BTreeMap<String, String>, DataPlaneError> {
-        let names = interfaces.into_iter().map(|interface| loose_rp_filter(interface).name.into_owned());
-        names.filter_map(|name| self.sysctl(&name).map(|value| Some((name, value?))).transpose()).collect()
+    pub fn rp_filters(
+        &self,
+        interfaces: BTreeSet<&str>,
+    ) -> Result<BTreeMap<String, String>, DataPlaneError> {
+        let names =
+            interfaces.into_iter().map(|interface| loose_rp_filter(interface).name.into_owned());
+        names
+            .filter_map(|name| self.sysctl(&name).map(|value| Some((name, value?))).transpose())
+            .collect()
     }
 
     /// The original values of the settings that the agent has changed.
@@ -131,7 +148,11 @@ impl Settings {
         let Some(present) = self.value(name).await? else {
             return Err(failed("find", &self.directory.join(name))(io::ErrorKind::NotFound.into()));
         };
-        let mut record = self.record()?.unwrap_or(SettingsRecord { version: VERSION, boot: self.read_boot_id()?, ..SettingsRecord::default() });
+        let mut record = self.record()?.unwrap_or(SettingsRecord {
+            version: VERSION,
+            boot: self.read_boot_id()?,
+            ..SettingsRecord::default()
+        });
         let former = record.values.remove(name).map_or(present, |(former, _)| former);
         record.values.insert(name.to_owned(), (former, value.to_owned()));
         if let Some(family) = forwarding::switched_by(name) {
@@ -148,12 +169,15 @@ impl Settings {
         let Some((former, ours)) = record.values.get(name).cloned() else { return Ok(()) };
         // Only the agent uses these, and their value changes when an interface does, so always
         // restore them.
-        let is_agent_owned = matches!(SettingKind::of(name), SettingKind::MssClamp(..) | SettingKind::OwnTunnel(..));
+        let is_agent_owned =
+            matches!(SettingKind::of(name), SettingKind::MssClamp(..) | SettingKind::OwnTunnel(..));
         if let Some(family) = forwarding::switched_by(name) {
             self.stop_forwarding(family, name, &former, &record)?;
         } else if matches!(SettingKind::of(name), SettingKind::Director(_)) {
             self.write(name, "").await?;
-        } else if is_agent_owned || self.value(name).await?.is_some_and(|present| is_equivalent(name, &present, &ours)) {
+        } else if is_agent_owned
+            || self.value(name).await?.is_some_and(|present| is_equivalent(name, &present, &ours))
+        {
             self.write(name, &former).await?;
         }
         record.values.remove(name);
@@ -162,7 +186,10 @@ impl Settings {
     }
 
     fn save_record(&self, record: &SettingsRecord) -> Result<(), DataPlaneError> {
-        durable::write(&self.record, &serde_json::to_vec_pretty(record).expect("strings and numbers are JSON"))?;
+        durable::write(
+            &self.record,
+            &serde_json::to_vec_pretty(record).expect("strings and numbers are JSON"),
+        )?;
         Ok(legacy::remove(self.data_dir())?)
     }
 
@@ -182,8 +209,12 @@ impl Settings {
     /// The record for this boot. A record that cannot be decoded is ignored, which leaves the
     /// settings as they are.
     fn record(&self) -> Result<Option<SettingsRecord>, DataPlaneError> {
-        let (content, older) = (durable::read(&self.record, RECORD_BYTES)?, legacy::read(self.data_dir())?);
-        let records = content.and_then(|content| serde_json::from_slice::<SettingsRecord>(&content).ok()).into_iter().chain(older);
+        let (content, older) =
+            (durable::read(&self.record, RECORD_BYTES)?, legacy::read(self.data_dir())?);
+        let records = content
+            .and_then(|content| serde_json::from_slice::<SettingsRecord>(&content).ok())
+            .into_iter()
+            .chain(older);
         let mut records = records.filter(|record| record.version == VERSION).peekable();
         if records.peek().is_none() {
             return Ok(None);
@@ -205,24 +236,38 @@ impl Settings {
     async fn value(&self, name: &str) -> Result<Option<String>, DataPlaneError> {
         match SettingKind::of(name) {
             SettingKind::Link(link) => Ok(Some(link_state(link).to_owned())),
-            SettingKind::OwnTunnel(tunnel, at) => Ok(Some(link_state(&tunnel.device(&at)).to_owned())),
+            SettingKind::OwnTunnel(tunnel, at) => {
+                Ok(Some(link_state(&tunnel.device(&at)).to_owned()))
+            }
             SettingKind::GuePort(family, port) => {
                 let taken = gue_ports().await?.contains(&(family, port));
                 Ok(Some(if taken { TAKEN } else { NOT_TAKEN }.to_owned()))
             }
             SettingKind::Director(setting) => self.director_value(name, setting).await.map(Some),
-            SettingKind::IpvsOnly(family) => Ok(Some(joined(&accept::vips(family).map_err(nft_error(RESTRICT_TO_IPVS))?))),
+            SettingKind::IpvsOnly(family) => {
+                Ok(Some(joined(&accept::vips(family).map_err(nft_error(RESTRICT_TO_IPVS))?)))
+            }
             SettingKind::MssClamp(..) if self.mss_clamp_failed.load(Relaxed) => {
-                let ours = self.record()?.and_then(|record| record.values.get(name).map(|(_, ours)| ours.clone()));
+                let ours = self
+                    .record()?
+                    .and_then(|record| record.values.get(name).map(|(_, ours)| ours.clone()));
                 Ok(Some(ours.unwrap_or_default()))
             }
-            SettingKind::MssClamp(family, interface) => Ok(Some(joined(&mss::vips(family, interface).unwrap_or_default()))),
+            SettingKind::MssClamp(family, interface) => {
+                Ok(Some(joined(&mss::vips(family, interface).unwrap_or_default())))
+            }
             SettingKind::Timeout(nth) => {
                 let timeouts = Ipvs::default().timeouts().await?;
-                Ok(timeouts.map(|timeouts| [timeouts.tcp, timeouts.tcp_fin, timeouts.udp][nth].to_string()))
+                Ok(timeouts.map(|timeouts| {
+                    [timeouts.tcp, timeouts.tcp_fin, timeouts.udp][nth].to_string()
+                }))
             }
             SettingKind::SyncDaemon { is_master } => {
-                let running = Ipvs::default().daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
+                let running = Ipvs::default()
+                    .daemons()
+                    .await?
+                    .into_iter()
+                    .find(|daemon| daemon.is_master == is_master);
                 let running = running.filter(|daemon| !daemon.is_private());
                 Ok(Some(running.map_or_else(|| STOPPED.to_owned(), |daemon| daemon.to_string())))
             }
@@ -234,7 +279,14 @@ impl Settings {
     fn sysctl(&self, name: &str) -> Result<Option<String>, DataPlaneError> {
         let path = self.directory.join(name);
         match fs::read_to_string(&path) {
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => Ok(None),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+                ) =>
+            {
+                Ok(None)
+            }
             read => {
                 let text = read.map_err(failed("read", &path))?;
                 Ok(Some(text.split_whitespace().collect::<Vec<_>>().join(" ")))
@@ -244,14 +296,19 @@ impl Settings {
 
     async fn write(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
         match SettingKind::of(name) {
-            SettingKind::Link(link) => self.addresses.set_link(link, value == UP).await.map_err(DataPlaneError::Interface),
-            SettingKind::OwnTunnel(tunnel, at) => {
-                self.addresses.set_own_tunnel(tunnel, at, value == UP).await.map_err(DataPlaneError::Interface)
+            SettingKind::Link(link) => {
+                self.addresses.set_link(link, value == UP).await.map_err(DataPlaneError::Interface)
             }
+            SettingKind::OwnTunnel(tunnel, at) => self
+                .addresses
+                .set_own_tunnel(tunnel, at, value == UP)
+                .await
+                .map_err(DataPlaneError::Interface),
             SettingKind::GuePort(family, port) => set_gue_port(family, port, value == TAKEN).await,
             SettingKind::Director(setting) => self.write_director(setting, value).await,
             SettingKind::IpvsOnly(family) => {
-                accept::set_vips(family, &values(value, "invalid VIP address")?).map_err(nft_error(RESTRICT_TO_IPVS))
+                accept::set_vips(family, &values(value, "invalid VIP address")?)
+                    .map_err(nft_error(RESTRICT_TO_IPVS))
             }
             SettingKind::MssClamp(family, interface) => {
                 let vips = values(value, "invalid VIP address")?;
@@ -267,11 +324,14 @@ impl Settings {
                 Ok(())
             }
             SettingKind::Timeout(nth) => {
-                let seconds = value.parse().map_err(|_| DataPlaneError::Malformed("invalid timeout"))?;
+                let seconds =
+                    value.parse().map_err(|_| DataPlaneError::Malformed("invalid timeout"))?;
                 Ipvs::default().set_timeout(TIMEOUT_ATTRIBUTES[nth], seconds).await
             }
             SettingKind::SyncDaemon { is_master } => {
-                self.sync_bindings().run(is_master, SyncDaemon::parse(is_master, value).as_ref()).await
+                self.sync_bindings()
+                    .run(is_master, SyncDaemon::parse(is_master, value).as_ref())
+                    .await
             }
             SettingKind::Sysctl(name) => {
                 let path = self.directory.join(name);
@@ -302,10 +362,15 @@ enum SettingKind<'a> {
 
 impl<'a> SettingKind<'a> {
     fn of(name: &'a str) -> Self {
-        let port = |(family, prefix): &(Family, &str)| Some(SettingKind::GuePort(*family, name.strip_prefix(prefix)?.parse().ok()?));
-        let tunnel =
-            |(tunnel, prefix): &(OwnTunnel, &str)| Some(SettingKind::OwnTunnel(*tunnel, name.strip_prefix(prefix)?.parse().ok()?));
-        let timeout = || TIMEOUTS.iter().position(|timeout| name.strip_prefix(IPVS_TIMEOUTS) == Some(timeout));
+        let port = |(family, prefix): &(Family, &str)| {
+            Some(SettingKind::GuePort(*family, name.strip_prefix(prefix)?.parse().ok()?))
+        };
+        let tunnel = |(tunnel, prefix): &(OwnTunnel, &str)| {
+            Some(SettingKind::OwnTunnel(*tunnel, name.strip_prefix(prefix)?.parse().ok()?))
+        };
+        let timeout = || {
+            TIMEOUTS.iter().position(|timeout| name.strip_prefix(IPVS_TIMEOUTS) == Some(timeout))
+        };
         if let Some(link) = name.strip_prefix(LINKS) {
             return SettingKind::Link(link);
         }
@@ -318,11 +383,14 @@ impl<'a> SettingKind<'a> {
         if let Some(place) = SYNC_DAEMONS.iter().position(|daemon| *daemon == name) {
             return SettingKind::SyncDaemon { is_master: place == 0 };
         }
-        let segments = |(family, prefix): &(Family, &str)| Some(SettingKind::MssClamp(*family, name.strip_prefix(prefix)?));
+        let segments = |(family, prefix): &(Family, &str)| {
+            Some(SettingKind::MssClamp(*family, name.strip_prefix(prefix)?))
+        };
         if let Some(segments) = MSS_CLAMP.iter().find_map(segments) {
             return segments;
         }
-        let found = OwnTunnel::ALL.iter().find_map(tunnel).or_else(|| GUE_PORTS.iter().find_map(port));
+        let found =
+            OwnTunnel::ALL.iter().find_map(tunnel).or_else(|| GUE_PORTS.iter().find_map(port));
         found.or_else(|| timeout().map(SettingKind::Timeout)).unwrap_or(SettingKind::Sysctl(name))
     }
 }
@@ -336,8 +404,15 @@ fn joined<T: ToString>(values: &BTreeSet<T>) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn values<T: FromStr + Ord>(joined: &str, error_text: &'static str) -> Result<BTreeSet<T>, DataPlaneError> {
-    joined.split_whitespace().map(str::parse).collect::<Result<_, _>>().map_err(|_| DataPlaneError::Malformed(error_text))
+fn values<T: FromStr + Ord>(
+    joined: &str,
+    error_text: &'static str,
+) -> Result<BTreeSet<T>, DataPlaneError> {
+    joined
+        .split_whitespace()
+        .map(str::parse)
+        .collect::<Result<_, _>>()
+        .map_err(|_| DataPlaneError::Malformed(error_text))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataPlaneError {

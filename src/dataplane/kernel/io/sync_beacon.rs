@@ -26,13 +26,16 @@ pub struct Beacon {
 impl Beacon {
     fn encode(self, id: u8, length: u16) -> Vec<u8> {
         let header = [&[0, id][..], &length.to_be_bytes(), &[0, 1, 0, 0]].concat();
-        let mut message = [&header[..], &MAGIC, &self.node.0.to_be_bytes(), &self.generation.to_be_bytes()].concat();
+        let mut message =
+            [&header[..], &MAGIC, &self.node.0.to_be_bytes(), &self.generation.to_be_bytes()]
+                .concat();
         message.resize(usize::from(length).max(BEACON_BYTES), 0);
         message
     }
 
     fn decode(id: u8, message: &[u8]) -> Option<Self> {
-        let number = |at: usize| Some(u64::from_be_bytes(message.get(at..at + 8)?.try_into().ok()?));
+        let number =
+            |at: usize| Some(u64::from_be_bytes(message.get(at..at + 8)?.try_into().ok()?));
         let beacon = Self { node: NodeId(number(12)?), generation: number(20)? };
         (message[1] == id && message[8..12] == MAGIC).then_some(beacon)
     }
@@ -47,13 +50,20 @@ pub struct BeaconSocket {
 impl BeaconSocket {
     /// `index` is that of the daemon's interface.
     pub fn open(daemon: &SyncDaemon, index: u32) -> io::Result<Self> {
-        let socket = Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec().nonblocking(), Some(Protocol::UDP))?;
+        let socket = Socket::new(
+            Domain::for_address(daemon.group),
+            Type::DGRAM.cloexec().nonblocking(),
+            Some(Protocol::UDP),
+        )?;
         socket.set_reuse_address(true)?;
         socket.bind_device(Some(daemon.interface.as_bytes()))?;
         // Real sync messages never wake the worker: only those with a count of 0 pass.
         let count = SockFilter::new(0x30, 0, 0, UDP_HEADER_BYTES + 4);
-        let (is_zero, accept, reject) =
-            (SockFilter::new(0x15, 0, 1, 0), SockFilter::new(6, 0, 0, 64), SockFilter::new(6, 0, 0, 0));
+        let (is_zero, accept, reject) = (
+            SockFilter::new(0x15, 0, 1, 0),
+            SockFilter::new(6, 0, 0, 64),
+            SockFilter::new(6, 0, 0, 0),
+        );
         socket.attach_filter(&[count, is_zero, accept, reject])?;
         socket.bind(&daemon.group.into())?;
         match daemon.group {
@@ -73,14 +83,22 @@ impl BeaconSocket {
 
     /// Sends one beacon to the group.
     pub async fn send(&self, beacon: Beacon) -> io::Result<()> {
-        self.socket.send_to(&beacon.encode(self.id(), self.daemon.max_bytes), self.daemon.group).await.map(drop)
+        self.socket
+            .send_to(&beacon.encode(self.id(), self.daemon.max_bytes), self.daemon.group)
+            .await
+            .map(drop)
     }
 
     /// The beacons that have arrived since the last call. It reads a bounded number, as anyone on
     /// the network can send them.
     pub fn received(&self) -> Vec<Beacon> {
         let mut buffer = [0; BEACON_BYTES];
-        let next = || self.socket.try_recv(&mut buffer).ok().map(|length| Beacon::decode(self.id(), &buffer[..length]));
+        let next = || {
+            self.socket
+                .try_recv(&mut buffer)
+                .ok()
+                .map(|length| Beacon::decode(self.id(), &buffer[..length]))
+        };
         std::iter::from_fn(next).take(1024).flatten().collect()
     }
 

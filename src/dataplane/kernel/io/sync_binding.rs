@@ -7,8 +7,8 @@ use super::{
     address::{Addresses, InstalledAddress, MARK, interface_index},
     ipvs::Ipvs,
 };
-use lvs_base::io::durable;
 use crate::kernel::{DataPlaneError, SyncDaemon};
+use lvs_base::io::durable;
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
@@ -47,12 +47,17 @@ impl SyncBindings<'_> {
     /// fails, which reports the fault.
     pub async fn is_outdated(&self, daemon: &SyncDaemon) -> Result<bool, DataPlaneError> {
         let recorded = durable::read(&self.record(daemon.is_master), RECORD_BYTES)?;
-        let recorded: Option<Binding> = recorded.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let recorded: Option<Binding> =
+            recorded.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         Ok(recorded.is_none() || recorded != self.current_binding(daemon).await?)
     }
 
     /// Runs `wanted` as master or backup; `None` stops that daemon.
-    pub async fn run(&self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
+    pub async fn run(
+        &self,
+        is_master: bool,
+        wanted: Option<&SyncDaemon>,
+    ) -> Result<(), DataPlaneError> {
         let (mut ipvs, record) = (Ipvs::default(), self.record(is_master));
         let Some(daemon) = wanted else {
             ipvs.set_daemon(is_master, None).await?;
@@ -62,7 +67,11 @@ impl SyncBindings<'_> {
         let binding = self.current_binding(daemon).await?;
         // The kernel reads `sync_ports` only while neither daemon runs. An outdated sibling is due
         // for its own restart anyway.
-        let sibling = ipvs.daemons().await?.into_iter().find(|other| other.is_master != is_master && !other.is_private());
+        let sibling = ipvs
+            .daemons()
+            .await?
+            .into_iter()
+            .find(|other| other.is_master != is_master && !other.is_private());
         if let Some(sibling) = sibling
             && self.is_outdated(&sibling).await?
         {
@@ -70,7 +79,10 @@ impl SyncBindings<'_> {
         }
         ipvs.set_daemon(is_master, None).await?;
         ipvs.set_daemon(is_master, Some(daemon)).await?;
-        Ok(durable::write(&record, &serde_json::to_vec(&binding).expect("strings and numbers are JSON"))?)
+        Ok(durable::write(
+            &record,
+            &serde_json::to_vec(&binding).expect("strings and numbers are JSON"),
+        )?)
     }
 
     fn record(&self, is_master: bool) -> PathBuf {
@@ -78,10 +90,17 @@ impl SyncBindings<'_> {
     }
 
     /// `None` if the interface does not exist.
-    async fn current_binding(&self, daemon: &SyncDaemon) -> Result<Option<Binding>, DataPlaneError> {
+    async fn current_binding(
+        &self,
+        daemon: &SyncDaemon,
+    ) -> Result<Option<Binding>, DataPlaneError> {
         let Ok(interface_index) = interface_index(&daemon.interface) else { return Ok(None) };
         let read = |path: String| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
-        let listed = if daemon.is_master { self.addresses.list().await.map_err(DataPlaneError::Addresses)? } else { Vec::new() };
+        let listed = if daemon.is_master {
+            self.addresses.list().await.map_err(DataPlaneError::Addresses)?
+        } else {
+            Vec::new()
+        };
         Ok(Some(Binding {
             interface_index,
             mtu: read(format!("/sys/class/net/{}/mtu", daemon.interface)),
@@ -94,11 +113,14 @@ impl SyncBindings<'_> {
 /// IPv4 binds the interface's first address (`bind_mcastif_addr` in `ip_vs_sync.c`). IPv6 selects
 /// one by RFC 6724. VIPs are left out there, because a move must not restart the daemon.
 fn sources(listed: &[InstalledAddress], index: u32, is_ipv4: bool) -> Vec<IpAddr> {
-    let here = listed.iter().filter(|found| found.index == index && found.address.is_ipv4() == is_ipv4);
+    let here =
+        listed.iter().filter(|found| found.index == index && found.address.is_ipv4() == is_ipv4);
     if is_ipv4 {
         return here.take(1).map(|found| found.address).collect();
     }
-    let is_vip = |found: &InstalledAddress| found.proto == Some(MARK) || (found.is_host() && found.valid_lft.is_some());
+    let is_vip = |found: &InstalledAddress| {
+        found.proto == Some(MARK) || (found.is_host() && found.valid_lft.is_some())
+    };
     here.filter(|found| !is_vip(found)).map(|found| found.address).collect()
 }
 
@@ -117,7 +139,14 @@ mod tests {
         ];
         let listed = listed.map(|(index, address, proto)| {
             let address = address.parse().unwrap();
-            InstalledAddress { interface: String::new(), index, address, prefix: 24, proto, valid_lft: None }
+            InstalledAddress {
+                interface: String::new(),
+                index,
+                address,
+                prefix: 24,
+                proto,
+                valid_lft: None,
+            }
         });
         assert_eq!(sources(&listed, 2, true), [listed[1].address]);
         assert_eq!(sources(&listed, 2, false), [listed[4].address]);

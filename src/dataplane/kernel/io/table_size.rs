@@ -1,6 +1,8 @@
 //! Reads the sizes and loads of IPVS's connection table and of conntrack, without listing either.
 
-use crate::kernel::table_size::{LoadedTable, PARAMETER, bits_for, is_set_at_boot, is_set_by_modprobe};
+use crate::kernel::table_size::{
+    LoadedTable, PARAMETER, bits_for, is_set_at_boot, is_set_by_modprobe,
+};
 use std::{
     fs::{self, File},
     io::{BufRead, BufReader},
@@ -12,8 +14,13 @@ use tokio::task::yield_now;
 /// Exists in every network namespace once the module is loaded.
 pub(crate) const PROC_FILE: &str = "/proc/net/ip_vs";
 /// The search path of modprobe.d(5).
-const MODPROBE_FOLDERS: [&str; 5] =
-    ["/etc/modprobe.d", "/run/modprobe.d", "/usr/local/lib/modprobe.d", "/usr/lib/modprobe.d", "/lib/modprobe.d"];
+const MODPROBE_FOLDERS: [&str; 5] = [
+    "/etc/modprobe.d",
+    "/run/modprobe.d",
+    "/usr/local/lib/modprobe.d",
+    "/usr/lib/modprobe.d",
+    "/lib/modprobe.d",
+];
 const COMMAND_LINE: &str = "/proc/cmdline";
 const MODULE: &str = "/sys/module/ip_vs";
 /// Lines read before yielding to other tasks.
@@ -27,12 +34,21 @@ pub fn machine_bits() -> u32 {
 
 /// The file that already sets the size: the kernel's command line, or one of modprobe.d.
 pub fn set_by() -> Option<PathBuf> {
-    let file_sets = |path: &Path, sets: fn(&str) -> bool| fs::read(path).is_ok_and(|text| sets(&String::from_utf8_lossy(&text)));
+    let file_sets = |path: &Path, sets: fn(&str) -> bool| {
+        fs::read(path).is_ok_and(|text| sets(&String::from_utf8_lossy(&text)))
+    };
     if file_sets(Path::new(COMMAND_LINE), is_set_at_boot) {
         return Some(COMMAND_LINE.into());
     }
-    let files = MODPROBE_FOLDERS.into_iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
-    files.filter(|path| path.extension().is_some_and(|end| end == "conf")).find(|path| file_sets(path, is_set_by_modprobe))
+    let files = MODPROBE_FOLDERS
+        .into_iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    files
+        .filter(|path| path.extension().is_some_and(|end| end == "conf"))
+        .find(|path| file_sets(path, is_set_by_modprobe))
 }
 
 /// The argument for `modprobe ip_vs`, unless the size is set already.

@@ -4,12 +4,19 @@ use super::{
     Linux,
     address::{AddressError, Addresses, LeaseLifetime},
     capabilities,
-    contract::{dest, execute_ok, run_suite, observe, options, service, vip, weight},
+    contract::{dest, execute_ok, observe, options, run_suite, service, vip, weight},
 };
-use lvs_base::{clock::{BootClock, Clock as _}, tasks::with_cpu_time};
-use crate::kernel::{AddressStep, DataPlane as _, Dest, DestKey, Family, IpvsStep, IpvsUse, DriftCheck, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, Setting}};
+use crate::kernel::{
+    AddressStep, DataPlane as _, Dest, DestKey, DriftCheck, Family, IpvsStep, IpvsUse, ServiceKey,
+    ServiceOptions, SettingStep, Step,
+    settings::{ARP_SILENCE, RESCHEDULING, Setting},
+};
+use lab::{ipvs_sysctls, lab, print_figure, run, sysctls};
+use lvs_base::{
+    clock::{BootClock, Clock as _},
+    tasks::with_cpu_time,
+};
 use lvs_model::{ForwardMethod, Persistence, Protocol, Scheduler, SchedulerFlags, Weight};
-use lab::{ipvs_sysctls, lab, run, print_figure, sysctls};
 use std::{fs, net::IpAddr, path::Path, time::Duration};
 
 mod changes;
@@ -24,7 +31,10 @@ fn set(settings: &[Setting]) -> Vec<Step> {
 }
 
 fn restore(settings: &[Setting]) -> Vec<Step> {
-    settings.iter().map(|setting| Step::Setting(SettingStep::Restore(setting.name.to_string()))).collect()
+    settings
+        .iter()
+        .map(|setting| Step::Setting(SettingStep::Restore(setting.name.to_string())))
+        .collect()
 }
 
 #[tokio::test]
@@ -37,8 +47,13 @@ async fn linux_passes_the_contract() {
     // The connection table has a fixed size up to Linux 7.0 and resizes from 7.1 on, so compare
     // with ipvsadm.
     let header = run("ipvsadm -Ln");
-    let banner = header.lines().next().and_then(|line| line.strip_prefix("IP Virtual Server version ")).unwrap();
-    let (version, size) = banner.strip_suffix(')').and_then(|banner| banner.split_once(" (size=")).unwrap();
+    let banner = header
+        .lines()
+        .next()
+        .and_then(|line| line.strip_prefix("IP Virtual Server version "))
+        .unwrap();
+    let (version, size) =
+        banner.strip_suffix(')').and_then(|banner| banner.split_once(" (size=")).unwrap();
     assert_eq!(capabilities().await, [format!("ip_vs {version} {size}")]);
 }
 
@@ -54,7 +69,8 @@ async fn tables_match_ipvsadm() {
         Step::Ipvs(IpvsStep::AddService(udp, options(Scheduler::Sh))),
     ];
     execute_ok(&mut linux, &steps).await;
-    let mut saved: Vec<String> = run("ipvsadm -Sn").lines().map(|line| line.trim_end().to_owned()).collect();
+    let mut saved: Vec<String> =
+        run("ipvsadm -Sn").lines().map(|line| line.trim_end().to_owned()).collect();
     saved.sort();
     let expected = [
         "-A -t 192.0.2.100:80 -s wlc",
@@ -80,10 +96,20 @@ async fn tables_match_ipvsadm() {
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.31:443 -m");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.32:443 -i --tun-type gue --tun-port 6080");
     let all = observe(&mut linux).await;
-    assert!(all.services.len() == 4 && all.services.contains_key(&ServiceKey::Mark { mark: 77, family: Family::V4 }));
-    let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: [192, 0, 2, 200].into(), port: 443 };
+    assert!(
+        all.services.len() == 4
+            && all.services.contains_key(&ServiceKey::Mark { mark: 77, family: Family::V4 })
+    );
+    let foreign = ServiceKey::Address {
+        protocol: Protocol::Tcp,
+        address: [192, 0, 2, 200].into(),
+        port: 443,
+    };
     let foreign = &all.services[&foreign];
-    assert_eq!(foreign.options.to_string(), "scheduler mh, flags 0x11, persistent 600 s, netmask 0xffff0000");
+    assert_eq!(
+        foreign.options.to_string(),
+        "scheduler mh, flags 0x11, persistent 600 s, netmask 0xffff0000"
+    );
     let dests: Vec<String> = foreign.dests.values().map(ToString::to_string).collect();
     assert_eq!(dests, ["nat weight 1", "tun gue to port 6080 weight 1"]);
 }
@@ -107,8 +133,11 @@ async fn pipelines_a_thousand_services() {
     let mut linux = Linux::open(&dir).unwrap();
     let keys: Vec<ServiceKey> = (0..1000).map(|index| service(10_000 + index)).collect();
     let dests: Vec<DestKey> = (1..=10).map(dest).collect();
-    let add = keys.iter().map(|key| Step::Ipvs(IpvsStep::AddService(*key, options(Scheduler::Wlc))));
-    let fill = keys.iter().flat_map(|key| dests.iter().map(|dest| Step::Ipvs(IpvsStep::AddDest(*key, *dest, weight(1)))));
+    let add =
+        keys.iter().map(|key| Step::Ipvs(IpvsStep::AddService(*key, options(Scheduler::Wlc))));
+    let fill = keys.iter().flat_map(|key| {
+        dests.iter().map(|dest| Step::Ipvs(IpvsStep::AddDest(*key, *dest, weight(1))))
+    });
     let steps: Vec<Step> = add.chain(fill).collect();
     let begun = BootClock.now();
     execute_ok(&mut linux, &steps).await;
@@ -122,7 +151,11 @@ async fn pipelines_a_thousand_services() {
     assert!(seen.services.values().all(|service| service.dests.len() == 10));
     assert_eq!(run("ipvsadm -Sn").lines().count(), 11_000);
     let begun = BootClock.now();
-    execute_ok(&mut linux, &keys.iter().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>()).await;
+    execute_ok(
+        &mut linux,
+        &keys.iter().map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))).collect::<Vec<_>>(),
+    )
+    .await;
     let removed = BootClock.now() - begun;
     assert_eq!(*observe(&mut linux).await.services, [].into());
     print_figure(&format!(
@@ -136,9 +169,17 @@ async fn with_large_tables(dir: &Path) -> Linux {
     let mut linux = Linux::open(dir).unwrap();
     observe(&mut linux).await;
     // ipvsadm can edit a directly routed server only at the service's own port.
-    let fill = |port| (21..=23).map(move |host| IpvsStep::AddDest(service(port), DestKey { port, ..dest(host) }, weight(1)));
-    let add = |port| std::iter::once(IpvsStep::AddService(service(port), options(Scheduler::Sh))).chain(fill(port));
-    execute_ok(&mut linux, &(10_000..10_200).flat_map(add).map(Step::Ipvs).collect::<Vec<_>>()).await;
+    let fill = |port| {
+        (21..=23).map(move |host| {
+            IpvsStep::AddDest(service(port), DestKey { port, ..dest(host) }, weight(1))
+        })
+    };
+    let add = |port| {
+        std::iter::once(IpvsStep::AddService(service(port), options(Scheduler::Sh)))
+            .chain(fill(port))
+    };
+    execute_ok(&mut linux, &(10_000..10_200).flat_map(add).map(Step::Ipvs).collect::<Vec<_>>())
+        .await;
     linux
 }
 
@@ -146,7 +187,10 @@ async fn with_large_tables(dir: &Path) -> Linux {
 async fn drift_missing_from_proc_is_found_in_ten_checks() {
     let Some(dir) = lab("slices") else { return };
     let mut linux = with_large_tables(&dir).await;
-    for edit in ["-e -t 192.0.2.100:10150 -r 192.0.2.22:80 -g -w 1 -x 7", "-E -t 192.0.2.100:10199 -s sh -b sh-port"] {
+    for edit in [
+        "-e -t 192.0.2.100:10150 -r 192.0.2.22:80 -g -w 1 -x 7",
+        "-E -t 192.0.2.100:10199 -s sh -b sh-port",
+    ] {
         observe(&mut linux).await;
         let mut same = 0;
         for _ in 0..10 {
@@ -166,8 +210,14 @@ async fn drift_check_ignores_own_changes_and_finds_others() {
     let Some(dir) = lab("quick") else { return };
     let mut linux = with_large_tables(&dir).await;
     let mark = |family| ServiceKey::Mark { mark: 5, family };
-    let persistence = Persistence { timeout: Duration::from_secs(90), ipv4_prefix: 24, ipv6_prefix: 64, engine: None };
-    let persistent = |family| ServiceOptions::plain(&Scheduler::Rr, family).persistent(&persistence, family);
+    let persistence = Persistence {
+        timeout: Duration::from_secs(90),
+        ipv4_prefix: 24,
+        ipv6_prefix: 64,
+        engine: None,
+    };
+    let persistent =
+        |family| ServiceOptions::plain(&Scheduler::Rr, family).persistent(&persistence, family);
     let one_packet = options(Scheduler::Rr).with_flags(SchedulerFlags::new(0), true);
     let udp = ServiceKey::Address { protocol: Protocol::Udp, address: vip(), port: 53 };
     let own = [
@@ -213,7 +263,8 @@ async fn manual_vip_on_lo_is_observed_and_removed() {
     execute_ok(&mut linux, &[Step::Address(AddressStep::Remove(vip()))]).await;
     execute_ok(&mut linux, &restore(&ARP_SILENCE)).await;
     assert_eq!(sysctls(), ["1", "0", "0", "0"], "the operator's value is restored");
-    let left: Vec<IpAddr> = linux.observe(IpvsUse::IfLoaded).await.unwrap().lo_addresses.into_iter().collect();
+    let left: Vec<IpAddr> =
+        linux.observe(IpvsUse::IfLoaded).await.unwrap().lo_addresses.into_iter().collect();
     assert!(left.is_empty() && run("ip -o address show dev lo").contains("192.0.2.77/24"));
 }
 
@@ -236,12 +287,21 @@ async fn refresh_reports_a_removed_address() {
     let other: IpAddr = "192.0.2.101".parse().unwrap();
     let (missing, put) = addresses.install_all_for([("lo", vip()), ("lo", other)], [], lease).await;
     assert!(put.is_ok() && missing == [("lo", other)], "{missing:?} {put:?}");
-    let (missing, put) = addresses.install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], lease).await;
-    assert!(matches!(put, Err(AddressError::NoInterface { .. })) && missing.is_empty(), "{missing:?} {put:?}");
+    let (missing, put) = addresses
+        .install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], lease)
+        .await;
+    assert!(
+        matches!(put, Err(AddressError::NoInterface { .. })) && missing.is_empty(),
+        "{missing:?} {put:?}"
+    );
     assert_ne!(run("ip -o address show dev lo to 192.0.2.101/32"), "");
     addresses.remove("lo", other).await.unwrap();
     addresses.remove("lo", vip()).await.unwrap();
     let over = LeaseLifetime { until: BootClock.now(), ..lease };
     assert!(addresses.install_for("lo", vip(), over).await.is_err());
-    assert_eq!(run("nothing is added after the lease has expired"), "", "nothing is put on when the lease is over");
+    assert_eq!(
+        run("nothing is added after the lease has expired"),
+        "",
+        "nothing is put on when the lease is over"
+    );
 }

@@ -15,7 +15,8 @@ use rtnetlink::{
     packet_route::{
         IpProtocol, RouteNetlinkMessage,
         link::{
-            GreIOFlags, InfoData, InfoGre, InfoGre6, InfoIpTunnel, InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+            GreIOFlags, InfoData, InfoGre, InfoGre6, InfoIpTunnel, InfoKind, LinkAttribute,
+            LinkFlags, LinkInfo, LinkMessage,
         },
     },
 };
@@ -48,7 +49,9 @@ pub fn is_without_arp(name: &str) -> bool {
 
 fn flags(name: &str) -> Option<LinkFlags> {
     let text = fs::read_to_string(format!("/sys/class/net/{name}/flags")).ok()?;
-    u32::from_str_radix(text.trim().trim_start_matches("0x"), 16).ok().map(LinkFlags::from_bits_retain)
+    u32::from_str_radix(text.trim().trim_start_matches("0x"), 16)
+        .ok()
+        .map(LinkFlags::from_bits_retain)
 }
 
 impl Addresses {
@@ -64,7 +67,12 @@ impl Addresses {
     }
 
     /// Creates or removes one of the agent's tunnel devices, with `at` as its local address.
-    pub async fn set_own_tunnel(&self, tunnel: OwnTunnel, at: IpAddr, present: bool) -> Result<(), AddressError> {
+    pub async fn set_own_tunnel(
+        &self,
+        tunnel: OwnTunnel,
+        at: IpAddr,
+        present: bool,
+    ) -> Result<(), AddressError> {
         let name = tunnel.device(&at);
         if present {
             if link_state(&name) == ABSENT {
@@ -75,7 +83,9 @@ impl Addresses {
         let mut message = LinkMessage::default();
         message.attributes = vec![LinkAttribute::IfName(name.clone())];
         match self.request(RouteNetlinkMessage::DelLink(message), NLM_F_ACK).await {
-            Err(source) if source.raw_os_error() != Some(libc::ENODEV) => Err(AddressError::Link { interface: name, source }),
+            Err(source) if source.raw_os_error() != Some(libc::ENODEV) => {
+                Err(AddressError::Link { interface: name, source })
+            }
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -83,8 +93,11 @@ impl Addresses {
     async fn add_link(&self, name: &str, info: Vec<LinkInfo>) -> Result<(), AddressError> {
         let module = module_of(&info);
         let mut message = LinkMessage::default();
-        message.attributes = vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
-        let result = self.request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL).await;
+        message.attributes =
+            vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
+        let result = self
+            .request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL)
+            .await;
         result.map(|_| ()).or_else(|source| match source.raw_os_error() {
             // Loading the module created the device.
             Some(libc::EEXIST) if link_state(name) != ABSENT => Ok(()),
@@ -98,13 +111,17 @@ impl Addresses {
         message.header.change_mask = LinkFlags::Up;
         message.header.flags = if up { LinkFlags::Up } else { LinkFlags::empty() };
         let result = self.request(RouteNetlinkMessage::SetLink(message), NLM_F_ACK).await;
-        result.map(|_| ()).map_err(|source| AddressError::Link { interface: name.to_owned(), source })
+        result
+            .map(|_| ())
+            .map_err(|source| AddressError::Link { interface: name.to_owned(), source })
     }
 }
 
 /// The kernel module for this kind of device.
 fn module_of(info: &[LinkInfo]) -> Option<&'static str> {
-    let matches_kind = |kind: &InfoKind| info.iter().any(|info| matches!(info, LinkInfo::Kind(wanted) if wanted == kind));
+    let matches_kind = |kind: &InfoKind| {
+        info.iter().any(|info| matches!(info, LinkInfo::Kind(wanted) if wanted == kind))
+    };
     DEVICES.iter().find(|(_, kind, _)| matches_kind(kind)).map(|(.., module)| *module)
 }
 
@@ -122,15 +139,21 @@ fn refused(name: &str, missing: Option<&'static str>, source: io::Error) -> Addr
 fn own_device_info(tunnel: OwnTunnel, at: IpAddr) -> Vec<LinkInfo> {
     let (kind, data) = match (tunnel, at) {
         // Protocol 0 accepts both IPv4 and IPv6 payloads.
-        (OwnTunnel::InIpv6, _) => {
-            (InfoKind::Ip6Tnl, InfoData::IpTunnel(vec![InfoIpTunnel::Local(at), InfoIpTunnel::Protocol(IpProtocol::from(0_u8))]))
-        }
-        (OwnTunnel::ChecksummedGre, IpAddr::V4(at)) => {
-            (InfoKind::GreTun, InfoData::GreTun(vec![InfoGre::IFlags(GreIOFlags::Checksum), InfoGre::Local(at)]))
-        }
-        (OwnTunnel::ChecksummedGre, IpAddr::V6(at)) => {
-            (InfoKind::GreTun6, InfoData::GreTun6(vec![InfoGre6::IFlags(GreIOFlags::Checksum), InfoGre6::Local(at)]))
-        }
+        (OwnTunnel::InIpv6, _) => (
+            InfoKind::Ip6Tnl,
+            InfoData::IpTunnel(vec![
+                InfoIpTunnel::Local(at),
+                InfoIpTunnel::Protocol(IpProtocol::from(0_u8)),
+            ]),
+        ),
+        (OwnTunnel::ChecksummedGre, IpAddr::V4(at)) => (
+            InfoKind::GreTun,
+            InfoData::GreTun(vec![InfoGre::IFlags(GreIOFlags::Checksum), InfoGre::Local(at)]),
+        ),
+        (OwnTunnel::ChecksummedGre, IpAddr::V6(at)) => (
+            InfoKind::GreTun6,
+            InfoData::GreTun6(vec![InfoGre6::IFlags(GreIOFlags::Checksum), InfoGre6::Local(at)]),
+        ),
     };
     vec![LinkInfo::Kind(kind), LinkInfo::Data(data)]
 }
@@ -158,7 +181,9 @@ pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
         for attribute in attributes_of(body(payload)?) {
             match attribute? {
                 (fou::PORT, [high, low, ..]) => port = Some(u16::from_be_bytes([*high, *low])),
-                (fou::ADDRESS_FAMILY, [number, ..]) if *number == family_number(Family::V6) => family = Family::V6,
+                (fou::ADDRESS_FAMILY, [number, ..]) if *number == family_number(Family::V6) => {
+                    family = Family::V6
+                }
                 _ => {}
             }
         }
@@ -170,11 +195,16 @@ pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
 }
 
 /// Starts or stops GUE decapsulation on a UDP port.
-pub async fn set_gue_port(address_family: Family, port: u16, enabled: bool) -> Result<(), DataPlaneError> {
+pub async fn set_gue_port(
+    address_family: Family,
+    port: u16,
+    enabled: bool,
+) -> Result<(), DataPlaneError> {
     let mut socket = Socket::open()?;
     let family = find_fou(&mut socket).await?.ok_or(DataPlaneError::NoFou)?;
-    let attributes =
-        Attributes::default().put(fou::PORT, &port.to_be_bytes()).put(fou::ADDRESS_FAMILY, &[family_number(address_family)]);
+    let attributes = Attributes::default()
+        .put(fou::PORT, &port.to_be_bytes())
+        .put(fou::ADDRESS_FAMILY, &[family_number(address_family)]);
     let request = match enabled {
         true => Request::new(family, fou::ADD, &attributes.put(fou::TYPE, &[fou::GUE])),
         false => Request::new(family, fou::DELETE, &attributes),
@@ -210,11 +240,17 @@ mod tests {
         let source = || io::Error::from_raw_os_error(libc::EOPNOTSUPP);
         let module = module_of(&[LinkInfo::Kind(InfoKind::IpIp)]);
         let message = with_sources(&DataPlaneError::Interface(refused("tunl0", module, source())));
-        assert!(message.starts_with("cannot create interface tunl0: kernel module `ipip`"), "{message}");
+        assert!(
+            message.starts_with("cannot create interface tunl0: kernel module `ipip`"),
+            "{message}"
+        );
         assert!(message.contains("RHEL: kernel-modules-$(uname -r)"), "{message}");
         let own = own_device_info(OwnTunnel::InIpv6, "2001:db8::21".parse().unwrap());
         assert_eq!(module_of(&own), Some("ip6_tunnel"));
-        assert!(DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)), "`plan` must be able to warn about each module");
+        assert!(
+            DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)),
+            "`plan` must be able to warn about each module"
+        );
         assert!(matches!(refused("tunl0", None, source()), AddressError::Link { .. }));
     }
 }

@@ -7,7 +7,9 @@ use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::{
         RouteNetlinkMessage,
-        link::{InfoData, InfoKind, InfoMacVlan, LinkAttribute, LinkInfo, LinkMessage, MacVlanMode},
+        link::{
+            InfoData, InfoKind, InfoMacVlan, LinkAttribute, LinkInfo, LinkMessage, MacVlanMode,
+        },
     },
 };
 use std::{fs, io};
@@ -20,7 +22,8 @@ const VIRTUAL_MAC_PREFIX: &str = "00:00:5e:00:0";
 
 /// Sysctls for every link, under `/proc/sys/net`. A link replies to ARP only for its own addresses,
 /// and ignores the return route, which goes through the parent interface.
-const SYSCTLS: [(&str, &str, &str); 3] = [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
+const SYSCTLS: [(&str, &str, &str); 3] =
+    [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
 /// An IPv4 link must not send any IPv6.
 const IPV4_SYSCTLS: &[(&str, &str, &str)] = &[("ipv6", "disable_ipv6", "1")];
 /// An IPv6 link has no address besides the VIPs (RFC 9568 §7.4), and ignores router advertisements.
@@ -40,7 +43,8 @@ fn link_name(mac: Mac, index: u32) -> String {
 
 /// The parent interface's index, or `None` if `name` is not one of these links.
 pub fn parent_index(name: &str) -> Option<u32> {
-    let (vrid, index) = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?.split_once('-')?;
+    let (vrid, index) =
+        PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?.split_once('-')?;
     vrid.parse::<u8>().ok()?;
     u32::from_str_radix(index, 16).ok()
 }
@@ -57,8 +61,13 @@ impl Addresses {
     /// The link is in bridge mode. In private mode it would consume all multicast that other hosts
     /// send from the same MAC address, so the parent would miss the advertisements of a keepalived
     /// with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
-    pub async fn create_virtual_link(&self, interface: &str, mac: Mac) -> Result<String, AddressError> {
-        let refused = |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
+    pub async fn create_virtual_link(
+        &self,
+        interface: &str,
+        mac: Mac,
+    ) -> Result<String, AddressError> {
+        let refused =
+            |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
         let index = interface_index(interface)?;
         let name = link_name(mac, index);
         let bridged = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
@@ -67,10 +76,15 @@ impl Addresses {
             LinkAttribute::IfName(name.clone()),
             LinkAttribute::Link(index),
             LinkAttribute::Address(mac.0.to_vec()),
-            LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::MacVlan), LinkInfo::Data(bridged)]),
+            LinkAttribute::LinkInfo(vec![
+                LinkInfo::Kind(InfoKind::MacVlan),
+                LinkInfo::Data(bridged),
+            ]),
         ];
         // Packets for its VIPs must arrive in the VRF of the interface.
-        message.attributes.extend(self.vrf_of(interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
+        message
+            .attributes
+            .extend(self.vrf_of(interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
         match self.request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).await {
             Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
             Ok(_) | Err(_) => {}
@@ -107,10 +121,17 @@ impl Addresses {
 
     /// Deletes the links left by a previous run.
     pub async fn delete_stale_virtual_links(&self) -> Result<(), AddressError> {
-        let links = fs::read_dir(LINKS).into_iter().flatten().flatten().filter_map(|link| link.file_name().into_string().ok());
-        let has_virtual_mac =
-            |name: &String| fs::read_to_string(format!("{LINKS}/{name}/address")).is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX));
-        let stale: Vec<String> = links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
+        let links = fs::read_dir(LINKS)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|link| link.file_name().into_string().ok());
+        let has_virtual_mac = |name: &String| {
+            fs::read_to_string(format!("{LINKS}/{name}/address"))
+                .is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX))
+        };
+        let stale: Vec<String> =
+            links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
         for name in stale {
             self.delete_virtual_link(&name).await?;
         }
@@ -138,8 +159,12 @@ mod tests {
     fn link_name_encodes_the_parent_index() {
         let names = [1, 2].map(|family| link_name(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
         assert_eq!(names, ["vip4-255-ffffff", "vip6-255-ffffff"]);
-        assert!(names.iter().all(|name| name.len() <= 15 && parent_index(name) == Some(0x00ff_ffff)));
-        for other in ["eth0", "vip4", "vip4-51", "vip4-256-2", "vip5-51-2", "vip4-51-eth0", "vrrp.51"] {
+        assert!(
+            names.iter().all(|name| name.len() <= 15 && parent_index(name) == Some(0x00ff_ffff))
+        );
+        for other in
+            ["eth0", "vip4", "vip4-51", "vip4-256-2", "vip5-51-2", "vip4-51-eth0", "vrrp.51"]
+        {
             assert_eq!(parent_index(other), None, "{other}");
         }
     }
@@ -148,7 +173,10 @@ mod tests {
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
         addresses.delete_virtual_link("vip4-51-ffffff").await.unwrap();
-        let refused = addresses.create_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51])).await.unwrap_err();
+        let refused = addresses
+            .create_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]))
+            .await
+            .unwrap_err();
         assert!(refused.to_string().contains("`no-such-if`"), "{refused}");
     }
 }

@@ -21,14 +21,25 @@ pub const LOCAL_CLIENTS_REFUSED: &str = "local-clients-refused";
 pub const VRF_TABLES: &str = "vrf-table/";
 
 /// The names of the settings of [`vrf_networks`], by family.
-pub const VRF_NETWORKS: [(Family, &str); 2] = [(Family::V4, "vrf-networks/ipv4"), (Family::V6, "vrf-networks/ipv6")];
+pub const VRF_NETWORKS: [(Family, &str); 2] =
+    [(Family::V4, "vrf-networks/ipv4"), (Family::V6, "vrf-networks/ipv6")];
 
 /// Programs on this director reach `services` from its address `own`. IPv4 responses borrow the
 /// address `relay` while they are routed.
-pub fn local_clients(own: IpAddr, relay: Option<IpAddr>, services: &[(Protocol, SocketAddr)]) -> Setting {
-    let services = services.iter().map(|(protocol, vip)| format!("services={},{protocol},{}", vip.ip(), vip.port()));
-    let elements: BTreeSet<String> = services.chain(relay.map(|relay| format!("relay={relay}"))).collect();
-    Setting { value: Cow::Owned(Vec::from_iter(elements).join(" ")), ..Setting::on_demand(format!("{LOCAL_CLIENTS}{own}"), "") }
+pub fn local_clients(
+    own: IpAddr,
+    relay: Option<IpAddr>,
+    services: &[(Protocol, SocketAddr)],
+) -> Setting {
+    let services = services
+        .iter()
+        .map(|(protocol, vip)| format!("services={},{protocol},{}", vip.ip(), vip.port()));
+    let elements: BTreeSet<String> =
+        services.chain(relay.map(|relay| format!("relay={relay}"))).collect();
+    Setting {
+        value: Cow::Owned(Vec::from_iter(elements).join(" ")),
+        ..Setting::on_demand(format!("{LOCAL_CLIENTS}{own}"), "")
+    }
 }
 
 /// A network with servers that is reached through a VRF.
@@ -58,9 +69,13 @@ impl FromStr for VrfNetwork {
 /// IPVS looks up these networks in their VRFs: one setting for each family that has any.
 pub fn vrf_networks(networks: &BTreeSet<VrfNetwork>) -> Vec<Setting> {
     let setting = |(family, name): (Family, &str)| {
-        let of_family = networks.iter().filter(|found| Family::of(&found.network.address) == family);
+        let of_family =
+            networks.iter().filter(|found| Family::of(&found.network.address) == family);
         let value = of_family.map(ToString::to_string).collect::<Vec<_>>().join(" ");
-        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::on_demand(name.to_owned(), "") })
+        (!value.is_empty()).then(|| Setting {
+            value: Cow::Owned(value),
+            ..Setting::on_demand(name.to_owned(), "")
+        })
     };
     VRF_NETWORKS.into_iter().filter_map(setting).collect()
 }

@@ -5,16 +5,20 @@ use crate::kernel::Family;
 use std::collections::BTreeSet;
 
 /// The switches for forwarding. The kernel rewrites other sysctls when one of them is written.
-pub const FORWARDING: [(Family, &str); 2] = [(Family::V4, "net/ipv4/ip_forward"), (Family::V6, "net/ipv6/conf/all/forwarding")];
+pub const FORWARDING: [(Family, &str); 2] =
+    [(Family::V4, "net/ipv4/ip_forward"), (Family::V6, "net/ipv6/conf/all/forwarding")];
 
 /// A NAT director forwards responses. It must not redirect servers on `interfaces` to a shorter
 /// path, which would bypass the translation.
 pub fn nat_forwarding(families: &BTreeSet<Family>, interfaces: &BTreeSet<&str>) -> Vec<Setting> {
     let switches = FORWARDING.into_iter().filter(|(family, _)| families.contains(family));
-    let mut settings: Vec<Setting> = switches.map(|(_, name)| Setting::on_demand(name.to_owned(), "1")).collect();
+    let mut settings: Vec<Setting> =
+        switches.map(|(_, name)| Setting::on_demand(name.to_owned(), "1")).collect();
     if families.contains(&Family::V4) {
         let all = ["all"].iter().chain(interfaces);
-        settings.extend(all.map(|interface| Setting::on_demand(format!("net/ipv4/conf/{interface}/send_redirects"), "0")));
+        settings.extend(all.map(|interface| {
+            Setting::on_demand(format!("net/ipv4/conf/{interface}/send_redirects"), "0")
+        }));
     }
     settings
 }

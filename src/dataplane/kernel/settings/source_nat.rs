@@ -7,7 +7,8 @@ use crate::kernel::{Family, ServiceKey};
 use std::{borrow::Cow, collections::BTreeSet, net::SocketAddr};
 
 /// The names of the settings, by family.
-pub const SOURCE_NAT: [(Family, &str); 2] = [(Family::V4, "source-nat/ipv4"), (Family::V6, "source-nat/ipv6")];
+pub const SOURCE_NAT: [(Family, &str); 2] =
+    [(Family::V4, "source-nat/ipv4"), (Family::V6, "source-nat/ipv6")];
 
 /// The sysctl that makes IPVS keep conntrack entries for all services.
 pub const CONNTRACK: &str = "net/ipv4/vs/conntrack";
@@ -31,19 +32,28 @@ impl Element {
     fn family(&self) -> Family {
         match self {
             Element::Server(server) => Family::of(&server.ip()),
-            Element::Plain(key, _) | Element::Translated(key) | Element::Untracked(key) | Element::OneWay(key) => key.family(),
+            Element::Plain(key, _)
+            | Element::Translated(key)
+            | Element::Untracked(key)
+            | Element::OneWay(key) => key.family(),
         }
     }
 
     fn text(&self) -> String {
         let service = |key: &ServiceKey| match key {
             ServiceKey::Mark { mark, .. } => format!("marks={mark}"),
-            ServiceKey::Address { protocol, address, port: 0 } => format!("vips={address},{protocol}"),
-            ServiceKey::Address { protocol, address, port } => format!("ports={address},{protocol},{port}"),
+            ServiceKey::Address { protocol, address, port: 0 } => {
+                format!("vips={address},{protocol}")
+            }
+            ServiceKey::Address { protocol, address, port } => {
+                format!("ports={address},{protocol},{port}")
+            }
         };
         match self {
             Element::Server(server) => format!("masqueraded={},{}", server.ip(), server.port()),
-            Element::Plain(key, server) => format!("plain-{},{},{}", service(key), server.ip(), server.port()),
+            Element::Plain(key, server) => {
+                format!("plain-{},{},{}", service(key), server.ip(), server.port())
+            }
             Element::Translated(key) => format!("translated-{}", service(key)),
             Element::Untracked(key) => format!("untracked-{}", service(key)),
             Element::OneWay(key) => format!("one-way-{}", service(key)),
@@ -54,9 +64,16 @@ impl Element {
 /// One setting for each family that has elements.
 pub fn tables(elements: &[Element]) -> Vec<Setting> {
     let table = |(family, name): (Family, &str)| {
-        let texts: BTreeSet<String> = elements.iter().filter(|element| element.family() == family).map(Element::text).collect();
+        let texts: BTreeSet<String> = elements
+            .iter()
+            .filter(|element| element.family() == family)
+            .map(Element::text)
+            .collect();
         let value = Vec::from_iter(texts).join(" ");
-        (!value.is_empty()).then(|| Setting { value: Cow::Owned(value), ..Setting::on_demand(name.to_owned(), "") })
+        (!value.is_empty()).then(|| Setting {
+            value: Cow::Owned(value),
+            ..Setting::on_demand(name.to_owned(), "")
+        })
     };
     SOURCE_NAT.into_iter().filter_map(table).collect()
 }

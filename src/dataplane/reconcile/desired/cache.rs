@@ -1,10 +1,15 @@
 //! Caches each service's desired state, so that a change costs only as much as the services that it
 //! touches. No I/O.
 
-use super::{Desired, DesiredInput, ServicePlan, desired, plan_service, servers_affecting_settings};
-use lvs_model::{shared::Shared, Role, Service, ServiceName};
+use super::{
+    Desired, DesiredInput, ServicePlan, desired, plan_service, servers_affecting_settings,
+};
+use crate::{
+    kernel::{IpvsService, KernelState, ServiceKey},
+    reconcile::{ReconcileInputs, slow_start::SlowStart},
+};
 use lvs_base::clock::BootInstant;
-use crate::{kernel::{IpvsService, KernelState, ServiceKey}, reconcile::{ReconcileInputs, slow_start::SlowStart}};
+use lvs_model::{Role, Service, ServiceName, shared::Shared};
 use std::{
     cell::Cell,
     cmp::Ordering,
@@ -44,19 +49,23 @@ impl ServiceCache {
         slow_start: &SlowStart,
         now: BootInstant,
     ) -> Desired {
-        let input = DesiredInput { inputs, slow_start, now, observed, read_kernel: Cell::new(false) };
-        let services = inputs.state.rules.services.iter().filter(|_| inputs.roles.has(Role::Director));
+        let input =
+            DesiredInput { inputs, slow_start, now, observed, read_kernel: Cell::new(false) };
+        let services =
+            inputs.state.rules.services.iter().filter(|_| inputs.roles.has(Role::Director));
         let touched = self.from.as_ref().and_then(|from| from.touched(inputs, observed));
         let mut previous = std::mem::take(&mut self.plans);
         let is_valid = |name: &ServiceName, service_plan: &ServicePlan| {
-            !service_plan.is_volatile && touched.as_ref().is_some_and(|touched| !touched.contains(name))
+            !service_plan.is_volatile
+                && touched.as_ref().is_some_and(|touched| !touched.contains(name))
         };
         let service_plan = |(name, service): (&ServiceName, &Shared<Service>)| {
             let cached = previous.remove(name).filter(|service_plan| is_valid(name, service_plan));
             (name.clone(), cached.unwrap_or_else(|| plan_service(&input, service)))
         };
         self.plans = services.map(service_plan).collect();
-        self.from = Some(CachedInputs { inputs: inputs.clone(), networks: observed.networks.clone() });
+        self.from =
+            Some(CachedInputs { inputs: inputs.clone(), networks: observed.networks.clone() });
         desired(&input, self.plans.values())
     }
 
@@ -75,15 +84,26 @@ impl ServiceCache {
             return None;
         }
         let observed = KernelState { networks: from.networks.clone(), ..KernelState::default() };
-        let input = DesiredInput { inputs, slow_start, now, observed: &observed, read_kernel: Cell::new(false) };
-        let touched = from.touched(inputs, &observed).filter(|touched| touched.len() <= FAST_PATH_LIMIT)?;
-        let keys = |service_plan: &ServicePlan| -> Vec<ServiceKey> { service_plan.services.iter().map(|(key, _)| *key).collect() };
+        let input = DesiredInput {
+            inputs,
+            slow_start,
+            now,
+            observed: &observed,
+            read_kernel: Cell::new(false),
+        };
+        let touched =
+            from.touched(inputs, &observed).filter(|touched| touched.len() <= FAST_PATH_LIMIT)?;
+        let keys = |service_plan: &ServicePlan| -> Vec<ServiceKey> {
+            service_plan.services.iter().map(|(key, _)| *key).collect()
+        };
         let mut plans = Vec::new();
         for name in touched {
-            let (previous, previous_service, service) = (self.plans.get(name)?, old.services.get(name)?, new.services.get(name)?);
+            let (previous, previous_service, service) =
+                (self.plans.get(name)?, old.services.get(name)?, new.services.get(name)?);
             let service_plan = plan_service(&input, service);
-            let same_settings =
-                service_plan.settings == previous.settings && servers_affecting_settings(&input, service) == servers_affecting_settings(&input, previous_service);
+            let same_settings = service_plan.settings == previous.settings
+                && servers_affecting_settings(&input, service)
+                    == servers_affecting_settings(&input, previous_service);
             if input.read_kernel.get() || !same_settings || keys(&service_plan) != keys(previous) {
                 return None;
             }
@@ -93,8 +113,16 @@ impl ServiceCache {
         for (name, service_plan) in plans {
             slow_start.record_few(new, &service_plan.decisions, now);
             let services = service_plan.services.clone();
-            let previous = self.plans.insert(name, service_plan).into_iter().flat_map(|previous| previous.services);
-            changed.extend(previous.zip(services).map(|((key, from), (_, to))| ChangedService { key, from, to }));
+            let previous = self
+                .plans
+                .insert(name, service_plan)
+                .into_iter()
+                .flat_map(|previous| previous.services);
+            changed.extend(previous.zip(services).map(|((key, from), (_, to))| ChangedService {
+                key,
+                from,
+                to,
+            }));
         }
         self.from = Some(CachedInputs { inputs: inputs.clone(), networks: observed.networks });
         Some(changed)
@@ -103,7 +131,11 @@ impl ServiceCache {
 
 impl CachedInputs {
     /// The services whose plans may have changed, or `None` for all.
-    fn touched<'a>(&'a self, inputs: &'a ReconcileInputs, observed: &KernelState) -> Option<BTreeSet<&'a ServiceName>> {
+    fn touched<'a>(
+        &'a self,
+        inputs: &'a ReconcileInputs,
+        observed: &KernelState,
+    ) -> Option<BTreeSet<&'a ServiceName>> {
         // Destructure exhaustively, so that a new input cannot be forgotten here.
         let ReconcileInputs {
             loaded: _,
@@ -124,9 +156,12 @@ impl CachedInputs {
             directors: _,
         } = inputs;
         let previous = &self.inputs;
-        let is_all_else_equal = (roles, address, in_place) == (&previous.roles, &previous.address, &previous.vips_ready)
-            && (ownership, in_transit, kept_whole) == (&previous.ownership, &previous.in_transit, &previous.kept_whole)
-            && (&state.nodes, &state.rules.vips) == (&previous.state.nodes, &previous.state.rules.vips)
+        let is_all_else_equal = (roles, address, in_place)
+            == (&previous.roles, &previous.address, &previous.vips_ready)
+            && (ownership, in_transit, kept_whole)
+                == (&previous.ownership, &previous.in_transit, &previous.kept_whole)
+            && (&state.nodes, &state.rules.vips)
+                == (&previous.state.nodes, &previous.state.rules.vips)
             && observed.networks == self.networks;
         if !is_all_else_equal {
             return None;
@@ -144,10 +179,15 @@ impl CachedInputs {
 }
 
 /// The keys that are in only one map or have different values.
-fn differing<'a, K: Ord, V: PartialEq>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> impl Iterator<Item = &'a K> {
+fn differing<'a, K: Ord, V: PartialEq>(
+    one: &'a BTreeMap<K, V>,
+    other: &'a BTreeMap<K, V>,
+) -> impl Iterator<Item = &'a K> {
     let is_same = std::ptr::eq(one, other);
-    let (mut one, mut other) =
-        (one.iter().filter(move |_| !is_same).peekable(), other.iter().filter(move |_| !is_same).peekable());
+    let (mut one, mut other) = (
+        one.iter().filter(move |_| !is_same).peekable(),
+        other.iter().filter(move |_| !is_same).peekable(),
+    );
     let next = move || {
         let order = match (one.peek(), other.peek()) {
             (None, None) => return None,
@@ -159,7 +199,10 @@ fn differing<'a, K: Ord, V: PartialEq>(one: &'a BTreeMap<K, V>, other: &'a BTree
         let other = other.next_if(|_| order.is_ge());
         Some((one, other))
     };
-    iter::from_fn(next).filter(|(one, other)| one != other).filter_map(|(one, other)| one.or(other)).map(|(key, _)| key)
+    iter::from_fn(next)
+        .filter(|(one, other)| one != other)
+        .filter_map(|(one, other)| one.or(other))
+        .map(|(key, _)| key)
 }
 
 #[cfg(test)]

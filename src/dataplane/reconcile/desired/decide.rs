@@ -5,9 +5,15 @@ use super::{
     decision::{Decision, OutReason, Presence},
     dest_key, pool, target,
 };
-use crate::{kernel::ServiceKey, reconcile::{slow_start::{percent_from_kernel, weight_from_kernel}, weight}};
-use lvs_model::{DurationText, RealServer, Service, Weight, state::Verdict, verdict::HealthState};
+use crate::{
+    kernel::ServiceKey,
+    reconcile::{
+        slow_start::{percent_from_kernel, weight_from_kernel},
+        weight,
+    },
+};
 use arcstr::ArcStr;
+use lvs_model::{DurationText, RealServer, Service, Weight, state::Verdict, verdict::HealthState};
 
 /// Marks all servers out, for a service that this director does not forward.
 pub(super) fn not_holder(service: &Service) -> Vec<Decision> {
@@ -29,30 +35,51 @@ pub(super) fn decide<'a>(
     }
     // Path faults may empty a pool only in favour of a server that this director can reach.
     let minimum = usize::from(was_serving && quorum_loss.is_none());
-    pool::keep_floor(input, service, minimum, |server| takes_new_in_kernel(input, server, keys), &mut decisions);
+    pool::keep_floor(
+        input,
+        service,
+        minimum,
+        |server| takes_new_in_kernel(input, server, keys),
+        &mut decisions,
+    );
     for decision in decisions.iter_mut().filter(|decision| pool::is_inhibited(service, decision)) {
-        decision.add_remark("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
+        decision
+            .add_remark("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
     }
     // Skip slow start while a down server is kept in: a recovered server should take all it can.
     if !decisions.iter().any(|decision| matches!(decision.presence, Presence::FailOpen { .. })) {
         let percents = slow_starts(input, service, keys, &decisions);
-        decisions.iter_mut().zip(percents).for_each(|(decision, percent)| decision.slow_start = percent);
+        decisions
+            .iter_mut()
+            .zip(percents)
+            .for_each(|(decision, percent)| decision.slow_start = percent);
     }
     let sorry = pool::sorry_server(service, quorum_loss.is_some(), &mut decisions);
     (decisions, sorry)
 }
 
 /// The slow start percentage of each server. `None` means full weight.
-fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey], decisions: &[Decision]) -> Vec<Option<u8>> {
+fn slow_starts(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    keys: &[ServiceKey],
+    decisions: &[Decision],
+) -> Vec<Option<u8>> {
     if input.slow_start.is_new() && service.when_down.slow_start.is_some() {
         let in_kernel = |decision: &Decision| {
             let server = &service.servers[&decision.target.server];
-            let dest = keys.iter().find_map(|key| input.in_kernel(key)?.dests.get(&dest_key(server, key)))?;
+            let dest = keys
+                .iter()
+                .find_map(|key| input.in_kernel(key)?.dests.get(&dest_key(server, key)))?;
             percent_from_kernel(service, decision.presence.weight()?, dest.weight)
         };
         let percents: Vec<Option<u8>> = decisions.iter().map(in_kernel).collect();
         // If no server has its full weight, the kernel's weights come from another configuration.
-        if decisions.iter().zip(&percents).any(|(decision, percent)| pool::takes_new(decision) && percent.is_none()) {
+        if decisions
+            .iter()
+            .zip(&percents)
+            .any(|(decision, percent)| pool::takes_new(decision) && percent.is_none())
+        {
             return percents;
         }
     }
@@ -69,8 +96,11 @@ fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey],
 }
 
 fn is_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[ServiceKey]) -> bool {
-    let has_it =
-        |key: &ServiceKey| input.in_kernel(key).is_some_and(|service| service.dests.contains_key(&dest_key(server, key)));
+    let has_it = |key: &ServiceKey| {
+        input
+            .in_kernel(key)
+            .is_some_and(|service| service.dests.contains_key(&dest_key(server, key)))
+    };
     keys.iter().any(has_it)
 }
 
@@ -79,7 +109,12 @@ fn takes_new_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[Se
     keys.iter().filter_map(dest).any(|dest| dest.weight > 0)
 }
 
-fn weight_in_kernel(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> Option<Weight> {
+fn weight_in_kernel(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    server: &RealServer,
+    keys: &[ServiceKey],
+) -> Option<Weight> {
     if input.slow_start.is_ramping(&target(service, server)) {
         return None; // the kernel has only part of the weight
     }
@@ -88,37 +123,63 @@ fn weight_in_kernel(input: &DesiredInput<'_>, service: &Service, server: &RealSe
 }
 
 /// Decides from the administrative state, the verdict and the server's VIP readiness.
-fn evaluate(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> (Presence, String) {
+fn evaluate(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    server: &RealServer,
+    keys: &[ServiceKey],
+) -> (Presence, String) {
     let target = target(service, server);
     let Some(share) = weight::share(&input.state, &target, server) else {
         return (Presence::Out(OutReason::Disabled), String::new());
     };
     let has_dynamic_weight = service.checks_of(server).any(|check| check.kind.reports_weight());
-    let present = if has_dynamic_weight { weight_in_kernel(input, service, server, keys) } else { None };
-    let share = weight::with_dynamic(share, input.weights.get(&target).copied().unwrap_or_default(), present);
-    let (weight, weight_note) = (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
+    let present =
+        if has_dynamic_weight { weight_in_kernel(input, service, server, keys) } else { None };
+    let share = weight::with_dynamic(
+        share,
+        input.weights.get(&target).copied().unwrap_or_default(),
+        present,
+    );
+    let (weight, weight_note) =
+        (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
     let keep = |out: OutReason| {
         let reason = format!("{out}; previous state kept{weight_note}");
         // A server that was inhibited stays at weight 0.
         let was_inhibited = service.when_down.inhibit && !takes_new_in_kernel(input, server, keys);
         let weight = if was_inhibited { Weight(0) } else { weight };
-        if is_in_kernel(input, server, keys) { (Presence::Kept { weight }, reason) } else { (Presence::Out(out), String::new()) }
+        if is_in_kernel(input, server, keys) {
+            (Presence::Kept { weight }, reason)
+        } else {
+            (Presence::Out(out), String::new())
+        }
     };
     let local_verdict = input.local_verdicts.get(&target);
-    let health = match (service.is_checked(server), local_verdict.or_else(|| input.state.verdicts.get(&target))) {
+    let health = match (
+        service.is_checked(server),
+        local_verdict.or_else(|| input.state.verdicts.get(&target)),
+    ) {
         (false, _) => "no check",
-        (true, Some((Verdict::Up, _))) if local_verdict.is_some() => "up according to the reachable checkers (no leader)",
+        (true, Some((Verdict::Up, _))) if local_verdict.is_some() => {
+            "up according to the reachable checkers (no leader)"
+        }
         (true, Some((Verdict::Up, _))) => "up",
-        (true, Some((Verdict::Down, votes))) => return (Presence::Out(OutReason::Down(votes.text.clone())), String::new()),
+        (true, Some((Verdict::Down, votes))) => {
+            return (Presence::Out(OutReason::Down(votes.text.clone())), String::new());
+        }
         (true, None) => return keep(OutReason::NoVerdict),
     };
     let readiness = if server.agentless {
         "agentless"
     } else {
-        let Some(node) = input.state.node_of(server) else { return (Presence::Out(OutReason::NoAgent), String::new()) };
+        let Some(node) = input.state.node_of(server) else {
+            return (Presence::Out(OutReason::NoAgent), String::new());
+        };
         match input.vips_ready.get(&node.name).and_then(|groups| groups.get(&service.vip)) {
             Some(Ok(())) => "VIP ready",
-            Some(Err(why)) => return (Presence::Out(OutReason::VipNotReady(why.clone())), String::new()),
+            Some(Err(why)) => {
+                return (Presence::Out(OutReason::VipNotReady(why.clone())), String::new());
+            }
             None => return keep(OutReason::NoReport(node.name.clone())),
         }
     };
@@ -129,10 +190,14 @@ fn evaluate(input: &DesiredInput<'_>, service: &Service, server: &RealServer, ke
 /// `path_fault_grace` has passed. Never empties the pool: if it reaches no server at all, the fault
 /// is probably its own. If only this director cannot reach most of a pool, it keeps all servers.
 fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &mut [Decision]) {
-    let fault = |decision: &Decision| pool::own_result(input, service, decision, HealthState::Down).map(|own| own.reason.to_string());
+    let fault = |decision: &Decision| {
+        pool::own_result(input, service, decision, HealthState::Down)
+            .map(|own| own.reason.to_string())
+    };
     let keeps_all = input.kept_whole.contains(&service.name);
-    let some_remain = decisions.iter().any(|decision| pool::takes_new(decision) && fault(decision).is_none())
-        || decisions.iter().any(|decision| pool::can_stand_in(input, service, decision));
+    let some_remain =
+        decisions.iter().any(|decision| pool::takes_new(decision) && fault(decision).is_none())
+            || decisions.iter().any(|decision| pool::can_stand_in(input, service, decision));
     for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {
@@ -154,7 +219,10 @@ fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &
 
 /// Builds a decision for each server. `evaluate` gives the reason for a server that is in, and
 /// `OutReason` for one that is out.
-fn decisions(service: &Service, evaluate: impl Fn(&RealServer) -> (Presence, String)) -> Vec<Decision> {
+fn decisions(
+    service: &Service,
+    evaluate: impl Fn(&RealServer) -> (Presence, String),
+) -> Vec<Decision> {
     let mut reason = ArcStr::new();
     let decide = |server: &RealServer| {
         let (presence, why_in) = evaluate(server);
@@ -165,7 +233,13 @@ fn decisions(service: &Service, evaluate: impl Fn(&RealServer) -> (Presence, Str
         if reason != why {
             reason = why.into();
         }
-        Decision { target: target(service, server), presence, reason: reason.clone(), remarks: ArcStr::new(), slow_start: None }
+        Decision {
+            target: target(service, server),
+            presence,
+            reason: reason.clone(),
+            remarks: ArcStr::new(),
+            slow_start: None,
+        }
     };
     service.servers.values().map(decide).collect()
 }

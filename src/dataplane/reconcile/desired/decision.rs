@@ -1,7 +1,7 @@
 //! A director's decision about a real server: in or out of rotation, and why.
 
-use lvs_model::{shared::Shared, NodeName, ServiceName, Weight, state::Target};
 use arcstr::ArcStr;
+use lvs_model::{NodeName, ServiceName, Weight, shared::Shared, state::Target};
 use std::{collections::BTreeMap, fmt};
 
 /// Whether this director forwards to a real server.
@@ -13,13 +13,9 @@ pub enum Presence {
         weight: Weight,
     },
     /// Still in rotation because its state is not known yet.
-    Kept {
-        weight: Weight,
-    },
+    Kept { weight: Weight },
     /// Down, but kept in rotation because too few servers would remain.
-    FailOpen {
-        weight: Weight,
-    },
+    FailOpen { weight: Weight },
     /// Out of rotation.
     Out(OutReason),
 }
@@ -89,7 +85,8 @@ impl Decision {
 
     /// Takes the server out, replacing any earlier decision.
     pub(super) fn take_out(&mut self, why: OutReason) {
-        (self.reason, self.remarks, self.presence) = (why.to_string().into(), ArcStr::new(), Presence::Out(why));
+        (self.reason, self.remarks, self.presence) =
+            (why.to_string().into(), ArcStr::new(), Presence::Out(why));
     }
 }
 
@@ -107,18 +104,27 @@ impl Decisions {
     }
 
     pub fn for_service(&self, service: &ServiceName) -> &[Decision] {
-        let found = self.services.binary_search_by_key(&service, |decisions| &decisions[0].target.service);
+        let found =
+            self.services.binary_search_by_key(&service, |decisions| &decisions[0].target.service);
         found.map_or(&[], |at| &self.services[at])
     }
 
     pub fn find(&self, target: &Target) -> Option<&Decision> {
         let decisions = self.for_service(&target.service);
-        decisions.binary_search_by(|decision| decision.target.cmp(target)).ok().map(|at| &decisions[at])
+        decisions
+            .binary_search_by(|decision| decision.target.cmp(target))
+            .ok()
+            .map(|at| &decisions[at])
     }
 
     /// Returns true unless every server is still waiting for its first verdict or readiness report.
     pub fn any_known(&self) -> bool {
-        let waits = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)));
+        let waits = |decision: &Decision| {
+            matches!(
+                decision.presence,
+                Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_))
+            )
+        };
         self.services.is_empty() || !self.iter().all(waits)
     }
 
@@ -133,9 +139,14 @@ impl FromIterator<Decision> for Decisions {
     fn from_iter<T: IntoIterator<Item = Decision>>(decisions: T) -> Self {
         let mut services: BTreeMap<ServiceName, BTreeMap<Target, Decision>> = BTreeMap::new();
         for decision in decisions {
-            services.entry(decision.target.service.clone()).or_default().insert(decision.target.clone(), decision);
+            services
+                .entry(decision.target.service.clone())
+                .or_default()
+                .insert(decision.target.clone(), decision);
         }
-        let in_order = |decisions: BTreeMap<Target, Decision>| Shared::from(decisions.into_values().collect::<Vec<_>>());
+        let in_order = |decisions: BTreeMap<Target, Decision>| {
+            Shared::from(decisions.into_values().collect::<Vec<_>>())
+        };
         Self { services: services.into_values().map(in_order).collect() }
     }
 }
@@ -144,7 +155,9 @@ impl Presence {
     /// The weight, or `None` if the server is out.
     pub fn weight(&self) -> Option<Weight> {
         match self {
-            Presence::In { weight } | Presence::Kept { weight } | Presence::FailOpen { weight } => Some(*weight),
+            Presence::In { weight } | Presence::Kept { weight } | Presence::FailOpen { weight } => {
+                Some(*weight)
+            }
             Presence::Out(_) => None,
         }
     }

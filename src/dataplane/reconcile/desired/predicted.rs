@@ -4,9 +4,14 @@ use super::{
     DesiredInput, VipsReady, decide,
     decision::{Decision, OutReason, Presence},
 };
+use crate::{
+    kernel::KernelState,
+    reconcile::{ReconcileInputs, slow_start::SlowStart},
+};
 use lvs_base::clock::BootInstant;
-use crate::{kernel::KernelState, reconcile::{ReconcileInputs, slow_start::SlowStart}};
-use lvs_model::{NodeName, Ownership, Role, Roles, Service, state::ClusterState, verdict::DynamicWeights};
+use lvs_model::{
+    NodeName, Ownership, Role, Roles, Service, state::ClusterState, verdict::DynamicWeights,
+};
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +21,11 @@ use std::{
 
 impl ReconcileInputs {
     /// The inputs that all directors share, without any director's own probes or VIPs.
-    pub fn for_any_director(state: Arc<ClusterState>, vips_ready: BTreeMap<NodeName, VipsReady>, weights: Arc<DynamicWeights>) -> Self {
+    pub fn for_any_director(
+        state: Arc<ClusterState>,
+        vips_ready: BTreeMap<NodeName, VipsReady>,
+        weights: Arc<DynamicWeights>,
+    ) -> Self {
         Self {
             loaded: true,
             roles: Roles::new([Role::Director]).expect("the set of roles is not empty"),
@@ -45,20 +54,32 @@ pub struct PredictedDecisions(ReconcileInputs);
 
 impl PredictedDecisions {
     /// Uses VIP readiness and weights from gossip.
-    pub fn new(state: &ClusterState, vips_ready: BTreeMap<NodeName, VipsReady>, weights: &DynamicWeights) -> Self {
-        Self(ReconcileInputs::for_any_director(Arc::new(state.clone()), vips_ready, Arc::new(weights.clone())))
+    pub fn new(
+        state: &ClusterState,
+        vips_ready: BTreeMap<NodeName, VipsReady>,
+        weights: &DynamicWeights,
+    ) -> Self {
+        Self(ReconcileInputs::for_any_director(
+            Arc::new(state.clone()),
+            vips_ready,
+            Arc::new(weights.clone()),
+        ))
     }
 
     /// The decisions for a service's servers, sorted by name.
     pub fn for_service(&self, service: &Service) -> Vec<Decision> {
         let (observed, slow_start) = (KernelState::default(), SlowStart::default());
         let (inputs, now, read_kernel) = (&self.0, BootInstant::default(), Cell::new(false));
-        let input = DesiredInput { inputs, slow_start: &slow_start, now, observed: &observed, read_kernel };
+        let input =
+            DesiredInput { inputs, slow_start: &slow_start, now, observed: &observed, read_kernel };
         let (mut decisions, _) = decide::decide(&input, service, &[]);
         let is_kept = |decision: &Decision| matches!(decision.presence, Presence::FailOpen { .. });
-        let is_down = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::Down(_)));
+        let is_down =
+            |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::Down(_)));
         if decisions.iter().any(is_kept) && decisions.iter().any(is_down) {
-            for decision in decisions.iter_mut().filter(|decision| is_kept(decision) || is_down(decision)) {
+            for decision in
+                decisions.iter_mut().filter(|decision| is_kept(decision) || is_down(decision))
+            {
                 decision.add_remark("each director chooses which of the failed servers stay");
             }
         }

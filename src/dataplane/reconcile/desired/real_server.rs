@@ -1,12 +1,17 @@
 //! The requirements of a real server for each forwarding method. No I/O.
 
 use super::{
-    Desired, DesiredInput,
+    Desired, DesiredInput, local_servers,
     response_ports::{response_ports, uses_all_ports},
     return_path::{self, ReturnRule},
-    local_servers,
 };
-use crate::kernel::{Endpoint, Family, KernelState, settings::{ALL_RP_FILTER, ARP_SILENCE, Setting, decapsulation, mss_clamp, disable_rp_filter, no_redirects}};
+use crate::kernel::{
+    Endpoint, Family, KernelState,
+    settings::{
+        ALL_RP_FILTER, ARP_SILENCE, Setting, decapsulation, disable_rp_filter, mss_clamp,
+        no_redirects,
+    },
+};
 use lvs_model::{ForwardMethod, Holding, RealServer, Role, Service};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,7 +47,8 @@ impl Requirements {
 /// Adds the desired state for all services in which this node is a real server.
 pub(super) fn add_real_server(input: &DesiredInput<'_>, desired: &mut Desired) {
     let services = input.state.rules.services.values();
-    let own = services.flat_map(|service| local_servers(input, service).map(move |own| (service, own)));
+    let own =
+        services.flat_map(|service| local_servers(input, service).map(move |own| (service, own)));
     // Handle NAT last: a VIP that is on `lo` for one service cannot be the gateway for another.
     let (on_lo, behind_nat): (Vec<_>, Vec<_>) = own.partition(|(_, own)| own.forward.needs_vip());
     let mut returns = BTreeSet::new();
@@ -53,22 +59,34 @@ pub(super) fn add_real_server(input: &DesiredInput<'_>, desired: &mut Desired) {
         } else {
             Err("this node lacks the `real-server` role: add it in its agent.toml".to_owned())
         };
-        let serves = desired.serves.entry(service.vip.clone()).or_insert_with(|| Ok(Requirements::default()));
+        let serves = desired
+            .serves
+            .entry(service.vip.clone())
+            .or_insert_with(|| Ok(Requirements::default()));
         match requirements {
             // For a server marked agentless, the operator handles whatever the agent cannot, and
             // any all-ports return path.
             Err(_) if own.agentless => {}
-            Ok(_) if own.agentless && own.forward == ForwardMethod::Nat && uses_all_ports(service, own) => {}
+            Ok(_)
+                if own.agentless
+                    && own.forward == ForwardMethod::Nat
+                    && uses_all_ports(service, own) => {}
             Err(why) => *serves = Err(why),
             Ok(requirements) => {
                 let is_tunnelled = matches!(own.forward, ForwardMethod::Tun(_));
-                if let Some(interface) = input.observed.interface_with(own.address).filter(|_| is_tunnelled) {
+                if let Some(interface) =
+                    input.observed.interface_with(own.address).filter(|_| is_tunnelled)
+                {
                     tunnelled.entry(interface).or_default().extend(&requirements.addresses);
                 }
                 desired.lo_vips.extend(&requirements.addresses);
                 returns.extend(requirements.returns.iter().cloned());
-                let missing: Vec<Setting> =
-                    requirements.settings.iter().filter(|setting| !desired.settings.contains(setting)).cloned().collect();
+                let missing: Vec<Setting> = requirements
+                    .settings
+                    .iter()
+                    .filter(|setting| !desired.settings.contains(setting))
+                    .cloned()
+                    .collect();
                 desired.settings.extend(missing);
                 if let Ok(serves) = serves {
                     serves.add(requirements);
@@ -78,11 +96,18 @@ pub(super) fn add_real_server(input: &DesiredInput<'_>, desired: &mut Desired) {
     }
     return_path::add(input, &returns, desired);
     // MSS clamping is not required for readiness: without it only the largest packets are affected.
-    desired.settings.extend(tunnelled.iter().flat_map(|(interface, vips)| mss_clamp(vips, interface)));
+    desired
+        .settings
+        .extend(tunnelled.iter().flat_map(|(interface, vips)| mss_clamp(vips, interface)));
 }
 
 /// `others` holds the requirements of the services handled so far.
-fn requirements(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Requirements, String> {
+fn requirements(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    own: &RealServer,
+    others: &Desired,
+) -> Result<Requirements, String> {
     let mut addresses = input.state.rules.addresses_of(service);
     addresses.retain(|vip| own.can_serve(vip));
     match own.forward {
@@ -93,8 +118,13 @@ fn requirements(input: &DesiredInput<'_>, service: &Service, own: &RealServer, o
             for inner in families {
                 settings.extend(decapsulation(tunnel, &own.address, inner));
                 if inner == Family::V4 {
-                    let others = disable_rp_filter(&original_all_rp_filter(input.observed), interfaces(input.observed));
-                    let is_new = |other: &Setting| !settings.iter().any(|setting| setting.name == other.name);
+                    let others = disable_rp_filter(
+                        &original_all_rp_filter(input.observed),
+                        interfaces(input.observed),
+                    );
+                    let is_new = |other: &Setting| {
+                        !settings.iter().any(|setting| setting.name == other.name)
+                    };
                     let others: Vec<Setting> = others.into_iter().filter(is_new).collect();
                     settings.extend(others);
                 }
@@ -108,7 +138,8 @@ fn requirements(input: &DesiredInput<'_>, service: &Service, own: &RealServer, o
 
 /// The original value of `all/rp_filter`.
 fn original_all_rp_filter(kernel: &KernelState) -> String {
-    let values = [&kernel.original_settings, &kernel.settings].map(|settings| settings.get(ALL_RP_FILTER));
+    let values =
+        [&kernel.original_settings, &kernel.settings].map(|settings| settings.get(ALL_RP_FILTER));
     values.into_iter().flatten().next().cloned().unwrap_or_else(|| "0".to_owned())
 }
 
@@ -120,7 +151,12 @@ fn interfaces(kernel: &KernelState) -> impl Iterator<Item = String> {
 
 /// NAT responses must return through the director that holds the VIP. No route is needed while that
 /// is this node.
-fn nat_requirements(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Requirements, String> {
+fn nat_requirements(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    own: &RealServer,
+    others: &Desired,
+) -> Result<Requirements, String> {
     if input.ownership.get(&service.vip).is_some_and(Holding::is_held) {
         return Ok(Requirements::default());
     }
@@ -137,10 +173,16 @@ fn nat_requirements(input: &DesiredInput<'_>, service: &Service, own: &RealServe
             "NAT responses cannot return through the director: VIP group {vip} has no usable gateway address in a network of this node"
         )
     })?;
-    let endpoints =
-        response_ports(input, service, own).into_iter().map(|(protocol, ports)| Endpoint { address: own.address, protocol, ports });
-    let returns = endpoints.map(|endpoint| ReturnRule { endpoint, gateway, group: service.vip.clone() });
+    let endpoints = response_ports(input, service, own)
+        .into_iter()
+        .map(|(protocol, ports)| Endpoint { address: own.address, protocol, ports });
+    let returns =
+        endpoints.map(|endpoint| ReturnRule { endpoint, gateway, group: service.vip.clone() });
     // IPv6 redirects cannot be disabled on the director, and would make responses bypass it.
     let interface = input.observed.interface_to(gateway).filter(|_| gateway.is_ipv6());
-    Ok(Requirements { returns: returns.collect(), settings: interface.map(no_redirects).into_iter().collect(), ..Requirements::default() })
+    Ok(Requirements {
+        returns: returns.collect(),
+        settings: interface.map(no_redirects).into_iter().collect(),
+        ..Requirements::default()
+    })
 }

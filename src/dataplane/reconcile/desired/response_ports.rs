@@ -20,28 +20,40 @@ pub(super) fn uses_all_ports(service: &Service, own: &RealServer) -> bool {
 ///
 /// If none is named, these are all ports except the ephemeral range, the agent's and SSH. The node
 /// must stay reachable and able to vote while no director holds the VIP.
-pub(super) fn response_ports(input: &DesiredInput<'_>, service: &Service, own: &RealServer) -> Vec<(Protocol, PortRange)> {
+pub(super) fn response_ports(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    own: &RealServer,
+) -> Vec<(Protocol, PortRange)> {
     let ranges = match (own.port, &service.listener) {
         (Some(port), _) => vec![PortRange { first: port, last: port }],
         (None, Listener::Ports(_, ports)) if !ports.is_all() => ports.ranges().to_vec(),
         (None, Listener::Ports(..) | Listener::Mark(_)) => {
             let agent = input.state.node_at(input.address).map(|node| node.addr.port());
             let agent = agent.map(|port| PortRange { first: port, last: port.saturating_add(1) });
-            let excluded = [PortRange { first: SSH, last: SSH }, local_ports(input)].into_iter().chain(agent);
-            excluded.fold(vec![ALL_PORTS], |ranges, excluded| ranges.into_iter().flat_map(|range| without(range, excluded)).collect())
+            let excluded =
+                [PortRange { first: SSH, last: SSH }, local_ports(input)].into_iter().chain(agent);
+            excluded.fold(vec![ALL_PORTS], |ranges, excluded| {
+                ranges.into_iter().flat_map(|range| without(range, excluded)).collect()
+            })
         }
     };
     let protocols = match &service.listener {
         Listener::Ports(protocol, _) => vec![*protocol],
         Listener::Mark(_) => Protocol::ALL.to_vec(),
     };
-    protocols.into_iter().flat_map(|protocol| ranges.iter().map(move |ports| (protocol, *ports))).collect()
+    protocols
+        .into_iter()
+        .flat_map(|protocol| ranges.iter().map(move |ports| (protocol, *ports)))
+        .collect()
 }
 
 /// The ephemeral port range.
 fn local_ports(input: &DesiredInput<'_>) -> PortRange {
     let range = input.observed.settings.get(LOCAL_PORTS).and_then(|value| value.split_once(' '));
-    let range = range.and_then(|(first, last)| Some(PortRange { first: first.parse().ok()?, last: last.parse().ok()? }));
+    let range = range.and_then(|(first, last)| {
+        Some(PortRange { first: first.parse().ok()?, last: last.parse().ok()? })
+    });
     range.unwrap_or(DEFAULT_LOCAL_PORTS)
 }
 

@@ -2,7 +2,14 @@
 //! right director. Pure.
 
 use super::{Desired, DesiredInput};
-use crate::{kernel::{Endpoint, Family, FilterLimit, FilteredDirector, FilteredService, KernelState, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, Selector, settings::{AlsoAccepts, Setting}}, reconcile::DirectorLink};
+use crate::{
+    kernel::{
+        Endpoint, Family, FilterLimit, FilteredDirector, FilteredService, KernelState,
+        OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, Selector,
+        settings::{AlsoAccepts, Setting},
+    },
+    reconcile::DirectorLink,
+};
 use lvs_model::{IpPrefix, NodeName, PortRange, Protocol, VipName};
 use std::{
     borrow::Cow,
@@ -42,7 +49,9 @@ impl ReturnRule {
     pub fn is_installed(&self, kernel: &KernelState) -> bool {
         let filter = kernel.return_path.filters.get(&Family::of(&self.gateway));
         let service = filter.and_then(|filter| service_of(filter, &self.endpoint));
-        let is_routed = |mark| marked_routes(kernel, Family::of(&self.gateway)).any(|(_, routed)| routed == mark);
+        let is_routed = |mark| {
+            marked_routes(kernel, Family::of(&self.gateway)).any(|(_, routed)| routed == mark)
+        };
         service.is_some_and(|service| service.default.is_none_or(is_routed))
             || by_source_port(self).any(|route| kernel.reply_routes.contains(&route))
     }
@@ -55,7 +64,8 @@ pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<ReturnRule>, desi
         return;
     }
     for family in [Family::V4, Family::V6] {
-        let returns: Vec<&ReturnRule> = returns.iter().filter(|one| Family::of(&one.gateway) == family).collect();
+        let returns: Vec<&ReturnRule> =
+            returns.iter().filter(|one| Family::of(&one.gateway) == family).collect();
         if returns.is_empty() {
             continue;
         }
@@ -64,7 +74,8 @@ pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<ReturnRule>, desi
         let mut planner = Planner { input, family, returns: &returns, installed, marks };
         let filter = planner.filter(&desired.claims.vips);
         desired.reply_routes.extend(planner.marks.routes().chain(last_resorts(&returns)));
-        if family == Family::V6 && returns.iter().any(|one| one.endpoint.protocol == Protocol::Udp) {
+        if family == Family::V6 && returns.iter().any(|one| one.endpoint.protocol == Protocol::Udp)
+        {
             desired.settings.push(REFLECT_MARKS.clone());
         }
         desired.reply_filters.insert(family, Arc::new(filter));
@@ -85,27 +96,45 @@ impl Planner<'_> {
     fn filter(&mut self, vips: &BTreeSet<IpAddr>) -> ReplyFilter {
         let (state, observed, family) = (&self.input.state, self.input.observed, self.family);
         let me = state.node_at(self.input.address).map(|node| &node.name);
-        let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).filter(|name| Some(*name) != me).collect();
+        let directors: Vec<&NodeName> =
+            state.directors().map(|node| &node.name).filter(|name| Some(*name) != me).collect();
         let services = self.services(directors.len());
         let tracks = services.iter().any(|service| service.is_tracked);
-        let known: BTreeMap<NodeName, FilteredDirector> =
-            directors.iter().filter_map(|name| Some(((*name).clone(), self.director(name, tracks)?))).collect();
+        let known: BTreeMap<NodeName, FilteredDirector> = directors
+            .iter()
+            .filter_map(|name| Some(((*name).clone(), self.director(name, tracks)?)))
+            .collect();
         let networks = self.networks();
         // The VRRP master may be a keepalived, which is not a member.
-        let has_vrrp = self.returns.iter().any(|one| state.rules.vips.get(&one.group).is_some_and(|group| group.vrrp.is_some()));
+        let has_vrrp = self
+            .returns
+            .iter()
+            .any(|one| state.rules.vips.get(&one.group).is_some_and(|group| group.vrrp.is_some()));
         let other_senders = if directors.iter().all(|name| self.is_identified(name)) && !has_vrrp {
             OtherSenders::Direct
         } else {
-            let is_remote =
-                |address: &IpAddr| Family::of(address) == family && !networks.iter().any(|own| own.contains(*address));
-            OtherSenders::DirectFrom(state.nodes.values().map(|node| node.addr.ip()).filter(is_remote).collect())
+            let is_remote = |address: &IpAddr| {
+                Family::of(address) == family && !networks.iter().any(|own| own.contains(*address))
+            };
+            OtherSenders::DirectFrom(
+                state.nodes.values().map(|node| node.addr.ip()).filter(is_remote).collect(),
+            )
         };
-        let addresses = observed.return_path.addresses.iter().copied().filter(|address| Family::of(address) == family);
-        let serving: BTreeSet<IpAddr> = self.returns.iter().map(|one| one.endpoint.address).collect();
-        let others = addresses.clone().filter(|address| !vips.contains(address) && !serving.contains(address));
+        let addresses = observed
+            .return_path
+            .addresses
+            .iter()
+            .copied()
+            .filter(|address| Family::of(address) == family);
+        let serving: BTreeSet<IpAddr> =
+            self.returns.iter().map(|one| one.endpoint.address).collect();
+        let others = addresses
+            .clone()
+            .filter(|address| !vips.contains(address) && !serving.contains(address));
         // Conntrack rules would turn tracking on, with its table that can overflow. DNAT needs it
         // anyway, so they are added only where it already runs.
-        let has_conntrack = observed.return_path.tracks_connections || self.installed.is_some_and(|filter| filter.follows_dnat);
+        let has_conntrack = observed.return_path.tracks_connections
+            || self.installed.is_some_and(|filter| filter.follows_dnat);
         ReplyFilter {
             services,
             directors: known,
@@ -128,18 +157,25 @@ impl Planner<'_> {
             // Flows that began before a second group was added are not tracked, so keep the default
             // gateway.
             let previous = self.installed.and_then(|filter| service_of(filter, &endpoint)?.default);
-            let is_previous = |one: &&&ReturnRule| previous.is_some() && self.marks.installed.get(&one.gateway) == previous.as_ref();
+            let is_previous = |one: &&&ReturnRule| {
+                previous.is_some() && self.marks.installed.get(&one.gateway) == previous.as_ref()
+            };
             let gateway = same.iter().find(is_previous).unwrap_or(&same[0]).gateway;
             let default = self.marks.take(gateway, reserved);
-            services.push(FilteredService { endpoint, default, is_tracked: default.is_none() || shared.contains(&endpoint) });
+            services.push(FilteredService {
+                endpoint,
+                default,
+                is_tracked: default.is_none() || shared.contains(&endpoint),
+            });
         }
         services
     }
 
     /// Returns true if all of a director's frames come from one of its known MAC addresses.
     fn is_identified(&self, name: &NodeName) -> bool {
-        let was_identified =
-            |filter: &ReplyFilter| filter.other_senders == OtherSenders::Direct && filter.directors.contains_key(name);
+        let was_identified = |filter: &ReplyFilter| {
+            filter.other_senders == OtherSenders::Direct && filter.directors.contains_key(name)
+        };
         match self.input.directors.get(name) {
             Some(link) => self.returns.iter().all(|one| link.reaches(one.endpoint.address)),
             None => self.installed.is_some_and(was_identified),
@@ -153,12 +189,22 @@ impl Planner<'_> {
             Some(link) => (link.macs(), self.next_hop(name, link)),
             None => {
                 let installed = self.installed?.directors.get(name)?;
-                let previous = self.marks.installed.iter().find(|(_, mark)| Some(**mark) == installed.mark);
-                let is_replaced = self.returns.iter().all(|one| self.is_held_by_other(name, &one.group));
-                (installed.macs.clone(), previous.filter(|_| !is_replaced).map_or(self.returns[0].gateway, |(gateway, _)| *gateway))
+                let previous =
+                    self.marks.installed.iter().find(|(_, mark)| Some(**mark) == installed.mark);
+                let is_replaced =
+                    self.returns.iter().all(|one| self.is_held_by_other(name, &one.group));
+                (
+                    installed.macs.clone(),
+                    previous
+                        .filter(|_| !is_replaced)
+                        .map_or(self.returns[0].gateway, |(gateway, _)| *gateway),
+                )
             }
         };
-        Some(FilteredDirector { macs, mark: if tracks { self.marks.take(next_hop, 0) } else { None } })
+        Some(FilteredDirector {
+            macs,
+            mark: if tracks { self.marks.take(next_hop, 0) } else { None },
+        })
     }
 
     /// The gateway for flows that came through a director.
@@ -168,24 +214,39 @@ impl Planner<'_> {
     /// the new holder knows the flows through connection sync.
     fn next_hop(&self, name: &NodeName, link: &DirectorLink) -> IpAddr {
         let held = self.returns.iter().filter(|one| link.holds.contains(&one.group));
-        let (lost, kept): (Vec<&&ReturnRule>, Vec<&&ReturnRule>) = held.partition(|one| self.is_held_by_other(name, &one.group));
+        let (lost, kept): (Vec<&&ReturnRule>, Vec<&&ReturnRule>) =
+            held.partition(|one| self.is_held_by_other(name, &one.group));
         let vip = kept.first().or(lost.first()).map_or(self.returns[0].gateway, |one| one.gateway);
         let observed = self.input.observed;
         let is_beside_vip = |address: &&IpAddr| {
-            Family::of(address) == self.family && observed.interface_to(**address) == observed.interface_to(vip)
+            Family::of(address) == self.family
+                && observed.interface_to(**address) == observed.interface_to(vip)
         };
-        let own = link.addresses.iter().find(is_beside_vip).filter(|_| link.is_in_service && lost.is_empty());
+        let own = link
+            .addresses
+            .iter()
+            .find(is_beside_vip)
+            .filter(|_| link.is_in_service && lost.is_empty());
         own.copied().unwrap_or(vip)
     }
 
     fn is_held_by_other(&self, name: &NodeName, group: &VipName) -> bool {
-        self.input.directors.iter().any(|(other, link)| other != name && link.is_in_service && link.holds.contains(group))
+        self.input
+            .directors
+            .iter()
+            .any(|(other, link)| other != name && link.is_in_service && link.holds.contains(group))
     }
 
     /// This machine's networks, those of the gateways first.
     fn networks(&self) -> BTreeSet<IpPrefix> {
-        let own = self.input.observed.networks.keys().filter(|(address, _)| Family::of(address) == self.family);
-        let own: BTreeSet<IpPrefix> = own.filter_map(|(address, length)| IpPrefix::new(*address, *length)).collect();
+        let own = self
+            .input
+            .observed
+            .networks
+            .keys()
+            .filter(|(address, _)| Family::of(address) == self.family);
+        let own: BTreeSet<IpPrefix> =
+            own.filter_map(|(address, length)| IpPrefix::new(*address, *length)).collect();
         let mut own: Vec<IpPrefix> = own.into_iter().collect();
         own.sort_by_key(|network| !self.returns.iter().any(|one| network.contains(one.gateway)));
         own.into_iter().take(MAX_OWN).collect()
@@ -194,7 +255,11 @@ impl Planner<'_> {
     /// Flows are remembered at least as long as any director remembers them.
     fn timeout_s(&self, name: &str, default: u32) -> u32 {
         let ipvs = &self.input.state.rules.ipvs;
-        let chosen = ipvs.nodes.values().chain([&ipvs.all]).filter_map(|values| values.get(name)?.parse().ok());
+        let chosen = ipvs
+            .nodes
+            .values()
+            .chain([&ipvs.all])
+            .filter_map(|values| values.get(name)?.parse().ok());
         chosen.fold(default, u32::max)
     }
 }
@@ -212,10 +277,15 @@ impl Marks {
     fn new(observed: &KernelState, family: Family, service_marks: &BTreeSet<u32>) -> Self {
         let is_usable = |mark: &ReplyMark| !service_marks.contains(&mark.0);
         let routed: Vec<(IpAddr, ReplyMark)> = marked_routes(observed, family).collect();
-        let mut free: Vec<ReplyMark> = ReplyMark::all().filter(|mark| routed.iter().all(|(_, used)| used != mark)).collect();
+        let mut free: Vec<ReplyMark> =
+            ReplyMark::all().filter(|mark| routed.iter().all(|(_, used)| used != mark)).collect();
         free.retain(is_usable);
         free.reverse();
-        Self { installed: routed.into_iter().filter(|(_, mark)| is_usable(mark)).collect(), free, taken: BTreeMap::new() }
+        Self {
+            installed: routed.into_iter().filter(|(_, mark)| is_usable(mark)).collect(),
+            free,
+            taken: BTreeMap::new(),
+        }
     }
 
     /// Returns the gateway's mark, or `None` if it needs a new one and only `reserved` marks are
@@ -231,15 +301,24 @@ impl Marks {
     }
 
     fn routes(&self) -> impl Iterator<Item = ReplyRoute> {
-        self.taken.iter().map(|(gateway, mark)| ReplyRoute { selector: Selector::Mark(*mark), gateway: *gateway })
+        self.taken.iter().map(|(gateway, mark)| ReplyRoute {
+            selector: Selector::Mark(*mark),
+            gateway: *gateway,
+        })
     }
 }
 
 /// The marks that lead to a gateway in this kernel.
-fn marked_routes(kernel: &KernelState, family: Family) -> impl Iterator<Item = (IpAddr, ReplyMark)> {
-    let routes = kernel.reply_routes.iter().take_while(|route| matches!(route.selector, Selector::Mark(_)));
+fn marked_routes(
+    kernel: &KernelState,
+    family: Family,
+) -> impl Iterator<Item = (IpAddr, ReplyMark)> {
+    let routes =
+        kernel.reply_routes.iter().take_while(|route| matches!(route.selector, Selector::Mark(_)));
     routes.filter_map(move |route| match route.selector {
-        Selector::Mark(mark) if Family::of(&route.gateway) == family && !route.gateway.is_unspecified() => {
+        Selector::Mark(mark)
+            if Family::of(&route.gateway) == family && !route.gateway.is_unspecified() =>
+        {
             Some((route.gateway, mark))
         }
         _ => None,
@@ -247,7 +326,11 @@ fn marked_routes(kernel: &KernelState, family: Family) -> impl Iterator<Item = (
 }
 
 fn service_of<'a>(filter: &'a ReplyFilter, endpoint: &Endpoint) -> Option<&'a FilteredService> {
-    filter.services.binary_search_by_key(endpoint, |service| service.endpoint).ok().map(|index| &filter.services[index])
+    filter
+        .services
+        .binary_search_by_key(endpoint, |service| service.endpoint)
+        .ok()
+        .map(|index| &filter.services[index])
 }
 
 /// The endpoints whose ports overlap with an endpoint of another gateway. `returns` must be sorted.
@@ -256,9 +339,14 @@ fn shared_endpoints(returns: &[&ReturnRule]) -> BTreeSet<Endpoint> {
     for (index, one) in returns.iter().enumerate() {
         let Endpoint { address, protocol, ports } = one.endpoint;
         let overlaps = |other: &&&ReturnRule| {
-            (other.endpoint.address, other.endpoint.protocol) == (address, protocol) && other.endpoint.ports.overlaps(ports)
+            (other.endpoint.address, other.endpoint.protocol) == (address, protocol)
+                && other.endpoint.ports.overlaps(ports)
         };
-        for other in returns[index + 1..].iter().take_while(overlaps).filter(|other| other.gateway != one.gateway) {
+        for other in returns[index + 1..]
+            .iter()
+            .take_while(overlaps)
+            .filter(|other| other.gateway != one.gateway)
+        {
             shared.extend([one.endpoint, other.endpoint]);
         }
     }
@@ -279,9 +367,12 @@ fn last_resorts(returns: &[&ReturnRule]) -> impl Iterator<Item = ReplyRoute> {
 }
 
 /// The fallback without nftables.
-fn by_source_port(ReturnRule { endpoint, gateway, .. }: &ReturnRule) -> impl Iterator<Item = ReplyRoute> {
+fn by_source_port(
+    ReturnRule { endpoint, gateway, .. }: &ReturnRule,
+) -> impl Iterator<Item = ReplyRoute> {
     // SCTP over IPv4 looks for a route before it has a source (`sctp_v4_get_dst`).
-    let from_any = (endpoint.protocol == Protocol::Sctp && gateway.is_ipv4()).then_some(Family::V4.unspecified());
+    let from_any = (endpoint.protocol == Protocol::Sctp && gateway.is_ipv4())
+        .then_some(Family::V4.unspecified());
     [endpoint.address].into_iter().chain(from_any).filter_map(|address| {
         let endpoint = Endpoint { address, ports: for_rule(endpoint.ports)?, ..*endpoint };
         Some(ReplyRoute { selector: Selector::SourcePort(endpoint), gateway: *gateway })
@@ -289,7 +380,8 @@ fn by_source_port(ReturnRule { endpoint, gateway, .. }: &ReturnRule) -> impl Ite
 }
 
 fn for_rule(ports: PortRange) -> Option<PortRange> {
-    (ports.first <= LAST_RULE_PORT).then_some(PortRange { last: ports.last.min(LAST_RULE_PORT), ..ports })
+    (ports.first <= LAST_RULE_PORT)
+        .then_some(PortRange { last: ports.last.min(LAST_RULE_PORT), ..ports })
 }
 
 #[cfg(test)]

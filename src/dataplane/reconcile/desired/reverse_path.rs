@@ -18,10 +18,18 @@ pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
 /// receiving interface gets loose mode. The kernel takes the greater of `all` and the interface's
 /// own value, so other interfaces stay strict.
 fn rp_filters(input: &DesiredInput<'_>) -> Vec<Setting> {
-    let services = input.state.rules.services.values().filter(|_| input.roles.has(Role::RealServer));
+    let services =
+        input.state.rules.services.values().filter(|_| input.roles.has(Role::RealServer));
     let own = services.flat_map(|service| local_servers(input, service));
-    let own = own.filter(|own| own.address.is_ipv4() && matches!(own.forward, ForwardMethod::Dr | ForwardMethod::Nat));
-    let interfaces: BTreeSet<&str> = own.filter_map(|own| input.observed.interface_with(own.address)).collect();
+    let own = own.filter(|own| {
+        own.address.is_ipv4() && matches!(own.forward, ForwardMethod::Dr | ForwardMethod::Nat)
+    });
+    let interfaces: BTreeSet<&str> =
+        own.filter_map(|own| input.observed.interface_with(own.address)).collect();
     let mode = |name: &str| input.observed.original_setting(name).unwrap_or("0");
-    interfaces.into_iter().map(loose_rp_filter).filter(|own| mode(&own.name).max(mode(ALL_RP_FILTER)) == "1").collect()
+    interfaces
+        .into_iter()
+        .map(loose_rp_filter)
+        .filter(|own| mode(&own.name).max(mode(ALL_RP_FILTER)) == "1")
+        .collect()
 }

@@ -8,7 +8,13 @@
 mod local_clients;
 
 use super::{Desired, DesiredInput, dest_key, service_keys, with_sorry_server};
-use crate::kernel::{Family, ServiceKey, settings::{RESCHEDULING, Setting, source_nat::{CONNTRACK, Element, tables, track_all_services}}};
+use crate::kernel::{
+    Family, ServiceKey,
+    settings::{
+        RESCHEDULING, Setting,
+        source_nat::{CONNTRACK, Element, tables, track_all_services},
+    },
+};
 use lvs_model::{ForwardMethod, Listener, RealServer, Service};
 use std::{
     collections::BTreeSet,
@@ -21,15 +27,24 @@ pub(super) fn needs_conntrack_flag(server: &RealServer) -> bool {
 }
 
 /// Adds the tables and sysctls. `configured` holds the settings from the cluster file.
-pub(super) fn add_settings(input: &DesiredInput<'_>, configured: &[Setting], desired: &mut Desired) {
+pub(super) fn add_settings(
+    input: &DesiredInput<'_>,
+    configured: &[Setting],
+    desired: &mut Desired,
+) {
     desired.settings.extend(local_clients::settings(input, desired));
     let is_ours = !operator_tracks(input, configured);
     if is_ours && input.observed.original_settings.contains_key(CONNTRACK) {
         // If the agent itself enabled conntrack, that must not block `conn_reuse_mode`.
-        desired.settings.iter_mut().filter(|setting| setting.unless == Some(CONNTRACK)).for_each(|setting| setting.unless = None);
+        desired
+            .settings
+            .iter_mut()
+            .filter(|setting| setting.unless == Some(CONNTRACK))
+            .for_each(|setting| setting.unless = None);
     }
     let mut servers = BTreeSet::new();
-    for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat)) {
+    for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat))
+    {
         let keys = service_keys(&input.state, service);
         servers.extend(keys.iter().flat_map(|key| dests(service, key, ForwardMethod::SourceNat)));
     }
@@ -59,15 +74,24 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
         for key in service_keys(&input.state, service) {
             // Port 0 stands for the port that the client asked for.
             let shared = dests(service, &key, ForwardMethod::Nat).flat_map(|dest| {
-                servers.range(dest..=SocketAddr::new(dest.ip(), if dest.port() == 0 { u16::MAX } else { dest.port() }))
+                servers.range(
+                    dest..=SocketAddr::new(
+                        dest.ip(),
+                        if dest.port() == 0 { u16::MAX } else { dest.port() },
+                    ),
+                )
             });
             elements.extend(shared.map(|server| Element::Plain(key, *server)));
         }
     }
     if !elements.is_empty() {
-        for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat)) {
-            let keys = service_keys(&input.state, service).into_iter().filter(|key| !is_on_all_ports(key));
-            let keys = keys.filter(|key| dests(service, key, ForwardMethod::SourceNat).next().is_some());
+        for service in
+            services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat))
+        {
+            let keys =
+                service_keys(&input.state, service).into_iter().filter(|key| !is_on_all_ports(key));
+            let keys =
+                keys.filter(|key| dests(service, key, ForwardMethod::SourceNat).next().is_some());
             elements.extend(keys.map(Element::Translated));
         }
     }
@@ -79,18 +103,34 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
 /// Marks are set after conntrack has run, and servers are chosen later still. A service that can
 /// only be told from a translated one in these ways stays tracked, as [`Element::OneWay`].
 fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
-    let translates = |service: &Service| with_sorry_server(service).any(|server| server.forward.is_nat());
+    let translates =
+        |service: &Service| with_sorry_server(service).any(|server| server.forward.is_nat());
     let (mut translated, mut marked) = (BTreeSet::<IpAddr>::new(), BTreeSet::<IpAddr>::new());
     for service in services(input).filter(|service| translates(service)) {
-        let vips = if matches!(service.listener, Listener::Mark(_)) { &mut marked } else { &mut translated };
+        let vips = if matches!(service.listener, Listener::Mark(_)) {
+            &mut marked
+        } else {
+            &mut translated
+        };
         vips.extend(input.state.rules.addresses_of(service));
     }
     let mut elements = Vec::new();
-    for service in services(input).filter(|service| with_sorry_server(service).any(|server| !server.forward.is_nat())) {
-        for key in service_keys(&input.state, service).into_iter().filter(|key| desired.services.contains_key(key)) {
-            let overlaps = |vip: IpAddr| marked.contains(&vip) || is_on_all_ports(&key) && translated.contains(&vip);
+    for service in services(input)
+        .filter(|service| with_sorry_server(service).any(|server| !server.forward.is_nat()))
+    {
+        for key in service_keys(&input.state, service)
+            .into_iter()
+            .filter(|key| desired.services.contains_key(key))
+        {
+            let overlaps = |vip: IpAddr| {
+                marked.contains(&vip) || is_on_all_ports(&key) && translated.contains(&vip)
+            };
             let stays_tracked = translates(service) || key.address().is_none_or(overlaps);
-            elements.push(if stays_tracked { Element::OneWay(key) } else { Element::Untracked(key) });
+            elements.push(if stays_tracked {
+                Element::OneWay(key)
+            } else {
+                Element::Untracked(key)
+            });
         }
     }
     elements
@@ -98,8 +138,11 @@ fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Elem
 
 /// Returns true if the sysctl would be on even without source NAT.
 fn operator_tracks(input: &DesiredInput<'_>, configured: &[Setting]) -> bool {
-    let configured = configured.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
-    configured.or_else(|| input.observed.original_setting(CONNTRACK)).is_some_and(|value| value != "0")
+    let configured =
+        configured.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
+    configured
+        .or_else(|| input.observed.original_setting(CONNTRACK))
+        .is_some_and(|value| value != "0")
 }
 
 fn services<'a>(input: &'a DesiredInput<'_>) -> impl Iterator<Item = &'a Service> {
@@ -110,9 +153,15 @@ fn uses_method(service: &Service, method: ForwardMethod) -> bool {
     with_sorry_server(service).any(|server| server.forward == method)
 }
 
-fn dests(service: &Service, key: &ServiceKey, method: ForwardMethod) -> impl Iterator<Item = SocketAddr> {
+fn dests(
+    service: &Service,
+    key: &ServiceKey,
+    method: ForwardMethod,
+) -> impl Iterator<Item = SocketAddr> {
     let servers = with_sorry_server(service);
-    let servers = servers.filter(move |server| server.forward == method && Family::of(&server.address) == key.family());
+    let servers = servers.filter(move |server| {
+        server.forward == method && Family::of(&server.address) == key.family()
+    });
     servers.map(|server| dest_key(server, key)).map(|dest| SocketAddr::new(dest.address, dest.port))
 }
 

@@ -1,8 +1,18 @@
 //! Tests of which servers are in or out of rotation, and why.
 
 use super::*;
-use lvs_model::{Floor, ServiceName, Weight, WhenDown, state::Verdict, verdict::{HealthState, DynamicWeight}};
-use crate::reconcile::{ReconcileInputs, fixture::{all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up, vip, vip_name}};
+use crate::reconcile::{
+    ReconcileInputs,
+    fixture::{
+        all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up,
+        vip, vip_name,
+    },
+};
+use lvs_model::{
+    Floor, ServiceName, Weight, WhenDown,
+    state::Verdict,
+    verdict::{DynamicWeight, HealthState},
+};
 use std::sync::Arc;
 
 mod connection_sync;
@@ -24,9 +34,12 @@ fn decide(inputs: &ReconcileInputs) -> Desired {
 
 /// A kernel that has the service with these servers.
 fn kernel_with(servers: &[u8]) -> KernelState {
-    let dests = servers.iter().map(|number| (dest(*number), Dest::plain(Weight(1), ForwardMethod::Dr)));
-    let service =
-        IpvsService { options: ServiceOptions::plain(&lvs_model::Scheduler::Rr, Family::V4), dests: dests.collect() };
+    let dests =
+        servers.iter().map(|number| (dest(*number), Dest::plain(Weight(1), ForwardMethod::Dr)));
+    let service = IpvsService {
+        options: ServiceOptions::plain(&lvs_model::Scheduler::Rr, Family::V4),
+        dests: dests.collect(),
+    };
     KernelState { services: BTreeMap::from([(http(), service)]).into(), ..KernelState::default() }
 }
 
@@ -40,7 +53,13 @@ fn servers(desired: &Desired) -> Vec<u8> {
 }
 
 fn presence(desired: &Desired, server: &str) -> Presence {
-    desired.decisions.iter().find(|decision| decision.target == target(server)).unwrap().presence.clone()
+    desired
+        .decisions
+        .iter()
+        .find(|decision| decision.target == target(server))
+        .unwrap()
+        .presence
+        .clone()
 }
 
 fn reason(desired: &Desired, server: &str) -> String {
@@ -54,7 +73,14 @@ fn with_state(inputs: ReconcileInputs, change: impl FnOnce(&mut ClusterState)) -
 }
 
 fn server<'a>(state: &'a mut ClusterState, server: &str) -> &'a mut RealServer {
-    state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap().servers.get_mut(&name(server)).unwrap()
+    state
+        .rules
+        .services
+        .get_mut(&name::<ServiceName>("http"))
+        .unwrap()
+        .servers
+        .get_mut(&name(server))
+        .unwrap()
 }
 
 #[test]
@@ -74,10 +100,14 @@ fn local_verdicts_apply_without_a_leader() {
     let inputs = with_state(director(), |state| drop(state.verdicts.insert(target("r1"), down())));
     assert_eq!(servers(&decide(&inputs)), [22, 23]);
     let verdicts = [("r1", Verdict::Up, "d1 200"), ("r2", Verdict::Down, "d1 refused")];
-    let verdicts = verdicts.map(|(server, verdict, why)| (target(server), (verdict, why.to_owned().into())));
+    let verdicts =
+        verdicts.map(|(server, verdict, why)| (target(server), (verdict, why.to_owned().into())));
     let wanted = decide(&ReconcileInputs { local_verdicts: Arc::new(verdicts.into()), ..inputs });
     assert_eq!(servers(&wanted), [21, 23]);
-    assert_eq!(reason(&wanted, "r1"), "up according to the reachable checkers (no leader), VIP ready");
+    assert_eq!(
+        reason(&wanted, "r1"),
+        "up according to the reachable checkers (no leader), VIP ready"
+    );
     assert_eq!(reason(&wanted, "r2"), "d1 refused");
 }
 
@@ -89,7 +119,10 @@ fn virtual_mac_parent_suppresses_arp() {
         of_eth0.map(|setting| format!("{} {}", setting.name, setting.value)).collect()
     };
     let inputs = ReconcileInputs { virtual_mac_parents: ["eth0".to_owned()].into(), ..director() };
-    assert_eq!(silent(&inputs), ["net/ipv4/conf/eth0/arp_ignore 1", "net/ipv4/conf/eth0/arp_announce 2"]);
+    assert_eq!(
+        silent(&inputs),
+        ["net/ipv4/conf/eth0/arp_ignore 1", "net/ipv4/conf/eth0/arp_announce 2"]
+    );
     assert_eq!(silent(&director()), [""; 0]);
     assert_eq!(silent(&ReconcileInputs { roles: roles(&[Role::RealServer]), ..inputs }), [""; 0]);
 }
@@ -139,7 +172,10 @@ fn unchecked_servers_need_no_verdict() {
 fn server_with_unready_vip_is_out() {
     let mut vips_ready = all_vips_ready();
     vips_ready.insert(name("r1"), [(vip_name(), Err("no permission".to_owned()))].into());
-    let wanted = decide_with(&ReconcileInputs { vips_ready: Arc::new(vips_ready), ..director() }, &kernel_with(&[21, 22, 23]));
+    let wanted = decide_with(
+        &ReconcileInputs { vips_ready: Arc::new(vips_ready), ..director() },
+        &kernel_with(&[21, 22, 23]),
+    );
     assert_eq!(servers(&wanted), [22, 23]);
     assert_eq!(reason(&wanted, "r1"), "VIP not ready on the server: no permission");
 }
@@ -153,7 +189,10 @@ fn missing_readiness_keeps_the_kernel_state() {
     assert_eq!(presence(&fresh, "r1"), Presence::Out(OutReason::NoReport(name("r1"))));
     // A report for another group does not count.
     let other = [(name("r1"), VipsReady::from([(name("mail"), Ok(()))]))].into();
-    assert_eq!(servers(&decide(&ReconcileInputs { vips_ready: Arc::new(other), ..director() })), [0_u8; 0]);
+    assert_eq!(
+        servers(&decide(&ReconcileInputs { vips_ready: Arc::new(other), ..director() })),
+        [0_u8; 0]
+    );
 }
 
 #[test]
@@ -171,33 +210,45 @@ fn non_member_server_must_be_agentless() {
 
 #[test]
 fn unreachable_server_is_a_path_fault() {
-    let mut results: BTreeMap<_, _> = [own("r1", HealthState::Down), own("r2", HealthState::Suspect), own("r3", HealthState::Up)].into();
+    let mut results: BTreeMap<_, _> =
+        [own("r1", HealthState::Down), own("r2", HealthState::Suspect), own("r3", HealthState::Up)]
+            .into();
     let wanted = decide(&ReconcileInputs { own: Arc::new(results.clone()), ..director() });
     assert_eq!(servers(&wanted), [22, 23]);
-    assert_eq!(reason(&wanted, "r1"), "path fault, unreachable from this director: connection refused");
+    assert_eq!(
+        reason(&wanted, "r1"),
+        "path fault, unreachable from this director: connection refused"
+    );
 
     // A result for the server's previous address or check is ignored.
     results.get_mut(&target("r1")).unwrap().fingerprint += 1;
-    assert_eq!(servers(&decide(&ReconcileInputs { own: Arc::new(results), ..director() })), [21, 22, 23]);
+    assert_eq!(
+        servers(&decide(&ReconcileInputs { own: Arc::new(results), ..director() })),
+        [21, 22, 23]
+    );
 }
 
 #[test]
 fn path_faults_alone_never_empty_a_pool() {
-    let own: BTreeMap<_, _> = ["r1", "r2", "r3"].map(|server| own(server, HealthState::Down)).into();
+    let own: BTreeMap<_, _> =
+        ["r1", "r2", "r3"].map(|server| own(server, HealthState::Down)).into();
     let wanted = decide(&ReconcileInputs { own: Arc::new(own.clone()), ..director() });
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert!(reason(&wanted, "r1").ends_with("no other server is reachable"));
 
     // r3 is down for all, so r1 and r2 are the pool that must not be emptied.
-    let inputs = with_state(ReconcileInputs { own: Arc::new(own.clone()), ..director() }, |state| {
-        drop(state.verdicts.insert(target("r3"), down()));
-    });
+    let inputs =
+        with_state(ReconcileInputs { own: Arc::new(own.clone()), ..director() }, |state| {
+            drop(state.verdicts.insert(target("r3"), down()));
+        });
     assert_eq!(servers(&decide(&inputs)), [21, 22]);
 
     // A drained server takes no new connections, so it does not count as remaining.
     let mut own = own;
     own.remove(&target("r3"));
-    let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| server(state, "r3").weight = Weight(0));
+    let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| {
+        server(state, "r3").weight = Weight(0)
+    });
     let wanted = decide(&inputs);
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert_eq!(wanted.services[&http()].dests[&dest(23)].weight, 0);
@@ -217,18 +268,27 @@ fn mostly_unreachable_pool_is_kept_whole() {
     );
     assert_eq!(reason(&wanted, "r3"), "up, VIP ready");
     // A server that is down by verdict is still taken out.
-    let wanted = decide(&with_state(keeps, |state| drop(state.verdicts.insert(target("r2"), down()))));
+    let wanted =
+        decide(&with_state(keeps, |state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(servers(&wanted), [21, 23]);
-    assert_eq!(servers(&decide(&ReconcileInputs { kept_whole: [name("mail")].into(), ..faulty })), [23]);
+    assert_eq!(
+        servers(&decide(&ReconcileInputs { kept_whole: [name("mail")].into(), ..faulty })),
+        [23]
+    );
 }
 
 #[test]
 fn path_fault_waits_for_the_grace_period() {
     let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, HealthState::Down)).into();
-    let inputs = ReconcileInputs { own: Arc::new(own), in_grace: [target("r1")].into(), ..director() };
+    let inputs =
+        ReconcileInputs { own: Arc::new(own), in_grace: [target("r1")].into(), ..director() };
     let wanted = decide(&with_state(inputs, |state| {
         let grace = std::time::Duration::from_secs(5);
-        state.rules.services.values_mut().for_each(|service| service.when_down.path_faults.grace = grace);
+        state
+            .rules
+            .services
+            .values_mut()
+            .for_each(|service| service.when_down.path_faults.grace = grace);
     }));
     assert_eq!(servers(&wanted), [21, 23]);
     assert_eq!(
@@ -240,7 +300,9 @@ fn path_fault_waits_for_the_grace_period() {
 #[test]
 fn own_check_applies_before_the_first_verdict() {
     let own = [own("r1", HealthState::Down)].into();
-    let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| state.verdicts.clear());
+    let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| {
+        state.verdicts.clear()
+    });
     assert_eq!(servers(&decide_with(&inputs, &kernel_with(&[21, 22, 23]))), [22, 23]);
 }
 
@@ -251,11 +313,14 @@ fn serving_director_forwards_only_while_active() {
         ..ReconcileInputs { address: host(21), ..director() }
     };
     let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
-    let holder = decide(&ReconcileInputs { ownership: [(vip_name(), held)].into(), ..both.clone() });
+    let holder =
+        decide(&ReconcileInputs { ownership: [(vip_name(), held)].into(), ..both.clone() });
     assert_eq!((servers(&holder), holder.lo_vips.clone()), (vec![21, 22, 23], [vip()].into()));
 
-    let standby =
-        decide_with(&ReconcileInputs { ownership: [(vip_name(), Holding::NotHeld)].into(), ..both.clone() }, &kernel_with(&[21]));
+    let standby = decide_with(
+        &ReconcileInputs { ownership: [(vip_name(), Holding::NotHeld)].into(), ..both.clone() },
+        &kernel_with(&[21]),
+    );
     assert_eq!((standby.services.len(), standby.lo_vips.clone()), (0, [vip()].into()));
     assert_eq!(presence(&standby, "r2"), Presence::Out(OutReason::NotHolder));
 
@@ -263,19 +328,27 @@ fn serving_director_forwards_only_while_active() {
     assert_eq!(decide_with(&both, &kernel_with(&[21])).services.len(), 1);
     assert_eq!(decide(&both).services.len(), 0);
     // A standby that is not a real server is programmed in advance.
-    assert_eq!(decide(&ReconcileInputs { ownership: [(vip_name(), Holding::NotHeld)].into(), ..director() }).services.len(), 1);
+    assert_eq!(
+        decide(&ReconcileInputs {
+            ownership: [(vip_name(), Holding::NotHeld)].into(),
+            ..director()
+        })
+        .services
+        .len(),
+        1
+    );
 }
 
 fn all_down(state: &mut ClusterState) {
-    state.verdicts = BTreeMap::from(["r1", "r2", "r3"].map(|server| (target(server), down()))).into();
+    state.verdicts =
+        BTreeMap::from(["r1", "r2", "r3"].map(|server| (target(server), down()))).into();
 }
 
 fn when_down(state: &mut ClusterState, floor: Option<Floor>, sorry_server: Option<RealServer>) {
-    state
-        .rules
-        .services
-        .values_mut()
-        .for_each(|service| service.when_down = WhenDown { floor, sorry_server: sorry_server.clone(), ..WhenDown::default() });
+    state.rules.services.values_mut().for_each(|service| {
+        service.when_down =
+            WhenDown { floor, sorry_server: sorry_server.clone(), ..WhenDown::default() }
+    });
 }
 
 #[test]
@@ -284,7 +357,11 @@ fn floor_keeps_a_server_that_has_connections() {
     assert_eq!(servers(&decide(&inputs)), [21], "a fresh kernel takes the first");
     let wanted = decide_with(&inputs, &kernel_with(&[22, 23]));
     assert_eq!((servers(&wanted), reason(&wanted, "r1")), (vec![22], "2 of 3 say down".to_owned()));
-    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; still receiving traffic"), "{}", reason(&wanted, "r2"));
+    assert!(
+        reason(&wanted, "r2").starts_with("2 of 3 say down; still receiving traffic"),
+        "{}",
+        reason(&wanted, "r2")
+    );
     let unready = ReconcileInputs { vips_ready: Arc::default(), ..inputs };
     assert_eq!(servers(&decide(&unready)), [0_u8; 0], "no server has the VIP");
 }
@@ -297,23 +374,41 @@ fn inhibit_keeps_failed_servers_at_weight_zero() {
             change(state);
         })
     };
-    let weights = |desired: &Desired| -> Vec<u32> { desired.services[&http()].dests.values().map(|dest| dest.weight).collect() };
+    let weights = |desired: &Desired| -> Vec<u32> {
+        desired.services[&http()].dests.values().map(|dest| dest.weight).collect()
+    };
     let wanted = decide(&inhibits(|state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(weights(&wanted), [21, 0, 23]);
     assert!(matches!(presence(&wanted, "r2"), Presence::Out(OutReason::Down(_))));
-    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; kept in IPVS with weight 0"), "{}", reason(&wanted, "r2"));
+    assert!(
+        reason(&wanted, "r2").starts_with("2 of 3 say down; kept in IPVS with weight 0"),
+        "{}",
+        reason(&wanted, "r2")
+    );
     let after = |desired: Desired| {
-        let services = desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service)));
-        KernelState { services: services.collect::<BTreeMap<_, _>>().into(), ..KernelState::default() }
+        let services =
+            desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service)));
+        KernelState {
+            services: services.collect::<BTreeMap<_, _>>().into(),
+            ..KernelState::default()
+        }
     };
     let known = after(wanted);
     let unjudged = inhibits(|state| state.verdicts.clear());
-    assert_eq!(weights(&decide_with(&unjudged, &known)), [21, 0, 23], "unknown servers keep their state");
+    assert_eq!(
+        weights(&decide_with(&unjudged, &known)),
+        [21, 0, 23],
+        "unknown servers keep their state"
+    );
     let one_left = after(decide(&inhibits(|state| {
         all_down(state);
         state.verdicts.insert(target("r3"), up());
     })));
-    assert_eq!(weights(&decide_with(&inhibits(all_down), &one_left)), [0, 0, 23], "the floor keeps the last active server");
+    assert_eq!(
+        weights(&decide_with(&inhibits(all_down), &one_left)),
+        [0, 0, 23],
+        "the floor keeps the last active server"
+    );
 }
 
 #[test]
@@ -325,7 +420,10 @@ fn floor_accepts_counts_and_percentages() {
         });
         servers(&decide_with(&inputs, &kernel_with(&[21, 22, 23]))).len()
     };
-    assert_eq!([Floor::Servers(0), Floor::Servers(2), Floor::Percent(50), Floor::Percent(100)].map(kept), [0, 2, 2, 3]);
+    assert_eq!(
+        [Floor::Servers(0), Floor::Servers(2), Floor::Percent(50), Floor::Percent(100)].map(kept),
+        [0, 2, 2, 3]
+    );
 }
 
 #[test]
@@ -342,10 +440,18 @@ fn sorry_server_is_used_when_all_are_down() {
         }))
     };
     assert_eq!(servers(&with_sorry(|_| ())), [21, 22, 23]);
-    assert_eq!(servers(&with_sorry(|state| state.verdicts.clear())), [0_u8; 0], "it is not known yet that all are down");
+    assert_eq!(
+        servers(&with_sorry(|state| state.verdicts.clear())),
+        [0_u8; 0],
+        "it is not known yet that all are down"
+    );
     let wanted = with_sorry(all_down);
     assert_eq!(servers(&wanted), [99]);
-    assert!(reason(&wanted, "r1").ends_with("; traffic goes to the sorry server 192.0.2.99"), "{}", reason(&wanted, "r1"));
+    assert!(
+        reason(&wanted, "r1").ends_with("; traffic goes to the sorry server 192.0.2.99"),
+        "{}",
+        reason(&wanted, "r1")
+    );
 }
 
 #[test]
@@ -355,10 +461,14 @@ fn local_weight_override_is_not_slow_start_after_restart() {
         state.rules.services.values_mut().for_each(|service| service.when_down.slow_start = over);
     });
     let dynamic = DynamicWeight { by_own_agent: Some(Weight(7)), by_checks: None };
-    let informed = ReconcileInputs { weights: Arc::new([(target("r1"), dynamic)].into()), ..slow.clone() };
+    let informed =
+        ReconcileInputs { weights: Arc::new([(target("r1"), dynamic)].into()), ..slow.clone() };
     let mut service = kernel_with(&[21, 22, 23]).services[&http()].clone();
     service.dests.values_mut().zip([70, 220, 230]).for_each(|(dest, weight)| dest.weight = weight);
-    let observed = KernelState { services: BTreeMap::from([(http(), service)]).into(), ..KernelState::default() };
+    let observed = KernelState {
+        services: BTreeMap::from([(http(), service)]).into(),
+        ..KernelState::default()
+    };
     let mut slow_start = SlowStart::default();
     let mut weigh = |inputs: &ReconcileInputs, second| {
         let now = BootInstant::from_boot(std::time::Duration::from_secs(second));

@@ -1,8 +1,8 @@
 //! Records which VIPs and marks are or were the cluster's, so that the agent may remove their
 //! kernel state later.
 
-use lvs_base::io::durable;
 use crate::{kernel::DataPlaneError, reconcile::claims::Claims};
+use lvs_base::io::durable;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,10 @@ impl Owned {
     pub fn set(&mut self, claims: Claims) -> Result<(), DataPlaneError> {
         if claims != self.claims {
             let content = Content { version: VERSION, claims };
-            durable::write(&self.path, &serde_json::to_vec(&content).expect("addresses and numbers are JSON"))?;
+            durable::write(
+                &self.path,
+                &serde_json::to_vec(&content).expect("addresses and numbers are JSON"),
+            )?;
             self.claims = content.claims;
         }
         Ok(())
@@ -56,10 +59,17 @@ impl Owned {
 }
 
 fn parse(path: &Path, content: &[u8]) -> Result<Claims, DataPlaneError> {
-    let broken = |source: std::io::Error| DataPlaneError::File { action: "parse", path: path.to_owned(), source };
+    let broken = |source: std::io::Error| DataPlaneError::File {
+        action: "parse",
+        path: path.to_owned(),
+        source,
+    };
     let content: Content = serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
     if content.version != VERSION {
-        return Err(broken(std::io::Error::other(format!("unsupported version {}", content.version))));
+        return Err(broken(std::io::Error::other(format!(
+            "unsupported version {}",
+            content.version
+        ))));
     }
     Ok(content.claims)
 }
@@ -80,7 +90,11 @@ mod tests {
         assert_eq!(Owned::open(&dir).unwrap().claims(), &claims);
         let older = r#"{"version":1,"vips":["192.0.2.10"]}"#;
         std::fs::write(dir.join(RECORD), older).unwrap();
-        assert_eq!(Owned::open(&dir).unwrap().claims().vips.len(), 1, "a record from before marks existed");
+        assert_eq!(
+            Owned::open(&dir).unwrap().claims().vips.len(),
+            1,
+            "a record from before marks existed"
+        );
         std::fs::write(dir.join(RECORD), "{\"version\":1,\"vips\":[").unwrap();
         let error = Owned::open(&dir).unwrap_err();
         assert!(error.to_string().starts_with("cannot parse"), "{error}");

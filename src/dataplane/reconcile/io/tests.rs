@@ -1,8 +1,17 @@
 //! Tests of the reconcile loop on a real kernel, with concurrent `ipvsadm` edits.
 
 use super::Owned;
+use crate::{
+    kernel::io::{
+        Linux,
+        tests::lab::{ipvs_sysctls, lab, print_figure, run, sysctls},
+    },
+    reconcile::{
+        self, InputSource, ReconcileInputs, ReconcileReport,
+        fixture::{director, real_server, vip_name},
+    },
+};
 use lvs_base::clock::{BootClock, Clock as _};
-use crate::{kernel::io::{Linux, tests::lab::{ipvs_sysctls, lab, run, print_figure, sysctls}}, reconcile::{self, ReconcileInputs, InputSource, ReconcileReport, fixture::{director, real_server, vip_name}}};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -13,24 +22,34 @@ const REVERT_DEADLINE: Duration = Duration::from_secs(1);
 fn start(
     dir: &Path,
     inputs: ReconcileInputs,
-) -> (watch::Sender<ReconcileInputs>, watch::Receiver<ReconcileReport>, CancellationToken, JoinHandle<()>) {
+) -> (
+    watch::Sender<ReconcileInputs>,
+    watch::Receiver<ReconcileReport>,
+    CancellationToken,
+    JoinHandle<()>,
+) {
     let state = watch::channel(inputs.state.clone()).1;
     let (inputs, inputs_rx) = watch::channel(inputs);
     let source = InputSource::new(inputs_rx, state);
     let (report_tx, reports) = watch::channel(ReconcileReport::default());
     let cancel = CancellationToken::new();
     let (linux, owned) = (Linux::open(dir).unwrap(), Owned::open(dir).unwrap());
-    let task = tokio::spawn(reconcile::run(linux, owned, source, report_tx, BootClock, cancel.clone()));
+    let task =
+        tokio::spawn(reconcile::run(linux, owned, source, report_tx, BootClock, cancel.clone()));
     (inputs, reports, cancel, task)
 }
 
-async fn until(reports: &mut watch::Receiver<ReconcileReport>, wanted: impl FnMut(&ReconcileReport) -> bool) -> ReconcileReport {
+async fn until(
+    reports: &mut watch::Receiver<ReconcileReport>,
+    wanted: impl FnMut(&ReconcileReport) -> bool,
+) -> ReconcileReport {
     let found = tokio::time::timeout(Duration::from_secs(10), reports.wait_for(wanted)).await;
     found.expect("not reported within ten seconds").unwrap().clone()
 }
 
 fn rules() -> Vec<String> {
-    let mut lines: Vec<String> = run("ipvsadm -Sn").lines().map(|line| line.trim_end().to_owned()).collect();
+    let mut lines: Vec<String> =
+        run("ipvsadm -Sn").lines().map(|line| line.trim_end().to_owned()).collect();
     lines.sort();
     lines
 }
@@ -69,7 +88,12 @@ async fn manual_edits_are_reverted_within_a_second() {
         assert_ne!(rules(), settled, "{edit} changed nothing");
         let begun = BootClock.now();
         while rules() != settled {
-            assert!(BootClock.now() - begun < REVERT_DEADLINE, "{edit} not reverted after {:?}: {:?}", BootClock.now() - begun, rules());
+            assert!(
+                BootClock.now() - begun < REVERT_DEADLINE,
+                "{edit} not reverted after {:?}: {:?}",
+                BootClock.now() - begun,
+                rules()
+            );
             sleep(Duration::from_millis(20)).await;
         }
         slowest = slowest.max(BootClock.now() - begun);
@@ -90,7 +114,9 @@ async fn manual_edits_are_reverted_within_a_second() {
     cancel.cancel();
     task.await.unwrap();
 
-    reconcile::withdraw(&mut Linux::open(&dir).unwrap(), &mut Owned::open(&dir).unwrap()).await.unwrap();
+    reconcile::withdraw(&mut Linux::open(&dir).unwrap(), &mut Owned::open(&dir).unwrap())
+        .await
+        .unwrap();
     assert_eq!((rules(), ipvs_sysctls()), (foreign, ["0", "1"].map(str::to_owned)));
 }
 
@@ -100,14 +126,19 @@ async fn vip_survives_agent_stop_and_goes_with_the_config() {
     let before = sysctls();
     let on_lo = || run("ip -o address show dev lo").contains("192.0.2.100/32");
     let (_inputs, mut reports, cancel, task) = start(&dir, real_server());
-    let report = until(&mut reports, |report| report.vips_ready.get(&vip_name()) == Some(&Ok(()))).await;
+    let report =
+        until(&mut reports, |report| report.vips_ready.get(&vip_name()) == Some(&Ok(()))).await;
     assert_eq!((report.error, report.ready), (None, false));
     assert_eq!((sysctls(), on_lo()), (["1", "1", "2", "2"].map(str::to_owned).to_vec(), true));
 
     run("ip address del 192.0.2.100/32 dev lo");
     let begun = BootClock.now();
     while !on_lo() {
-        assert!(BootClock.now() - begun < REVERT_DEADLINE, "the VIP was gone for {:?}", BootClock.now() - begun);
+        assert!(
+            BootClock.now() - begun < REVERT_DEADLINE,
+            "the VIP was gone for {:?}",
+            BootClock.now() - begun
+        );
         sleep(Duration::from_millis(20)).await;
     }
     cancel.cancel();

@@ -1,7 +1,11 @@
 //! Property tests of `plan` against the fake kernel, for arbitrary observed and desired states.
 
-use super::{Claims, Desired, foreign_services, describe_observed, plan};
-use crate::kernel::{AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep, KernelState, ReplyRoute, STOPPED, Selector, ServiceKey, ServiceOptions, SettingStep, Step, settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting, is_arp_silence, connection_sync}};
+use super::{Claims, Desired, describe_observed, foreign_services, plan};
+use crate::kernel::{
+    AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep,
+    KernelState, ReplyRoute, STOPPED, Selector, ServiceKey, ServiceOptions, SettingStep, Step,
+    settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting, connection_sync, is_arp_silence},
+};
 use lvs_model::{ConnectionSync, PortRange, Protocol, Scheduler};
 use proptest::{collection::btree_map, collection::btree_set, prelude::*};
 use std::{
@@ -20,8 +24,11 @@ fn owned() -> Claims {
 
 fn key(number: u8) -> impl Strategy<Value = ServiceKey> {
     let protocol = prop_oneof![Just(Protocol::Tcp), Just(Protocol::Udp)];
-    let by_address =
-        (protocol, 80_u16..82).prop_map(move |(protocol, port)| ServiceKey::Address { protocol, address: address(number), port });
+    let by_address = (protocol, 80_u16..82).prop_map(move |(protocol, port)| ServiceKey::Address {
+        protocol,
+        address: address(number),
+        port,
+    });
     let family = prop_oneof![Just(Family::V4), Just(Family::V6)];
     prop_oneof![3 => by_address, 1 => family.prop_map(move |family| ServiceKey::Mark { mark: number.into(), family })]
 }
@@ -34,8 +41,10 @@ fn is_foreign(key: &ServiceKey) -> bool {
 }
 
 fn service() -> impl Strategy<Value = IpvsService> {
-    let options = (0..3_usize, 0..2_u32)
-        .prop_map(|(scheduler, flags)| ServiceOptions { flags, ..ServiceOptions::plain(&Scheduler::ALL[scheduler], Family::V4) });
+    let options = (0..3_usize, 0..2_u32).prop_map(|(scheduler, flags)| ServiceOptions {
+        flags,
+        ..ServiceOptions::plain(&Scheduler::ALL[scheduler], Family::V4)
+    });
     let forward = prop_oneof![Just(Forward::Direct), Just(Forward::Masquerade)];
     let dest = (0..3_u32, forward).prop_map(|(weight, forward)| Dest {
         weight,
@@ -45,7 +54,8 @@ fn service() -> impl Strategy<Value = IpvsService> {
         conntrack: false,
     });
     let dest_key = (20_u8..24).prop_map(|host| DestKey { address: address(host), port: 80 });
-    (options, btree_map(dest_key, dest, 0..4)).prop_map(|(options, dests)| IpvsService { options, dests })
+    (options, btree_map(dest_key, dest, 0..4))
+        .prop_map(|(options, dests)| IpvsService { options, dests })
 }
 
 fn kernel() -> impl Strategy<Value = KernelState> {
@@ -53,10 +63,23 @@ fn kernel() -> impl Strategy<Value = KernelState> {
     let lo = btree_set((1_u8..=4).prop_map(address), 0..4);
     let settings = || any::<(bool, bool)>();
     let wide = btree_set((1_u8..=4).prop_map(address), 0..2);
-    let all = (btree_map(any_key, service(), 0..6), (lo, wide), reply_routes(), settings(), settings(), settings());
+    let all = (
+        btree_map(any_key, service(), 0..6),
+        (lo, wide),
+        reply_routes(),
+        settings(),
+        settings(),
+        settings(),
+    );
     all.prop_map(|(services, (lo_addresses, lo_networks), reply_routes, arp, ipvs, sync)| {
         let services = services.into();
-        let mut kernel = KernelState { services, lo_addresses, lo_networks, reply_routes, ..FakeDataPlane::default().state() };
+        let mut kernel = KernelState {
+            services,
+            lo_addresses,
+            lo_networks,
+            reply_routes,
+            ..FakeDataPlane::default().state()
+        };
         kernel.settings.extend(SYNC_DAEMONS.map(|daemon| (daemon.to_owned(), STOPPED.to_owned())));
         for (group, (is_in_force, is_former_kept)) in
             [(&ARP_SILENCE[..], arp), (&RESCHEDULING[..], ipvs), (&sync_daemons()[..], sync)]
@@ -99,23 +122,34 @@ const ORIGINAL: &str = "9";
 fn desired_state() -> impl Strategy<Value = Desired> {
     let our_key = (1_u8..=2).prop_flat_map(key);
     let lo_vips = btree_set((1_u8..=2).prop_map(address), 0..2);
-    (btree_map(our_key, service(), 0..6), lo_vips, reply_routes(), any::<bool>(), any::<bool>()).prop_map(
-        |(services, lo_vips, reply_routes, is_director, synchronises)| {
+    (btree_map(our_key, service(), 0..6), lo_vips, reply_routes(), any::<bool>(), any::<bool>())
+        .prop_map(|(services, lo_vips, reply_routes, is_director, synchronises)| {
             let daemons = sync_daemons();
-            let groups = [(synchronises, &daemons[..]), (is_director, &RESCHEDULING[..]), (!lo_vips.is_empty(), &ARP_SILENCE[..])];
-            let settings = groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned().collect();
+            let groups = [
+                (synchronises, &daemons[..]),
+                (is_director, &RESCHEDULING[..]),
+                (!lo_vips.is_empty(), &ARP_SILENCE[..]),
+            ];
+            let settings = groups
+                .into_iter()
+                .filter(|(needed, _)| *needed)
+                .flat_map(|(_, group)| group)
+                .cloned()
+                .collect();
             let claims = Claims { vips: [address(1), address(2)].into(), marks: [1, 2].into() };
-            let services = services.into_iter().map(|(key, service)| (key, service.into())).collect();
+            let services =
+                services.into_iter().map(|(key, service)| (key, service.into())).collect();
             Desired { services, lo_vips, reply_routes, settings, claims, ..Desired::default() }
-        },
-    )
+        })
 }
 
 /// The expected result of a plan: the desired state on our addresses, and no change on others.
 fn expected(desired: &Desired, observed: &KernelState) -> KernelState {
     let mut state = observed.clone();
     state.services.retain(|key, _| is_foreign(key));
-    state.services.extend(desired.services.iter().map(|(key, service)| (*key, (**service).clone())));
+    state
+        .services
+        .extend(desired.services.iter().map(|(key, service)| (*key, (**service).clone())));
     state.lo_addresses.retain(|lo| *lo == address(4));
     state.lo_networks.retain(|lo| *lo == address(4));
     state.lo_addresses.extend(&desired.lo_vips);
@@ -128,7 +162,10 @@ fn expected(desired: &Desired, observed: &KernelState) -> KernelState {
                 state.original_settings.entry(name.to_string()).or_insert(before);
             }
             Some(_) => {}
-            None => *present = state.original_settings.remove(&**name).unwrap_or_else(|| present.clone()),
+            None => {
+                *present =
+                    state.original_settings.remove(&**name).unwrap_or_else(|| present.clone())
+            }
         }
     }
     state
@@ -136,7 +173,8 @@ fn expected(desired: &Desired, observed: &KernelState) -> KernelState {
 
 fn execute(kernel: &KernelState, steps: &[Step]) -> KernelState {
     let mut fake = FakeDataPlane::with_state(kernel.clone());
-    let failures = futures_util::FutureExt::now_or_never(fake.execute(steps)).expect("the fake never waits");
+    let failures =
+        futures_util::FutureExt::now_or_never(fake.execute(steps)).expect("the fake never waits");
     assert_eq!(failures, []);
     fake.state()
 }
@@ -237,11 +275,27 @@ fn steps_are_in_the_documented_order() {
 fn drift_is_reported_with_what_was_found() {
     let key = ServiceKey::Address { protocol: Protocol::Tcp, address: address(1), port: 80 };
     let dest = DestKey { address: address(21), port: 80 };
-    let nat = Dest { weight: 5, forward: Forward::Masquerade, upper_threshold: 9, lower_threshold: 0, conntrack: false };
+    let nat = Dest {
+        weight: 5,
+        forward: Forward::Masquerade,
+        upper_threshold: 9,
+        lower_threshold: 0,
+        conntrack: false,
+    };
     let options = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
     let service = IpvsService { options: options.clone(), dests: [(dest, nat)].into() };
-    let observed = KernelState { services: BTreeMap::from([(key, service)]).into(), ..KernelState::default() };
-    assert_eq!(describe_observed(&Step::Ipvs(IpvsStep::EditDest(key, dest, nat)), &observed), "nat weight 5, thresholds 0..9");
-    assert_eq!(describe_observed(&Step::Ipvs(IpvsStep::EditService(key, options)), &observed), "scheduler rr with 1 destinations");
-    assert_eq!(describe_observed(&Step::Address(AddressStep::Add(address(1))), &observed), "nothing");
+    let observed =
+        KernelState { services: BTreeMap::from([(key, service)]).into(), ..KernelState::default() };
+    assert_eq!(
+        describe_observed(&Step::Ipvs(IpvsStep::EditDest(key, dest, nat)), &observed),
+        "nat weight 5, thresholds 0..9"
+    );
+    assert_eq!(
+        describe_observed(&Step::Ipvs(IpvsStep::EditService(key, options)), &observed),
+        "scheduler rr with 1 destinations"
+    );
+    assert_eq!(
+        describe_observed(&Step::Address(AddressStep::Add(address(1))), &observed),
+        "nothing"
+    );
 }

@@ -2,9 +2,21 @@
 //! never go to a dead server or the sorry server while a healthy server is left out.
 
 use super::*;
+use crate::{
+    kernel::{IpvsService, KernelState},
+    reconcile::{
+        ReconcileInputs, ServiceCache, SlowStart,
+        fixture::{all_vips_ready, cluster, dest, director, host, http, name, own},
+    },
+};
 use lvs_base::clock::BootInstant;
-use crate::{kernel::{IpvsService, KernelState}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, fixture::{all_vips_ready, cluster, dest, director, host, http, name, own}}};
-use lvs_model::{Floor, RealServer, verdict::{HealthState, LostObservers, ObserverReport, ObserverReports, ObserverPool, observers_of_targets, verdict_changes}};
+use lvs_model::{
+    Floor, RealServer,
+    verdict::{
+        HealthState, LostObservers, ObserverPool, ObserverReport, ObserverReports,
+        observers_of_targets, verdict_changes,
+    },
+};
 use proptest::prelude::*;
 use std::{sync::Arc, time::Duration};
 
@@ -27,10 +39,20 @@ impl World {
     fn new(floor: Option<u16>, has_sorry_server: bool) -> Self {
         let mut state = cluster();
         let service = state.rules.services.get_mut(&name("http")).unwrap();
-        let sorry = RealServer { address: host(SORRY), agentless: true, ..service.servers[&name("r1")].clone() };
+        let sorry = RealServer {
+            address: host(SORRY),
+            agentless: true,
+            ..service.servers[&name("r1")].clone()
+        };
         (service.when_down.floor, service.when_down.sorry_server) =
             (floor.map(Floor::Servers), has_sorry_server.then_some(sorry));
-        Self { state, damping: Damping::default(), lost: LostObservers::default(), kernel: KernelState::default(), second: 0 }
+        Self {
+            state,
+            damping: Damping::default(),
+            lost: LostObservers::default(),
+            kernel: KernelState::default(),
+            second: 0,
+        }
     }
 
     /// Runs one second, and returns the last bytes of the addresses that get new connections.
@@ -38,27 +60,50 @@ impl World {
         self.second += 1;
         let now = BootInstant::from_boot(Duration::from_secs(self.second));
         let finding = |is_healthy| if is_healthy { HealthState::Up } else { HealthState::Down };
-        let results: BTreeMap<_, _> = SERVERS.iter().zip(healthy).map(|((server, _), up)| own(server, finding(up))).collect();
-        let nodes: Vec<(NodeName, bool)> = OTHERS.map(name).into_iter().zip(reachable).chain([(name("d1"), true)]).collect();
+        let results: BTreeMap<_, _> =
+            SERVERS.iter().zip(healthy).map(|((server, _), up)| own(server, finding(up))).collect();
+        let nodes: Vec<(NodeName, bool)> =
+            OTHERS.map(name).into_iter().zip(reachable).chain([(name("d1"), true)]).collect();
         let reports: ObserverReports<'_> = nodes
             .iter()
-            .map(|(node, live)| (node, ObserverReport { live: *live, observations: &results, up_bitmap: None }))
+            .map(|(node, live)| {
+                (node, ObserverReport { live: *live, observations: &results, up_bitmap: None })
+            })
             .collect();
 
         self.lost.update(&self.state, &reports, true, now);
         self.damping.record(&self.state, now);
-        let observers = observers_of_targets(&self.state, &ObserverPool::from_reports(&self.state, &reports));
+        let observers =
+            observers_of_targets(&self.state, &ObserverPool::from_reports(&self.state, &reports));
         let due = verdict_changes(&self.state, &reports, &observers, self.lost.names());
-        let short = short_pools(&self.state, &due, &self.damping, all_vips_ready(), &DynamicWeights::default());
+        let short = short_pools(
+            &self.state,
+            &due,
+            &self.damping,
+            all_vips_ready(),
+            &DynamicWeights::default(),
+        );
         let (admitted, _) = self.damping.admit(due, &self.state.verdicts, &short, now);
         self.state.apply(&Command::Verdicts(admitted)).unwrap();
 
-        let inputs = ReconcileInputs { state: Arc::new(self.state.clone()), own: Arc::new(results), ..director() };
-        let desired = ServiceCache::default().desired(&inputs, &self.kernel, &SlowStart::default(), now);
-        self.kernel.services =
-            desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service))).collect::<BTreeMap<_, _>>().into();
+        let inputs = ReconcileInputs {
+            state: Arc::new(self.state.clone()),
+            own: Arc::new(results),
+            ..director()
+        };
+        let desired =
+            ServiceCache::default().desired(&inputs, &self.kernel, &SlowStart::default(), now);
+        self.kernel.services = desired
+            .services
+            .iter()
+            .map(|(key, service)| (*key, IpvsService::clone(service)))
+            .collect::<BTreeMap<_, _>>()
+            .into();
         let dests = &self.kernel.services[&http()].dests;
-        [21, 22, 23, SORRY].into_iter().filter(|byte| dests.get(&dest(*byte)).is_some_and(|dest| dest.weight > 0)).collect()
+        [21, 22, 23, SORRY]
+            .into_iter()
+            .filter(|byte| dests.get(&dest(*byte)).is_some_and(|dest| dest.weight > 0))
+            .collect()
     }
 }
 
@@ -69,10 +114,17 @@ fn rolling_deploy_and_rollback_keep_a_healthy_server() {
         world.step([true; 3], [true; 4]);
         for restarted in [0, 1, 2, 0, 1, 2] {
             let pool = world.step([0, 1, 2].map(|n| n != restarted), [true; 4]);
-            assert!(!pool.is_empty() && !pool.contains(&SERVERS[restarted].1) && !pool.contains(&SORRY), "{pool:?}");
+            assert!(
+                !pool.is_empty() && !pool.contains(&SERVERS[restarted].1) && !pool.contains(&SORRY),
+                "{pool:?}"
+            );
             world.step([true; 3], [true; 4]);
         }
-        assert_eq!(world.step([true; 3], [true; 4]), [21, 22], "only the last one is still held back");
+        assert_eq!(
+            world.step([true; 3], [true; 4]),
+            [21, 22],
+            "only the last one is still held back"
+        );
     }
 }
 
@@ -80,7 +132,8 @@ fn rolling_deploy_and_rollback_keep_a_healthy_server() {
 fn last_checker_decides_alone() {
     let mut world = World::new(None, true);
     assert_eq!(world.step([false, true, false], [true; 4]), [22]);
-    let pools: Vec<Vec<u8>> = (0..=STALE_S).map(|_| world.step([true, false, true], [false; 4])).collect();
+    let pools: Vec<Vec<u8>> =
+        (0..=STALE_S).map(|_| world.step([true, false, true], [false; 4])).collect();
     assert_eq!(pools[0], [21], "one server that the director reaches stands in at once");
     assert_eq!(pools.last().unwrap(), &[21, 23]);
 }

@@ -18,7 +18,10 @@ fn down() -> Presence {
 /// r1's weight percentages for these decisions, one per second.
 fn percents(duration: u64, decided: &[Presence]) -> Vec<u8> {
     let mut rules = cluster().rules.clone();
-    rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(duration)));
+    rules
+        .services
+        .values_mut()
+        .for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(duration)));
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
     let at = |second: usize| BootInstant::from_boot(Duration::from_secs(100 + second as u64));
     let percents = decided.iter().enumerate().map(|(second, presence)| {
@@ -39,12 +42,18 @@ fn percents(duration: u64, decided: &[Presence]) -> Vec<u8> {
 
 #[test]
 fn recovered_server_ramps_up_in_steps() {
-    assert_eq!(percents(4, &[IN, down(), IN, IN, IN, IN, IN, IN]), [100, 100, 10, 20, 50, 70, 100, 100]);
+    assert_eq!(
+        percents(4, &[IN, down(), IN, IN, IN, IN, IN, IN]),
+        [100, 100, 10, 20, 50, 70, 100, 100]
+    );
     let mut service = cluster().rules.services[&name("http")].clone();
     assert_eq!(weight_in_kernel(&service, None, 3), 3);
     service.when_down.slow_start = Some(Duration::from_secs(30));
     let in_kernel = [(None, 3), (Some(10), 3), (Some(70), 1), (Some(10), 65535), (Some(10), 0)];
-    assert_eq!(in_kernel.map(|(percent, weight)| weight_in_kernel(&service, percent, weight)), [30, 3, 7, 65535, 0]);
+    assert_eq!(
+        in_kernel.map(|(percent, weight)| weight_in_kernel(&service, percent, weight)),
+        [30, 3, 7, 65535, 0]
+    );
 }
 
 #[test]
@@ -63,7 +72,11 @@ fn every_kind_of_outage_triggers_slow_start() {
 
 #[test]
 fn service_start_and_takeover_use_full_weights() {
-    let starting = [out(OutReason::NoVerdict), out(OutReason::NoReport(name("r1"))), out(OutReason::VipNotReady(String::new()))];
+    let starting = [
+        out(OutReason::NoVerdict),
+        out(OutReason::NoReport(name("r1"))),
+        out(OutReason::VipNotReady(String::new())),
+    ];
     assert_eq!(percents(9, &[starting.to_vec(), vec![IN]].concat()), [100; 4]);
     assert_eq!(percents(9, &[IN, out(OutReason::NotHolder), IN]), [100; 3]);
     assert_eq!(percents(9, &[down(), out(OutReason::NotHolder), IN]), [100; 3]);
@@ -75,27 +88,48 @@ fn service_start_and_takeover_use_full_weights() {
 #[test]
 fn restart_resumes_from_the_kernel_weight() {
     let mut rules = cluster().rules.clone();
-    rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
+    rules
+        .services
+        .values_mut()
+        .for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
     let in_kernel = [(3, 9), (1, 10), (1, 0), (1, 99), (0, 5)];
-    let percents = in_kernel.map(|(weight, in_kernel)| percent_from_kernel(&service, Weight(weight), in_kernel));
+    let percents = in_kernel
+        .map(|(weight, in_kernel)| percent_from_kernel(&service, Weight(weight), in_kernel));
     assert_eq!(percents, [Some(30), None, None, None, None]);
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
-    let decision = Decision { target: target("r1"), presence: IN, reason: "".into(), remarks: "".into(), slow_start: Some(30) };
+    let decision = Decision {
+        target: target("r1"),
+        presence: IN,
+        reason: "".into(),
+        remarks: "".into(),
+        slow_start: Some(30),
+    };
     assert!(slow_start.is_new());
     slow_start.record(&rules, &[decision.clone()].into_iter().collect(), at(0));
     assert!(!slow_start.is_new());
-    let percents = [0, 1, 2, 13, 14].map(|second| slow_start.percent(&service, &decision, at(second)));
+    let percents =
+        [0, 1, 2, 13, 14].map(|second| slow_start.percent(&service, &decision, at(second)));
     assert_eq!(percents, [Some(30), Some(30), Some(40), Some(90), None]);
 }
 
 #[test]
 fn fast_path_outage_triggers_slow_start() {
     let mut rules = cluster().rules.clone();
-    rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
+    rules
+        .services
+        .values_mut()
+        .for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
-    let decided =
-        |presence| [Decision { target: target("r1"), presence, reason: "".into(), remarks: "".into(), slow_start: None }];
+    let decided = |presence| {
+        [Decision {
+            target: target("r1"),
+            presence,
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        }]
+    };
     let mut slow_start = SlowStart::default();
     slow_start.record(&rules, &decided(IN).into_iter().collect(), at(0));
     slow_start.record_few(&rules, &decided(down()), at(1));
@@ -103,12 +137,22 @@ fn fast_path_outage_triggers_slow_start() {
     slow_start.record_few(&rules, &decided(IN), at(2));
     assert!(slow_start.any_ramping());
     slow_start.record(&rules, &decided(IN).into_iter().collect(), at(2));
-    let percents = [2, 6].map(|second| slow_start.percent(&rules.services[&name("http")], &decided(IN)[0], at(second)));
+    let percents = [2, 6].map(|second| {
+        slow_start.percent(&rules.services[&name("http")], &decided(IN)[0], at(second))
+    });
     assert_eq!(percents, [Some(10), Some(20)]);
 }
 
 fn some_presence() -> impl Strategy<Value = Presence> {
-    prop::sample::select(vec![IN, IN, IN, DRAINED, down(), out(OutReason::NoVerdict), out(OutReason::NotHolder)])
+    prop::sample::select(vec![
+        IN,
+        IN,
+        IN,
+        DRAINED,
+        down(),
+        out(OutReason::NoVerdict),
+        out(OutReason::NotHolder),
+    ])
 }
 
 proptest! {

@@ -1,8 +1,18 @@
 //! Tests of the reconcile loop on the fake kernel.
 
 use super::*;
+use crate::{
+    kernel::{
+        FakeDataPlane, IpvsStep, STOPPED, ServiceKey, SettingStep,
+        settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting},
+    },
+    reconcile::{
+        claims::Claims,
+        fixture::{cluster, dest, director, host, http, name, real_server, vip, vip_name},
+        withdraw,
+    },
+};
 use lvs_base::clock::BootClock;
-use crate::{kernel::{FakeDataPlane, IpvsStep, STOPPED, ServiceKey, SettingStep, settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting}}, reconcile::{claims::Claims, fixture::{cluster, dest, director, host, http, name, real_server, vip, vip_name}, withdraw}};
 use lvs_model::{ConnectionSync, ForwardMethod, Protocol, state::ClusterState};
 use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
@@ -30,7 +40,8 @@ struct Rig {
 
 impl Rig {
     fn new(test: &str, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
-        let dir = std::env::temp_dir().join(format!("lvs-agent-task-{test}-{}", std::process::id()));
+        let dir =
+            std::env::temp_dir().join(format!("lvs-agent-task-{test}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         Self::restart(dir, fake, inputs)
     }
@@ -43,7 +54,8 @@ impl Rig {
         let (report_tx, reports) = watch::channel(ReconcileReport::default());
         let cancel = CancellationToken::new();
         let owned = Owned::open(&dir).unwrap();
-        let task = tokio::spawn(run(fake.clone(), owned, source, report_tx, BootClock, cancel.clone()));
+        let task =
+            tokio::spawn(run(fake.clone(), owned, source, report_tx, BootClock, cancel.clone()));
         Self { fake: fake.clone(), inputs, state, reports, cancel, task, dir }
     }
 
@@ -77,7 +89,11 @@ impl Rig {
 /// Marks all servers down, with a floor of 0.
 fn empty_pool(state: &mut ClusterState) {
     state.verdicts.values_mut().for_each(|verdict| verdict.0 = lvs_model::state::Verdict::Down);
-    state.rules.services.values_mut().for_each(|service| service.when_down.floor = Some(lvs_model::Floor::Servers(0)));
+    state
+        .rules
+        .services
+        .values_mut()
+        .for_each(|service| service.when_down.floor = Some(lvs_model::Floor::Servers(0)));
 }
 
 fn pool(fake: &FakeDataPlane) -> usize {
@@ -103,14 +119,26 @@ async fn configuration_and_changes_reach_the_kernel() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("rules", &fake, director());
     let report = rig.until(|report| report.ready).await;
-    assert_eq!((report.applied_revision, report.error, report.last_step_count, report.decisions.iter().count()), (4, None, 6, 3));
+    assert_eq!(
+        (
+            report.applied_revision,
+            report.error,
+            report.last_step_count,
+            report.decisions.iter().count()
+        ),
+        (4, None, 6, 3)
+    );
     fake.take_executed();
     let was = fake.state().services.remove(&http()).unwrap().dests;
     rig.change_state(empty_pool);
     rig.until(|report| report.last_step_count == 3).await;
     assert_eq!(
         fake.take_executed(),
-        [21, 22, 23].map(|number| Step::Ipvs(IpvsStep::RemoveDest(http(), dest(number), was[&dest(number)])))
+        [21, 22, 23].map(|number| Step::Ipvs(IpvsStep::RemoveDest(
+            http(),
+            dest(number),
+            was[&dest(number)]
+        )))
     );
     rig.stop().await;
     assert_eq!(fake.state().services.len(), 1, "stopping leaves the kernel as it is");
@@ -194,7 +222,8 @@ async fn vip_removed_while_stopped_is_cleaned_up() {
     let mut state = cluster();
     state.rules = lvs_model::state::RuleSet::default().into();
     state.revision += 1;
-    let mut rig = Rig::restart(dir.clone(), &fake, ReconcileInputs { state: Arc::new(state), ..director() });
+    let mut rig =
+        Rig::restart(dir.clone(), &fake, ReconcileInputs { state: Arc::new(state), ..director() });
     rig.until(|report| report.applied_revision == 5).await;
     assert_eq!(fake.state().services.len(), 0);
     // The address is no longer claimed.
@@ -207,8 +236,12 @@ async fn former_director_restores_ipvs_settings() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("demoted", &fake, director());
     rig.until(|report| report.ready).await;
-    assert!(fake.state().satisfies(&RESCHEDULING) && !FakeDataPlane::default().state().satisfies(&RESCHEDULING));
-    rig.inputs.send_modify(|inputs| inputs.roles = crate::reconcile::fixture::roles(&[Role::RealServer]));
+    assert!(
+        fake.state().satisfies(&RESCHEDULING)
+            && !FakeDataPlane::default().state().satisfies(&RESCHEDULING)
+    );
+    rig.inputs
+        .send_modify(|inputs| inputs.roles = crate::reconcile::fixture::roles(&[Role::RealServer]));
     rig.until(|report| !report.ready).await;
     assert_eq!(fake.state(), FakeDataPlane::default().state());
     rig.stop().await;
@@ -217,14 +250,25 @@ async fn former_director_restores_ipvs_settings() {
 #[tokio::test]
 async fn ip_forward_is_on_only_for_nat() {
     let fake = FakeDataPlane::default();
-    let names = ["net/ipv4/ip_forward", "net/ipv4/conf/all/send_redirects", "net/ipv4/conf/eth0/send_redirects"];
+    let names = [
+        "net/ipv4/ip_forward",
+        "net/ipv4/conf/all/send_redirects",
+        "net/ipv4/conf/eth0/send_redirects",
+    ];
     fake.edit(|kernel| {
         kernel.networks.insert((director().address, 24), "eth0".to_owned());
-        kernel.settings.extend(names.into_iter().zip(["0", "1", "1"]).map(|(name, value)| (name.to_owned(), value.to_owned())));
+        kernel.settings.extend(
+            names
+                .into_iter()
+                .zip(["0", "1", "1"])
+                .map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
     });
     let mut rig = Rig::new("translating", &fake, director());
     rig.until(|report| report.ready).await;
-    for (revision, forward, values) in [(5, ForwardMethod::Nat, ["1", "0", "0"]), (6, ForwardMethod::Dr, ["0", "1", "1"])] {
+    for (revision, forward, values) in
+        [(5, ForwardMethod::Nat, ["1", "0", "0"]), (6, ForwardMethod::Dr, ["0", "1", "1"])]
+    {
         rig.change_state(|state| {
             state.revision = revision;
             for service in state.rules.services.values_mut() {
@@ -327,7 +371,12 @@ async fn withdraw_removes_only_our_state() {
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };
     let both = crate::reconcile::fixture::roles(&[Role::Director, Role::RealServer]);
     let holding = lvs_model::Holding::Held { epoch: 1, since_unix_ms: 0 };
-    let inputs = ReconcileInputs { roles: both, ownership: [(name("web"), holding)].into(), address: host(21), ..director() };
+    let inputs = ReconcileInputs {
+        roles: both,
+        ownership: [(name("web"), holding)].into(),
+        address: host(21),
+        ..director()
+    };
     let mut rig = Rig::new("leave", &fake, inputs);
     rig.until(|report| report.ready).await;
     let dir = rig.stop().await;
@@ -339,13 +388,22 @@ async fn withdraw_removes_only_our_state() {
     let mut owned = Owned::open(&dir).unwrap();
     fake.fail_steps(vec![Step::Ipvs(IpvsStep::RemoveService(http()))]);
     let error = withdraw(&mut fake.clone(), &mut owned).await.unwrap_err();
-    assert!(error.to_string().starts_with("could not remove 1 of the agent's kernel entries: cannot remove service"), "{error}");
+    assert!(
+        error
+            .to_string()
+            .starts_with("could not remove 1 of the agent's kernel entries: cannot remove service"),
+        "{error}"
+    );
     fake.fail_steps(vec![]);
     withdraw(&mut fake.clone(), &mut owned).await.unwrap();
     let left = fake.state();
     assert_eq!(left.services.keys().copied().collect::<Vec<_>>(), [foreign]);
     assert_eq!(left.lo_addresses, [host(200)].into());
-    assert_eq!(left.settings, FakeDataPlane::default().state().settings, "the original settings are restored");
+    assert_eq!(
+        left.settings,
+        FakeDataPlane::default().state().settings,
+        "the original settings are restored"
+    );
     assert_eq!(Owned::open(&dir).unwrap().claims(), &Claims::default());
 }
 
@@ -365,8 +423,14 @@ async fn sync_daemon_starts_are_last_and_counted() {
     });
     assert_eq!(rig.until(|report| report.applied_revision == 5).await.sync_starts, 1);
     assert!(fake.take_executed().last().is_some_and(Step::starts_backup_daemon));
-    fake.edit(|kernel| drop(kernel.settings.insert(SYNC_DAEMONS[1].to_owned(), STOPPED.to_owned())));
+    fake.edit(|kernel| {
+        drop(kernel.settings.insert(SYNC_DAEMONS[1].to_owned(), STOPPED.to_owned()))
+    });
     let report = rig.until(|report| report.sync_starts == 2).await;
-    assert_eq!((report.drift_count, report.recent_drift.len()), (1, 1), "a stopped daemon is drift");
+    assert_eq!(
+        (report.drift_count, report.recent_drift.len()),
+        (1, 1),
+        "a stopped daemon is drift"
+    );
     rig.stop().await;
 }

@@ -27,8 +27,11 @@ impl Dialer {
         deadline: Deadline,
         open: impl Fn(SocketAddr, Deadline) -> F,
     ) -> Result<T, SendError> {
-        let resolved = timeout_at(deadline.until, lookup_host((host, port))).await.unwrap_or_else(|late| Err(late.into()));
-        let addresses = resolved.map_err(|error| SendError::Unreachable(format!("cannot resolve {host}: {error}")))?;
+        let resolved = timeout_at(deadline.until, lookup_host((host, port)))
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
+        let addresses = resolved
+            .map_err(|error| SendError::Unreachable(format!("cannot resolve {host}: {error}")))?;
         self.connect_any(addresses.collect(), deadline, open).await
     }
 
@@ -44,7 +47,9 @@ impl Dialer {
         for (tried, address) in addresses.iter().enumerate() {
             // An address that drops packets must leave time for the others.
             let left = deadline.until.saturating_duration_since(Instant::now());
-            let share = (left / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX)).max(MIN_SHARE).min(left);
+            let share = (left / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX))
+                .max(MIN_SHARE)
+                .min(left);
             if share.is_zero() && tried > 0 {
                 break;
             }
@@ -75,7 +80,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn dead_addresses_are_skipped_and_then_tried_last() {
-        let addresses: Vec<SocketAddr> = (1..=3).map(|port| ([127, 0, 0, 1], port).into()).collect();
+        let addresses: Vec<SocketAddr> =
+            (1..=3).map(|port| ([127, 0, 0, 1], port).into()).collect();
         // The first drops packets, the second refuses.
         let open = |address: SocketAddr, deadline: Deadline| async move {
             if address.port() == 1 {
@@ -86,7 +92,12 @@ mod tests {
         let mut dialer = Dialer::default();
         for seconds in [3, 0] {
             let start = Instant::now();
-            assert_eq!(dialer.connect_any(addresses.clone(), Deadline::after(Duration::from_secs(9)), open).await, Ok(3));
+            assert_eq!(
+                dialer
+                    .connect_any(addresses.clone(), Deadline::after(Duration::from_secs(9)), open)
+                    .await,
+                Ok(3)
+            );
             assert_eq!(start.elapsed().as_secs(), seconds);
         }
     }

@@ -3,7 +3,7 @@
 use super::{smtp::Mailer, webhook::WebhookClient};
 use crate::delivery::{alert::AlertUpdate, error::SendError, format};
 use lvs_health::ScriptRunner;
-use lvs_model::{Event, EventReceiver, ScriptName, AlertFormat, EventFormat, WebhookFormat};
+use lvs_model::{AlertFormat, Event, EventFormat, EventReceiver, ScriptName, WebhookFormat};
 use std::{net::IpAddr, time::Duration};
 
 /// The client for one receiver.
@@ -18,12 +18,18 @@ impl Sender {
     /// `own_address` is this node's, for the SMTP greeting.
     pub fn new(receiver: &EventReceiver, scripts: &ScriptRunner, own_address: IpAddr) -> Self {
         match receiver {
-            EventReceiver::Script(script) => Self::Events(EventSender::Script(scripts.clone(), script.clone())),
-            EventReceiver::Email(email) => Self::Events(EventSender::Email(Box::new(Mailer::new(email.clone(), own_address)))),
+            EventReceiver::Script(script) => {
+                Self::Events(EventSender::Script(scripts.clone(), script.clone()))
+            }
+            EventReceiver::Email(email) => {
+                Self::Events(EventSender::Email(Box::new(Mailer::new(email.clone(), own_address))))
+            }
             EventReceiver::Webhook(webhook) => {
                 let client = WebhookClient::new(webhook.clone());
                 match webhook.format {
-                    WebhookFormat::Events(format) => Self::Events(EventSender::Webhook(client, format)),
+                    WebhookFormat::Events(format) => {
+                        Self::Events(EventSender::Webhook(client, format))
+                    }
                     WebhookFormat::Alerts(format) => Self::Alerts(AlertSender { client, format }),
                 }
             }
@@ -47,10 +53,18 @@ impl EventSender {
         }
     }
 
-    pub(in crate::delivery) async fn send(&mut self, event: &Event, timeout: Duration) -> Result<(), SendError> {
+    pub(in crate::delivery) async fn send(
+        &mut self,
+        event: &Event,
+        timeout: Duration,
+    ) -> Result<(), SendError> {
         match self {
-            Self::Script(runner, script) => runner.notify_event(script, event, timeout).await.map_err(SendError::temporary),
-            Self::Webhook(client, format) => client.post(timeout, |secret, now| format::event(*format, event, secret, now)).await,
+            Self::Script(runner, script) => {
+                runner.notify_event(script, event, timeout).await.map_err(SendError::temporary)
+            }
+            Self::Webhook(client, format) => {
+                client.post(timeout, |secret, now| format::event(*format, event, secret, now)).await
+            }
             Self::Email(mailer) => mailer.send(event, timeout).await,
         }
     }

@@ -2,8 +2,6 @@
 
 use super::dialer::Dialer;
 use crate::delivery::{credentials, error::SendError, format, queue::CAPACITY, redact::Secrets};
-use lvs_health::{Deadline, read_file};
-use lvs_model::{Event, Email, SmtpTls};
 use lettre::{
     Address,
     transport::smtp::{
@@ -14,6 +12,8 @@ use lettre::{
         extension::ClientId,
     },
 };
+use lvs_health::{Deadline, read_file};
+use lvs_model::{Email, Event, SmtpTls};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::{
     collections::VecDeque,
@@ -44,17 +44,28 @@ impl Mailer {
 
     pub(super) async fn send(&mut self, event: &Event, limit: Duration) -> Result<(), SendError> {
         let (deadline, mut secrets) = (Deadline::after(limit), Secrets::default());
-        let mail = format::mail(&self.email, event).map_err(|error| SendError::Refused(error.to_string()))?;
+        let mail = format::mail(&self.email, event)
+            .map_err(|error| SendError::Refused(error.to_string()))?;
         let tls = tls_parameters(&self.email, deadline).await.map_err(SendError::Unreachable)?;
-        let login = read_credentials(&self.email, deadline, &mut secrets).await.map_err(SendError::Unreachable)?;
+        let login = read_credentials(&self.email, deadline, &mut secrets)
+            .await
+            .map_err(SendError::Unreachable)?;
         let session = Session { email: &self.email, hello: &self.hello, tls, login, secrets };
         let open = |address, deadline| session.open(address, deadline);
-        let mut connection = self.dialer.connect((&self.email.host, self.email.port), deadline, open).await?;
+        let mut connection =
+            self.dialer.connect((&self.email.host, self.email.port), deadline, open).await?;
 
-        let earlier = self.partly_sent.iter().position(|(id, _)| *id == event.id).and_then(|at| self.partly_sent.remove(at));
+        let earlier = self
+            .partly_sent
+            .iter()
+            .position(|(id, _)| *id == event.id)
+            .and_then(|at| self.partly_sent.remove(at));
         let mut served = earlier.map(|(_, served)| served).unwrap_or_default();
-        let result = timeout_at(deadline.until, session.transfer(&mut connection, &mail, &mut served)).await;
-        let result = result.unwrap_or_else(|_| Err(SendError::temporary("timeout while sending the mail".to_owned())));
+        let result =
+            timeout_at(deadline.until, session.transfer(&mut connection, &mail, &mut served)).await;
+        let result = result.unwrap_or_else(|_| {
+            Err(SendError::temporary("timeout while sending the mail".to_owned()))
+        });
         let _ = timeout(QUIT_TIMEOUT, connection.quit()).await;
         if matches!(result, Err(SendError::Temporary(..))) {
             self.dialer.demote();
@@ -76,16 +87,31 @@ struct Session<'a> {
 
 impl Session<'_> {
     /// Connects, encrypts and logs in.
-    async fn open(&self, address: SocketAddr, deadline: Deadline) -> Result<AsyncSmtpConnection, String> {
+    async fn open(
+        &self,
+        address: SocketAddr,
+        deadline: Deadline,
+    ) -> Result<AsyncSmtpConnection, String> {
         let tls_if = |mode| self.tls.clone().filter(|_| self.email.tls == mode);
         let handshake = async {
-            let connected = AsyncSmtpConnection::connect_tokio1(address, None, self.hello, tls_if(SmtpTls::Implicit), None).await;
+            let connected = AsyncSmtpConnection::connect_tokio1(
+                address,
+                None,
+                self.hello,
+                tls_if(SmtpTls::Implicit),
+                None,
+            )
+            .await;
             let mut connection = connected.map_err(|error| self.reason("connect", &error))?;
             if let Some(tls) = tls_if(SmtpTls::StartTls) {
                 if !connection.can_starttls() {
-                    return Err("the server does not offer STARTTLS: check the port, or set `tls`".to_owned());
+                    return Err("the server does not offer STARTTLS: check the port, or set `tls`"
+                        .to_owned());
                 }
-                connection.starttls(tls, self.hello).await.map_err(|error| self.reason("STARTTLS", &error))?;
+                connection
+                    .starttls(tls, self.hello)
+                    .await
+                    .map_err(|error| self.reason("STARTTLS", &error))?;
             }
             if let Some(login) = &self.login {
                 connection
@@ -95,7 +121,8 @@ impl Session<'_> {
             }
             Ok(connection)
         };
-        let late = |_| Err("timeout before the server was ready: check the port and `tls`".to_owned());
+        let late =
+            |_| Err("timeout before the server was ready: check the port and `tls`".to_owned());
         timeout_at(deadline.until, handshake).await.unwrap_or_else(late)
     }
 
@@ -110,7 +137,9 @@ impl Session<'_> {
         let sender = Mail::new(Some(self.email.from.email.clone()), Vec::new());
         connection.command(sender).await.map_err(|error| self.failure("sender", &error))?;
         let (mut accepted, mut rejections) = (Vec::new(), Vec::new());
-        for to in self.email.to.iter().map(|mailbox| &mailbox.email).filter(|to| !served.contains(to)) {
+        for to in
+            self.email.to.iter().map(|mailbox| &mailbox.email).filter(|to| !served.contains(to))
+        {
             match connection.command(Rcpt::new(to.clone(), Vec::new())).await {
                 Ok(_) => accepted.push(to.clone()),
                 Err(error) => rejections.push(self.failure(&format!("recipient {to}"), &error)),
@@ -123,7 +152,10 @@ impl Session<'_> {
         }
         // Prefer a temporary error, so that a deferred recipient is retried even if another was
         // refused.
-        rejections.into_iter().min_by_key(|error| matches!(error, SendError::Refused(_))).map_or(Ok(()), Err)
+        rejections
+            .into_iter()
+            .min_by_key(|error| matches!(error, SendError::Refused(_)))
+            .map_or(Ok(()), Err)
     }
 
     fn failure(&self, step: &str, error: &Error) -> SendError {
@@ -132,19 +164,25 @@ impl Session<'_> {
     }
 
     fn reason(&self, step: &str, error: &Error) -> String {
-        let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
+        let cause =
+            std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
         let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();
         format!("{step}: {code}{}", self.secrets.quote(&cause))
     }
 }
 
-async fn tls_parameters(email: &Email, deadline: Deadline) -> Result<Option<TlsParameters>, String> {
+async fn tls_parameters(
+    email: &Email,
+    deadline: Deadline,
+) -> Result<Option<TlsParameters>, String> {
     if email.tls == SmtpTls::None {
         return Ok(None);
     }
-    let unusable = |error: &dyn std::fmt::Display| format!("cannot use the CAs in {}: {error}", email.ca);
+    let unusable =
+        |error: &dyn std::fmt::Display| format!("cannot use the CAs in {}: {error}", email.ca);
     let pem = read_file(&email.ca, deadline).await?;
-    let mut builder = TlsParameters::builder(email.host.clone()).certificate_store(CertificateStore::None);
+    let mut builder =
+        TlsParameters::builder(email.host.clone()).certificate_store(CertificateStore::None);
     for ca in CertificateDer::pem_slice_iter(&pem) {
         let ca = Certificate::from_der(ca.map_err(|error| unusable(&error))?.to_vec());
         builder = builder.add_root_certificate(ca.map_err(|error| unusable(&error))?);
@@ -152,7 +190,11 @@ async fn tls_parameters(email: &Email, deadline: Deadline) -> Result<Option<TlsP
     builder.build().map(Some).map_err(|error| unusable(&error))
 }
 
-async fn read_credentials(email: &Email, deadline: Deadline, secrets: &mut Secrets) -> Result<Option<Credentials>, String> {
+async fn read_credentials(
+    email: &Email,
+    deadline: Deadline,
+    secrets: &mut Secrets,
+) -> Result<Option<Credentials>, String> {
     let Some(login) = &email.login else { return Ok(None) };
     let bytes = read_file(&login.password_file, deadline).await?;
     let password = credentials::secret(&login.password_file, &bytes)?;

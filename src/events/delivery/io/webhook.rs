@@ -1,11 +1,17 @@
 //! Posts to one webhook. Its files are read for every request, so they can be replaced at any time.
 
 use super::dialer::Dialer;
+use crate::delivery::{
+    credentials,
+    error::SendError,
+    format::Payload,
+    redact::Secrets,
+    reply::{Outcome, classify},
+};
+use hyper::HeaderMap;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
-use crate::delivery::{credentials, error::SendError, format::Payload, redact::Secrets, reply::{Outcome, classify}};
 use lvs_health::{Connection, Deadline, read_file};
 use lvs_model::Webhook;
-use hyper::HeaderMap;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -28,22 +34,30 @@ impl WebhookClient {
         build: impl FnOnce(Option<&str>, u64) -> Payload,
     ) -> Result<(), SendError> {
         let deadline = Deadline::after(timeout);
-        let (headers, secret) = read_credentials(&self.webhook, deadline).await.map_err(SendError::Unreachable)?;
+        let (headers, secret) =
+            read_credentials(&self.webhook, deadline).await.map_err(SendError::Unreachable)?;
         let secret = secret.as_ref().map(|secret| secret.trim());
         let Payload { body, query } = build(secret, unix_ms(BootClock.unix_now()));
         let (mut url, json) = (self.webhook.url.clone(), body.to_string());
         if let Some(query) = query {
-            url.path = format!("{}{}{query}", url.path, if url.path.contains('?') { '&' } else { '?' });
+            url.path =
+                format!("{}{}{query}", url.path, if url.path.contains('?') { '&' } else { '?' });
         }
         let mut secrets = Secrets::default();
         secret.into_iter().chain(body["sign"].as_str()).for_each(|secret| secrets.add(secret));
         headers.values().for_each(|value| secrets.add(&String::from_utf8_lossy(value.as_bytes())));
         for _ in 0..=MAX_REDIRECTS {
             secrets.add_path(&url.path);
-            let open = |address, deadline| Connection::open(address, &url, &self.webhook.ca, deadline);
+            let open =
+                |address, deadline| Connection::open(address, &url, &self.webhook.ca, deadline);
             let connection = self.dialer.connect((&url.host, url.port), deadline, open).await?;
-            let response = connection.post(&url, &headers, &json, deadline).await.map_err(SendError::temporary);
-            match response.and_then(|response| classify(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())) {
+            let response = connection
+                .post(&url, &headers, &json, deadline)
+                .await
+                .map_err(SendError::temporary);
+            match response.and_then(|response| {
+                classify(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())
+            }) {
                 Ok(Outcome::Accepted) => return Ok(()),
                 Ok(Outcome::Redirect(next)) => url = next,
                 Err(error) => {
@@ -56,13 +70,18 @@ impl WebhookClient {
     }
 }
 
-async fn read_credentials(webhook: &Webhook, deadline: Deadline) -> Result<(HeaderMap, Option<Zeroizing<String>>), String> {
+async fn read_credentials(
+    webhook: &Webhook,
+    deadline: Deadline,
+) -> Result<(HeaderMap, Option<Zeroizing<String>>), String> {
     let headers = match &webhook.headers_file {
         Some(path) => credentials::headers(path, &read_file(path, deadline).await?)?,
         None => HeaderMap::new(),
     };
     let secret = match &webhook.secret_file {
-        Some(path) => Some(credentials::secret(path, &read_file(path, deadline).await?)?.to_owned().into()),
+        Some(path) => {
+            Some(credentials::secret(path, &read_file(path, deadline).await?)?.to_owned().into())
+        }
         None => None,
     };
     Ok((headers, secret))
@@ -93,9 +112,18 @@ mod tests {
             }
             lines
         };
-        let webhook = Webhook { url, format: "json".parse().unwrap(), ca: String::new(), headers_file: None, secret_file: None };
+        let webhook = Webhook {
+            url,
+            format: "json".parse().unwrap(),
+            ca: String::new(),
+            headers_file: None,
+            secret_file: None,
+        };
         let mut client = WebhookClient::new(webhook);
-        let build = |_: Option<&str>, _| Payload { body: serde_json::json!({}), query: Some("sign=2".to_owned()) };
+        let build = |_: Option<&str>, _| Payload {
+            body: serde_json::json!({}),
+            query: Some("sign=2".to_owned()),
+        };
         tokio::join!(client.post(Duration::from_secs(60), build), server)
     }
 
@@ -110,7 +138,10 @@ mod tests {
 
     #[tokio::test]
     async fn redirect_loop_is_a_refusal() {
-        assert_eq!(posted(vec![MOVED; 6]).await.0, Err(SendError::Refused("more than 5 redirects".to_owned())));
+        assert_eq!(
+            posted(vec![MOVED; 6]).await.0,
+            Err(SendError::Refused("more than 5 redirects".to_owned()))
+        );
     }
 
     #[tokio::test]

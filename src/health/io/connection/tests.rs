@@ -1,8 +1,19 @@
 //! Tests against recorded responses of real servers, and against misbehaving servers.
 
-use super::{ProbeConnection, Channel, MAX_RESPONSE_BYTES};
-use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed}, io::{deadline::ProbeDeadline, probe::tests::run_probe, context::ProbeContext}};
-use lvs_model::{CheckKind, ProbeSource, check::{http::HttpRequest, protocol::{AppProtocol, ProtocolCheck}, steps::{Step, StepsCheck, Transport}, tls::TlsCheck}};
+use super::{Channel, MAX_RESPONSE_BYTES, ProbeConnection};
+use crate::{
+    hysteresis::ProbeOutcome::{self, Failed, Passed},
+    io::{context::ProbeContext, deadline::ProbeDeadline, probe::tests::run_probe},
+};
+use lvs_model::{
+    CheckKind, ProbeSource,
+    check::{
+        http::HttpRequest,
+        protocol::{AppProtocol, ProtocolCheck},
+        steps::{Step, StepsCheck, Transport},
+        tls::TlsCheck,
+    },
+};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, join, repeat, sink},
@@ -27,7 +38,9 @@ async fn play(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), exchanges: &[E
 }
 
 /// Starts a server that handles one connection with `act`.
-async fn serve<F: Future<Output = ()> + Send>(act: impl FnOnce(TcpStream) -> F + Send + 'static) -> (SocketAddr, JoinHandle<()>) {
+async fn serve<F: Future<Output = ()> + Send>(
+    act: impl FnOnce(TcpStream) -> F + Send + 'static,
+) -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = tokio::spawn(async move {
@@ -110,19 +123,29 @@ async fn recorded_servers_pass() {
     ];
     for (app_protocol, exchanges) in dialogues {
         let (address, server) = serve_script(exchanges).await;
-        assert_eq!(result(address, protocol(app_protocol)).await, (Passed, "response matched".to_owned()), "{app_protocol}");
+        assert_eq!(
+            result(address, protocol(app_protocol)).await,
+            (Passed, "response matched".to_owned()),
+            "{app_protocol}"
+        );
         server.await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn smtp_falls_back_to_helo() {
-    const UNKNOWN: Exchange = (b"EHLO lvs-agent\r\n", b"502 5.5.2 Error: command not recognized\r\n");
+    const UNKNOWN: Exchange =
+        (b"EHLO lvs-agent\r\n", b"502 5.5.2 Error: command not recognized\r\n");
     let smtp = |starttls: bool| {
         let tls = starttls.then(TlsCheck::default);
-        CheckKind::Protocol(ProtocolCheck { tls, starttls, ..ProtocolCheck::new(AppProtocol::Smtp) })
+        CheckKind::Protocol(ProtocolCheck {
+            tls,
+            starttls,
+            ..ProtocolCheck::new(AppProtocol::Smtp)
+        })
     };
-    let (helo, quit): (Exchange, Exchange) = ((b"HELO lvs-agent\r\n", b"250 vm\r\n"), (b"QUIT\r\n", b"221 Bye\r\n"));
+    let (helo, quit): (Exchange, Exchange) =
+        ((b"HELO lvs-agent\r\n", b"250 vm\r\n"), (b"QUIT\r\n", b"221 Bye\r\n"));
     let passed = (Passed, "response matched");
     let refused = (Failed, "unexpected response: \"502 5.5.2 Error: command not recognized\"");
     for (after, starttls, expected) in [
@@ -182,13 +205,17 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
     let answer = run_probe(address, steps(vec![expect("^220 ")]), 200).await;
     assert!(
         answer.outcome == Failed
-            && answer.reason.to_string().starts_with("timeout after 200 ms while waiting for \"^220 \"; received so far: \"2"),
+            && answer.reason.to_string().starts_with(
+                "timeout after 200 ms while waiting for \"^220 \"; received so far: \"2"
+            ),
         "{}",
         answer.reason
     );
     assert!(answer.took < Duration::from_secs(2), "{:?}", answer.took);
 
-    let flood = |mut stream: TcpStream| async move { while stream.write_all(&[b'2'; 9000]).await.is_ok() {} };
+    let flood = |mut stream: TcpStream| async move {
+        while stream.write_all(&[b'2'; 9000]).await.is_ok() {}
+    };
     let (address, _server) = serve(flood).await;
     assert_eq!(
         result(address, steps(vec![expect("^220 ")])).await,
@@ -197,7 +224,10 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
 
     let (address, _server) = serve_script(&[]).await;
     let answer = run_probe(address, steps(vec![expect("^220 ")]), 100).await;
-    assert_eq!(answer.reason, "timeout after 100 ms while waiting for \"^220 \"; received so far: nothing");
+    assert_eq!(
+        answer.reason,
+        "timeout after 100 ms while waiting for \"^220 \"; received so far: nothing"
+    );
 
     // Each notice is a complete message, so the size limit never applies.
     let notices = |mut stream: TcpStream| async move {
@@ -206,7 +236,11 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
     };
     let (address, _server) = serve(notices).await;
     let answer = run_probe(address, protocol(AppProtocol::Postgresql), 200).await;
-    assert!(answer.outcome == Failed && answer.reason.to_string().starts_with("timeout after 200 ms"), "{}", answer.reason);
+    assert!(
+        answer.outcome == Failed && answer.reason.to_string().starts_with("timeout after 200 ms"),
+        "{}",
+        answer.reason
+    );
     assert!(answer.took < Duration::from_secs(2), "{:?}", answer.took);
 
     let (address, _server) = serve(|stream| async move { drop(stream) }).await;
@@ -220,7 +254,8 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
 async fn endless_response_uses_bounded_memory() {
     let (source, whole) = (ProbeSource::default(), Duration::from_secs(1));
     let deadline = ProbeDeadline { total: whole, until: Instant::now() + whole };
-    let context = ProbeContext { address: "127.0.0.1:1".parse().unwrap(), source: &source, deadline };
+    let context =
+        ProbeContext { address: "127.0.0.1:1".parse().unwrap(), source: &source, deadline };
     let line = Channel::Stream(Box::new(join(repeat(b'2'), sink())));
     let mut dialogue = ProbeConnection::new(context, line, context.address, Vec::new());
     assert!(dialogue.expect("^220 ", None).await.is_err());
@@ -231,26 +266,39 @@ async fn endless_response_uses_bounded_memory() {
 
 #[tokio::test]
 async fn hanging_up_on_quit_passes() {
-    let (address, _server) =
-        serve(|mut stream| async move { play(&mut stream, &[(b"", b"+OK\r\n"), (b"QUIT\r\n", b"")]).await }).await;
+    let (address, _server) = serve(|mut stream| async move {
+        play(&mut stream, &[(b"", b"+OK\r\n"), (b"QUIT\r\n", b"")]).await
+    })
+    .await;
     assert_eq!(result(address, protocol(AppProtocol::Pop3)).await.0, Passed);
 }
 
 #[tokio::test]
 async fn an_echoed_payload_is_masked() {
-    let (address, _server) = serve_script(&[(b"AUTH hunter2\r\n", b"-ERR bad password 'hunter2'\r\n")]).await;
+    let (address, _server) =
+        serve_script(&[(b"AUTH hunter2\r\n", b"-ERR bad password 'hunter2'\r\n")]).await;
     let refusal = Step::Expect { pattern: "^.OK".to_owned(), unless: Some("\n".to_owned()) };
-    let (_, why) = result(address, steps(vec![Step::Send(b"AUTH hunter2\r\n".to_vec()), refusal])).await;
+    let (_, why) =
+        result(address, steps(vec![Step::Send(b"AUTH hunter2\r\n".to_vec()), refusal])).await;
     assert_eq!(why, "unexpected response: \"-ERR bad password '<redacted>'\"");
 }
 
 #[tokio::test]
 async fn hex_pattern_ignores_wildcard_bytes() {
-    let binary = || steps(vec![Step::Send(vec![1, 0xff]), Step::ExpectBytes("02 ?? 03".parse().unwrap()), expect("\\Aend")]);
+    let binary = || {
+        steps(vec![
+            Step::Send(vec![1, 0xff]),
+            Step::ExpectBytes("02 ?? 03".parse().unwrap()),
+            expect("\\Aend"),
+        ])
+    };
     let (address, _server) = serve_script(&[(b"\x01\xff", b"\x02\x77\x03end")]).await;
     assert_eq!(result(address, binary()).await, (Passed, "response matched".to_owned()));
     let (address, _server) = serve_script(&[(b"\x01\xff", b"\x02\x77\x04end")]).await;
-    assert_eq!(result(address, binary()).await, (Failed, "unexpected response: 02 77 04 65 6e 64, expected 02 ?? 03".to_owned()));
+    assert_eq!(
+        result(address, binary()).await,
+        (Failed, "unexpected response: 02 77 04 65 6e 64, expected 02 ?? 03".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -288,15 +336,18 @@ impl Certificate {
     fn new() -> Self {
         let rcgen::CertifiedKey { cert, signing_key } =
             rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
-        let file = std::env::temp_dir().join(format!("lvs-agent-check-{:x}.pem", rand::random::<u64>()));
+        let file =
+            std::env::temp_dir().join(format!("lvs-agent-check-{:x}.pem", rand::random::<u64>()));
         std::fs::write(&file, cert.pem()).unwrap();
         let key = rustls::pki_types::PrivatePkcs8KeyDer::from(signing_key.serialize_der());
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![cert.der().clone()], key.into())
-            .unwrap();
+        let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![cert.der().clone()], key.into())
+        .unwrap();
         Self { acceptor: Arc::new(config).into(), file }
     }
 }
@@ -319,21 +370,36 @@ async fn starttls_verifies_the_certificate() {
         (
             name("www.example.org"),
             Some(ca),
-            (Failed, "TLS: invalid peer certificate: certificate not valid for name \"www.example.org\""),
+            (
+                Failed,
+                "TLS: invalid peer certificate: certificate not valid for name \"www.example.org\"",
+            ),
         ),
-        (None, Some(missing), (ProbeOutcome::Unable, "cannot read /nowhere/ca.pem on this node: No such file or directory")),
+        (
+            None,
+            Some(missing),
+            (
+                ProbeOutcome::Unable,
+                "cannot read /nowhere/ca.pem on this node: No such file or directory",
+            ),
+        ),
     ] {
         let acceptor = certificate.acceptor.clone();
         let (address, _server) = serve(|mut stream| async move {
             let hello: Exchange = (b"EHLO lvs-agent\r\n", b"250 ok\r\n");
-            play(&mut stream, &[(b"", b"220 hi\r\n"), hello, (b"STARTTLS\r\n", b"220 go\r\n")]).await;
+            play(&mut stream, &[(b"", b"220 hi\r\n"), hello, (b"STARTTLS\r\n", b"220 go\r\n")])
+                .await;
             if let Ok(mut stream) = acceptor.accept(stream).await {
                 play(&mut stream, &[hello, (b"QUIT\r\n", b"221 bye\r\n")]).await;
             }
         })
         .await;
         let tls = Some(TlsCheck { server_name, ca, ..TlsCheck::default() });
-        let kind = CheckKind::Protocol(ProtocolCheck { tls, starttls: true, ..ProtocolCheck::new(AppProtocol::Smtp) });
+        let kind = CheckKind::Protocol(ProtocolCheck {
+            tls,
+            starttls: true,
+            ..ProtocolCheck::new(AppProtocol::Smtp)
+        });
         let (grade, what) = result(address, kind).await;
         assert!(grade == expected.0 && what.starts_with(expected.1), "{what}, not {}", expected.1);
     }
@@ -342,7 +408,13 @@ async fn starttls_verifies_the_certificate() {
 #[tokio::test]
 async fn steps_use_tls_from_the_start_or_after_starttls() {
     let certificate = Certificate::new();
-    let with_tls = |steps| CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls: Some(TlsCheck::default()), steps });
+    let with_tls = |steps| {
+        CheckKind::Steps(StepsCheck {
+            transport: Transport::Tcp,
+            tls: Some(TlsCheck::default()),
+            steps,
+        })
+    };
     let secret = || vec![Step::Send(b"ping".to_vec()), expect("^pong")];
     let upgraded = [vec![expect("^go"), Step::StartTls], secret()].concat();
     for (plain, steps) in [(&b""[..], secret()), (b"go", upgraded)] {
@@ -362,7 +434,10 @@ async fn steps_use_tls_from_the_start_or_after_starttls() {
     })
     .await;
     let answer = run_probe(address, with_tls(Vec::new()), 200).await;
-    assert_eq!((answer.outcome, &*answer.reason.to_string()), (Failed, "timeout after 200 ms in TLS handshake"));
+    assert_eq!(
+        (answer.outcome, &*answer.reason.to_string()),
+        (Failed, "timeout after 200 ms in TLS handshake")
+    );
 }
 
 #[tokio::test]
@@ -375,6 +450,9 @@ async fn slow_http_response_times_out() {
         })
         .await;
         let answer = run_probe(address, CheckKind::Http(HttpRequest::get("/").into()), 200).await;
-        assert_eq!((answer.outcome, answer.reason.to_string()), (Failed, format!("timeout after 200 ms in {step}")));
+        assert_eq!(
+            (answer.outcome, answer.reason.to_string()),
+            (Failed, format!("timeout after 200 ms in {step}"))
+        );
     }
 }

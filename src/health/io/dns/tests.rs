@@ -1,7 +1,13 @@
 //! Tests against a minimal name server, over UDP and TCP.
 
-use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed}, io::probe::tests::run_probe};
-use lvs_model::{CheckKind, check::{dns::DnsCheck, steps::Transport}};
+use crate::{
+    hysteresis::ProbeOutcome::{self, Failed, Passed},
+    io::probe::tests::run_probe,
+};
+use lvs_model::{
+    CheckKind,
+    check::{dns::DnsCheck, steps::Transport},
+};
 use std::net::SocketAddr;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -64,15 +70,27 @@ async fn serve_tcp(cut: usize) -> SocketAddr {
     address
 }
 
-async fn result(address: SocketAddr, transport: Transport, name: &str, wanted: Option<&str>) -> (ProbeOutcome, String) {
+async fn result(
+    address: SocketAddr,
+    transport: Transport,
+    name: &str,
+    wanted: Option<&str>,
+) -> (ProbeOutcome, String) {
     let (name, record, wanted) = (name.to_owned(), "A".to_owned(), wanted.map(str::to_owned));
-    let answer = run_probe(address, CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }), 10_000).await;
+    let answer = run_probe(
+        address,
+        CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }),
+        10_000,
+    )
+    .await;
     (answer.outcome, answer.reason.to_string())
 }
 
 #[tokio::test]
 async fn responses_are_evaluated_over_udp_and_tcp() {
-    for (transport, address) in [(Transport::Udp, serve_udp().await), (Transport::Tcp, serve_tcp(0).await)] {
+    for (transport, address) in
+        [(Transport::Udp, serve_udp().await), (Transport::Tcp, serve_tcp(0).await)]
+    {
         for (name, wanted, expected) in [
             ("example.org", None, (Passed, "responded")),
             ("example.org", Some("10.0.0.1"), (Passed, "response matched")),
@@ -81,7 +99,11 @@ async fn responses_are_evaluated_over_udp_and_tcp() {
             ("none.example.org", Some("10.0.0.1"), (Failed, "response has no A record")),
             ("example.com", None, (Failed, "response code NXDOMAIN")),
         ] {
-            assert_eq!(result(address, transport, name, wanted).await, (expected.0, expected.1.to_owned()), "{transport} {name}");
+            assert_eq!(
+                result(address, transport, name, wanted).await,
+                (expected.0, expected.1.to_owned()),
+                "{transport} {name}"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Matches a response body against a check. Compressed bodies are not decompressed.
 
 use super::super::deadline::ProbeError;
-use lvs_model::check::{http::HttpRequest, pattern::compile};
 use data_encoding::HEXLOWER;
+use lvs_model::check::{http::HttpRequest, pattern::compile};
 use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};
 
@@ -23,7 +23,12 @@ impl<'a> BodyCheck<'a> {
     pub(super) fn new(wanted: Option<&'a HttpRequest>) -> Self {
         let wanted = wanted.filter(|wanted| wanted.needs_body());
         let has_sum = wanted.is_some_and(|wanted| wanted.md5.is_some() || wanted.sha256.is_some());
-        Self { wanted, read: 0, start: Vec::new(), sums: has_sum.then(|| (Md5::new(), Context::new(&SHA256))) }
+        Self {
+            wanted,
+            read: 0,
+            start: Vec::new(),
+            sums: has_sum.then(|| (Md5::new(), Context::new(&SHA256))),
+        }
     }
 
     pub(super) fn wants_more(&self) -> bool {
@@ -32,7 +37,9 @@ impl<'a> BodyCheck<'a> {
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         if self.wanted.is_some() {
-            self.start.extend_from_slice(&bytes[..bytes.len().min(MAX_SEARCHED_BYTES - self.start.len())]);
+            self.start.extend_from_slice(
+                &bytes[..bytes.len().min(MAX_SEARCHED_BYTES - self.start.len())],
+            );
         }
         if let Some((md5, sha256)) = &mut self.sums {
             md5.update(bytes);
@@ -51,8 +58,11 @@ impl<'a> BodyCheck<'a> {
             }
         }
         let Some((md5, sha256)) = self.sums else { return Ok(()) };
-        let (md5, sha256) = (HEXLOWER.encode(&md5.finalize()), HEXLOWER.encode(sha256.finish().as_ref()));
-        for (wanted, found, name) in [(&wanted.md5, md5, "MD5"), (&wanted.sha256, sha256, "SHA-256")] {
+        let (md5, sha256) =
+            (HEXLOWER.encode(&md5.finalize()), HEXLOWER.encode(sha256.finish().as_ref()));
+        for (wanted, found, name) in
+            [(&wanted.md5, md5, "MD5"), (&wanted.sha256, sha256, "SHA-256")]
+        {
             if wanted.as_ref().is_some_and(|wanted| *wanted != found) {
                 return Err(ProbeError::failed(format!("{name} checksum of the body differs")));
             }

@@ -1,6 +1,6 @@
 //! Sends one HTTP/2 request and evaluates its response within the probe's deadline.
 
-use super::super::{deadline::ProbeError, context::ProbeContext};
+use super::super::{context::ProbeContext, deadline::ProbeError};
 use hyper::{
     Request, Response,
     body::{Body, Incoming},
@@ -40,8 +40,12 @@ where
     let tasks = Arc::new(Mutex::new(JoinSet::new()));
     let mut builder = http2::Builder::new(ProbeExecutor(Arc::downgrade(&tasks)));
     builder.timer(TokioTimer::new()).max_header_list_size(MAX_WINDOW_BYTES);
-    builder.initial_stream_window_size(MAX_WINDOW_BYTES).initial_connection_window_size(MAX_WINDOW_BYTES);
-    let handshake = async { builder.handshake(TokioIo::new(stream)).await.map_err(|error| from_hyper_error(&error)) };
+    builder
+        .initial_stream_window_size(MAX_WINDOW_BYTES)
+        .initial_connection_window_size(MAX_WINDOW_BYTES);
+    let handshake = async {
+        builder.handshake(TokioIo::new(stream)).await.map_err(|error| from_hyper_error(&error))
+    };
     let (mut sender, connection) = context.deadline.run("HTTP/2 handshake", handshake).await?;
     let response = async { sender.send_request(request).await };
     drive(connection, exchange(context, response, evaluate)).await
@@ -64,7 +68,10 @@ async fn exchange<T, J: Future<Output = Result<T, ProbeError>>>(
     response: impl Future<Output = hyper::Result<Response<Incoming>>>,
     evaluate: impl FnOnce(Response<Incoming>) -> J,
 ) -> Result<T, ProbeError> {
-    let response = context.deadline.run("request", async { response.await.map_err(|error| from_hyper_error(&error)) }).await?;
+    let response = context
+        .deadline
+        .run("request", async { response.await.map_err(|error| from_hyper_error(&error)) })
+        .await?;
     context.deadline.run("response", evaluate(response)).await
 }
 
@@ -90,11 +97,14 @@ async fn drive<T>(
 /// Converts a hyper error into a probe error.
 pub(in crate::io) fn from_hyper_error(error: &hyper::Error) -> ProbeError {
     let system = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
-    let cut = error.is_incomplete_message() || system.is_some_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof);
+    let cut = error.is_incomplete_message()
+        || system.is_some_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof);
     match (system, error.source()) {
         _ if cut => ProbeError::failed(TRUNCATED),
         (Some(error), _) => ProbeError::from_io_error(error),
-        (None, Some(source)) if !error.is_parse() => ProbeError::failed(format!("no HTTP response: {source}")),
+        (None, Some(source)) if !error.is_parse() => {
+            ProbeError::failed(format!("no HTTP response: {source}"))
+        }
         (None, _) => ProbeError::failed(format!("no HTTP response: {error}")),
     }
 }

@@ -45,10 +45,15 @@ impl Framing {
     ///
     /// # Errors
     /// [`BadChunk`]; do not call it again then.
-    pub fn feed(&mut self, mut bytes: &[u8], mut content: impl FnMut(&[u8])) -> Result<(), BadChunk> {
+    pub fn feed(
+        &mut self,
+        mut bytes: &[u8],
+        mut content: impl FnMut(&[u8]),
+    ) -> Result<(), BadChunk> {
         while let [byte, rest @ ..] = bytes {
             let mut part = |left: u64| {
-                let (part, rest) = bytes.split_at(bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
+                let (part, rest) =
+                    bytes.split_at(bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
                 content(part);
                 (left - part.len() as u64, rest)
             };
@@ -76,7 +81,9 @@ impl Framing {
                 (Self::ChunkExtension(size), b'\n') => (Self::Chunk(size), rest),
                 (Self::ChunkEnd, b'\n') => (Self::CHUNKED, rest),
                 (Self::Trailer { is_blank: true }, b'\n') => (Self::Length(0), rest),
-                (Self::ChunkExtension(_) | Self::ChunkEnd, _) | (Self::Trailer { .. }, b'\r') => (*self, rest),
+                (Self::ChunkExtension(_) | Self::ChunkEnd, _) | (Self::Trailer { .. }, b'\r') => {
+                    (*self, rest)
+                }
                 (Self::Trailer { .. }, _) => (Self::Trailer { is_blank: false }, rest),
             };
         }
@@ -90,7 +97,10 @@ mod tests {
 
     fn read(mut framing: Framing, bytes: &str, piece: usize) -> Result<(String, bool), BadChunk> {
         let mut body = Vec::new();
-        bytes.as_bytes().chunks(piece).try_for_each(|piece| framing.feed(piece, |part| body.extend_from_slice(part)))?;
+        bytes
+            .as_bytes()
+            .chunks(piece)
+            .try_for_each(|piece| framing.feed(piece, |part| body.extend_from_slice(part)))?;
         Ok((String::from_utf8(body).unwrap(), framing.is_complete()))
     }
 
@@ -100,14 +110,22 @@ mod tests {
             (Framing::Length(2), "ok\r\n", Ok(("ok", true))),
             (Framing::Length(3), "ok", Ok(("ok", false))),
             (Framing::UntilClose, "ok\n", Ok(("ok\n", false))),
-            (Framing::CHUNKED, "1;a=b\r\no\r\n0A \r\nk12345678\n\r\n0\r\nX: y\r\n\r\nmore", Ok(("ok12345678\n", true))),
+            (
+                Framing::CHUNKED,
+                "1;a=b\r\no\r\n0A \r\nk12345678\n\r\n0\r\nX: y\r\n\r\nmore",
+                Ok(("ok12345678\n", true)),
+            ),
             (Framing::CHUNKED, "2\nok\n0\n\n", Ok(("ok", true))),
             (Framing::CHUNKED, "2\r\nok\r\n", Ok(("ok", false))),
             (Framing::CHUNKED, "ok\r\n", Err(BadChunk)),
             (Framing::CHUNKED, "10000000000000000\r\n", Err(BadChunk)),
         ] {
             for piece in 1..=bytes.len() {
-                assert_eq!(read(framing, bytes, piece), expected.map(|(body, whole)| (body.to_owned(), whole)), "{bytes:?}");
+                assert_eq!(
+                    read(framing, bytes, piece),
+                    expected.map(|(body, whole)| (body.to_owned(), whole)),
+                    "{bytes:?}"
+                );
             }
         }
     }

@@ -93,9 +93,12 @@ fn status(head: &[u8]) -> Result<Option<u16>, HeadError> {
         return Ok(None);
     }
     let mut words = line.get(HTTP.len()..).unwrap_or_default().splitn(2, |byte| *byte == b' ');
-    let (version, rest) = (words.next().unwrap_or_default(), words.next().unwrap_or_default().trim_ascii_start());
+    let (version, rest) =
+        (words.next().unwrap_or_default(), words.next().unwrap_or_default().trim_ascii_start());
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit());
-    let code = digits.clone().fold(0, |code: u16, digit| code.saturating_mul(10).saturating_add(u16::from(digit - b'0')));
+    let code = digits.clone().fold(0, |code: u16, digit| {
+        code.saturating_mul(10).saturating_add(u16::from(digit - b'0'))
+    });
     let is_http = VERSIONS.contains(&version) && digits.count() == 3 && code >= 100;
     if is_http { Ok(Some(code)) } else { Err(not_http()) }
 }
@@ -111,14 +114,19 @@ fn end_of_head(head: &[u8], from: usize) -> Option<usize> {
 }
 
 fn parse(status: u16, head: &[u8]) -> Result<Head, HeadError> {
-    let is_listed =
-        |value: &[u8], word: &[u8]| value.split(|byte| *byte == b',').any(|item| item.trim_ascii().eq_ignore_ascii_case(word));
+    let is_listed = |value: &[u8], word: &[u8]| {
+        value.split(|byte| *byte == b',').any(|item| item.trim_ascii().eq_ignore_ascii_case(word))
+    };
     let framing = if matches!(status, 101 | 204 | 304) {
         Framing::Length(0)
     } else if values(head, "transfer-encoding").any(|value| is_listed(&value, b"chunked")) {
         Framing::CHUNKED
     } else if let Some(length) = values(head, "content-length").last() {
-        let digits: String = length.iter().take_while(|byte| byte.is_ascii_digit()).map(|byte| char::from(*byte)).collect();
+        let digits: String = length
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .map(|byte| char::from(*byte))
+            .collect();
         Framing::Length(digits.parse().map_err(|_| HeadError::BadLength)?)
     } else {
         Framing::UntilClose
@@ -134,8 +142,10 @@ fn values(head: &[u8], wanted: &str) -> impl Iterator<Item = Vec<u8>> {
             let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
             name.trim_ascii_end().eq_ignore_ascii_case(wanted.as_bytes()).then_some(&value[1..])
         })?;
-        let folded = std::iter::from_fn(|| lines.next_if(|line| matches!(line, [b' ' | b'\t', ..])));
-        let parts: Vec<&[u8]> = std::iter::once(first).chain(folded).map(<[u8]>::trim_ascii).collect();
+        let folded =
+            std::iter::from_fn(|| lines.next_if(|line| matches!(line, [b' ' | b'\t', ..])));
+        let parts: Vec<&[u8]> =
+            std::iter::once(first).chain(folded).map(<[u8]>::trim_ascii).collect();
         Some(parts.join(&b' ').trim_ascii().to_vec())
     })
 }
@@ -152,18 +162,25 @@ mod tests {
     #[test]
     fn a_sloppy_head_is_read() {
         let bytes = b"http/1.0  302\x01\nServer : a\n location: b\nContent-Length :\n 2\r\nLOCATION: /c \n\nbody\n\n";
-        let head = Head { status: 302, location: Some(b"/c".to_vec()), framing: Framing::Length(2) };
+        let head =
+            Head { status: 302, location: Some(b"/c".to_vec()), framing: Framing::Length(2) };
         assert_eq!(parse_all(bytes), Ok(Some((head, b"body\n\n".to_vec()))));
         assert_eq!(parse_all(b"HTTP/1.1 200\nContent-Length: -1\n\n"), Err(HeadError::BadLength));
     }
 
     #[test]
     fn size_limit_is_exact_and_includes_interim_heads() {
-        let head = |length: usize| format!("HTTP/1.1 200\r\nX: {}\r\n\r\n", "y".repeat(length - 21)).into_bytes();
+        let head = |length: usize| {
+            format!("HTTP/1.1 200\r\nX: {}\r\n\r\n", "y".repeat(length - 21)).into_bytes()
+        };
         let interim: &[u8] = b"HTTP/1.1 103\r\n\r\n";
         assert!(parse_all(&[&head(MAX_HEAD_BYTES)[..], b"body"].concat()).unwrap().is_some());
         assert_eq!(parse_all(&head(MAX_HEAD_BYTES + 1)), Err(HeadError::TooLong));
-        assert!(parse_all(&[interim, &head(MAX_HEAD_BYTES - interim.len())].concat()).unwrap().is_some());
+        assert!(
+            parse_all(&[interim, &head(MAX_HEAD_BYTES - interim.len())].concat())
+                .unwrap()
+                .is_some()
+        );
         assert_eq!(parse_all(&[interim, &head(MAX_HEAD_BYTES)].concat()), Err(HeadError::TooLong));
         assert_eq!(parse_all(&[b'\n'; MAX_HEAD_BYTES]), Ok(None));
         assert_eq!(parse_all(&[b'\n'; MAX_HEAD_BYTES + 1]), Err(HeadError::TooLong));
@@ -174,10 +191,14 @@ mod tests {
         for piece in ["X: y\r\n", "HTTP/1.1 103\r\n\r\n"].map(|piece| piece.repeat(100)) {
             let mut parser = HeadParser::default();
             assert_eq!(parser.feed(b"HTTP/1.1 103\r\n"), Ok(None));
-            let taken = (0..1_000).take_while(|_| parser.feed(piece.as_bytes()) == Ok(None)).count();
+            let taken =
+                (0..1_000).take_while(|_| parser.feed(piece.as_bytes()) == Ok(None)).count();
             // A growing vector has at most twice the capacity that it needs.
             let held = parser.buffer.capacity();
-            assert!(held <= 2 * (MAX_HEAD_BYTES + piece.len()), "{held} bytes after {taken} pieces");
+            assert!(
+                held <= 2 * (MAX_HEAD_BYTES + piece.len()),
+                "{held} bytes after {taken} pieces"
+            );
         }
     }
 

@@ -3,7 +3,11 @@
 //! A probe judges one server, so every hop goes to that server's address. Another host name is
 //! another virtual host there, and gets no credentials.
 
-use lvs_model::check::{http::{HttpCheck, HttpRequest, authority}, secret::is_public_header, tls::TlsCheck};
+use lvs_model::check::{
+    http::{HttpCheck, HttpRequest, authority},
+    secret::is_public_header,
+    tls::TlsCheck,
+};
 use std::{
     borrow::Cow,
     net::{IpAddr, SocketAddr},
@@ -14,7 +18,8 @@ use url::{Position, Url};
 const MAX_LOCATION_BYTES: usize = 8 << 10;
 
 const BAD_LOCATION: &str = "has a Location that is not an HTTP URL";
-const OTHER_MACHINE: &str = "redirects to another machine, which checks do not follow: add the code to `status`";
+const OTHER_MACHINE: &str =
+    "redirects to another machine, which checks do not follow: add the code to `status`";
 const BODY_ELSEWHERE: &str = "would send the body to another host";
 const TUNNEL: &str = "redirects to HTTPS, which checks cannot request through a proxy";
 
@@ -31,26 +36,47 @@ pub(super) struct Hop<'a> {
 }
 
 impl<'a> Hop<'a> {
-    pub(super) fn first(address: SocketAddr, check: &'a HttpCheck, request: &'a HttpRequest) -> Self {
+    pub(super) fn first(
+        address: SocketAddr,
+        check: &'a HttpCheck,
+        request: &'a HttpRequest,
+    ) -> Self {
         let host = match request.host.as_deref().or(authority(&request.path)) {
             Some(host) => host.to_owned(),
-            None if address.port() == default_port(check.tls.is_some()) && address.is_ipv4() => address.ip().to_string(),
+            None if address.port() == default_port(check.tls.is_some()) && address.is_ipv4() => {
+                address.ip().to_string()
+            }
             None => address.to_string(),
         };
         let settings = check.tls.as_ref();
-        Self { address, tls: settings.map(Cow::Borrowed), host, request: Cow::Borrowed(request), settings }
+        Self {
+            address,
+            tls: settings.map(Cow::Borrowed),
+            host,
+            request: Cow::Borrowed(request),
+            settings,
+        }
     }
 
     /// The host without its port.
     pub(super) fn host_name(&self) -> &str {
-        self.host.rsplit_once(':').filter(|(_, port)| !port.contains(']')).map_or(&self.host, |(name, _)| name)
+        self.host
+            .rsplit_once(':')
+            .filter(|(_, port)| !port.contains(']'))
+            .map_or(&self.host, |(name, _)| name)
     }
 
     /// The parts of the request that may be credentials.
     pub(super) fn secrets(&self) -> Vec<&[u8]> {
         let HttpRequest { path, headers, send, .. } = &*self.request;
         let parameters = path.split_once(['?', ';']).map(|(_, parameters)| parameters);
-        headers.values().chain(send).map(String::as_str).chain(parameters).map(str::as_bytes).collect()
+        headers
+            .values()
+            .chain(send)
+            .map(String::as_str)
+            .chain(parameters)
+            .map(str::as_bytes)
+            .collect()
     }
 
     /// The next hop. The error continues the sentence "status 302 …".
@@ -67,14 +93,19 @@ impl<'a> Hop<'a> {
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(BAD_LOCATION)?;
         let (was_tls, is_tls) = (base.scheme() == "https", url.scheme() == "https");
         let port = url.port().unwrap_or(default_port(is_tls));
-        let (host, path) =
-            (url[Position::BeforeHost..Position::AfterPort].to_owned(), &url[Position::BeforePath..Position::AfterQuery]);
+        let (host, path) = (
+            url[Position::BeforeHost..Position::AfterPort].to_owned(),
+            &url[Position::BeforePath..Position::AfterQuery],
+        );
         let is_same_name = url.host() == base.host();
         // Behind NAT, a server may name either the clients' port or its own.
-        let is_same_port = is_tls == was_tls && (url.port() == base.port() || port == self.address.port());
+        let is_same_port =
+            is_tls == was_tls && (url.port() == base.port() || port == self.address.port());
 
         let mut request = self.request.clone().into_owned();
-        if (status == 303 && request.method != "HEAD") || (matches!(status, 301 | 302) && request.method == "POST") {
+        if (status == 303 && request.method != "HEAD")
+            || (matches!(status, 301 | 302) && request.method == "POST")
+        {
             (request.method, request.send) = ("GET".to_owned(), None);
             request.headers.retain(|name, _| !name.starts_with("content-"));
         }
@@ -84,18 +115,26 @@ impl<'a> Hop<'a> {
             }
             let is_for_proxy = |name: &str| is_proxied && name == "proxy-authorization";
             let HttpRequest { headers, header_files, .. } = &mut request;
-            headers.retain(|name, _| is_for_proxy(name) || (is_public_header(name) && !header_files.contains_key(name)));
+            headers.retain(|name, _| {
+                is_for_proxy(name) || (is_public_header(name) && !header_files.contains_key(name))
+            });
         }
 
         if is_proxied {
             request.path = format!("http://{host}{path}");
-            return if is_tls { Err(TUNNEL) } else { Ok(Self { host, request: Cow::Owned(request), ..self }) };
+            return if is_tls {
+                Err(TUNNEL)
+            } else {
+                Ok(Self { host, request: Cow::Owned(request), ..self })
+            };
         }
-        let named_address = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse::<IpAddr>().ok();
+        let named_address =
+            url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse::<IpAddr>().ok();
         if !is_same_name && named_address.is_some_and(|address| address != self.address.ip()) {
             return Err(OTHER_MACHINE);
         }
-        let address = if is_same_port { self.address } else { SocketAddr::new(self.address.ip(), port) };
+        let address =
+            if is_same_port { self.address } else { SocketAddr::new(self.address.ip(), port) };
         let mut tls = self.tls.as_deref().or(self.settings).cloned().unwrap_or_default();
         tls.server_name = tls.server_name.filter(|_| is_same_name);
         path.clone_into(&mut request.path);
@@ -113,14 +152,25 @@ mod tests {
     use super::*;
 
     /// The port, request line and host of the next hop, and whether it has the credential.
-    fn next(request: HttpRequest, status: u16, location: &str) -> Result<(String, bool), &'static str> {
-        let headers = [("x-api-key".to_owned(), "k".to_owned()), ("accept".to_owned(), "a".to_owned())].into();
-        let check = HttpCheck::from(HttpRequest { headers, host: Some("shop".to_owned()), ..request });
-        let hop = Hop::first("10.0.0.1:8080".parse().unwrap(), &check, &check.request).redirected(status, location.as_bytes())?;
+    fn next(
+        request: HttpRequest,
+        status: u16,
+        location: &str,
+    ) -> Result<(String, bool), &'static str> {
+        let headers =
+            [("x-api-key".to_owned(), "k".to_owned()), ("accept".to_owned(), "a".to_owned())]
+                .into();
+        let check =
+            HttpCheck::from(HttpRequest { headers, host: Some("shop".to_owned()), ..request });
+        let hop = Hop::first("10.0.0.1:8080".parse().unwrap(), &check, &check.request)
+            .redirected(status, location.as_bytes())?;
         let HttpRequest { method, path, headers, .. } = &*hop.request;
         assert!(hop.address.ip().to_string() == "10.0.0.1" && headers.contains_key("accept"));
         let tls = if hop.tls.is_some() { " TLS" } else { "" };
-        Ok((format!("{}{tls} {method} {path} {}", hop.address.port(), hop.host), headers.contains_key("x-api-key")))
+        Ok((
+            format!("{}{tls} {method} {path} {}", hop.address.port(), hop.host),
+            headers.contains_key("x-api-key"),
+        ))
     }
 
     #[test]
@@ -143,13 +193,20 @@ mod tests {
             ("http://shop:99999/", Err(BAD_LOCATION)),
             ("/a\r\nX: y", Ok(("8080 GET /aX:%20y shop", true))),
         ] {
-            assert_eq!(next(HttpRequest::get("/a/b?c"), 302, location), expected.map(|(hop, kept)| (hop.to_owned(), kept)));
+            assert_eq!(
+                next(HttpRequest::get("/a/b?c"), 302, location),
+                expected.map(|(hop, kept)| (hop.to_owned(), kept))
+            );
         }
     }
 
     #[test]
     fn a_body_is_dropped_or_stays_with_its_host() {
-        let post = || HttpRequest { method: "POST".to_owned(), send: Some("pw".to_owned()), ..HttpRequest::get("/") };
+        let post = || HttpRequest {
+            method: "POST".to_owned(),
+            send: Some("pw".to_owned()),
+            ..HttpRequest::get("/")
+        };
         assert_eq!(next(post(), 302, "//other/x"), Ok(("8080 GET /x other".to_owned(), false)));
         assert_eq!(next(post(), 307, "/x"), Ok(("8080 POST /x shop".to_owned(), true)));
         assert_eq!(next(post(), 308, "//other/x"), Err(BODY_ELSEWHERE));
@@ -159,16 +216,23 @@ mod tests {
     fn proxy_gets_the_redirected_url() {
         let proxied = || HttpRequest::get("http://a/b/c");
         assert_eq!(next(proxied(), 302, "d"), Ok(("8080 GET http://a/b/d a".to_owned(), true)));
-        assert_eq!(next(proxied(), 302, "http://10.9.9.9"), Ok(("8080 GET http://10.9.9.9/ 10.9.9.9".to_owned(), false)));
+        assert_eq!(
+            next(proxied(), 302, "http://10.9.9.9"),
+            Ok(("8080 GET http://10.9.9.9/ 10.9.9.9".to_owned(), false))
+        );
         assert_eq!(next(proxied(), 302, "https://a/"), Err(TUNNEL));
     }
 
     #[test]
     fn a_downgrade_drops_credentials() {
-        let request = HttpRequest { headers: [("cookie".to_owned(), "c".to_owned())].into(), ..HttpRequest::get("/") };
+        let request = HttpRequest {
+            headers: [("cookie".to_owned(), "c".to_owned())].into(),
+            ..HttpRequest::get("/")
+        };
         let check = HttpCheck { tls: Some(TlsCheck::default()), ..request.into() };
-        let hop =
-            Hop::first("10.0.0.1:443".parse().unwrap(), &check, &check.request).redirected(302, b"http://10.0.0.1/").unwrap();
+        let hop = Hop::first("10.0.0.1:443".parse().unwrap(), &check, &check.request)
+            .redirected(302, b"http://10.0.0.1/")
+            .unwrap();
         assert_eq!((hop.address.port(), hop.tls, hop.request.headers.len()), (80, None, 0));
     }
 }

@@ -30,7 +30,11 @@ pub(super) async fn exchange(
 ) -> Result<Outcome, ProbeError> {
     let (request, mut buffer) = (&*hop.request, Vec::with_capacity(READ_BYTES));
     let requesting = async {
-        stream.write_all(&message(version, hop)).await.and(stream.flush().await).map_err(|error| fault(&error))?;
+        stream
+            .write_all(&message(version, hop))
+            .await
+            .and(stream.flush().await)
+            .map_err(|error| fault(&error))?;
         let mut parser = HeadParser::default();
         loop {
             if !read(stream, &mut buffer).await? {
@@ -48,7 +52,9 @@ pub(super) async fn exchange(
     let reading = async {
         let mut bytes = &first;
         loop {
-            framing.feed(bytes, |part| check.feed(part)).map_err(|bad| ProbeError::failed(bad.to_string()))?;
+            framing
+                .feed(bytes, |part| check.feed(part))
+                .map_err(|bad| ProbeError::failed(bad.to_string()))?;
             if framing.is_complete() || !check.wants_more() {
                 return Ok(());
             }
@@ -64,11 +70,21 @@ pub(super) async fn exchange(
 
 fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
     let request = &*hop.request;
-    let mut text = format!("{} {} HTTP/{}\r\nHost: {}\r\n", request.method, request.path, version.name(), hop.host);
+    let mut text = format!(
+        "{} {} HTTP/{}\r\nHost: {}\r\n",
+        request.method,
+        request.path,
+        version.name(),
+        hop.host
+    );
     for (name, value) in headers(request) {
         // Some servers only recognise the conventional capitalisation.
         for word in name.split_inclusive('-') {
-            text.extend(word.chars().enumerate().map(|(at, c)| if at == 0 { c.to_ascii_uppercase() } else { c }));
+            text.extend(
+                word.chars()
+                    .enumerate()
+                    .map(|(at, c)| if at == 0 { c.to_ascii_uppercase() } else { c }),
+            );
         }
         text.extend([": ", &value, "\r\n"]);
     }
@@ -77,7 +93,10 @@ fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
 }
 
 /// Replaces the contents of `buffer` with the next bytes. Returns false at the end of the stream.
-async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Result<bool, ProbeError> {
+async fn read(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut Vec<u8>,
+) -> Result<bool, ProbeError> {
     buffer.clear();
     match stream.read_buf(buffer).await {
         Ok(count) => Ok(count > 0),
@@ -95,6 +114,9 @@ fn fault(error: &io::Error) -> ProbeError {
 fn head_error(fault: &HeadError, hop: &Hop<'_>) -> ProbeError {
     let HeadError::NotHttp(line) = fault else { return ProbeError::failed(fault.to_string()) };
     // The server may have echoed the request.
-    let shown: String = String::from_utf8_lossy(&masked(line, &hop.secrets())).chars().take(MAX_SHOWN_CHARS).collect();
+    let shown: String = String::from_utf8_lossy(&masked(line, &hop.secrets()))
+        .chars()
+        .take(MAX_SHOWN_CHARS)
+        .collect();
     ProbeError::failed(format!("{fault}: received {shown:?}"))
 }

@@ -34,7 +34,10 @@ async fn serve_endless(head: &'static str, more: String) -> SocketAddr {
 
 /// Serves one request with `response`, keeping the connection open if `open`. The task returns the
 /// request.
-async fn serve(response: impl AsRef<[u8]> + Send + 'static, open: bool) -> (SocketAddr, JoinHandle<String>) {
+async fn serve(
+    response: impl AsRef<[u8]> + Send + 'static,
+    open: bool,
+) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = tokio::spawn(async move {
@@ -50,9 +53,14 @@ async fn serve(response: impl AsRef<[u8]> + Send + 'static, open: bool) -> (Sock
     (address, server)
 }
 
-async fn run_check(address: SocketAddr, host: Option<&str>, timeout_ms: u64) -> (ProbeOutcome, String) {
+async fn run_check(
+    address: SocketAddr,
+    host: Option<&str>,
+    timeout_ms: u64,
+) -> (ProbeOutcome, String) {
     let status = vec![StatusRange { first: 200, last: 299 }, StatusRange { first: 301, last: 301 }];
-    let request = HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get("/up?x=1") };
+    let request =
+        HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get("/up?x=1") };
     let answer = tests::run_probe(address, CheckKind::Http(request.into()), timeout_ms).await;
     (answer.outcome, answer.reason.to_string())
 }
@@ -62,7 +70,11 @@ async fn status_decides_and_reason_names_expected_codes() {
     for (response, open, expected) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", true, (ProbeOutcome::Passed, "200")),
         ("HTTP/1.0 301 Moved\r\n\r\nto the end", false, (ProbeOutcome::Passed, "301")),
-        ("HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n", true, (ProbeOutcome::Failed, "status 503, expected 200-299 or 301")),
+        (
+            "HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n",
+            true,
+            (ProbeOutcome::Failed, "status 503, expected 200-299 or 301"),
+        ),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort",
             false,
@@ -71,7 +83,11 @@ async fn status_decides_and_reason_names_expected_codes() {
         ("", false, (ProbeOutcome::Failed, "connection closed before the end of the response")),
     ] {
         let (address, _server) = serve(response, open).await;
-        assert_eq!(run_check(address, None, 10_000).await, (expected.0, expected.1.to_owned()), "{response}");
+        assert_eq!(
+            run_check(address, None, 10_000).await,
+            (expected.0, expected.1.to_owned()),
+            "{response}"
+        );
     }
 }
 
@@ -79,22 +95,34 @@ async fn status_decides_and_reason_names_expected_codes() {
 async fn non_http_response_fails() {
     let (address, _server) = serve("220 mail.example.org ESMTP\r\n", true).await;
     let (grade, what) = run_check(address, None, 10_000).await;
-    assert_eq!((grade, &*what), (ProbeOutcome::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\""));
+    assert_eq!(
+        (grade, &*what),
+        (ProbeOutcome::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\"")
+    );
 }
 
 #[tokio::test]
 async fn timeout_names_the_step() {
-    for (response, step) in [("", "request"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "response")] {
+    for (response, step) in
+        [("", "request"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "response")]
+    {
         let (address, _server) = serve(response, true).await;
-        assert_eq!(run_check(address, None, 200).await, (ProbeOutcome::Failed, format!("timeout after 200 ms in {step}")));
+        assert_eq!(
+            run_check(address, None, 200).await,
+            (ProbeOutcome::Failed, format!("timeout after 200 ms in {step}"))
+        );
     }
 }
 
 #[tokio::test]
 async fn endless_head_is_bounded() {
-    let address = serve_endless("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
+    let address =
+        serve_endless("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
     let (grade, what) = run_check(address, None, 10_000).await;
-    assert!(grade == ProbeOutcome::Failed && what == "response headers exceed 307200 bytes", "{what}");
+    assert!(
+        grade == ProbeOutcome::Failed && what == "response headers exceed 307200 bytes",
+        "{what}"
+    );
 }
 
 #[tokio::test]
@@ -111,7 +139,11 @@ async fn request_has_host_user_agent_and_close() {
         let request = server.await.unwrap();
         let expected = host.map_or(address.to_string(), str::to_owned);
         assert!(request.starts_with("GET /up?x=1 HTTP/1.1\r\n"), "{request}");
-        for header in [format!("Host: {expected}"), format!("User-Agent: {}", *super::DEFAULT_USER_AGENT), "Connection: close".to_owned()] {
+        for header in [
+            format!("Host: {expected}"),
+            format!("User-Agent: {}", *super::DEFAULT_USER_AGENT),
+            "Connection: close".to_owned(),
+        ] {
             assert!(request.contains(&format!("{header}\r\n")), "{header} in {request}");
         }
     }
@@ -121,14 +153,17 @@ async fn request_has_host_user_agent_and_close() {
 /// server closes after responding.
 #[tokio::test]
 async fn leniency_matches_curl() {
-    let many = |count: usize| (0..count).map(|i| format!("X-{i}: y\r\n")).collect::<String>().into_bytes();
-    let with = |header: &[u8]| [b"HTTP/1.1 200 OK\r\n", header, b"Content-Length: 2\r\n\r\nok"].concat();
+    let many =
+        |count: usize| (0..count).map(|i| format!("X-{i}: y\r\n")).collect::<String>().into_bytes();
+    let with =
+        |header: &[u8]| [b"HTTP/1.1 200 OK\r\n", header, b"Content-Length: 2\r\n\r\nok"].concat();
     let first = |line: &[u8]| [line, b"\r\nContent-Length: 2\r\n\r\nok"].concat();
     let long = |bytes: usize| [b"X: ", "y".repeat(bytes).as_bytes(), b"\r\n"].concat();
     let begins = |text: &str| Some(format!("no HTTP response: received {text:?}"));
     let cut = || Some("connection closed before the end of the response".to_owned());
-    let chunked =
-        |version: &str, body: &str| format!("{version} 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{body}").into_bytes();
+    let chunked = |version: &str, body: &str| {
+        format!("{version} 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{body}").into_bytes()
+    };
     let rows: Vec<(&str, i32, Vec<u8>, Option<String>)> = vec![
         ("101 headers", 0, with(&many(101)), None),
         ("5000 headers", 0, with(&many(5000)), None),

@@ -54,7 +54,9 @@ impl Account {
         let found = passwd.lines().filter_map(entry).find(|(name, uid, _)| fits(name, *uid));
         match found.ok_or_else(|| AccountError::Unknown(user.to_string()))? {
             (_, 0, _) | (_, _, 0) => Err(AccountError::Root(user.to_string())),
-            (name, uid, gid) => Ok(Self { name: name.to_owned(), uid: Uid::from_raw(uid), gid: Gid::from_raw(gid) }),
+            (name, uid, gid) => {
+                Ok(Self { name: name.to_owned(), uid: Uid::from_raw(uid), gid: Gid::from_raw(gid) })
+            }
         }
     }
 }
@@ -63,7 +65,8 @@ impl Account {
 fn entry(line: &str) -> Option<(&str, u32, u32)> {
     let mut fields = line.split(':');
     let name = fields.next().filter(|name| !name.is_empty())?;
-    let mut number = |skip| fields.nth(skip)?.parse::<u32>().ok().filter(|number| *number != u32::MAX);
+    let mut number =
+        |skip| fields.nth(skip)?.parse::<u32>().ok().filter(|number| *number != u32::MAX);
     Some((name, number(1)?, number(0)?))
 }
 
@@ -80,20 +83,34 @@ mod tests {
 
     #[test]
     fn user_is_found_by_name_or_id() {
-        let account = Account { name: "lvs-check".to_owned(), uid: Uid::from_raw(997), gid: Gid::from_raw(996) };
+        let account = Account {
+            name: "lvs-check".to_owned(),
+            uid: Uid::from_raw(997),
+            gid: Gid::from_raw(996),
+        };
         assert_eq!(find(ScriptUser::Name("lvs-check".to_owned())), Ok(account.clone()));
         assert_eq!(find(ScriptUser::Id(997)), Ok(account));
-        assert!(Account::look_up(&ScriptUser::Id(0)).is_err(), "root is refused in the real /etc/passwd");
+        assert!(
+            Account::look_up(&ScriptUser::Id(0)).is_err(),
+            "root is refused in the real /etc/passwd"
+        );
     }
 
     #[test]
     fn root_and_unknown_users_are_refused() {
-        for root in [ScriptUser::Name("root".to_owned()), ScriptUser::Id(0), ScriptUser::Name("operator".to_owned())] {
+        for root in [
+            ScriptUser::Name("root".to_owned()),
+            ScriptUser::Id(0),
+            ScriptUser::Name("operator".to_owned()),
+        ] {
             assert!(find(root).unwrap_err().contains("is user or group 0"));
         }
         for unknown in ["no-such-user", "broken", "bad", "minus", "x"] {
             let why = find(ScriptUser::Name(unknown.to_owned())).unwrap_err();
-            assert!(why.contains(" is not in /etc/passwd") && why.contains("useradd --system"), "{why}");
+            assert!(
+                why.contains(" is not in /etc/passwd") && why.contains("useradd --system"),
+                "{why}"
+            );
         }
     }
 }

@@ -56,7 +56,9 @@ impl ProcessGroup {
         match kill_process_group(self.pgid, Signal::KILL) {
             // `ESRCH`: the group is empty.
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-            Err(error) => tracing::error!(%error, group = self.pgid.as_raw_pid(), "cannot kill a script"),
+            Err(error) => {
+                tracing::error!(%error, group = self.pgid.as_raw_pid(), "cannot kill a script")
+            }
         }
     }
 
@@ -84,13 +86,20 @@ impl Script {
     /// The script could not be started.
     pub fn start(file: &Path, request: &ScriptRequest, user: &Account) -> Result<Self, ScriptEnd> {
         let (output, write_end) = io::pipe().map_err(resource_error("a pipe"))?;
-        let output = pipe::Receiver::from_owned_fd(output.into()).map_err(resource_error("a pipe"))?;
+        let output =
+            pipe::Receiver::from_owned_fd(output.into()).map_err(resource_error("a pipe"))?;
         let mut command = Command::new(file);
         let errors = write_end.try_clone().map_err(resource_error("a pipe"))?;
-        command.args(&request.args).stdin(Stdio::null()).stdout(write_end).stderr(errors).current_dir("/");
+        command
+            .args(&request.args)
+            .stdin(Stdio::null())
+            .stdout(write_end)
+            .stderr(errors)
+            .current_dir("/");
         command.env_clear().env("PATH", PATH);
         command.envs(request.subject.variables());
-        let (runner, oom_protected, user_ids) = (rustix::process::getpid(), is_oom_protected(), (user.uid, user.gid));
+        let (runner, oom_protected, user_ids) =
+            (rustix::process::getpid(), is_oom_protected(), (user.uid, user.gid));
         // SAFETY: only system calls run between fork and exec, on values created before the fork.
         unsafe { command.pre_exec(move || become_user(runner, oom_protected, user_ids)) };
         let leader = command.spawn().map_err(|error| cannot_run(file, user, &error))?;
@@ -100,8 +109,12 @@ impl Script {
         let group = ProcessGroup { leader, pgid, reaped: false };
         let ended = pidfd_open(pgid, PidfdFlags::empty()).map_err(io::Error::from);
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
-        match ended.and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?)) {
-            Ok(ended) => Ok(Self { group, pidfd: ended, output: Some(output), line: FirstLine::default() }),
+        match ended
+            .and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?))
+        {
+            Ok(ended) => {
+                Ok(Self { group, pidfd: ended, output: Some(output), line: FirstLine::default() })
+            }
             Err(error) => Err(group.abort(error)),
         }
     }
@@ -165,20 +178,28 @@ impl Script {
     fn reap(&mut self) -> ScriptEnd {
         self.group.reaped = true;
         match self.group.leader.wait() {
-            Ok(status) => status.code().map_or_else(|| ScriptEnd::Killed(status.signal().unwrap_or_default()), ScriptEnd::Exited),
+            Ok(status) => status.code().map_or_else(
+                || ScriptEnd::Killed(status.signal().unwrap_or_default()),
+                ScriptEnd::Exited,
+            ),
             Err(error) => resource_error("the exit status")(error),
         }
     }
 }
 
 /// Runs in the child between fork and exec, so it may only make system calls.
-fn become_user(runner: Pid, oom_protected: bool, (uid, gid): (rustix::process::Uid, rustix::process::Gid)) -> io::Result<()> {
+fn become_user(
+    runner: Pid,
+    oom_protected: bool,
+    (uid, gid): (rustix::process::Uid, rustix::process::Gid),
+) -> io::Result<()> {
     rustix::process::setsid()?;
     // Any PID enables it. It persists across exec.
     rustix::process::set_child_subreaper(Some(runner))?;
     if oom_protected {
         // Reset the OOM score while still root. Best effort.
-        let _ = open(OOM_SCORE, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty()).and_then(|file| rustix::io::write(file, b"0"));
+        let _ = open(OOM_SCORE, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+            .and_then(|file| rustix::io::write(file, b"0"));
     }
     set_thread_groups(&[])?;
     set_thread_res_gid(gid, gid, gid)?;
@@ -220,11 +241,15 @@ fn cannot_run(file: &Path, user: &Account, error: &io::Error) -> ScriptEnd {
     let file = file.display();
     match error.raw_os_error() {
         _ if is_transient(error) => ScriptEnd::NotNow(format!("cannot start {file}: {error}")),
-        Some(libc::ENOENT) => ScriptEnd::Unable(format!("the interpreter in the #! line of {file} does not exist")),
+        Some(libc::ENOENT) => {
+            ScriptEnd::Unable(format!("the interpreter in the #! line of {file} does not exist"))
+        }
         Some(libc::EACCES) => ScriptEnd::Unable(format!(
             "{file} cannot be run by {}: give that user access to it, its interpreter and their directories",
             user.name
         )),
-        Some(_) | None => ScriptEnd::Unable(format!("cannot start {file} as {}: {error}", user.name)),
+        Some(_) | None => {
+            ScriptEnd::Unable(format!("cannot start {file} as {}: {error}", user.name))
+        }
     }
 }

@@ -46,18 +46,30 @@ impl ScriptDirectory {
             folder = self.open_checked(&folder, Path::new(part), &path, FileType::Directory)?.0;
         }
         path.push(script.as_str());
-        let (_, stat) = self.open_checked(&folder, Path::new(script.as_str()), &path, FileType::RegularFile)?;
+        let (_, stat) =
+            self.open_checked(&folder, Path::new(script.as_str()), &path, FileType::RegularFile)?;
         if !may_execute(stat.st_mode, stat.st_gid, user) {
-            return Err(format!("{} may not be executed by {}: chmod a+rx it", path.display(), user.name));
+            return Err(format!(
+                "{} may not be executed by {}: chmod a+rx it",
+                path.display(),
+                user.name
+            ));
         }
         Ok(path)
     }
 
     /// Opens `name` in `folder` without following symlinks, and checks that only the owner can
     /// modify it.
-    fn open_checked(&self, folder: impl AsFd, name: &Path, path: &Path, wanted: FileType) -> Result<(OwnedFd, Stat), String> {
+    fn open_checked(
+        &self,
+        folder: impl AsFd,
+        name: &Path,
+        path: &Path,
+        wanted: FileType,
+    ) -> Result<(OwnedFd, Stat), String> {
         let shown = path.display();
-        let opened = openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+        let opened =
+            openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
         let opened_with_stat = opened.and_then(|fd| fstat(&fd).map(|stat| (fd, stat)));
         let (fd, stat) = opened_with_stat.map_err(|errno| match errno {
             Errno::NOENT => format!("{shown} does not exist on this node: put the script there"),
@@ -65,14 +77,21 @@ impl ScriptDirectory {
         })?;
         match FileType::from_raw_mode(stat.st_mode) {
             is if is == wanted => {}
-            FileType::Symlink => return Err(format!("{shown} is a symbolic link: replace it with its target")),
+            FileType::Symlink => {
+                return Err(format!("{shown} is a symbolic link: replace it with its target"));
+            }
             _ if wanted == FileType::Directory => {
-                return Err(format!("{shown} is not a directory: see [scripts] directory in agent.toml"));
+                return Err(format!(
+                    "{shown} is not a directory: see [scripts] directory in agent.toml"
+                ));
             }
             _ => return Err(format!("{shown} is not a regular file: put the script there")),
         }
         if stat.st_uid != self.owner.as_raw() {
-            return Err(format!("{shown} belongs to user {}, who could change it: chown root it", stat.st_uid));
+            return Err(format!(
+                "{shown} belongs to user {}, who could change it: chown root it",
+                stat.st_uid
+            ));
         }
         if stat.st_mode & 0o022 != 0 {
             return Err(format!("{shown} is writable by users other than root: chmod go-w it"));
@@ -111,7 +130,11 @@ pub(super) mod tests {
     impl Scratch {
         pub(in super::super) fn new() -> Self {
             static NUMBER: AtomicU32 = AtomicU32::new(0);
-            let name = format!("lvs-scripts-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
+            let name = format!(
+                "lvs-scripts-{}-{}",
+                std::process::id(),
+                NUMBER.fetch_add(1, Ordering::Relaxed)
+            );
             let base = std::env::temp_dir().join(name);
             fs::create_dir_all(base.join("etc/checks")).unwrap();
             let scratch = Self { base };
@@ -134,7 +157,11 @@ pub(super) mod tests {
         }
 
         pub(in super::super) fn directory(&self) -> ScriptDirectory {
-            ScriptDirectory { root: self.base.clone(), relative: "etc/checks".into(), owner: geteuid() }
+            ScriptDirectory {
+                root: self.base.clone(),
+                relative: "etc/checks".into(),
+                owner: geteuid(),
+            }
         }
 
         fn find(&self, script: &str) -> Result<PathBuf, String> {
@@ -150,7 +177,11 @@ pub(super) mod tests {
 
     /// An account that need not exist in the user database.
     pub(in super::super) fn checker() -> Account {
-        Account { name: "lvs-check".to_owned(), uid: Uid::from_raw(54_321), gid: Gid::from_raw(54_322) }
+        Account {
+            name: "lvs-check".to_owned(),
+            uid: Uid::from_raw(54_321),
+            gid: Gid::from_raw(54_322),
+        }
     }
 
     #[test]
@@ -194,7 +225,10 @@ pub(super) mod tests {
             for mode in [0o775, 0o757, 0o1777] {
                 scratch.mode(folder, mode);
                 let why = scratch.find("up").unwrap_err();
-                assert!(why.contains("is writable by users other than root: chmod go-w"), "{folder} {mode:o}: {why}");
+                assert!(
+                    why.contains("is writable by users other than root: chmod go-w"),
+                    "{folder} {mode:o}: {why}"
+                );
             }
             scratch.mode(folder, 0o755);
         }
@@ -202,7 +236,10 @@ pub(super) mod tests {
         symlink("etc2", scratch.path("etc")).unwrap();
         assert!(scratch.find("up").unwrap_err().contains("etc is a symbolic link"));
         // The temporary directory is world-writable.
-        let all = ScriptDirectory { owner: geteuid(), ..ScriptDirectory::new(&scratch.path("etc2/checks")) };
+        let all = ScriptDirectory {
+            owner: geteuid(),
+            ..ScriptDirectory::new(&scratch.path("etc2/checks"))
+        };
         assert!(all.find(&"up".parse().unwrap(), &checker()).is_err());
     }
 
@@ -210,8 +247,14 @@ pub(super) mod tests {
     fn foreign_owner_is_refused() {
         let scratch = Scratch::new();
         scratch.write("up", "");
-        let directory = ScriptDirectory { owner: Uid::from_raw(geteuid().as_raw() + 1), ..scratch.directory() };
-        assert!(directory.find(&"up".parse().unwrap(), &checker()).unwrap_err().contains("who could change it: chown root"));
+        let directory =
+            ScriptDirectory { owner: Uid::from_raw(geteuid().as_raw() + 1), ..scratch.directory() };
+        assert!(
+            directory
+                .find(&"up".parse().unwrap(), &checker())
+                .unwrap_err()
+                .contains("who could change it: chown root")
+        );
     }
 
     #[test]

@@ -12,13 +12,23 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use lvs_base::{errors::with_sources, io::{memory, privilege::{PrivilegeError, SCRIPT_RUNNER, drop_privileges, missing, lower_limits}, runner_channel::{is_packet_socket, MAX_REPORT_BYTES, RunnerReady}}};
-use lvs_model::config::ScriptsConfig;
-use crate::{io::packets::{PacketError, PacketSocket}, script::{MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject}};
+use crate::{
+    io::packets::{PacketError, PacketSocket},
+    script::{MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject},
+};
 use account::{Account, AccountError};
 use child::Script;
 use directory::ScriptDirectory;
 use futures_util::FutureExt;
+use lvs_base::{
+    errors::with_sources,
+    io::{
+        memory,
+        privilege::{PrivilegeError, SCRIPT_RUNNER, drop_privileges, lower_limits, missing},
+        runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
+    },
+};
+use lvs_model::config::ScriptsConfig;
 use slots::{Owner, Slots};
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 use tokio::{
@@ -34,7 +44,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerError {
     /// The process was not started by a guard.
-    #[error("standard input is not a socket: the script runner is started by `lvs-agent run`, not by hand")]
+    #[error(
+        "standard input is not a socket: the script runner is started by `lvs-agent run`, not by hand"
+    )]
     NoGuard,
     #[error("agent.toml has no [scripts] section")]
     NotConfigured,
@@ -61,19 +73,27 @@ pub enum RunnerError {
 /// # Errors
 /// Setup failed. The error has also been sent to the guard.
 pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
-    let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3).map_err(|errno| RunnerError::Runtime(errno.into()))?;
+    let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)
+        .map_err(|errno| RunnerError::Runtime(errno.into()))?;
     if !is_packet_socket(&socket) {
         return Err(RunnerError::NoGuard);
     }
     memory::drop_program_pages();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RunnerError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(RunnerError::Runtime)?;
     let prepared = prepare(config);
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
         let packets = PacketSocket::new(socket).map_err(RunnerError::Runtime)?;
-        let greeting: RunnerReady = prepared.as_ref().map(drop).map_err(|error| with_sources(error));
+        let greeting: RunnerReady =
+            prepared.as_ref().map(drop).map_err(|error| with_sources(error));
         // The first packet never blocks.
-        packets.send(&greeting, MAX_REPORT_BYTES).await.map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
+        packets
+            .send(&greeting, MAX_REPORT_BYTES)
+            .await
+            .map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
         let (user, directory) = prepared?;
         tracing::info!(user = user.name, directory = %directory, "script runner started");
         let runner = Runner::new(packets, user, directory);
@@ -158,12 +178,17 @@ impl Runner {
                     "too many scripts running, skipping further ones: they hang or their interval is too short"
                 );
             }
-            let ended = ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned());
+            let ended = ScriptEnd::NotNow(
+                "too many scripts of this service are running on this node".to_owned(),
+            );
             // Never block here on a worker that floods requests without reading reports.
-            let _ = packets.send(&ScriptReport { id, ended, line: String::new() }, MAX_REPORT_BYTES).now_or_never();
+            let _ = packets
+                .send(&ScriptReport { id, ended, line: String::new() }, MAX_REPORT_BYTES)
+                .now_or_never();
             return;
         }
-        let (user, directory, replaced) = (self.user.clone(), self.directory.clone(), self.worker.1.clone());
+        let (user, directory, replaced) =
+            (self.user.clone(), self.directory.clone(), self.worker.1.clone());
         self.running.spawn(async move {
             run_one(&packets, &user, &directory, request, &replaced).await;
             owner
@@ -181,7 +206,13 @@ impl Runner {
 }
 
 /// Runs one script. `replaced` is cancelled when a new worker sends its first request.
-async fn run_one(packets: &PacketSocket, user: &Account, directory: &ScriptDirectory, request: ScriptRequest, replaced: &CancellationToken) {
+async fn run_one(
+    packets: &PacketSocket,
+    user: &Account,
+    directory: &ScriptDirectory,
+    request: ScriptRequest,
+    replaced: &CancellationToken,
+) {
     let id = request.id;
     // A dead worker's VIP notify script must not finish after its successor's, since the last one
     // to run wins.
@@ -201,7 +232,11 @@ async fn run_one(packets: &PacketSocket, user: &Account, directory: &ScriptDirec
     }
 }
 
-fn start(user: &Account, directory: &ScriptDirectory, request: &ScriptRequest) -> Result<Script, ScriptEnd> {
+fn start(
+    user: &Account,
+    directory: &ScriptDirectory,
+    request: &ScriptRequest,
+) -> Result<Script, ScriptEnd> {
     if !request.is_valid() {
         return Err(ScriptEnd::Unable("invalid script request".to_owned()));
     }

@@ -78,7 +78,10 @@ mod tests {
         let mut slots = Slots::default();
         let mut fill = |owner: &Owner| (0..1000).filter(|_| slots.try_acquire(owner)).count();
         let taken: Vec<usize> = (0..300).map(|number| fill(&service(number))).collect();
-        assert_eq!((&taken[..5], taken[200], taken.iter().sum()), (&[64, 64, 64, 64, 8][..], 8, MAX_SERVICE_SCRIPTS));
+        assert_eq!(
+            (&taken[..5], taken[200], taken.iter().sum()),
+            (&[64, 64, 64, 64, 8][..], 8, MAX_SERVICE_SCRIPTS)
+        );
         assert_eq!(fill(&Owner::Moves), MAX_PER_OWNER);
         (0..MAX_PER_OWNER).for_each(|_| slots.release(&Owner::Moves));
         slots.release(&service(4));

@@ -1,12 +1,12 @@
 //! Runs real scripts as an unprivileged user. Switching users needs root, so these tests print a
 //! notice and skip otherwise.
 
-use lvs_base::io::runner_channel;
 use super::{
     directory::tests::{Scratch, checker},
     *,
 };
 use crate::script::RunId;
+use lvs_base::io::runner_channel;
 use lvs_model::{GroupMove, MoveState, MoveSubject};
 use std::{collections::BTreeMap, fs, path::Path};
 use tokio::{
@@ -32,7 +32,13 @@ fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
     scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
     let (worker, runner) = runner_channel::pair().unwrap();
     let runner = tokio::spawn(serve(runner, checker(), scratch.directory()));
-    Some(Harness { scratch, worker: PacketSocket::new(worker).unwrap(), runner, worker_id: 1, requests: 0 })
+    Some(Harness {
+        scratch,
+        worker: PacketSocket::new(worker).unwrap(),
+        runner,
+        worker_id: 1,
+        requests: 0,
+    })
 }
 
 impl Harness {
@@ -45,7 +51,13 @@ impl Harness {
         self.request_for(subject, script, args, timeout).await
     }
 
-    async fn request_for(&mut self, subject: ScriptSubject, script: &str, args: &[&str], timeout: Duration) -> RunId {
+    async fn request_for(
+        &mut self,
+        subject: ScriptSubject,
+        script: &str,
+        args: &[&str],
+        timeout: Duration,
+    ) -> RunId {
         self.requests += 1;
         let id = RunId { life: self.worker_id, number: self.requests };
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
@@ -63,7 +75,12 @@ impl Harness {
         self.run_for(script, args, Duration::from_secs(20)).await
     }
 
-    async fn run_for(&mut self, script: &str, args: &[&str], timeout: Duration) -> (ScriptEnd, String) {
+    async fn run_for(
+        &mut self,
+        script: &str,
+        args: &[&str],
+        timeout: Duration,
+    ) -> (ScriptEnd, String) {
         let id = self.request(script, args, timeout).await;
         let report = self.report().await;
         assert_eq!(report.id, id);
@@ -103,7 +120,10 @@ async fn exit_code_and_first_line_are_reported() {
         return;
     };
     assert_eq!(harness.run("good", &[]).await, (ScriptEnd::Exited(0), "fine".to_owned()));
-    assert_eq!(harness.run("bad", &["a b"]).await, (ScriptEnd::Exited(3), "no a b here".to_owned()));
+    assert_eq!(
+        harness.run("bad", &["a b"]).await,
+        (ScriptEnd::Exited(3), "no a b here".to_owned())
+    );
     assert_eq!(harness.run("killed", &[]).await.0, ScriptEnd::Killed(11));
 }
 
@@ -123,7 +143,8 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
     let folder = harness.output_dir();
     assert_eq!(harness.run("look", &[&folder]).await, (ScriptEnd::Exited(0), String::new()));
     let said = fs::read_to_string(Path::new(&folder).join("said")).unwrap();
-    let environment: BTreeMap<&str, &str> = said.lines().filter_map(|line| line.split_once('=')).collect();
+    let environment: BTreeMap<&str, &str> =
+        said.lines().filter_map(|line| line.split_once('=')).collect();
     for (name, value) in [
         ("LVS_ADDRESS", "10.0.0.21"),
         ("LVS_PORT", "3306"),
@@ -135,7 +156,8 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
         assert_eq!(environment.get(name), Some(&value), "{said}");
     }
     // Only the variables that a shell sets itself.
-    let ours = ["LVS_ADDRESS", "LVS_PORT", "LVS_SERVICE", "LVS_SERVER", "PATH", "groups", "session"];
+    let ours =
+        ["LVS_ADDRESS", "LVS_PORT", "LVS_SERVICE", "LVS_SERVER", "PATH", "groups", "session"];
     let others: Vec<_> = environment.keys().filter(|name| !ours.contains(name)).collect();
     assert!(others.iter().all(|name| ["PWD", "OLDPWD", "SHLVL", "_"].contains(name)), "{others:?}");
     for line in [
@@ -154,9 +176,10 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
 
 #[tokio::test]
 async fn hung_script_is_killed_with_its_children() {
-    let Some(mut harness) =
-        harness(&[("hang", "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000")])
-    else {
+    let Some(mut harness) = harness(&[(
+        "hang",
+        "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000",
+    )]) else {
         return;
     };
     let folder = harness.output_dir();
@@ -181,11 +204,17 @@ async fn leftover_children_are_killed_without_delay() {
 
 #[tokio::test]
 async fn excess_output_is_discarded() {
-    let Some(mut harness) = harness(&[("much", "echo first; head -c 5000000 /dev/zero; exit 1"), ("endless", "exec yes")]) else {
+    let Some(mut harness) = harness(&[
+        ("much", "echo first; head -c 5000000 /dev/zero; exit 1"),
+        ("endless", "exec yes"),
+    ]) else {
         return;
     };
     assert_eq!(harness.run("much", &[]).await, (ScriptEnd::Exited(1), "first".to_owned()));
-    assert_eq!(harness.run_for("endless", &[], Duration::from_millis(300)).await, (ScriptEnd::TimedOut, "y".to_owned()));
+    assert_eq!(
+        harness.run_for("endless", &[], Duration::from_millis(300)).await,
+        (ScriptEnd::TimedOut, "y".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -198,7 +227,9 @@ async fn unrunnable_script_reports_why() {
         ("interpreter", &["a\nb"], "invalid script request"),
     ] {
         match harness.run(script, args).await {
-            (ScriptEnd::Unable(why), line) => assert!(why.contains(said) && line.is_empty(), "{why}"),
+            (ScriptEnd::Unable(why), line) => {
+                assert!(why.contains(said) && line.is_empty(), "{why}")
+            }
             other => panic!("{script}: {other:?}"),
         }
     }
@@ -207,31 +238,57 @@ async fn unrunnable_script_reports_why() {
 #[tokio::test]
 async fn timeout_kills_daemons_and_other_groups() {
     let stay = "sh -c 'echo $$ >$0/$$; exec sleep 1000' $1";
-    let Some(mut harness) = harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))]) else {
+    let Some(mut harness) =
+        harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))])
+    else {
         return;
     };
     let folder = harness.output_dir();
-    assert_eq!(harness.run_for("escape", &[&folder], Duration::from_secs(3)).await.0, ScriptEnd::TimedOut);
-    let pids: Vec<String> =
-        fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    assert_eq!(
+        harness.run_for("escape", &[&folder], Duration::from_secs(3)).await.0,
+        ScriptEnd::TimedOut
+    );
+    let pids: Vec<String> = fs::read_dir(&folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
     assert_eq!(pids.len(), 3);
     wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
 #[tokio::test]
 async fn slots_are_limited_and_scripts_die_with_the_runner() {
-    let Some(mut harness) = harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")]) else { return };
+    let Some(mut harness) =
+        harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")])
+    else {
+        return;
+    };
     let folder = harness.output_dir();
     for _ in 0..slots::MAX_PER_OWNER {
         harness.request("wait", &[&folder], Duration::from_secs(600)).await;
     }
-    let pids =
-        || fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect::<Vec<_>>();
+    let pids = || {
+        fs::read_dir(&folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect::<Vec<_>>()
+    };
     wait_until("all scripts to start", || pids().len() == slots::MAX_PER_OWNER).await;
     let (ended, _) = harness.run("good", &[]).await;
-    assert_eq!(ended, ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned()));
-    let (address, service, server) = ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
-    harness.request_for(ScriptSubject::Server { address, service, server }, "good", &[], Duration::from_secs(20)).await;
+    assert_eq!(
+        ended,
+        ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned())
+    );
+    let (address, service, server) =
+        ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
+    harness
+        .request_for(
+            ScriptSubject::Server { address, service, server },
+            "good",
+            &[],
+            Duration::from_secs(20),
+        )
+        .await;
     assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
     let pids = pids();
     assert!(pids.iter().all(|pid| is_alive(pid)));
@@ -241,13 +298,25 @@ async fn slots_are_limited_and_scripts_die_with_the_runner() {
 
 #[tokio::test]
 async fn new_worker_kills_old_vip_notify_scripts() {
-    let Some(mut harness) = harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")]) else { return };
+    let Some(mut harness) =
+        harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")])
+    else {
+        return;
+    };
     let (folder, long) = (harness.output_dir(), Duration::from_secs(600));
     let (subject, state) = (MoveSubject::Vip("web".parse().unwrap()), MoveState::Master);
-    let subject = ScriptSubject::Move(GroupMove { subject, state, priority: 100, epoch: Some(5), since_unix_ms: 1, rivals: 0 });
+    let subject = ScriptSubject::Move(GroupMove {
+        subject,
+        state,
+        priority: 100,
+        epoch: Some(5),
+        since_unix_ms: 1,
+        rivals: 0,
+    });
     let notify_id = harness.request_for(subject, "wait", &[&folder, "move"], long).await;
     harness.request("wait", &[&folder, "check"], long).await;
-    let is_running = |who: &str| is_alive(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
+    let is_running =
+        |who: &str| is_alive(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
     wait_until("both scripts to start", || is_running("move") && is_running("check")).await;
     harness.request("good", &[], long).await;
     assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0));
@@ -255,7 +324,10 @@ async fn new_worker_kills_old_vip_notify_scripts() {
     harness.worker_id = 2;
     harness.request("good", &[], long).await;
     let reports = [harness.report().await, harness.report().await];
-    assert!(reports.iter().any(|report| report.id == notify_id && report.ended == ScriptEnd::TimedOut), "{reports:?}");
+    assert!(
+        reports.iter().any(|report| report.id == notify_id && report.ended == ScriptEnd::TimedOut),
+        "{reports:?}"
+    );
     wait_until("the process to exit", || !is_running("move")).await;
     assert!(is_running("check"));
 }

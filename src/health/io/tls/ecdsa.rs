@@ -9,7 +9,10 @@ use ring::digest::{self, SHA256, SHA384, SHA512};
 use rustls::{
     Error, NamedGroup, PeerMisbehaved, SignatureAlgorithm, SignatureScheme,
     crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup},
-    pki_types::{AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, alg_id},
+    pki_types::{
+        AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
+        alg_id,
+    },
     sign::{Signer, SigningKey},
 };
 use zeroize::Zeroizing;
@@ -39,11 +42,17 @@ enum Curve {
 pub(super) struct Ecdsa(Curve, &'static digest::Algorithm, AlgorithmIdentifier);
 
 impl SignatureVerificationAlgorithm for Ecdsa {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         macro_rules! verify {
             ($curve:ident, $hash:expr) => {
-                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)
-                    .and_then(|key| key.verify_prehash($hash, &$curve::ecdsa::Signature::from_der(signature)?))
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
+                    key.verify_prehash($hash, &$curve::ecdsa::Signature::from_der(signature)?)
+                })
             };
         }
         let hash = digest::digest(self.1, message);
@@ -114,7 +123,10 @@ impl P521Key {
     /// Returns `None` for any other kind of key.
     pub(super) fn read(key: &PrivateKeyDer<'_>) -> Option<Self> {
         let der = key.secret_der();
-        SecretKey::from_pkcs8_der(der).ok().or_else(|| SecretKey::from_sec1_der(der).ok()).map(|key| Self(key.into()))
+        SecretKey::from_pkcs8_der(der)
+            .ok()
+            .or_else(|| SecretKey::from_sec1_der(der).ok())
+            .map(|key| Self(key.into()))
     }
 }
 
@@ -130,7 +142,8 @@ impl SigningKey for P521Key {
 
 impl Signer for P521Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let signature: p521::ecdsa::Signature = self.0.try_sign(message).map_err(|error| Error::General(error.to_string()))?;
+        let signature: p521::ecdsa::Signature =
+            self.0.try_sign(message).map_err(|error| Error::General(error.to_string()))?;
         Ok(signature.to_der().as_bytes().to_vec())
     }
 

@@ -1,9 +1,22 @@
 //! End-to-end HTTPS probes against servers with a private CA.
 
-use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed, Unable}, io::probe::tests::run_probe};
-use lvs_model::{CheckKind, check::{http::{HttpCheck, HttpRequest}, steps::{StepsCheck, Transport}, tls::{ClientCertificate, TlsCheck}}};
+use crate::{
+    hysteresis::ProbeOutcome::{self, Failed, Passed, Unable},
+    io::probe::tests::run_probe,
+};
+use lvs_model::{
+    CheckKind,
+    check::{
+        http::{HttpCheck, HttpRequest},
+        steps::{StepsCheck, Transport},
+        tls::{ClientCertificate, TlsCheck},
+    },
+};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
-use rustls::{RootCertStore, ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer, server::WebPkiClientVerifier};
+use rustls::{
+    RootCertStore, ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer,
+    server::WebPkiClientVerifier,
+};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use time::OffsetDateTime;
 use tokio::{
@@ -47,7 +60,8 @@ impl Pki {
 
     /// Issues a certificate that expires in `hours`.
     fn signed(&self, hours: i64) -> (Certificate, KeyPair) {
-        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new([NAME.to_owned()]).unwrap());
+        let (key, mut params) =
+            (KeyPair::generate().unwrap(), CertificateParams::new([NAME.to_owned()]).unwrap());
         params.not_after = OffsetDateTime::now_utc() + time::Duration::hours(hours);
         (params.signed_by(&key, &self.issuer).unwrap(), key)
     }
@@ -55,18 +69,25 @@ impl Pki {
     /// Issues a client certificate.
     fn client(&self) -> ClientCertificate {
         let (certificate, key) = self.signed(1);
-        ClientCertificate { certificate: self.write("client", &certificate.pem()), key: self.write("key", &key.serialize_pem()) }
+        ClientCertificate {
+            certificate: self.write("client", &certificate.pem()),
+            key: self.write("key", &key.serialize_pem()),
+        }
     }
 
     /// Serves one request with a certificate that expires in `hours`, optionally requiring a client
     /// certificate from this CA.
     async fn serve(&self, hours: i64, wants_certificates: bool) -> SocketAddr {
         let provider = Arc::new(ring::default_provider());
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().unwrap();
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .unwrap();
         let builder = if wants_certificates {
             let mut roots = RootCertStore::empty();
             roots.add(self.certificate.der().clone()).unwrap();
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                .build()
+                .unwrap();
             builder.with_client_cert_verifier(verifier)
         } else {
             builder.with_no_client_auth()
@@ -110,7 +131,11 @@ async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (ProbeOu
 #[tokio::test]
 async fn certificate_must_be_trusted_and_current() {
     let (ours, theirs) = (Pki::new(), Pki::new());
-    let of = |pki: &Pki| TlsCheck { server_name: Some(NAME.to_owned()), ca: Some(pki.path("ca")), ..TlsCheck::default() };
+    let of = |pki: &Pki| TlsCheck {
+        server_name: Some(NAME.to_owned()),
+        ca: Some(pki.path("ca")),
+        ..TlsCheck::default()
+    };
     for (hours, tls, expected) in [
         (1000, of(&ours), (Passed, "200")),
         (1000, of(&theirs), (Failed, "TLS: invalid peer certificate: UnknownIssuer")),
@@ -131,7 +156,10 @@ async fn expiring_certificate_warns_but_passes() {
         (300, 24, "200"),
         (-1, 24, "200; certificate has expired or is not valid yet"),
     ] {
-        let tls = TlsCheck { expiry: Some(Duration::from_secs(expiry_hours * 3600)), ..TlsCheck::default() };
+        let tls = TlsCheck {
+            expiry: Some(Duration::from_secs(expiry_hours * 3600)),
+            ..TlsCheck::default()
+        };
         let address = pki.serve(hours, false).await;
         assert_eq!(result(address, tls, 10_000).await, (Passed, expected.to_owned()));
     }
@@ -141,11 +169,16 @@ async fn expiring_certificate_warns_but_passes() {
 async fn client_certificate_is_sent_on_request() {
     let (ours, theirs) = (Pki::new(), Pki::new());
     let broken = ClientCertificate { key: ours.write("broken", "no key\n"), ..ours.client() };
-    for (client, expected) in
-        [(Some(ours.client()), Passed), (None, Failed), (Some(theirs.client()), Failed), (Some(broken), Unable)]
-    {
+    for (client, expected) in [
+        (Some(ours.client()), Passed),
+        (None, Failed),
+        (Some(theirs.client()), Failed),
+        (Some(broken), Unable),
+    ] {
         let address = ours.serve(1000, true).await;
-        let (outcome, what) = result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }, 10_000).await;
+        let (outcome, what) =
+            result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }, 10_000)
+                .await;
         assert_eq!(outcome, expected, "{client:?}: {what}");
     }
 }
@@ -155,7 +188,8 @@ async fn tcp_check_detects_rejection_after_handshake() {
     let pki = Pki::new();
     for (client, expected) in [(Some(pki.client()), Passed), (None, Failed)] {
         let tls = Some(TlsCheck { client, ..TlsCheck::default() });
-        let kind = CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls, steps: Vec::new() });
+        let kind =
+            CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls, steps: Vec::new() });
         assert_eq!(run_probe(pki.serve(1000, true).await, kind, 10_000).await.outcome, expected);
     }
 }
@@ -163,7 +197,12 @@ async fn tcp_check_detects_rejection_after_handshake() {
 #[tokio::test]
 async fn non_tls_fails_and_silence_times_out() {
     for (response, keep_open, timeout_ms, expected) in [
-        ("220 mail.example.org\r\n", true, 10_000, "TLS: received corrupt message of type InvalidContentType"),
+        (
+            "220 mail.example.org\r\n",
+            true,
+            10_000,
+            "TLS: received corrupt message of type InvalidContentType",
+        ),
         ("", false, 10_000, "TLS: tls handshake eof"),
         ("", true, 200, "timeout after 200 ms in TLS handshake"),
     ] {
@@ -176,6 +215,9 @@ async fn non_tls_fails_and_silence_times_out() {
             let _ = stream.write_all(response.as_bytes()).await;
             while keep_open && stream.read(&mut [0; 4096]).await.is_ok_and(|count| count > 0) {}
         });
-        assert_eq!(result(address, TlsCheck::default(), timeout_ms).await, (Failed, expected.to_owned()));
+        assert_eq!(
+            result(address, TlsCheck::default(), timeout_ms).await,
+            (Failed, expected.to_owned())
+        );
     }
 }

@@ -8,7 +8,10 @@ use rustls::{
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key},
-    pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime},
+    pki_types::{
+        CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
+        UnixTime,
+    },
     server::ParsedCertificate,
 };
 use std::sync::LazyLock;
@@ -18,9 +21,12 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 /// Those of ring, then those of [`ecdsa`].
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let ring = ring::default_provider().signature_verification_algorithms;
-    let added = || ecdsa::ALGORITHMS.iter().map(|(scheme, algorithm)| (*scheme, algorithm as Algorithm));
-    let all: Vec<Algorithm> = ring.all.iter().copied().chain(added().map(|(_, algorithm)| algorithm)).collect();
-    let schemes = ring.mapping.iter().copied().chain([(SignatureScheme::ECDSA_NISTP521_SHA512, &[][..])]);
+    let added =
+        || ecdsa::ALGORITHMS.iter().map(|(scheme, algorithm)| (*scheme, algorithm as Algorithm));
+    let all: Vec<Algorithm> =
+        ring.all.iter().copied().chain(added().map(|(_, algorithm)| algorithm)).collect();
+    let schemes =
+        ring.mapping.iter().copied().chain([(SignatureScheme::ECDSA_NISTP521_SHA512, &[][..])]);
     let mapping = schemes.map(|(scheme, known)| {
         let more = added().filter(|(of, _)| *of == scheme).map(|(_, algorithm)| algorithm);
         (scheme, &*known.iter().copied().chain(more).collect::<Vec<_>>().leak())
@@ -47,24 +53,43 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    pub(super) fn new(known: Vec<CertificateDer<'static>>, names: Vec<ServerName<'static>>) -> Result<Self, Error> {
+    pub(super) fn new(
+        known: Vec<CertificateDer<'static>>,
+        names: Vec<ServerName<'static>>,
+    ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         known.iter().try_for_each(|ca| roots.add(ca.clone()))?;
         Ok(Self { known, roots, names })
     }
 
-    fn verify(&self, der: &CertificateDer<'_>, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
+    fn verify(
+        &self,
+        der: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
         let certificate = legacy::parse(der)?;
         let is_pinned = self.known.contains(der);
         if is_pinned {
             legacy::verify_dates(&certificate, now)?;
         } else if legacy::is_legacy(&certificate) {
-            legacy::verify_chain(&certificate, chain, &self.known, now, |key, message, signature| {
-                verify_by_any(ALGORITHMS.all, key, message, signature)
-            })?;
+            legacy::verify_chain(
+                &certificate,
+                chain,
+                &self.known,
+                now,
+                |key, message, signature| verify_by_any(ALGORITHMS.all, key, message, signature),
+            )?;
         } else {
             let parsed = ParsedCertificate::try_from(der)?;
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, ALGORITHMS.all).map_err(without_time)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.roots,
+                chain,
+                now,
+                ALGORITHMS.all,
+            )
+            .map_err(without_time)?;
         }
         let has_name = |name: &ServerName<'_>| match legacy::has_alternative_names(&certificate) {
             true => verify_server_name(&ParsedCertificate::try_from(der)?, name),
@@ -84,7 +109,10 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.0.iter().try_for_each(|trust| trust.verify(certificate, chain, now)).map(|()| ServerCertVerified::assertion())
+        self.0
+            .iter()
+            .try_for_each(|trust| trust.verify(certificate, chain, now))
+            .map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -94,9 +122,17 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         if self.0.is_some() {
-            let algorithms =
-                ALGORITHMS.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme).map_or(&[][..], |found| found.1);
-            if !verify_by_any(algorithms, legacy::parse(certificate)?.public_key().raw, message, signed.signature()) {
+            let algorithms = ALGORITHMS
+                .mapping
+                .iter()
+                .find(|(scheme, _)| *scheme == signed.scheme)
+                .map_or(&[][..], |found| found.1);
+            if !verify_by_any(
+                algorithms,
+                legacy::parse(certificate)?.public_key().raw,
+                message,
+                signed.signature(),
+            ) {
                 return Err(CertificateError::BadSignature.into());
             }
         }
@@ -117,7 +153,10 @@ impl ServerCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let unverifiable = UNVERIFIABLE_SCHEMES.into_iter().filter(|_| self.0.is_none()).map(SignatureScheme::from);
+        let unverifiable = UNVERIFIABLE_SCHEMES
+            .into_iter()
+            .filter(|_| self.0.is_none())
+            .map(SignatureScheme::from);
         ALGORITHMS.supported_schemes().into_iter().chain(unverifiable).collect()
     }
 }
@@ -126,15 +165,23 @@ impl ServerCertVerifier for Verifier {
 fn verify_by_any(algorithms: &[Algorithm], key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     let key = SubjectPublicKeyInfoDer::from(key);
     let key = webpki::RawPublicKeyEntity::try_from(&key);
-    key.is_ok_and(|key| algorithms.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok()))
+    key.is_ok_and(|key| {
+        algorithms
+            .iter()
+            .any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
+    })
 }
 
 /// Drops the current time from an error: a reason that differs from probe to probe would be gossiped
 /// each time.
 fn without_time(error: Error) -> Error {
     match error {
-        Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => CertificateError::Expired.into(),
-        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => CertificateError::NotValidYet.into(),
+        Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
+            CertificateError::Expired.into()
+        }
+        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => {
+            CertificateError::NotValidYet.into()
+        }
         other => other,
     }
 }

@@ -1,6 +1,6 @@
 //! A packet socket that receives the replies to path probes on all interfaces.
 
-use crate::path_probe::packets::{SOURCE_PORT, Reply, reply};
+use crate::path_probe::packets::{Reply, SOURCE_PORT, reply};
 use lvs_dataplane::kernel::io::{PacketSocket, link_address};
 use socket2::{SockFilter, Socket};
 use std::{
@@ -51,7 +51,9 @@ impl ReplySocket {
 
     /// Reads one frame without blocking. Returns `None` if there is none or it is not a reply.
     pub fn try_receive(&self) -> io::Result<Option<Reply>> {
-        self.read().or_else(|error| if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) })
+        self.read().or_else(|error| {
+            if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) }
+        })
     }
 
     fn read(&self) -> io::Result<Option<Reply>> {
@@ -106,7 +108,13 @@ fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int is a few bytes");
     // SAFETY: the pointer refers to an int that outlives the call, and `length` is its size.
     let done = unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, IGNORE_OUTGOING, std::ptr::from_ref(&on).cast(), length)
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_PACKET,
+            IGNORE_OUTGOING,
+            std::ptr::from_ref(&on).cast(),
+            length,
+        )
     };
     if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
@@ -115,8 +123,8 @@ fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::path_probe::packets::frame;
-    use lvs_model::Mac;
     use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep};
+    use lvs_model::Mac;
     use socket2::{Domain, Type};
 
     /// A filter sees a datagram on a Unix socket just as it sees a frame.
@@ -144,7 +152,11 @@ mod tests {
             let (mut of_v4, mut of_v6) = (Vec::new(), Vec::new());
             v4().icmpv4_echo_reply(port, 0).write(&mut of_v4, &[0; 4]).unwrap();
             v6().icmpv6_echo_reply(port, 0).write(&mut of_v6, &[0; 4]).unwrap();
-            assert_eq!([passes(&of_v4), passes(&of_v6)], [expected; 2], "echo with identifier {port}");
+            assert_eq!(
+                [passes(&of_v4), passes(&of_v6)],
+                [expected; 2],
+                "echo with identifier {port}"
+            );
         }
         let mut request = Vec::new();
         v4().icmpv4_echo_request(SOURCE_PORT, 0).write(&mut request, &[0; 4]).unwrap();

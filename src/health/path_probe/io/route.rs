@@ -17,7 +17,8 @@ const IPV6_IN_IP: i32 = 41;
 const GRE: i32 = 47;
 /// Benchmarking addresses (RFC 2544, RFC 5180) that no network uses, so replies to them take the
 /// default route.
-const REMOTE_SOURCE: (Ipv4Addr, Ipv6Addr) = (Ipv4Addr::new(198, 18, 0, 1), Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1));
+const REMOTE_SOURCE: (Ipv4Addr, Ipv6Addr) =
+    (Ipv4Addr::new(198, 18, 0, 1), Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1));
 
 /// One probe packet and how to send it.
 #[derive(Debug)]
@@ -73,17 +74,27 @@ impl LocalLinks {
     /// Returns true if the server is on a directly attached Ethernet network.
     pub fn is_on_ethernet(&mut self, server: IpAddr) -> bool {
         let via = address_towards(&self.addresses, server);
-        via.is_some_and(|via| interface(&mut self.interfaces, &via.interface).is_ok_and(|interface| interface.mac.is_some()))
+        via.is_some_and(|via| {
+            interface(&mut self.interfaces, &via.interface)
+                .is_ok_and(|interface| interface.mac.is_some())
+        })
     }
 }
 
-fn interface(known: &mut BTreeMap<String, LocalInterface>, name: &str) -> io::Result<LocalInterface> {
+fn interface(
+    known: &mut BTreeMap<String, LocalInterface>,
+    name: &str,
+) -> io::Result<LocalInterface> {
     if let Some(interface) = known.get(name) {
         return Ok(*interface);
     }
     let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}"));
     let is_ethernet = read("type")?.trim() == "1";
-    let mac = if is_ethernet { Some(read("address")?.trim().parse().map_err(io::Error::other)?) } else { None };
+    let mac = if is_ethernet {
+        Some(read("address")?.trim().parse().map_err(io::Error::other)?)
+    } else {
+        None
+    };
     let mtu = read("mtu")?.trim().parse().map_err(io::Error::other)?;
     Ok(*known.entry(name.to_owned()).or_insert(LocalInterface { mac, mtu }))
 }
@@ -96,13 +107,24 @@ pub fn address_towards(own: &[InstalledAddress], other: IpAddr) -> Option<&Insta
 /// The source address for probes of `vip`: the local address on the network of `near`, or else any
 /// of the VIP's family. With NAT it is an unused remote address, since a reply to a local one would
 /// not test the return path.
-pub fn source(own: &[InstalledAddress], forward: ForwardMethod, near: IpAddr, vip: IpAddr) -> Option<IpAddr> {
+pub fn source(
+    own: &[InstalledAddress],
+    forward: ForwardMethod,
+    near: IpAddr,
+    vip: IpAddr,
+) -> Option<IpAddr> {
     if forward == ForwardMethod::Nat {
         return Some(if vip.is_ipv4() { REMOTE_SOURCE.0.into() } else { REMOTE_SOURCE.1.into() });
     }
-    let is_link_local = |address| matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
-    let is_usable = |own: &&InstalledAddress| own.address.is_ipv4() == vip.is_ipv4() && !is_link_local(own.address);
-    address_towards(own, near).filter(is_usable).or_else(|| own.iter().find(is_usable)).map(|own| own.address)
+    let is_link_local =
+        |address| matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
+    let is_usable = |own: &&InstalledAddress| {
+        own.address.is_ipv4() == vip.is_ipv4() && !is_link_local(own.address)
+    };
+    address_towards(own, near)
+        .filter(is_usable)
+        .or_else(|| own.iter().find(is_usable))
+        .map(|own| own.address)
 }
 
 impl ProbeRoute {
@@ -117,14 +139,22 @@ impl ProbeRoute {
         let LocalLinks { addresses: own, interfaces } = own;
         let delivery = match forward {
             ForwardMethod::Tun(tunnel) => {
-                let name = address_towards(own, server).or_else(|| own.first()).map_or("lo", |own| &own.interface);
+                let name = address_towards(own, server)
+                    .or_else(|| own.first())
+                    .map_or("lo", |own| &own.interface);
                 let heads = if server.is_ipv4() { 20 } else { 40 } + tunnel_header_bytes(tunnel);
-                Delivery::Tunnel { server, tunnel, max_bytes: interface(interfaces, name)?.mtu.saturating_sub(heads) }
+                Delivery::Tunnel {
+                    server,
+                    tunnel,
+                    max_bytes: interface(interfaces, name)?.mtu.saturating_sub(heads),
+                }
             }
             ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => {
                 let via = address_towards(own, server).ok_or(RouteError::NoNeighbour)?;
                 let from = interface(interfaces, &via.interface)?.mac;
-                let from = from.ok_or_else(|| io::Error::other(format!("{} has no Ethernet address", via.interface)))?;
+                let from = from.ok_or_else(|| {
+                    io::Error::other(format!("{} has no Ethernet address", via.interface))
+                })?;
                 Delivery::Frame { index: via.index, from, to: mac.ok_or(RouteError::NoNeighbour)? }
             }
         };
@@ -160,7 +190,11 @@ impl ProbeRoute {
     /// Resets the connection that the probe opened, since the kernel may not see the reply and do
     /// so. A server that misses the reset times out by itself.
     pub fn reset(&self, socket: &ReplySocket) {
-        let end = Segment { sequence: self.segment.sequence.wrapping_add(1), is_reset: true, ..self.segment };
+        let end = Segment {
+            sequence: self.segment.sequence.wrapping_add(1),
+            is_reset: true,
+            ..self.segment
+        };
         if let Some(packet) = end.packet(0) {
             let _ = self.delivery.send(socket, &packet);
         }
@@ -170,9 +204,10 @@ impl ProbeRoute {
 impl Delivery {
     fn send(&self, socket: &ReplySocket, packet: &[u8]) -> io::Result<()> {
         match self {
-            Delivery::Frame { index, from, to } => {
-                socket.socket().send_to(&frame(*from, *to, packet), &link_address(*index, 0)?).map(drop)
-            }
+            Delivery::Frame { index, from, to } => socket
+                .socket()
+                .send_to(&frame(*from, *to, packet), &link_address(*index, 0)?)
+                .map(drop),
             Delivery::Tunnel { server, tunnel, .. } => send_by_tunnel(*server, *tunnel, packet),
         }
     }
@@ -198,7 +233,11 @@ fn send_by_tunnel(server: IpAddr, tunnel: Tunnel, packet: &[u8]) -> io::Result<(
         Tunnel::Gue { port, .. } => (Type::DGRAM, libc::IPPROTO_UDP, port),
     };
     let to = SocketAddr::new(server, port);
-    let socket = Socket::new(Domain::for_address(to), kind.nonblocking().cloexec(), Some(Protocol::from(protocol)))?;
+    let socket = Socket::new(
+        Domain::for_address(to),
+        kind.nonblocking().cloexec(),
+        Some(Protocol::from(protocol)),
+    )?;
     // BPF_RET 0: receive nothing.
     socket.attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
     socket.send_to(&encapsulated(tunnel, packet), &to.into()).map(drop)

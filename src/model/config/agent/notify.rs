@@ -3,7 +3,17 @@
 mod email;
 
 use super::{absolute_path, inner};
-use crate::{config::{document::{Table, boolean, parsed, text}, problem::ProblemCollector, value}, KindSelector, MoveReceiver, MoveTarget, ScriptName, VipName, notify::{AlertFormat, EventFormat, EventReceiver, NotifyTarget, Webhook, WebhookFormat, WebhookUrl}};
+use crate::{
+    KindSelector, MoveReceiver, MoveTarget, ScriptName, VipName,
+    config::{
+        document::{Table, boolean, parsed, text},
+        problem::ProblemCollector,
+        value,
+    },
+    notify::{
+        AlertFormat, EventFormat, EventReceiver, NotifyTarget, Webhook, WebhookFormat, WebhookUrl,
+    },
+};
 use email::file;
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -37,16 +47,32 @@ pub(super) fn read(
             None => {}
             Some(Target::Events(target)) => {
                 let is_same = |other: &NotifyTarget| {
-                    (other.receiver.identity(), other.every_node) == (target.receiver.identity(), target.every_node)
+                    (other.receiver.identity(), other.every_node)
+                        == (target.receiver.identity(), target.every_node)
                 };
                 if events.iter().any(is_same) {
-                    problems.add(at, format!("[[notify]] with {} appears twice: merge the `kinds` into one table", target.receiver));
+                    problems.add(
+                        at,
+                        format!(
+                            "[[notify]] with {} appears twice: merge the `kinds` into one table",
+                            target.receiver
+                        ),
+                    );
                 }
                 events.push(*target);
             }
             Some(Target::Moves(target)) => {
-                if moves.iter().any(|other| other.receiver.to_string() == target.receiver.to_string()) {
-                    problems.add(at, format!("[[notify]] with {} appears twice: merge the `vips` into one table", target.receiver));
+                if moves
+                    .iter()
+                    .any(|other| other.receiver.to_string() == target.receiver.to_string())
+                {
+                    problems.add(
+                        at,
+                        format!(
+                            "[[notify]] with {} appears twice: merge the `vips` into one table",
+                            target.receiver
+                        ),
+                    );
                 }
                 moves.push(target);
             }
@@ -55,14 +81,22 @@ pub(super) fn read(
     (events, moves)
 }
 
-fn read_target(table: Table<'_>, number: usize, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<Target> {
+fn read_target(
+    table: Table<'_>,
+    number: usize,
+    runs_scripts: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Target> {
     let destinations = ["script", "url", "smtp", "move_script", "fifo"];
     if destinations.iter().filter(|key| table.has(key)).count() != 1 {
         problems.add(table.at, "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of them");
         return None;
     }
     if !runs_scripts && (table.has("script") || table.has("move_script")) {
-        problems.add(table.at, "[[notify]] with a script needs [scripts], which sets the user that runs it");
+        problems.add(
+            table.at,
+            "[[notify]] with a script needs [scripts], which sets the user that runs it",
+        );
     }
     if table.has("fifo") || table.has("move_script") {
         moves(table, problems).map(Target::Moves)
@@ -73,10 +107,17 @@ fn read_target(table: Table<'_>, number: usize, runs_scripts: bool, problems: &m
 
 fn moves(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<MoveTarget> {
     let receiver = if table.has("fifo") {
-        table.optional("fifo", text(absolute_path), problems).map(|path| MoveReceiver::Fifo(path.value))
+        table
+            .optional("fifo", text(absolute_path), problems)
+            .map(|path| MoveReceiver::Fifo(path.value))
     } else {
         let script = table.optional("move_script", parsed::<ScriptName>, problems);
-        let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), DEFAULT_TIMEOUT, problems);
+        let timeout = table.with_default(
+            "timeout",
+            text(value::duration(TIMEOUTS)),
+            DEFAULT_TIMEOUT,
+            problems,
+        );
         script.zip(timeout).map(|(script, timeout)| MoveReceiver::Script(script.value, timeout))
     };
     let vips = table.list("vips", parsed::<VipName>, problems);
@@ -85,7 +126,11 @@ fn moves(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Mo
     Some(MoveTarget { receiver: receiver?, vips })
 }
 
-fn events(mut table: Table<'_>, number: usize, problems: &mut ProblemCollector<'_>) -> Option<NotifyTarget> {
+fn events(
+    mut table: Table<'_>,
+    number: usize,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<NotifyTarget> {
     let default_timeout = if table.has("smtp") { DEFAULT_SMTP_TIMEOUT } else { DEFAULT_TIMEOUT };
     let receiver = if table.has("url") {
         webhook(&mut table, problems).map(EventReceiver::Webhook)
@@ -93,26 +138,41 @@ fn events(mut table: Table<'_>, number: usize, problems: &mut ProblemCollector<'
         let ca = ca(&mut table, problems);
         email::read(&mut table, ca, problems).map(EventReceiver::Email)
     } else {
-        table.optional("script", parsed::<ScriptName>, problems).map(|script| EventReceiver::Script(script.value))
+        table
+            .optional("script", parsed::<ScriptName>, problems)
+            .map(|script| EventReceiver::Script(script.value))
     };
     let kinds = table.list("kinds", parsed::<KindSelector>, problems);
-    let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, problems);
+    let timeout =
+        table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, problems);
     let every_node = table.with_default("every_node", boolean, false, problems);
     table.finish(problems);
     let kinds = kinds.map(|kinds| kinds.items.into_iter().map(inner).collect()).unwrap_or_default();
-    Some(NotifyTarget { number, receiver: receiver?, kinds, timeout: timeout?, every_node: every_node? })
+    Some(NotifyTarget {
+        number,
+        receiver: receiver?,
+        kinds,
+        timeout: timeout?,
+        every_node: every_node?,
+    })
 }
 
 fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Webhook> {
     let url = table.optional("url", parsed::<WebhookUrl>, problems);
-    let format = table.with_default("format", parsed::<WebhookFormat>, WebhookFormat::Events(EventFormat::Json), problems);
+    let format = table.with_default(
+        "format",
+        parsed::<WebhookFormat>,
+        WebhookFormat::Events(EventFormat::Json),
+        problems,
+    );
     let ca = ca(table, problems);
     let headers_file = table.optional("headers_file", text(file), problems).map(inner);
     let secret = table.optional("secret_file", text(file), problems);
     let routing_key = table.optional("routing_key_file", text(file), problems);
     let format = format?;
     let is_pagerduty = format == WebhookFormat::Alerts(AlertFormat::PagerDuty);
-    let signs = matches!(format, WebhookFormat::Events(EventFormat::DingTalk | EventFormat::Feishu));
+    let signs =
+        matches!(format, WebhookFormat::Events(EventFormat::DingTalk | EventFormat::Feishu));
     if let Some(secret) = secret.as_ref().filter(|_| !signs) {
         problems.add(secret.at, "`secret_file` is for the formats dingtalk and feishu");
     }
@@ -124,8 +184,12 @@ fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
     }
     let mut url = url?.value;
     match format {
-        WebhookFormat::Alerts(AlertFormat::Alertmanager) if url.path == "/" => url.path += "api/v2/alerts",
-        WebhookFormat::Alerts(AlertFormat::PagerDuty) if url.path == "/" => url.path += "v2/enqueue",
+        WebhookFormat::Alerts(AlertFormat::Alertmanager) if url.path == "/" => {
+            url.path += "api/v2/alerts"
+        }
+        WebhookFormat::Alerts(AlertFormat::PagerDuty) if url.path == "/" => {
+            url.path += "v2/enqueue"
+        }
         WebhookFormat::Alerts(_) | WebhookFormat::Events(_) => {}
     }
     Some(Webhook { url, format, ca, headers_file, secret_file: secret.or(routing_key).map(inner) })

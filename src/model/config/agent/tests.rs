@@ -66,20 +66,34 @@ fn everything_can_be_set() {
     )
     .unwrap();
     assert_eq!(config.node.as_str(), "edge-1");
-    assert!(config.roles.has(Role::Witness) && config.roles.has(Role::RealServer) && !config.roles.has(Role::Director));
+    assert!(
+        config.roles.has(Role::Witness)
+            && config.roles.has(Role::RealServer)
+            && !config.roles.has(Role::Director)
+    );
     assert_eq!(config.address, "127.0.0.1:17400".parse().unwrap());
     assert_eq!(config.interface.as_deref(), Some("ens3"));
-    let mapped: Vec<_> = config.interfaces.iter().map(|(named, here)| format!("{named} is {here}")).collect();
+    let mapped: Vec<_> =
+        config.interfaces.iter().map(|(named, here)| format!("{named} is {here}")).collect();
     assert_eq!(mapped, ["bond0.12 is ens4", "eth0 is ens3"]);
-    assert_eq!(config.seeds, ["10.0.0.11:7400".parse().unwrap(), "10.0.0.12:7500".parse().unwrap()]);
+    assert_eq!(
+        config.seeds,
+        ["10.0.0.11:7400".parse().unwrap(), "10.0.0.12:7500".parse().unwrap()]
+    );
     assert_eq!((config.data_dir, config.socket), ("/srv/lvs".into(), "/srv/lvs.sock".into()));
     assert_eq!(config.zone.as_ref().map(ZoneName::as_str), Some("rack-1"));
-    let tls =
-        TlsConfig { certificate: "/etc/pki/node.crt".into(), key: "/etc/pki/node.key".into(), ca: "/etc/pki/ca.crt".into() };
+    let tls = TlsConfig {
+        certificate: "/etc/pki/node.crt".into(),
+        key: "/etc/pki/node.key".into(),
+        ca: "/etc/pki/ca.crt".into(),
+    };
     assert_eq!((config.tls, config.api_listen), (Some(tls), Some("0.0.0.0:7443".parse().unwrap())));
     let user = ScriptUser::Name("lvs-check".to_owned());
     assert_eq!(config.scripts, Some(ScriptsConfig { user, directory: "/srv/checks".into() }));
-    assert_eq!((config.timing, config.log.as_str()), (TimingProfile::Wan, "warn,lvs_agent::guard=debug"));
+    assert_eq!(
+        (config.timing, config.log.as_str()),
+        (TimingProfile::Wan, "warn,lvs_agent::guard=debug")
+    );
 }
 
 #[test]
@@ -121,23 +135,48 @@ colour = true
 #[test]
 fn seeds_must_match_the_address_family() {
     let at = |address: &str, seeds: &str| {
-        let config = parse(&format!("roles = [\"director\"]\naddress = \"{address}\"\nseeds = [{seeds}]\n"));
-        config.map(|config| [vec![config.address], config.seeds].concat().iter().map(ToString::to_string).collect::<Vec<_>>())
+        let config =
+            parse(&format!("roles = [\"director\"]\naddress = \"{address}\"\nseeds = [{seeds}]\n"));
+        config.map(|config| {
+            [vec![config.address], config.seeds]
+                .concat()
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+        })
     };
     let six = at("2001:db8::11", r#""[2001:db8::12]", "[fd00::13]:7500""#);
     assert_eq!(six.unwrap(), ["[2001:db8::11]:7400", "[2001:db8::12]:7400", "[fd00::13]:7500"]);
     let family = "all nodes must use IPv4 or all IPv6";
     for (address, seeds, wrong, why) in [
-        ("2001:db8::11", r#""2001:db8::12", "10.0.0.12""#, "3:26: `seeds`: 10.0.0.12 is not in the same address family as `address`", family),
-        ("10.0.0.11", r#""2001:db8::12""#, "3:10: `seeds`: 2001:db8::12 is not in the same address family as `address`", family),
+        (
+            "2001:db8::11",
+            r#""2001:db8::12", "10.0.0.12""#,
+            "3:26: `seeds`: 10.0.0.12 is not in the same address family as `address`",
+            family,
+        ),
+        (
+            "10.0.0.11",
+            r#""2001:db8::12""#,
+            "3:10: `seeds`: 2001:db8::12 is not in the same address family as `address`",
+            family,
+        ),
         ("fe80::11", "", "2:11: `address`: fe80::11 is link-local", "fd00::/8"),
         ("fe80::11%eth0", "", "2:11: `address`: fe80::11%eth0 is link-local", "fd00::/8"),
-        ("::ffff:10.0.0.11", "", "2:11: `address`: ::ffff:10.0.0.11 is an IPv4-mapped address", "write 10.0.0.11"),
+        (
+            "::ffff:10.0.0.11",
+            "",
+            "2:11: `address`: ::ffff:10.0.0.11 is an IPv4-mapped address",
+            "write 10.0.0.11",
+        ),
         ("ff02::1", "", "2:11: `address`: ff02::1 is not a unicast address", ""),
         ("[10.0.0.11]", "", "2:11: `address`: `[10.0.0.11]` is not an address", ""),
     ] {
         let problems = at(address, seeds).unwrap_err();
-        assert!(problems.len() == 1 && problems[0].starts_with(&format!("agent.toml:{wrong}")), "{problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].starts_with(&format!("agent.toml:{wrong}")),
+            "{problems:?}"
+        );
         assert!(problems[0].contains(why), "{problems:?}");
     }
 }
@@ -151,37 +190,56 @@ fn syntax_errors_have_positions() {
 
 #[test]
 fn role_and_valid_name_are_required() {
-    let problems = AgentConfig::parse("a", "roles = []\naddress = \"10.0.0.1\"", "_host.example").unwrap_err().lines();
+    let problems = AgentConfig::parse("a", "roles = []\naddress = \"10.0.0.1\"", "_host.example")
+        .unwrap_err()
+        .lines();
     assert_eq!(problems.len(), 2, "{problems:?}");
     assert!(problems[0].contains("the host name is not a valid node name"), "{problems:?}");
-    assert!(problems[1].starts_with("a:1:9: `roles`: at least one role is required"), "{problems:?}");
+    assert!(
+        problems[1].starts_with("a:1:9: `roles`: at least one role is required"),
+        "{problems:?}"
+    );
 }
 
 #[test]
 fn long_socket_path_is_rejected() {
-    let text = format!("roles = [\"witness\"]\naddress = \"10.0.0.1\"\nsocket = \"/{}\"", "x".repeat(107));
-    assert_eq!(parse(&text).unwrap_err(), ["agent.toml:3:10: `socket`: a socket path has at most 107 bytes, but this one has 108"]);
+    let text =
+        format!("roles = [\"witness\"]\naddress = \"10.0.0.1\"\nsocket = \"/{}\"", "x".repeat(107));
+    assert_eq!(
+        parse(&text).unwrap_err(),
+        ["agent.toml:3:10: `socket`: a socket path has at most 107 bytes, but this one has 108"]
+    );
 }
 
 #[test]
 fn incomplete_tls_table_is_rejected() {
-    let problems =
-        parse("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\nlisten = \"7443\"\n");
+    let problems = parse(
+        "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\nlisten = \"7443\"\n",
+    );
     let problems = problems.unwrap_err().join("\n");
-    for expected_messages in ["certificate", "`node.key` is not an absolute path", "`7443` is not an address with a port"] {
+    for expected_messages in [
+        "certificate",
+        "`node.key` is not an absolute path",
+        "`7443` is not an address with a port",
+    ] {
         assert!(problems.contains(expected_messages), "{expected_messages} is not in:\n{problems}");
     }
 }
 
 #[test]
 fn script_user_cannot_be_root() {
-    let scripts = |lines: &str| parse(&format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[scripts]\n{lines}\n"));
+    let scripts = |lines: &str| {
+        parse(&format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[scripts]\n{lines}\n"))
+    };
     let read = scripts("user = 997").unwrap().scripts.unwrap();
     assert_eq!((read.user, read.directory), (ScriptUser::Id(997), DEFAULT_SCRIPTS.into()));
     for root in ["\"root\"", "\"0\"", "0"] {
         let problems = scripts(&format!("user = {root}")).unwrap_err();
         assert_eq!(problems.len(), 1);
-        assert!(problems[0].starts_with("agent.toml:4:8: `user`: scripts cannot run as root: "), "{problems:?}");
+        assert!(
+            problems[0].starts_with("agent.toml:4:8: `user`: scripts cannot run as root: "),
+            "{problems:?}"
+        );
     }
     let problems = scripts("directory = \"checks\"\nusr = 1").unwrap_err();
     let expected_messages = [
@@ -211,6 +269,10 @@ fn interface_map_validates_both_sides() {
 #[test]
 fn member_needs_no_valid_host_name() {
     let text = "roles = [\"director\"]\naddress = \"10.0.0.1\"\ndata_dir = \"/srv/lvs\"";
-    let member_name = |data_dir: &Path| (data_dir == Path::new("/srv/lvs")).then(|| "d7".parse().unwrap());
-    assert_eq!(AgentConfig::parse_on_node("a", text, "(none)", &member_name).unwrap().node.as_str(), "d7");
+    let member_name =
+        |data_dir: &Path| (data_dir == Path::new("/srv/lvs")).then(|| "d7".parse().unwrap());
+    assert_eq!(
+        AgentConfig::parse_on_node("a", text, "(none)", &member_name).unwrap().node.as_str(),
+        "d7"
+    );
 }

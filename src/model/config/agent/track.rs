@@ -1,7 +1,15 @@
 //! Parses the `[[track]]` tables.
 
 use super::{absolute_path, inner};
-use crate::{config::{document::{Located, Decoded, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector, value}, DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck}};
+use crate::{
+    DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName,
+    check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck},
+    config::{
+        document::{Decoded, Located, Table, boolean, clip, integer, parsed, text},
+        problem::ProblemCollector,
+        value,
+    },
+};
 use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Maximum tracks per node. Each may occupy a script process or a thread.
@@ -35,7 +43,11 @@ struct KindKeys {
 }
 
 /// `runs_scripts` is true if the file has a `[scripts]` table.
-pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Vec<Track> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    runs_scripts: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Vec<Track> {
     let (mut tracks, mut names) = (Vec::new(), BTreeSet::new());
     for (number, table) in table.tables("track", "[[track]]", problems).into_iter().enumerate() {
         let at = table.at;
@@ -44,19 +56,29 @@ pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, problems: &mut Pro
         }
         let Some(track) = one(table, runs_scripts, problems) else { continue };
         if !names.insert(track.name.clone()) {
-            problems.add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
+            problems
+                .add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
         }
         tracks.push(track);
     }
     tracks
 }
 
-fn one(mut table: Table<'_>, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<Track> {
+fn one(
+    mut table: Table<'_>,
+    runs_scripts: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Track> {
     let at = table.at;
     let name = table.required("name", parsed::<TrackName>, problems);
     let kind = table.required("type", text(kind), problems);
     let keys = KindKeys::read(&mut table, problems);
-    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, problems);
+    let interval = table.with_default(
+        "interval",
+        text(value::duration(INTERVALS)),
+        DEFAULT_INTERVAL,
+        problems,
+    );
     let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), problems);
     let fall = table.with_default("fall", integer(COUNTS), 2, problems);
     let rise = table.with_default("rise", integer(COUNTS), 2, problems);
@@ -67,7 +89,10 @@ fn one(mut table: Table<'_>, runs_scripts: bool, problems: &mut ProblemCollector
     let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, problems));
     if let Some(timeout) = timeout.filter(|timeout| timeout.value > interval) {
         let (long, interval) = (DurationText(timeout.value), DurationText(interval));
-        problems.add(timeout.at, format!("`timeout`: {long} is longer than the interval of {interval}"));
+        problems.add(
+            timeout.at,
+            format!("`timeout`: {long} is longer than the interval of {interval}"),
+        );
     }
     Some(Track {
         name: name?.value,
@@ -125,15 +150,35 @@ impl KindKeys {
     }
 
     /// `at` is the table's position.
-    fn kind(self, track_type: TrackType, at: usize, runs_scripts: bool, problems: &mut ProblemCollector<'_>) -> Option<TrackKind> {
+    fn kind(
+        self,
+        track_type: TrackType,
+        at: usize,
+        runs_scripts: bool,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<TrackKind> {
         for (key, other) in self.given.iter().filter(|(_, other)| *other != track_type) {
-            problems.add(at, format!("`{key}` is for tracks of type \"{}\"; this one is \"{}\"", other.name(), track_type.name()));
+            problems.add(
+                at,
+                format!(
+                    "`{key}` is for tracks of type \"{}\"; this one is \"{}\"",
+                    other.name(),
+                    track_type.name()
+                ),
+            );
         }
         let required_keys = track_type.required_keys();
         let found = self.given.iter().filter(|(key, _)| required_keys.contains(key)).count();
         if found != 1 {
             let one = if found == 0 { "" } else { ", and only one of them" };
-            problems.add(at, format!("[[track]] of type \"{}\" needs `{}`{one}", track_type.name(), required_keys.join("` or `")));
+            problems.add(
+                at,
+                format!(
+                    "[[track]] of type \"{}\" needs `{}`{one}",
+                    track_type.name(),
+                    required_keys.join("` or `")
+                ),
+            );
         }
         match track_type {
             TrackType::Script => {
@@ -149,7 +194,9 @@ impl KindKeys {
             TrackType::Interface => Some(TrackKind::Interface(self.interface?.value)),
             TrackType::Process => {
                 let by_name = self.process.map(|name| ProcessCheck::Name(name.value));
-                by_name.or(self.pidfile.map(|path| ProcessCheck::Pidfile(path.value))).map(TrackKind::Process)
+                by_name
+                    .or(self.pidfile.map(|path| ProcessCheck::Pidfile(path.value)))
+                    .map(TrackKind::Process)
             }
         }
     }
@@ -180,7 +227,9 @@ fn kind(text: &str) -> Decoded<TrackType> {
     [TrackType::Script, TrackType::File, TrackType::Interface, TrackType::Process]
         .into_iter()
         .find(|track_type| track_type.name() == text)
-        .ok_or_else(|| format!("`{}` is not a track type: use script, file, interface or process", clip(text)))
+        .ok_or_else(|| {
+            format!("`{}` is not a track type: use script, file, interface or process", clip(text))
+        })
 }
 
 fn pidfile(text: &str) -> Decoded<String> {
@@ -192,7 +241,10 @@ fn expectation(text: &str) -> Decoded<FileExpectation> {
         "number" => Ok(FileExpectation::Number),
         "present" => Ok(FileExpectation::Present),
         "absent" => Ok(FileExpectation::Absent),
-        other => Err(format!("`{}` is not a valid expectation: use number, present or absent", clip(other))),
+        other => Err(format!(
+            "`{}` is not a valid expectation: use number, present or absent",
+            clip(other)
+        )),
     }
 }
 
@@ -201,7 +253,10 @@ fn arg(text: &str) -> Decoded<String> {
         return Ok(text.to_owned());
     }
     let shown = text.escape_debug().to_string();
-    Err(format!("`{}` is not an argument: at most {MAX_ARG_BYTES} bytes, no control characters", clip(&shown)))
+    Err(format!(
+        "`{}` is not an argument: at most {MAX_ARG_BYTES} bytes, no control characters",
+        clip(&shown)
+    ))
 }
 
 #[cfg(test)]
@@ -210,8 +265,12 @@ mod tests {
     use crate::config::AgentConfig;
 
     fn read(tracks: &str) -> Result<Vec<Track>, Vec<String>> {
-        let text = format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\nscripts.user = 997\n{tracks}");
-        AgentConfig::parse("a", &text, "d1").map(|config| config.tracks).map_err(|problems| problems.lines())
+        let text = format!(
+            "roles = [\"director\"]\naddress = \"10.0.0.11\"\nscripts.user = 997\n{tracks}"
+        );
+        AgentConfig::parse("a", &text, "d1")
+            .map(|config| config.tracks)
+            .map_err(|problems| problems.lines())
     }
 
     #[test]
@@ -248,14 +307,23 @@ mod tests {
         )
         .unwrap();
         let [disk, drain, uplink, proxy] = &tracks[..] else { panic!("{tracks:?}") };
-        let script = TrackKind::Script { script: "check-disk".parse().unwrap(), args: vec!["/srv".to_owned()] };
+        let script = TrackKind::Script {
+            script: "check-disk".parse().unwrap(),
+            args: vec!["/srv".to_owned()],
+        };
         assert_eq!((&disk.kind, disk.weight, disk.fall, disk.rise), (&script, Some(-200), 3, 1));
         assert_eq!((disk.interval, disk.timeout), (Duration::from_secs(5), Duration::from_secs(2)));
         assert_eq!(disk.vips, ["web".parse().unwrap()].into());
-        assert_eq!(drain.kind, TrackKind::File { path: "/run/drain".into(), expects: FileExpectation::Absent });
+        assert_eq!(
+            drain.kind,
+            TrackKind::File { path: "/run/drain".into(), expects: FileExpectation::Absent }
+        );
         assert_eq!((drain.weight, drain.fall, drain.rise, drain.vips.len()), (None, 2, 2, 0));
         assert_eq!((drain.interval, drain.timeout), (DEFAULT_INTERVAL, DEFAULT_TIMEOUT));
-        assert_eq!((&uplink.kind, uplink.timeout), (&TrackKind::Interface("eth1".to_owned()), Duration::from_millis(200)));
+        assert_eq!(
+            (&uplink.kind, uplink.timeout),
+            (&TrackKind::Interface("eth1".to_owned()), Duration::from_millis(200))
+        );
         let haproxy = TrackKind::Process(ProcessCheck::Name("haproxy".to_owned()));
         assert_eq!((&proxy.kind, proxy.reverse, uplink.reverse), (&haproxy, true, false));
         assert_eq!(read(""), Ok(Vec::new()));
@@ -271,12 +339,18 @@ mod tests {
                 "a:6:8: `type`: `proc` is not a track type: use script, file, interface or process",
             ),
             ("name = \"a\"\ntype = \"file\"", "a:4:1: [[track]] of type \"file\" needs `path`"),
-            ("name = \"a\"\ntype = \"process\"", "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`"),
+            (
+                "name = \"a\"\ntype = \"process\"",
+                "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`",
+            ),
             (
                 "name = \"a\"\ntype = \"process\"\nprocess = \"b\"\npidfile = \"/b\"",
                 "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`, and only one of them",
             ),
-            ("name = \"a\"\ntype = \"file\"\npath = \"x\"", "a:7:8: `path`: `x` is not an absolute path: it must start with `/`"),
+            (
+                "name = \"a\"\ntype = \"file\"\npath = \"x\"",
+                "a:7:8: `path`: `x` is not an absolute path: it must start with `/`",
+            ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nscript = \"b\"",
                 "a:4:1: `script` is for tracks of type \"script\"; this one is \"file\"",
@@ -298,17 +372,35 @@ mod tests {
                 "a:8:1: [[track]] has no key `fal`: did you mean `fall`?",
             ),
         ] {
-            assert_eq!(read(&format!("[[track]]\n{lines}\n")), Err(vec![expected.to_owned()]), "{lines}");
+            assert_eq!(
+                read(&format!("[[track]]\n{lines}\n")),
+                Err(vec![expected.to_owned()]),
+                "{lines}"
+            );
         }
-        let twice = "[[track]]\nname = \"a\"\ntype = \"interface\"\ninterface = \"eth1\"\n".repeat(2);
-        assert_eq!(read(&twice), Err(vec!["a:8:1: [[track]] `a` appears twice: names must be unique".to_owned()]));
-        let many =
-            |count| (0..count).map(|n| format!("[[track]]\nname = \"t{n}\"\ntype = \"interface\"\ninterface = \"eth1\"\n"));
+        let twice =
+            "[[track]]\nname = \"a\"\ntype = \"interface\"\ninterface = \"eth1\"\n".repeat(2);
+        assert_eq!(
+            read(&twice),
+            Err(vec!["a:8:1: [[track]] `a` appears twice: names must be unique".to_owned()])
+        );
+        let many = |count| {
+            (0..count).map(|n| {
+                format!("[[track]]\nname = \"t{n}\"\ntype = \"interface\"\ninterface = \"eth1\"\n")
+            })
+        };
         assert_eq!(read(&many(32).collect::<String>()).unwrap().len(), 32);
-        assert_eq!(read(&many(33).collect::<String>()).unwrap_err(), ["a:132:1: [[track]]: at most 32"]);
-        let text =
-            "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\ntype = \"script\"\nscript = \"b\"\n";
+        assert_eq!(
+            read(&many(33).collect::<String>()).unwrap_err(),
+            ["a:132:1: [[track]]: at most 32"]
+        );
+        let text = "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\ntype = \"script\"\nscript = \"b\"\n";
         let problems = AgentConfig::parse("a", text, "d1").unwrap_err().lines();
-        assert_eq!(problems, ["a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that runs it"]);
+        assert_eq!(
+            problems,
+            [
+                "a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that runs it"
+            ]
+        );
     }
 }

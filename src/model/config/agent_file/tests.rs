@@ -2,7 +2,10 @@
 //! distinguished.
 
 use super::*;
-use crate::{config::{LoadError, agent, io::parse_agent}, Role};
+use crate::{
+    Role,
+    config::{LoadError, agent, io::parse_agent},
+};
 use std::path::Path;
 
 fn file() -> AgentFile {
@@ -30,7 +33,8 @@ fn full() -> AgentFile {
 }
 
 fn parse(text: &str) -> AgentConfig {
-    AgentConfig::parse("agent.toml", text, "d1").unwrap_or_else(|problems| panic!("{problems}\n{text}"))
+    AgentConfig::parse("agent.toml", text, "d1")
+        .unwrap_or_else(|problems| panic!("{problems}\n{text}"))
 }
 
 #[test]
@@ -47,7 +51,10 @@ fn generated_file_parses_back_and_is_recognised() {
     );
     assert!(!file().is_satisfied_by(&parse(&full().text())), "another address");
     let longer = AgentFile { zone: Some("rack-1".parse().unwrap()), ..file() };
-    assert!(file().is_satisfied_by(&parse(&longer.text())) && !longer.is_satisfied_by(&parse(&file().text())));
+    assert!(
+        file().is_satisfied_by(&parse(&longer.text()))
+            && !longer.is_satisfied_by(&parse(&file().text()))
+    );
 }
 
 #[test]
@@ -59,7 +66,10 @@ fn any_edit_is_detected() {
         format!("{text}[api]\nlisten = \"10.0.0.11:7443\"\n"),
         format!("# mine\n{text}"),
         format!("{text}\n# mine\n"),
-        text.lines().filter(|line| !line.starts_with(CHECKSUM)).map(|line| format!("{line}\n")).collect(),
+        text.lines()
+            .filter(|line| !line.starts_with(CHECKSUM))
+            .map(|line| format!("{line}\n"))
+            .collect(),
         "roles = [\"director\"]\n".to_owned(),
         "this is no TOML".to_owned(),
     ];
@@ -71,8 +81,12 @@ fn any_edit_is_detected() {
 
 /// The template with every key set.
 fn uncommented() -> String {
-    let set =
-        |line: &str| line.strip_prefix('#').filter(|rest| !rest.is_empty() && !rest.starts_with(' ')).unwrap_or(line).to_owned();
+    let set = |line: &str| {
+        line.strip_prefix('#')
+            .filter(|rest| !rest.is_empty() && !rest.starts_with(' '))
+            .unwrap_or(line)
+            .to_owned()
+    };
     TEMPLATE.lines().map(|line| set(line) + "\n").collect()
 }
 
@@ -86,9 +100,19 @@ fn unedited_template_is_rejected_with_a_hint() {
         "/etc/lvs-agent/agent.toml does not say yet what this node is: run `lvs-agent configure --roles director`, or edit it (roles, address)"
     );
     let elsewhere = parse_agent(Path::new("/x.toml"), "log = \"info\"\n").unwrap_err();
-    assert!(elsewhere.to_string().contains("run `lvs-agent --config /x.toml configure --roles director`"), "{elsewhere}");
-    for wrong in ["role = [\"director\"]\n", "log = \"loud\"\n", "roles = [\"director\"]\n", "[tls]\n", "="] {
-        assert!(matches!(parse_agent(Path::new("/x.toml"), wrong), Err(LoadError::Invalid(_))), "{wrong}");
+    assert!(
+        elsewhere
+            .to_string()
+            .contains("run `lvs-agent --config /x.toml configure --roles director`"),
+        "{elsewhere}"
+    );
+    for wrong in
+        ["role = [\"director\"]\n", "log = \"loud\"\n", "roles = [\"director\"]\n", "[tls]\n", "="]
+    {
+        assert!(
+            matches!(parse_agent(Path::new("/x.toml"), wrong), Err(LoadError::Invalid(_))),
+            "{wrong}"
+        );
     }
 }
 
@@ -97,13 +121,26 @@ fn template_has_every_key_with_its_default() {
     let config = parse(&uncommented());
     assert_eq!(config.data_dir, Path::new(agent::DEFAULT_DATA_DIR));
     assert_eq!(config.socket, Path::new(agent::DEFAULT_SOCKET));
-    assert_eq!((config.log.as_str(), config.timing, config.seeds.len()), (agent::DEFAULT_LOG, TimingProfile::default(), 0));
+    assert_eq!(
+        (config.log.as_str(), config.timing, config.seeds.len()),
+        (agent::DEFAULT_LOG, TimingProfile::default(), 0)
+    );
     assert_eq!(config.scripts.unwrap().directory, Path::new(agent::DEFAULT_SCRIPTS));
-    assert!(config.tls.is_some() && config.api_listen.is_some() && config.zone.is_some() && config.interface.is_some());
+    assert!(
+        config.tls.is_some()
+            && config.api_listen.is_some()
+            && config.zone.is_some()
+            && config.interface.is_some()
+    );
     // The manual's table lists all keys.
     let documented = include_str!("../../../../docs/configuration.md");
     let (_, table) = documented.split_once("## agent.toml").unwrap();
-    let rows = table.split("\n```").next().unwrap().lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
+    let rows = table
+        .split("\n```")
+        .next()
+        .unwrap()
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
     let named: Vec<&str> = rows
         .flat_map(|cell| cell.split('`'))
         .filter(|word| word.starts_with(|c: char| c.is_ascii_lowercase() || c == '['))
@@ -111,6 +148,9 @@ fn template_has_every_key_with_its_default() {
     assert!(named.len() > 15, "{named:?}");
     let text = uncommented();
     for key in named {
-        assert!(text.lines().any(|line| line == key || line.starts_with(&format!("{key} = "))), "the template lacks {key}");
+        assert!(
+            text.lines().any(|line| line == key || line.starts_with(&format!("{key} = "))),
+            "the template lacks {key}"
+        );
     }
 }

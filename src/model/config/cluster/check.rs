@@ -1,5 +1,6 @@
 //! Parses and writes `[service.check]` and `[service.server.check]`.
 
+mod connection;
 mod dns;
 mod file;
 mod http;
@@ -10,16 +11,23 @@ mod secret;
 mod steps;
 mod strings;
 mod tls;
-mod connection;
 
 use super::hints::MISPLACED_TABLE_HINTS;
-use crate::{config::{document::{Located, Decoded, Table, clip, closest, integer, text}, problem::ProblemCollector, value::{self, quoted}}, Check, CheckKind, DurationText, check::{protocol::AppProtocol, steps::Transport}};
+use crate::{
+    Check, CheckKind, DurationText,
+    check::{protocol::AppProtocol, steps::Transport},
+    config::{
+        document::{Decoded, Located, Table, clip, closest, integer, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
+pub(super) use connection::CheckScope;
 use std::{
     fmt::{self, Write},
     ops::RangeInclusive,
     time::Duration,
 };
-pub(super) use connection::CheckScope;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// Default `fall` and `rise`.
@@ -53,7 +61,14 @@ enum CheckType {
 impl CheckType {
     /// All types, in the order that error messages list them.
     fn all() -> impl Iterator<Item = Self> {
-        let first = [Self::Steps(Transport::Tcp), Self::Http, Self::Script, Self::File, Self::Process, Self::Ping];
+        let first = [
+            Self::Steps(Transport::Tcp),
+            Self::Http,
+            Self::Script,
+            Self::File,
+            Self::Process,
+            Self::Ping,
+        ];
         let first = first.into_iter().chain([Self::Steps(Transport::Udp), Self::Dns]);
         first.chain(AppProtocol::ALL.map(Self::Protocol))
     }
@@ -101,7 +116,10 @@ pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
     ("secret_file", "\"radius\""),
     ("database", "\"mysql\" and \"postgresql\""),
     ("query", "\"mysql\" and \"postgresql\""),
-    ("starttls", "\"smtp\", \"pop3\", \"imap\", \"nntp\", \"ftp\", \"ldap\", \"mysql\" and \"postgresql\""),
+    (
+        "starttls",
+        "\"smtp\", \"pop3\", \"imap\", \"nntp\", \"ftp\", \"ldap\", \"mysql\" and \"postgresql\"",
+    ),
     ("tls", "protocols that have TLS"),
     ("server_name", "protocols that have TLS"),
     ("ca", "protocols that have TLS"),
@@ -112,15 +130,30 @@ pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
 ];
 
 /// Parses a list of checks. An invalid check yields `None`.
-pub(super) fn read(tables: Vec<Table<'_>>, scope: CheckScope<'_>, problems: &mut ProblemCollector<'_>) -> Vec<Located<Option<Check>>> {
+pub(super) fn read(
+    tables: Vec<Table<'_>>,
+    scope: CheckScope<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Vec<Located<Option<Check>>> {
     if let Some(beyond) = tables.get(MAX_CHECKS) {
-        problems.add(beyond.at, format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()));
+        problems.add(
+            beyond.at,
+            format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()),
+        );
     }
-    tables.into_iter().map(|table| Located { at: table.at, value: read_one(table, scope, problems) }).collect()
+    tables
+        .into_iter()
+        .map(|table| Located { at: table.at, value: read_one(table, scope, problems) })
+        .collect()
 }
 
-fn read_one(mut table: Table<'_>, scope: CheckScope<'_>, problems: &mut ProblemCollector<'_>) -> Option<Check> {
-    let declared_type = table.required("type", text(check_type), problems).map(|declared_type| declared_type.value);
+fn read_one(
+    mut table: Table<'_>,
+    scope: CheckScope<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Check> {
+    let declared_type =
+        table.required("type", text(check_type), problems).map(|declared_type| declared_type.value);
     let kind = match declared_type {
         Some(CheckType::Ping) => Some(CheckKind::Ping),
         Some(CheckType::Steps(transport)) => steps::read(&mut table, transport, problems),
@@ -135,11 +168,22 @@ fn read_one(mut table: Table<'_>, scope: CheckScope<'_>, problems: &mut ProblemC
     for (key, types) in KEYS_OF_TYPES {
         // Without a valid type, the allowed keys are unknown.
         if let (Some(at), Some(declared_type)) = (table.unread(key), declared_type) {
-            problems.add(at, format!("`{key}` is for checks of type {types}; this one is \"{}\"", declared_type.name()));
+            problems.add(
+                at,
+                format!(
+                    "`{key}` is for checks of type {types}; this one is \"{}\"",
+                    declared_type.name()
+                ),
+            );
         }
     }
     let (port, connect, source) = connection::read(&mut table, scope, kind.as_ref(), problems);
-    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, problems);
+    let interval = table.with_default(
+        "interval",
+        text(value::duration(INTERVALS)),
+        DEFAULT_INTERVAL,
+        problems,
+    );
     let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), problems);
     let retry = table.optional("retry", text(value::duration(TIMEOUTS)), problems);
     let fall = table.with_default("fall", integer(COUNTS), DEFAULT_COUNT, problems);
@@ -152,7 +196,19 @@ fn read_one(mut table: Table<'_>, scope: CheckScope<'_>, problems: &mut ProblemC
     let retry = retry.map(|retry| retry.value);
     let outlasts_interval = timeout.max(retry.unwrap_or_default()) > interval;
     let (fall, rise, witnesses) = (fall?, rise?, witnesses?);
-    Some(Check { kind: kind?, port, connect, source, interval, timeout, retry, fall, rise, witnesses, outlasts_interval })
+    Some(Check {
+        kind: kind?,
+        port,
+        connect,
+        source,
+        interval,
+        timeout,
+        retry,
+        fall,
+        rise,
+        witnesses,
+        outlasts_interval,
+    })
 }
 
 fn check_type(text: &str) -> Decoded<CheckType> {
@@ -164,13 +220,20 @@ fn check_type(text: &str) -> Decoded<CheckType> {
         "icmp" => "use ping".to_owned(),
         _ => match closest(text, CheckType::all().map(CheckType::name)) {
             Some(near) => format!("did you mean {near}?"),
-            None => format!("use one of {}", CheckType::all().map(CheckType::name).collect::<Vec<_>>().join(", ")),
+            None => format!(
+                "use one of {}",
+                CheckType::all().map(CheckType::name).collect::<Vec<_>>().join(", ")
+            ),
         },
     };
     Err(format!("`{}` is not a check type: {hint}", clip(text)))
 }
 
-pub(super) fn write<'c>(out: &mut String, scope: CheckScope<'_>, checks: impl IntoIterator<Item = &'c Check>) -> fmt::Result {
+pub(super) fn write<'c>(
+    out: &mut String,
+    scope: CheckScope<'_>,
+    checks: impl IntoIterator<Item = &'c Check>,
+) -> fmt::Result {
     let checks: Vec<&Check> = checks.into_iter().collect();
     let (open, close) = if checks.len() == 1 { ("[", "]") } else { ("[[", "]]") };
     for check in checks {
@@ -189,7 +252,9 @@ fn write_keys(out: &mut String, scope: CheckScope<'_>, check: &Check) -> fmt::Re
     writeln!(out, "  type = \"{kind}\"")?;
     for (key, value) in keys.iter().chain(check.connection_keys().iter()) {
         match (key, scope, check.connect.values().next()) {
-            ("connect_address", CheckScope::One(_), Some(address)) => writeln!(out, "  {key} = \"{address}\"")?,
+            ("connect_address", CheckScope::One(_), Some(address)) => {
+                writeln!(out, "  {key} = \"{address}\"")?
+            }
             _ => writeln!(out, "  {key} = {value}")?,
         }
     }

@@ -1,7 +1,14 @@
 //! Parses and writes `[ipvs.sync]`.
 
 use super::hints::PORTS;
-use crate::{config::{document::{Located, Decoded, Table, clip, integer, text}, problem::ProblemCollector, value::{self, quoted}}, ConnectionSync, IpvsValues};
+use crate::{
+    ConnectionSync, IpvsValues,
+    config::{
+        document::{Decoded, Located, Table, clip, integer, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     fmt::{self, Write},
     net::IpAddr,
@@ -13,10 +20,14 @@ use std::{
 const MAX_BYTES: RangeInclusive<i64> = 1024..=65487;
 
 /// Invalid values are reported and replaced by defaults.
-pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Located<ConnectionSync> {
+pub(super) fn read(
+    mut table: Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Located<ConnectionSync> {
     let at = table.at;
     let group = table.optional("group", text(group), problems);
-    let sync = group.map_or_else(ConnectionSync::default, |group| ConnectionSync::in_group(group.value));
+    let sync =
+        group.map_or_else(ConnectionSync::default, |group| ConnectionSync::in_group(group.value));
     let interface = table.optional("interface", text(value::interface), problems);
     let id = table.optional("id", integer(1..=255), problems);
     let port = table.optional("port", integer(PORTS), problems);
@@ -36,7 +47,9 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
 
 fn group(text: &str) -> Decoded<IpAddr> {
     let group = text.parse().ok().filter(IpAddr::is_multicast);
-    group.ok_or_else(|| format!("`{}` is not a multicast group like 224.0.0.81 or ff02::81", clip(text)))
+    group.ok_or_else(|| {
+        format!("`{}` is not a multicast group like 224.0.0.81 or ff02::81", clip(text))
+    })
 }
 
 /// Every director runs the backup daemon, including the active one, so `backup_only` would stop all
@@ -55,7 +68,9 @@ pub(super) fn write(out: &mut String, sync: &ConnectionSync) -> fmt::Result {
     let ConnectionSync { interface, id, group, port, ttl, max_bytes } = sync;
     let default = ConnectionSync::in_group(*group);
     writeln!(out, "\n  [ipvs.sync]")?;
-    interface.iter().try_for_each(|interface| writeln!(out, "  interface = {}", quoted(interface)))?;
+    interface
+        .iter()
+        .try_for_each(|interface| writeln!(out, "  interface = {}", quoted(interface)))?;
     if *group != ConnectionSync::default().group {
         writeln!(out, "  group = {}", quoted(&group.to_string()))?;
     }

@@ -1,7 +1,14 @@
 //! Parses and writes `forward`, `source_nat` and the tunnel keys of a service or server.
 
 use super::hints::PORTS;
-use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text}, problem::ProblemCollector, value::quoted}, ForwardMethod, Tunnel, TunnelChecksum};
+use crate::{
+    ForwardMethod, Tunnel, TunnelChecksum,
+    config::{
+        document::{Decoded, Table, boolean, clip, integer, text},
+        problem::ProblemCollector,
+        value::quoted,
+    },
+};
 use std::fmt::{self, Write};
 
 const TUNNEL_KEYS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
@@ -16,8 +23,15 @@ pub(super) fn read(
     problems: &mut ProblemCollector<'_>,
 ) -> Option<ForwardMethod> {
     let source_nat = table.optional("source_nat", boolean, problems);
-    let is_set = table.has("forward") || source_nat.is_some() || TUNNEL_KEYS.iter().any(|key| table.has(key));
-    let method = table.with_default("forward", text(method), inherited.map_or("dr", ForwardMethod::name), problems);
+    let is_set = table.has("forward")
+        || source_nat.is_some()
+        || TUNNEL_KEYS.iter().any(|key| table.has(key));
+    let method = table.with_default(
+        "forward",
+        text(method),
+        inherited.map_or("dr", ForwardMethod::name),
+        problems,
+    );
     let tunnel = table.optional("tunnel", text(tunnel), problems);
     let port = table.optional("tunnel_port", integer::<u16>(PORTS), problems);
     let checksum = table.optional("tunnel_checksum", text(checksum), problems);
@@ -26,13 +40,21 @@ pub(super) fn read(
     }
     let method = method?;
     if let Some(source_nat) = source_nat.as_ref().filter(|_| method != "nat") {
-        problems.add(source_nat.at, format!("`source_nat` is for forward = \"nat\"; this is \"{method}\""));
+        problems.add(
+            source_nat.at,
+            format!("`source_nat` is for forward = \"nat\"; this is \"{method}\""),
+        );
     }
     match method {
         "tun" => {}
         other => {
-            let given = [tunnel.as_ref().map(|key| key.at), port.as_ref().map(|key| key.at), checksum.as_ref().map(|key| key.at)];
-            for (key, at) in TUNNEL_KEYS.iter().zip(given).filter_map(|(key, at)| Some((key, at?))) {
+            let given = [
+                tunnel.as_ref().map(|key| key.at),
+                port.as_ref().map(|key| key.at),
+                checksum.as_ref().map(|key| key.at),
+            ];
+            for (key, at) in TUNNEL_KEYS.iter().zip(given).filter_map(|(key, at)| Some((key, at?)))
+            {
                 problems.add(at, format!("`{key}` is for forward = \"tun\"; this is \"{other}\""));
             }
             return Some(match source_nat {
@@ -44,7 +66,8 @@ pub(super) fn read(
     }
     let kind = tunnel.map_or("ipip", |tunnel| tunnel.value);
     if let Some(port) = port.as_ref().filter(|_| kind != "gue") {
-        problems.add(port.at, format!("`tunnel_port` is for tunnel = \"gue\"; {kind} has no ports"));
+        problems
+            .add(port.at, format!("`tunnel_port` is for tunnel = \"gue\"; {kind} has no ports"));
     }
     let sum = checksum.as_ref().map_or(TunnelChecksum::None, |checksum| checksum.value);
     let is_supported = match kind {
@@ -53,11 +76,16 @@ pub(super) fn read(
         _ => true,
     };
     if let Some(checksum) = checksum.filter(|_| !is_supported) {
-        problems.add(checksum.at, format!("`tunnel_checksum`: a tunnel of type \"{kind}\" has no such checksum"));
+        problems.add(
+            checksum.at,
+            format!("`tunnel_checksum`: a tunnel of type \"{kind}\" has no such checksum"),
+        );
     }
     Some(ForwardMethod::Tun(match kind {
         "gre" => Tunnel::Gre(sum),
-        "gue" => Tunnel::Gue { port: port.map_or(DEFAULT_GUE_PORT, |port| port.value), checksum: sum },
+        "gue" => {
+            Tunnel::Gue { port: port.map_or(DEFAULT_GUE_PORT, |port| port.value), checksum: sum }
+        }
         _ => Tunnel::Ipip,
     }))
 }
@@ -79,12 +107,17 @@ fn tunnel(text: &str) -> Decoded<&'static str> {
         .ok_or_else(|| format!("`{}` is not a tunnel type: use ipip, gre or gue", clip(text)))
 }
 
-const CHECKSUMS: [(&str, TunnelChecksum); 3] =
-    [("none", TunnelChecksum::None), ("full", TunnelChecksum::Full), ("remote", TunnelChecksum::Remote)];
+const CHECKSUMS: [(&str, TunnelChecksum); 3] = [
+    ("none", TunnelChecksum::None),
+    ("full", TunnelChecksum::Full),
+    ("remote", TunnelChecksum::Remote),
+];
 
 fn checksum(text: &str) -> Decoded<TunnelChecksum> {
     let found = CHECKSUMS.into_iter().find(|(name, _)| *name == text).map(|(_, checksum)| checksum);
-    found.ok_or_else(|| format!("`{}` is not a tunnel checksum: use none, full or remote", clip(text)))
+    found.ok_or_else(|| {
+        format!("`{}` is not a tunnel checksum: use none, full or remote", clip(text))
+    })
 }
 
 pub(super) fn write(out: &mut String, indent: &str, method: ForwardMethod) -> fmt::Result {

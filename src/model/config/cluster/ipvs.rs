@@ -1,7 +1,15 @@
 //! Parses and writes `[ipvs]`.
 
 use super::{connection_sync, hints::MISPLACED_TABLE_HINTS};
-use crate::{config::{document::{Decoded, Table, clip, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, DurationText, IpvsSettings, IpvsValues, NodeName, ipvs::TIMEOUTS};
+use crate::{
+    DurationText, IpvsSettings, IpvsValues, NodeName,
+    config::{
+        document::{Decoded, Table, clip, parsed, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+    ipvs::TIMEOUTS,
+};
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
@@ -11,15 +19,20 @@ use std::{
 use toml::de::DeValue;
 
 /// The range in ipvsadm(8).
-const SECONDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
+const SECONDS: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
 const MAX_VALUE_BYTES: usize = 256;
 
 pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> IpvsSettings {
     let all = values(&mut table, "[ipvs.sysctl]", problems);
     let nodes = table.table("node", "[ipvs.node]", problems);
-    let sync = table.table("sync", "[ipvs.sync]", problems).map(|table| connection_sync::read(table, problems));
+    let sync = table
+        .table("sync", "[ipvs.sync]", problems)
+        .map(|table| connection_sync::read(table, problems));
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
-    let nodes = nodes.map(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems)).unwrap_or_default();
+    let nodes = nodes
+        .map(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems))
+        .unwrap_or_default();
     let of_node = |(name, mut table): (NodeName, Table<'_>)| {
         let values = values(&mut table, "[ipvs.node.NAME.sysctl]", problems);
         table.finish(problems);
@@ -33,9 +46,14 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
 }
 
 /// Parses the timeouts and the sysctl subtable, whose header is `title`.
-fn values(table: &mut Table<'_>, title: &'static str, problems: &mut ProblemCollector<'_>) -> IpvsValues {
+fn values(
+    table: &mut Table<'_>,
+    title: &'static str,
+    problems: &mut ProblemCollector<'_>,
+) -> IpvsValues {
     let sysctls = table.table("sysctl", title, problems);
-    let mut values = sysctls.map_or_else(BTreeMap::new, |table| table.each(sysctl, setting, problems));
+    let mut values =
+        sysctls.map_or_else(BTreeMap::new, |table| table.each(sysctl, setting, problems));
     for name in TIMEOUTS {
         if let Some(timeout) = table.optional(name, text(value::duration(SECONDS)), problems) {
             if timeout.value.subsec_nanos() != 0 {
@@ -50,10 +68,14 @@ fn values(table: &mut Table<'_>, title: &'static str, problems: &mut ProblemColl
 /// The `NAME` of `net.ipv4.vs.NAME`. Unknown names are allowed, for newer kernels.
 fn sysctl(name: &str) -> Decoded<String> {
     let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
-    if !name.is_empty() && name.len() <= 64 && name.chars().all(legal) && !TIMEOUTS.contains(&name) {
+    if !name.is_empty() && name.len() <= 64 && name.chars().all(legal) && !TIMEOUTS.contains(&name)
+    {
         return Ok(name.to_owned());
     }
-    Err(format!("`{}` is not a valid sysctl name: give the part after net.ipv4.vs, like `conn_reuse_mode`", clip(name)))
+    Err(format!(
+        "`{}` is not a valid sysctl name: give the part after net.ipv4.vs, like `conn_reuse_mode`",
+        clip(name)
+    ))
 }
 
 fn setting(value: &DeValue<'_>) -> Decoded<String> {
@@ -63,8 +85,12 @@ fn setting(value: &DeValue<'_>) -> Decoded<String> {
         other => {
             let text: String = parsed(other)?;
             let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-            let is_printable = !words.is_empty() && words.len() <= MAX_VALUE_BYTES && !words.chars().any(char::is_control);
-            is_printable.then_some(words).ok_or_else(|| format!("`{}` is not a valid sysctl value", clip(&text)))
+            let is_printable = !words.is_empty()
+                && words.len() <= MAX_VALUE_BYTES
+                && !words.chars().any(char::is_control);
+            is_printable
+                .then_some(words)
+                .ok_or_else(|| format!("`{}` is not a valid sysctl value", clip(&text)))
         }
     }
 }
@@ -81,7 +107,8 @@ pub(super) fn write(out: &mut String, settings: &IpvsSettings) -> fmt::Result {
 }
 
 fn write_values(out: &mut String, table: &str, values: &IpvsValues) -> fmt::Result {
-    let (timeouts, sysctls): (Vec<_>, Vec<_>) = values.iter().partition(|(name, _)| TIMEOUTS.contains(&name.as_str()));
+    let (timeouts, sysctls): (Vec<_>, Vec<_>) =
+        values.iter().partition(|(name, _)| TIMEOUTS.contains(&name.as_str()));
     writeln!(out, "[{table}]")?;
     for (name, seconds) in timeouts {
         let timeout = Duration::from_secs(seconds.parse().unwrap_or_default());

@@ -30,7 +30,11 @@ impl Tally {
 
     /// The tallies of VIP groups, services and servers.
     pub(super) fn all() -> [Self; 3] {
-        [Self::new("VIP groups", MAX_VIPS), Self::new("services", MAX_SERVICES), Self::new("servers", MAX_SERVERS)]
+        [
+            Self::new("VIP groups", MAX_VIPS),
+            Self::new("services", MAX_SERVICES),
+            Self::new("servers", MAX_SERVERS),
+        ]
     }
 
     /// Counts the item at byte offset `at`.

@@ -1,20 +1,31 @@
 //! Parses and writes a service's `protocol`, `port` and `mark`.
 
 use super::hints::PORTS;
-use crate::{config::{document::{Located, Decoded, Table, clip, integer, parsed, with_suspect}, problem::ProblemCollector, value::quoted}, Listener, PortRange, Ports, Protocol};
+use crate::{
+    Listener, PortRange, Ports, Protocol,
+    config::{
+        document::{Decoded, Located, Table, clip, integer, parsed, with_suspect},
+        problem::ProblemCollector,
+        value::quoted,
+    },
+};
 use std::fmt::{self, Write};
 use toml::de::DeValue;
 
 /// Maximum entries in a port list.
 const MAX_ENTRIES: usize = 256;
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Located<Listener>> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Located<Listener>> {
     let protocol = table.optional("protocol", parsed::<Protocol>, problems);
     if !table.has("mark") {
         let is_invalid = protocol.is_none() && table.has("protocol");
         let port = table.required("port", ports, problems)?;
         let protocol = protocol.map_or(Protocol::Tcp, |protocol| protocol.value);
-        return (!is_invalid).then_some(Located { at: port.at, value: Listener::Ports(protocol, port.value) });
+        return (!is_invalid)
+            .then_some(Located { at: port.at, value: Listener::Ports(protocol, port.value) });
     }
     let mark = table.optional("mark", integer::<u32>(1..=i64::from(u32::MAX)), problems);
     let port = table.optional("port", ports, problems).map(|port| ("port", port.at));
@@ -31,7 +42,9 @@ fn ports(value: &DeValue<'_>) -> Decoded<Ports> {
         DeValue::Array(items) if items.len() > MAX_ENTRIES => {
             return Err(format!("the list has {} entries: {MAX_ENTRIES} at most", items.len()));
         }
-        DeValue::Array(items) => items.iter().map(|item| range(item.get_ref())).collect::<Decoded<Vec<_>>>()?,
+        DeValue::Array(items) => {
+            items.iter().map(|item| range(item.get_ref())).collect::<Decoded<Vec<_>>>()?
+        }
         one => vec![range(one)?],
     };
     Ok(Ports::new(ranges))
@@ -46,9 +59,13 @@ fn range(value: &DeValue<'_>) -> Decoded<PortRange> {
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
-        _ => {
-            Err(with_suspect(format!("`{}` is not a port: write 80, \"8000-8010\", a list of these, or \"all\"", clip(text)), text))
-        }
+        _ => Err(with_suspect(
+            format!(
+                "`{}` is not a port: write 80, \"8000-8010\", a list of these, or \"all\"",
+                clip(text)
+            ),
+            text,
+        )),
     }
 }
 
@@ -60,10 +77,14 @@ pub(super) fn write(out: &mut String, listener: &Listener) -> fmt::Result {
     if *protocol != Protocol::Tcp {
         writeln!(out, "protocol = {}", quoted(&protocol.to_string()))?;
     }
-    let text = |range: &PortRange| if range.first == range.last { range.to_string() } else { quoted(&range.to_string()) };
+    let text = |range: &PortRange| {
+        if range.first == range.last { range.to_string() } else { quoted(&range.to_string()) }
+    };
     match ports.ranges() {
         _ if ports.is_all() => writeln!(out, "port = \"all\""),
         [one] => writeln!(out, "port = {}", text(one)),
-        several => writeln!(out, "port = [{}]", several.iter().map(text).collect::<Vec<_>>().join(", ")),
+        several => {
+            writeln!(out, "port = [{}]", several.iter().map(text).collect::<Vec<_>>().join(", "))
+        }
     }
 }

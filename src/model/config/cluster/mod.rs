@@ -5,20 +5,20 @@
 
 mod check;
 mod connection_sync;
-mod validate;
 mod forward;
+mod hints;
 mod ipvs;
 mod limits;
 mod listener;
 mod nodes;
 mod outline;
-mod source_map;
 mod persistence;
-mod hints;
 mod pool;
 mod preference;
 mod server;
 mod service;
+mod source_map;
+mod validate;
 mod vip;
 mod vip_routing;
 mod vrrp;
@@ -28,12 +28,15 @@ use super::{
     document::{Parser, Part, Table, other_format},
     problem::{ProblemCollector, Problems},
 };
-use lvs_base::text::Format;
 use crate::{IpvsSettings, Rebalance, Service, VipGroup, state::RuleSet};
-pub use limits::{MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES, MAX_VIPS};
+use hints::MISPLACED_TABLE_HINTS;
+pub use limits::{
+    MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES,
+    MAX_VIPS,
+};
+use lvs_base::text::Format;
 use outline::Outline;
 pub use source_map::SourceMap;
-use hints::MISPLACED_TABLE_HINTS;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// A partly validated cluster file. Each value has its position, and invalid ones are absent.
@@ -48,23 +51,38 @@ struct Draft {
 
 impl Draft {
     /// Parses and reads one part of the file at a time. Syntax errors stay in `parser`.
-    fn read(outline: &Outline, parser: &mut Parser<'_>, problems: &mut ProblemCollector<'_>) -> Self {
+    fn read(
+        outline: &Outline,
+        parser: &mut Parser<'_>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Self {
         let mut draft = Self::default();
         parser.parse(&outline.rest, |document, parser| {
             let mut root = Table::root(document, &outline.rest, "a cluster file");
             root.refuse_both_forms("vip", outline.vips.first(), problems);
-            root.refuse_both_forms("service", outline.services.first().map(|parts| &parts.own), problems);
+            root.refuse_both_forms(
+                "service",
+                outline.services.first().map(|parts| &parts.own),
+                problems,
+            );
             draft.read_entries(&mut root, &[], parser, problems);
             draft.read_settings(&mut root, problems);
             root.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
         });
         let vips = outline.vips.iter().map(|part| (part, [].as_slice()));
-        for (part, servers) in vips.chain(outline.services.iter().map(|parts| (&parts.own, parts.servers.as_slice()))) {
+        for (part, servers) in
+            vips.chain(outline.services.iter().map(|parts| (&parts.own, parts.servers.as_slice())))
+        {
             if problems.has_stopped() {
                 break;
             }
             parser.parse(part, |document, parser| {
-                draft.read_entries(&mut Table::root(document, part, "a cluster file"), servers, parser, problems);
+                draft.read_entries(
+                    &mut Table::root(document, part, "a cluster file"),
+                    servers,
+                    parser,
+                    problems,
+                );
             });
         }
         draft.unify_case();
@@ -82,39 +100,57 @@ impl Draft {
         let vips = root.tables("vip", "[[vip]]", problems);
         self.vips.extend(vips.into_iter().map(|table| vip::read(table, problems)));
         let services = root.tables("service", "[[service]]", problems);
-        self.services.extend(services.into_iter().map(|table| service::read(table, servers, parser, problems)));
+        self.services.extend(
+            services.into_iter().map(|table| service::read(table, servers, parser, problems)),
+        );
     }
 
     fn read_settings(&mut self, root: &mut Table<'_>, problems: &mut ProblemCollector<'_>) {
-        self.ipvs = root.table("ipvs", "[ipvs]", problems).map(|table| ipvs::read(table, problems)).unwrap_or_default();
+        self.ipvs = root
+            .table("ipvs", "[ipvs]", problems)
+            .map(|table| ipvs::read(table, problems))
+            .unwrap_or_default();
         let placement = root.table("placement", "[placement]", problems);
-        self.rebalance = placement.map(|table| preference::read_rebalance(table, problems)).unwrap_or_default();
-        self.remove_servers_after = root.table("nodes", "[nodes]", problems).and_then(|table| nodes::read(table, problems));
+        self.rebalance =
+            placement.map(|table| preference::read_rebalance(table, problems)).unwrap_or_default();
+        self.remove_servers_after =
+            root.table("nodes", "[nodes]", problems).and_then(|table| nodes::read(table, problems));
     }
 
     /// Normalises the case of VIP group references to the group's own name, and of each `sync` to
     /// its first use.
     fn unify_case(&mut self) {
         let names = self.vips.iter().filter_map(|vip| Some(&vip.name.as_ref()?.value));
-        let names: BTreeMap<_, _> = names.map(|name| (name.as_str().to_ascii_lowercase(), name)).collect();
+        let names: BTreeMap<_, _> =
+            names.map(|name| (name.as_str().to_ascii_lowercase(), name)).collect();
         for vip in self.services.iter_mut().filter_map(|service| service.vip.as_mut()) {
             if let Some(name) = names.get(&vip.value.as_str().to_ascii_lowercase()) {
                 vip.value = (*name).clone();
             }
         }
         let mut syncs = BTreeMap::new();
-        for sync in self.vips.iter_mut().filter_map(|vip| vip.vrrp.as_mut()?.value.as_mut()?.sync.as_mut()) {
-            *sync = syncs.entry(sync.as_str().to_ascii_lowercase()).or_insert_with(|| sync.clone()).clone();
+        for sync in
+            self.vips.iter_mut().filter_map(|vip| vip.vrrp.as_mut()?.value.as_mut()?.sync.as_mut())
+        {
+            *sync = syncs
+                .entry(sync.as_str().to_ascii_lowercase())
+                .or_insert_with(|| sync.clone())
+                .clone();
         }
     }
 
     /// Returns `None` if any value is missing.
     fn into_rules(self) -> Option<RuleSet> {
-        let vips: Option<Vec<VipGroup>> = self.vips.into_iter().map(vip::DraftVip::into_group).collect();
-        let services: Option<Vec<Service>> = self.services.into_iter().map(service::DraftService::into_service).collect();
+        let vips: Option<Vec<VipGroup>> =
+            self.vips.into_iter().map(vip::DraftVip::into_group).collect();
+        let services: Option<Vec<Service>> =
+            self.services.into_iter().map(service::DraftService::into_service).collect();
         Some(RuleSet {
             vips: vips?.into_iter().map(|vip| (vip.name.clone(), vip)).collect(),
-            services: services?.into_iter().map(|service| (service.name.clone(), service.into())).collect(),
+            services: services?
+                .into_iter()
+                .map(|service| (service.name.clone(), service.into()))
+                .collect(),
             ipvs: self.ipvs,
             rebalance: self.rebalance,
             remove_servers_after: self.remove_servers_after,
@@ -135,7 +171,11 @@ pub fn to_toml(rules: &RuleSet) -> String {
     let ipvs = part(&|out| ipvs::write(out, &rules.ipvs));
     let placement = part(&|out| preference::write_rebalance(out, rules.rebalance));
     let nodes = part(&|out| nodes::write(out, rules.remove_servers_after));
-    vips.chain(services).chain([ipvs, placement, nodes]).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+    vips.chain(services)
+        .chain([ipvs, placement, nodes])
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Parses a cluster file. `file` names it in messages.

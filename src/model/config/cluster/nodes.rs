@@ -1,7 +1,18 @@
 //! Parses and writes `[nodes]`: the removal of unreachable members.
 
-use crate::{config::{document::{Table, text}, problem::ProblemCollector, value::{self, quoted}}, DurationText};
-use std::{fmt::{self, Write}, ops::RangeInclusive, time::Duration};
+use crate::{
+    DurationText,
+    config::{
+        document::{Table, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
+use std::{
+    fmt::{self, Write},
+    ops::RangeInclusive,
+    time::Duration,
+};
 
 /// The minimum leaves time for a reboot.
 const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(30 * 86_400);

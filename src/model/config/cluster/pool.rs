@@ -2,7 +2,14 @@
 //! fault keys and `[service.sorry_server]`.
 
 use super::{forward, hints::MISPLACED_TABLE_HINTS, server};
-use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, DurationText, Floor, ForwardMethod, PathFaults, PoolQuorum, RealServer, Scheduler, WhenDown};
+use crate::{
+    DurationText, Floor, ForwardMethod, PathFaults, PoolQuorum, RealServer, Scheduler, WhenDown,
+    config::{
+        document::{Decoded, Table, boolean, clip, integer, text, valid_or_absent},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     fmt::{self, Write},
     net::IpAddr,
@@ -24,7 +31,9 @@ pub(super) fn read(
 ) -> Option<WhenDown> {
     let is_set = table.has("floor");
     let floor = table.optional("floor", floor, problems).map(|floor| floor.value);
-    let sorry_server = table.table("sorry_server", "[service.sorry_server]", problems).map(|table| sorry_server(table, problems));
+    let sorry_server = table
+        .table("sorry_server", "[service.sorry_server]", problems)
+        .map(|table| sorry_server(table, problems));
     let slow_start = table.has("slow_start").then(|| slow_start(table, scheduler, problems));
     let quorum = quorum(table, problems);
     let inhibit = table.with_default("inhibit", boolean, false, problems);
@@ -40,17 +49,22 @@ pub(super) fn read(
 }
 
 /// Returns `None` if the key is absent, and `Some(None)` if it is invalid.
-fn quorum(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Option<PoolQuorum>> {
+fn quorum(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Option<PoolQuorum>> {
     let is_set = table.has("quorum");
     let weight = table.optional("quorum", integer::<u32>(1..=i64::from(u32::MAX)), problems);
-    let hysteresis = table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), problems);
+    let hysteresis =
+        table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), problems);
     let Some(weight) = weight else {
         if let Some(hysteresis) = hysteresis.filter(|_| !is_set) {
             problems.add(hysteresis.at, "`quorum_hysteresis` needs `quorum`");
         }
         return is_set.then_some(None);
     };
-    let (hysteresis, at) = hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
+    let (hysteresis, at) =
+        hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
     if hysteresis >= weight.value {
         problems
             .add(at, format!("`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use a smaller value", weight.value));
@@ -58,7 +72,11 @@ fn quorum(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<
     Some(Some(PoolQuorum { weight: weight.value, hysteresis }))
 }
 
-fn path_faults(table: &mut Table<'_>, is_checked: bool, problems: &mut ProblemCollector<'_>) -> Option<PathFaults> {
+fn path_faults(
+    table: &mut Table<'_>,
+    is_checked: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<PathFaults> {
     let (has_grace, has_share) = (table.has("path_fault_grace"), table.has("path_fault_share"));
     let grace = table.optional("path_fault_grace", text(value::duration(GRACES)), problems);
     let share = table.optional("path_fault_share", text(fault_share), problems);
@@ -68,27 +86,40 @@ fn path_faults(table: &mut Table<'_>, is_checked: bool, problems: &mut ProblemCo
     }
     let defaults = PathFaults::default();
     Some(PathFaults {
-        grace: valid_or_absent(has_grace.then_some(grace))?.map_or(defaults.grace, |grace| grace.value),
-        share: valid_or_absent(has_share.then_some(share))?.map_or(defaults.share, |share| share.value),
+        grace: valid_or_absent(has_grace.then_some(grace))?
+            .map_or(defaults.grace, |grace| grace.value),
+        share: valid_or_absent(has_share.then_some(share))?
+            .map_or(defaults.share, |share| share.value),
     })
 }
 
 fn fault_share(text: &str) -> Decoded<u8> {
     let share = percent(text).filter(|share| *share > 0);
-    share.ok_or_else(|| format!("`{}` is not a valid percentage: use \"1%\" to \"100%\"", clip(text)))
+    share.ok_or_else(|| {
+        format!("`{}` is not a valid percentage: use \"1%\" to \"100%\"", clip(text))
+    })
 }
 
 fn percent(text: &str) -> Option<u8> {
-    text.strip_suffix('%').and_then(|share| share.trim_end().parse().ok()).filter(|share| *share <= 100)
+    text.strip_suffix('%')
+        .and_then(|share| share.trim_end().parse().ok())
+        .filter(|share| *share <= 100)
 }
 
-fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, problems: &mut ProblemCollector<'_>) -> Option<Duration> {
+fn slow_start(
+    table: &mut Table<'_>,
+    scheduler: Option<&Scheduler>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Duration> {
     let time = table.optional("slow_start", text(value::duration(SLOW_STARTS)), problems)?;
     if time.value.subsec_nanos() != 0 {
         problems.add(time.at, "`slow_start`: use whole seconds");
     }
     if let Some(scheduler) = scheduler.filter(|scheduler| !scheduler.spreads_by_weight()) {
-        let others = Scheduler::ALL.iter().filter(|other| other.spreads_by_weight()).map(ToString::to_string);
+        let others = Scheduler::ALL
+            .iter()
+            .filter(|other| other.spreads_by_weight())
+            .map(ToString::to_string);
         let others = others.collect::<Vec<_>>().join(", ");
         let why = format!(
             "`slow_start` works by ramping up weights, which scheduler {scheduler} does not honour: use one of {others}"
@@ -103,9 +134,12 @@ fn floor(value: &DeValue<'_>) -> Decoded<Floor> {
         return integer(0..=65535)(value).map(Floor::Servers);
     }
     text(|text| {
-        percent(text)
-            .map(Floor::Percent)
-            .ok_or_else(|| format!("`{}` is not valid: use a number of servers, or a percentage like \"30%\"", clip(text)))
+        percent(text).map(Floor::Percent).ok_or_else(|| {
+            format!(
+                "`{}` is not valid: use a number of servers, or a percentage like \"30%\"",
+                clip(text)
+            )
+        })
     })(value)
 }
 

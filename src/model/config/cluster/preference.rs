@@ -1,7 +1,14 @@
 //! Parses and writes `[placement]` and the `prefer`, `only`, `preempt` and `preempt_delay` keys of
 //! `[[vip]]`.
 
-use crate::{config::{document::{Located, Table, boolean, text}, problem::ProblemCollector, value::{self, quoted}}, DurationText, NodeName, Preference, Rebalance};
+use crate::{
+    DurationText, NodeName, Preference, Rebalance,
+    config::{
+        document::{Located, Table, boolean, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     collections::BTreeSet,
     fmt::{self, Write},
@@ -16,11 +23,16 @@ const MAX_DELAY: Duration = Duration::from_secs(86_400);
 /// Keys that `[vip.vrrp]` has its own equivalents for.
 const LEASE_ONLY_KEYS: [&str; 3] = ["prefer", "preempt", "preempt_delay"];
 
-pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, problems: &mut ProblemCollector<'_>) -> Preference {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    by_vrrp: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Preference {
     if by_vrrp {
         for key in LEASE_ONLY_KEYS {
             if let Some(at) = table.unread(key) {
-                let why = format!("`{key}` is for leased groups: with [vip.vrrp], use `priorities`");
+                let why =
+                    format!("`{key}` is for leased groups: with [vip.vrrp], use `priorities`");
                 problems.add(at, why);
             }
         }
@@ -29,7 +41,8 @@ pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, problems: &mut ProblemC
     }
     let (prefer, only) = (directors("prefer", table, problems), directors("only", table, problems));
     let preempt = table.optional("preempt", boolean, problems);
-    let delay = table.optional("preempt_delay", text(value::duration(MIN_DELAY..=MAX_DELAY)), problems);
+    let delay =
+        table.optional("preempt_delay", text(value::duration(MIN_DELAY..=MAX_DELAY)), problems);
     let preempts = preempt.as_ref().is_some_and(|preempt| preempt.value);
     if let Some(preempt) = preempt.filter(|_| preempts && !table.has("prefer")) {
         problems.add(preempt.at, "`preempt` needs `prefer`: list the preferred directors");
@@ -39,8 +52,11 @@ pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, problems: &mut ProblemC
         problems.add(delay.at, "`preempt_delay` needs `preempt = true`");
     }
     let only: BTreeSet<NodeName> = only.into_iter().map(|node| node.value).collect();
-    for Located { value: node, at } in prefer.iter().filter(|node| !only.is_empty() && !only.contains(&node.value)) {
-        problems.add(*at, format!("`prefer`: {node} is not in `only`, so it can never hold the group"));
+    for Located { value: node, at } in
+        prefer.iter().filter(|node| !only.is_empty() && !only.contains(&node.value))
+    {
+        problems
+            .add(*at, format!("`prefer`: {node} is not in `only`, so it can never hold the group"));
     }
     Preference {
         prefer: prefer.into_iter().map(|node| node.value).collect(),
@@ -49,7 +65,10 @@ pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, problems: &mut ProblemC
     }
 }
 
-pub(super) fn read_rebalance(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Rebalance {
+pub(super) fn read_rebalance(
+    mut table: Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Rebalance {
     let after = table.optional("rebalance", text(value::duration(MIN_DELAY..=MAX_DELAY)), problems);
     table.finish(problems);
     Rebalance { after: after.map(|after| after.value) }
@@ -60,7 +79,11 @@ pub(super) fn write_rebalance(out: &mut String, rebalance: Rebalance) -> fmt::Re
     after.iter().try_for_each(|after| writeln!(out, "[placement]\nrebalance = {after}"))
 }
 
-fn directors(key: &'static str, table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Vec<Located<NodeName>> {
+fn directors(
+    key: &'static str,
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Vec<Located<NodeName>> {
     let Some(list) = table.list(key, text(value::node_name), problems) else { return Vec::new() };
     if list.is_empty {
         problems.add(list.at, format!("`{key}`: list at least one director, or omit it"));

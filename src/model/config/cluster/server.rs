@@ -5,7 +5,14 @@ use super::{
     forward,
     hints::{MISPLACED_TABLE_HINTS, PORTS},
 };
-use crate::{config::{document::{Located, Decoded, Table, boolean, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, NodeName, RealServer, ServerName, Thresholds, Weight};
+use crate::{
+    Check, ForwardMethod, NodeName, RealServer, ServerName, Thresholds, Weight,
+    config::{
+        document::{Decoded, Located, Table, boolean, integer, parsed, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     fmt::{self, Write},
     net::{IpAddr, SocketAddr},
@@ -44,17 +51,26 @@ pub(super) fn read<'t>(
     let upper = table.with_default("upper_threshold", integer(THRESHOLDS), 0, problems);
     let lower = table.optional("lower_threshold", integer(THRESHOLDS), problems);
     let agentless = table.with_default("agentless", boolean, false, problems);
-    let checks = table.one_or_several("check", "[service.server.check]", problems).into_iter().map(|check| match service_check {
-        Some(inherited) if !check.has("type") => check.inheriting(inherited),
-        Some(_) | None => check,
-    });
-    let checks = check::read(checks.collect(), CheckScope::One(name.as_ref().map(|name| &name.value)), problems);
+    let checks = table.one_or_several("check", "[service.server.check]", problems).into_iter().map(
+        |check| match service_check {
+            Some(inherited) if !check.has("type") => check.inheriting(inherited),
+            Some(_) | None => check,
+        },
+    );
+    let checks = check::read(
+        checks.collect(),
+        CheckScope::One(name.as_ref().map(|name| &name.value)),
+        problems,
+    );
     let at = table.at;
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     if let (Some(upper), Some(lower)) = (upper, lower.as_ref())
         && lower.value > upper
     {
-        problems.add(lower.at, format!("`lower_threshold`: {} is above `upper_threshold` ({upper})", lower.value));
+        problems.add(
+            lower.at,
+            format!("`lower_threshold`: {} is above `upper_threshold` ({upper})", lower.value),
+        );
     }
     DraftServer {
         at,
@@ -64,7 +80,10 @@ pub(super) fn read<'t>(
         port,
         forward,
         weight: Weight(weight.unwrap_or(1)),
-        thresholds: Thresholds { upper: upper.unwrap_or(0), lower: lower.map_or(0, |lower| lower.value) },
+        thresholds: Thresholds {
+            upper: upper.unwrap_or(0),
+            lower: lower.map_or(0, |lower| lower.value),
+        },
         agentless: agentless.unwrap_or(false),
         checks,
     }
@@ -77,14 +96,22 @@ pub(super) fn endpoint(
     problems: &mut ProblemCollector<'_>,
 ) -> (Option<Located<IpAddr>>, Option<Located<u16>>) {
     let with_port = |text: &str| match text.parse::<SocketAddr>() {
-        Ok(both) if both.port() > 0 && !text.contains('%') => Ok((host(&both.ip().to_string())?, Some(both.port()))),
+        Ok(both) if both.port() > 0 && !text.contains('%') => {
+            Ok((host(&both.ip().to_string())?, Some(both.port())))
+        }
         _ => Ok((host(text)?, None)),
     };
     let address = table.required("address", text(with_port), problems);
     let port = table.optional("port", integer(PORTS), problems);
-    let attached = address.and_then(|Located { value: (_, port), at }| Some(Located { value: port?, at }));
-    if let Some((port, attached)) = port.zip(attached).filter(|(port, attached)| port.value != attached.value) {
-        problems.add(port.at, format!("`port`: `address` already has port {}: give only one", attached.value));
+    let attached =
+        address.and_then(|Located { value: (_, port), at }| Some(Located { value: port?, at }));
+    if let Some((port, attached)) =
+        port.zip(attached).filter(|(port, attached)| port.value != attached.value)
+    {
+        problems.add(
+            port.at,
+            format!("`port`: `address` already has port {}: give only one", attached.value),
+        );
     }
     (address.map(|Located { value: (value, _), at }| Located { value, at }), port.or(attached))
 }
@@ -108,7 +135,11 @@ impl DraftServer {
 }
 
 /// `inherited` is the method written at the service level.
-pub(super) fn write(out: &mut String, server: &RealServer, inherited: ForwardMethod) -> fmt::Result {
+pub(super) fn write(
+    out: &mut String,
+    server: &RealServer,
+    inherited: ForwardMethod,
+) -> fmt::Result {
     writeln!(out, "\n  [[service.server]]")?;
     writeln!(out, "  name = {}", quoted(server.name.as_str()))?;
     writeln!(out, "  address = {}", quoted(&server.address.to_string()))?;

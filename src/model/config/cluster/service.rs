@@ -2,11 +2,19 @@
 
 use super::{
     check::{self, CheckScope},
-    forward, listener, persistence,
+    forward,
     hints::MISPLACED_TABLE_HINTS,
-    pool, server,
+    listener, persistence, pool, server,
 };
-use crate::{config::{document::{Located, Parser, Part, Table, boolean, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, Check, ForwardMethod, Listener, Persistence, RealServer, Scheduler, SchedulerFlags, Service, ServiceName, VipName, WhenDown};
+use crate::{
+    Check, ForwardMethod, Listener, Persistence, RealServer, Scheduler, SchedulerFlags, Service,
+    ServiceName, VipName, WhenDown,
+    config::{
+        document::{Located, Parser, Part, Table, boolean, parsed, text, valid_or_absent},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
@@ -42,7 +50,10 @@ pub(super) fn read(
     let name = table.required("name", parsed, problems);
     let vip = table.required("vip", parsed, problems);
     let addresses = table.list("addresses", text(value::host_addresses), problems);
-    addresses.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, problems));
+    addresses
+        .iter()
+        .flat_map(|list| &list.items)
+        .for_each(|range| value::spend_range(range.at, &range.value, problems));
     let listener = listener::read(&mut table, problems);
     let scheduler = table.with_default("scheduler", parsed, Scheduler::Wlc, problems);
     let flags = table.list("scheduler_flags", text(|flag| Ok(flag.to_owned())), problems);
@@ -55,13 +66,20 @@ pub(super) fn read(
     let service_check = checks.first().filter(|_| checks.len() == 1);
     let read_servers = |service: &mut Table<'_>, problems: &mut ProblemCollector<'_>| -> Vec<_> {
         let tables = service.tables("server", "[[service.server]]", problems);
-        tables.into_iter().map(|table| server::read(table, forward, service_check, problems)).collect()
+        tables
+            .into_iter()
+            .map(|table| server::read(table, forward, service_check, problems))
+            .collect()
     };
     table.refuse_both_forms("server", more_servers.first(), problems);
     let mut servers = read_servers(&mut table, problems);
     for part in more_servers {
         parser.parse(part, |document, _| {
-            if let Some(mut service) = Table::root(document, part, "a cluster file").table("service", "[[service]]", problems) {
+            if let Some(mut service) = Table::root(document, part, "a cluster file").table(
+                "service",
+                "[[service]]",
+                problems,
+            ) {
                 servers.append(&mut read_servers(&mut service, problems));
             }
         });
@@ -79,13 +97,20 @@ pub(super) fn read(
         }
     }
     if let Some(empty) = addresses.as_ref().filter(|list| list.is_empty) {
-        problems.add(empty.at, "`addresses`: the list is empty; omit it to use all addresses of the VIP group");
+        problems.add(
+            empty.at,
+            "`addresses`: the list is empty; omit it to use all addresses of the VIP group",
+        );
     }
     DraftService {
         at,
         name,
         vip,
-        addresses: addresses.into_iter().flat_map(|list| list.items).flat_map(Located::each).collect(),
+        addresses: addresses
+            .into_iter()
+            .flat_map(|list| list.items)
+            .flat_map(Located::each)
+            .collect(),
         listener,
         scheduler,
         scheduler_flags,
@@ -102,7 +127,8 @@ impl DraftService {
     pub(super) fn into_service(self) -> Option<Service> {
         let listener = self.listener?.value;
         let own_port = listener.first_port().filter(|_| listener.count() == 1);
-        let servers: Option<Vec<RealServer>> = self.servers.into_iter().map(|server| server.into_server(own_port)).collect();
+        let servers: Option<Vec<RealServer>> =
+            self.servers.into_iter().map(|server| server.into_server(own_port)).collect();
         let checks: Option<Vec<Check>> = self.checks.into_iter().map(|check| check.value).collect();
         let mut checks = checks?.into_iter();
         Some(Service {
@@ -128,12 +154,18 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     writeln!(out, "name = {}", quoted(service.name.as_str()))?;
     writeln!(out, "vip = {}", quoted(service.vip.as_str()))?;
     if !service.addresses.is_empty() {
-        let addresses: Vec<String> = service.addresses.iter().map(|address| quoted(&address.to_string())).collect();
+        let addresses: Vec<String> =
+            service.addresses.iter().map(|address| quoted(&address.to_string())).collect();
         writeln!(out, "addresses = [{}]", addresses.join(", "))?;
     }
     listener::write(out, &service.listener)?;
     writeln!(out, "scheduler = {}", quoted(&service.scheduler.to_string()))?;
-    let flags: Vec<String> = service.scheduler_flags.to_names(&service.scheduler).iter().map(|flag| quoted(flag)).collect();
+    let flags: Vec<String> = service
+        .scheduler_flags
+        .to_names(&service.scheduler)
+        .iter()
+        .map(|flag| quoted(flag))
+        .collect();
     if !flags.is_empty() {
         writeln!(out, "scheduler_flags = [{}]", flags.join(", "))?;
     }
@@ -161,5 +193,8 @@ fn most_common_method(service: &Service) -> ForwardMethod {
     for server in service.servers.values() {
         *counts.entry(server.forward).or_default() += 1;
     }
-    counts.into_iter().max_by_key(|(_, count)| *count).map_or_else(ForwardMethod::default, |(method, _)| method)
+    counts
+        .into_iter()
+        .max_by_key(|(_, count)| *count)
+        .map_or_else(ForwardMethod::default, |(method, _)| method)
 }

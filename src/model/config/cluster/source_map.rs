@@ -1,7 +1,11 @@
 //! Maps warnings to positions in the cluster file.
 
 use super::{Draft, outline::Outline};
-use crate::{config::{document::Parser, problem::ProblemCollector}, ServerName, ServiceName, VipName, state::Warning};
+use crate::{
+    ServerName, ServiceName, VipName,
+    config::{document::Parser, problem::ProblemCollector},
+    state::Warning,
+};
 use std::{collections::BTreeMap, net::IpAddr};
 use toml::de::DeTable;
 
@@ -32,7 +36,9 @@ impl SourceMap {
         };
         for vip in &draft.vips {
             places.vips.extend(vip.name.iter().map(|name| (name.value.clone(), place(name.at))));
-            places.addresses.extend(vip.addresses.iter().map(|address| (address.value, place(address.at))));
+            places
+                .addresses
+                .extend(vip.addresses.iter().map(|address| (address.value, place(address.at))));
         }
         for service in &draft.services {
             let Some(name) = &service.name else { continue };
@@ -46,11 +52,16 @@ impl SourceMap {
         parser.parse(&outline.rest, |root, _| {
             let place = |at| place(outline.rest.in_file(at));
             let directors = keys(root, &["ipvs", "node"]);
-            let own = directors.iter().flat_map(|&(node, _)| keys(root, &["ipvs", "node", node, "sysctl"]));
+            let own = directors
+                .iter()
+                .flat_map(|&(node, _)| keys(root, &["ipvs", "node", node, "sysctl"]));
             for (sysctl, at) in keys(root, &["ipvs", "sysctl"]).into_iter().chain(own) {
                 places.sysctls.entry(sysctl.to_owned()).or_insert_with(|| place(at));
             }
-            places.directors = directors.iter().map(|&(node, at)| (node.to_ascii_lowercase(), place(at))).collect();
+            places.directors = directors
+                .iter()
+                .map(|&(node, at)| (node.to_ascii_lowercase(), place(at)))
+                .collect();
         });
         places
     }
@@ -60,7 +71,9 @@ impl SourceMap {
         let place = match warning {
             Warning::ServerIsNoMember { service, server, .. }
             | Warning::ServerHasOtherRoles { service, server, .. }
-            | Warning::TunnelIsNarrow { service, server, .. } => self.servers.get(&(service.clone(), server.clone())),
+            | Warning::TunnelIsNarrow { service, server, .. } => {
+                self.servers.get(&(service.clone(), server.clone()))
+            }
             Warning::NoDirectorHasInterface { vip, .. }
             | Warning::SomeDirectorsLackInterface { vip, .. }
             | Warning::VipNamesNoDirectors { vip, .. } => self.vips.get(vip),
@@ -109,12 +122,22 @@ mod tests {
 
     #[test]
     fn ipvs_warning_points_at_the_key() {
-        let text = "[ipvs.node.d9.sysctl]\nsloppy = 1\nconntrak = 1\n\n[ipvs.sysctl]\n  sloppy = 0\n";
+        let text =
+            "[ipvs.node.d9.sysctl]\nsloppy = 1\nconntrak = 1\n\n[ipvs.sysctl]\n  sloppy = 0\n";
         let places = SourceMap::new("c.toml", text);
-        let lacks = |sysctl: &str| Warning::DirectorsLackSysctl { sysctl: sysctl.to_owned(), near: None, nodes: Vec::new() };
-        assert_eq!(places.position_of(&lacks("sloppy")), Some("c.toml:6:3"), "the global setting wins");
+        let lacks = |sysctl: &str| Warning::DirectorsLackSysctl {
+            sysctl: sysctl.to_owned(),
+            near: None,
+            nodes: Vec::new(),
+        };
+        assert_eq!(
+            places.position_of(&lacks("sloppy")),
+            Some("c.toml:6:3"),
+            "the global setting wins"
+        );
         assert_eq!(places.position_of(&lacks("conntrak")), Some("c.toml:3:1"));
-        let unknown_director = Warning::IpvsNamesNoDirector { node: "d9".parse().unwrap(), near: None };
+        let unknown_director =
+            Warning::IpvsNamesNoDirector { node: "d9".parse().unwrap(), near: None };
         assert_eq!(places.position_of(&unknown_director), Some("c.toml:1:12"));
     }
 }

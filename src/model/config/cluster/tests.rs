@@ -1,18 +1,21 @@
 //! Tests of valid and invalid cluster files.
 
 use super::*;
-use crate::{Check, CheckKind, Listener, Ports, Protocol, Scheduler, StatusRange, Weight, check::http::HttpRequest};
+use crate::{
+    Check, CheckKind, Listener, Ports, Protocol, Scheduler, StatusRange, Weight,
+    check::http::HttpRequest,
+};
 use std::time::Duration;
 
 mod checks;
 mod connection_sync;
 mod export;
-mod service;
 mod limits;
 mod mutations;
 mod no_address;
 mod parts;
 mod preference;
+mod service;
 mod vip_routing;
 mod vrrp;
 
@@ -78,12 +81,18 @@ fn file_parses_to_rule_set() {
     };
     let kind = CheckKind::Http(request.into());
     let (interval, timeout) = (Duration::from_secs(2), Duration::from_millis(300));
-    assert_eq!(http.check, Some(Check { port: Some(8080), interval, timeout, fall: 3, rise: 1, ..Check::new(kind) }));
+    assert_eq!(
+        http.check,
+        Some(Check { port: Some(8080), interval, timeout, fall: 3, rise: 1, ..Check::new(kind) })
+    );
     let r2 = &http.servers[&"r2".parse().unwrap()];
     assert_eq!((r2.weight, r2.agentless), (Weight(0), true));
     assert_eq!(http.servers[&"r1".parse().unwrap()].weight, Weight(1));
     let dns = &rules.services[&"dns".parse().unwrap()];
-    assert_eq!((&dns.listener, &dns.scheduler, &dns.check), (&listens(Protocol::Udp, 53), &Scheduler::Rr, &None));
+    assert_eq!(
+        (&dns.listener, &dns.scheduler, &dns.check),
+        (&listens(Protocol::Udp, 53), &Scheduler::Rr, &None)
+    );
 }
 
 #[test]
@@ -106,21 +115,38 @@ fn default_timeout_never_exceeds_the_interval() {
 fn script_check_keys_are_validated() {
     let check = |lines: &str| {
         let text = format!("{}\n[service.check]\ntype = \"script\"\n{lines}", WEB);
-        parse("c.toml", &text).map(|rules| rules.services[&"dns".parse().unwrap()].check.clone().unwrap().kind)
+        parse("c.toml", &text)
+            .map(|rules| rules.services[&"dns".parse().unwrap()].check.clone().unwrap().kind)
     };
-    let kind = CheckKind::script("check-dns".parse().unwrap(), vec!["-t".to_owned(), "1 s".to_owned()], false);
+    let kind = CheckKind::script(
+        "check-dns".parse().unwrap(),
+        vec!["-t".to_owned(), "1 s".to_owned()],
+        false,
+    );
     assert_eq!(check("script = \"check-dns\"\nargs = [\"-t\", \"1 s\"]"), Ok(kind));
     for (lines, expected_message) in [
         ("", "[service.check] of type \"script\" needs `script`"),
-        ("script = \"x\"\npath = \"/\"", "`path` is for checks of type \"http\" and \"file\"; this one is \"script\""),
+        (
+            "script = \"x\"\npath = \"/\"",
+            "`path` is for checks of type \"http\" and \"file\"; this one is \"script\"",
+        ),
         ("script = \"../x\"", "`script`: `../x` is not a name"),
         ("script = \".x\"", "`script`: `.x` is not a name"),
-        ("script = \"x\"\nargs = [\"a\\u0000b\"]", "`args`: an argument has at most 256 bytes and no control characters"),
+        (
+            "script = \"x\"\nargs = [\"a\\u0000b\"]",
+            "`args`: an argument has at most 256 bytes and no control characters",
+        ),
         (&format!("script = \"x\"\nargs = [{}]", "\"\",".repeat(33)), "`args`: at most 32"),
-        (&format!("script = \"x\"\nargs = [\"{}\"]", "y".repeat(257)), "an argument has at most 256 bytes"),
+        (
+            &format!("script = \"x\"\nargs = [\"{}\"]", "y".repeat(257)),
+            "an argument has at most 256 bytes",
+        ),
     ] {
         let problems = check(lines).unwrap_err().lines();
-        assert!(problems.len() == 1 && problems[0].contains(expected_message), "{lines}: {problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].contains(expected_message),
+            "{lines}: {problems:?}"
+        );
     }
 }
 
@@ -256,24 +282,58 @@ fn misplaced_tables_get_a_hint() {
         ("[server]", 2, format!("a cluster file has no key `server`: {server}")),
         ("[[server]]", 3, format!("a cluster file has no key `server`: {server}")),
         ("[[servers]]", 3, format!("a cluster file has no key `servers`: {server}")),
-        ("[services]", 2, "a cluster file has no key `services`: did you mean `service`?".to_owned()),
+        (
+            "[services]",
+            2,
+            "a cluster file has no key `services`: did you mean `service`?".to_owned(),
+        ),
         ("[[vip.server]]", 7, format!("[[vip]] has no key `server`: {server}")),
-        ("[vip.service]", 6, "[[vip]] has no key `service`: did you mean [[service]], a table of its own?".to_owned()),
-        ("[service.server]", 1, "write [[service.server]] with double brackets: there may be several".to_owned()),
-        ("[[service.persistence]]", 1, "write [service.persistence] with single brackets: there is only one".to_owned()),
+        (
+            "[vip.service]",
+            6,
+            "[[vip]] has no key `service`: did you mean [[service]], a table of its own?"
+                .to_owned(),
+        ),
+        (
+            "[service.server]",
+            1,
+            "write [[service.server]] with double brackets: there may be several".to_owned(),
+        ),
+        (
+            "[[service.persistence]]",
+            1,
+            "write [service.persistence] with single brackets: there is only one".to_owned(),
+        ),
     ] {
-        assert_eq!(problems(&below(heading)), [format!("c.toml:{line}:{column}: {expected_message}")], "{heading}");
+        assert_eq!(
+            problems(&below(heading)),
+            [format!("c.toml:{line}:{column}: {expected_message}")],
+            "{heading}"
+        );
     }
     for (heading, expected_message) in [
         ("[vip]\nname = \"a\"", "write [[vip]] with double brackets: there may be several"),
         ("[service]\nname = \"a\"", "write [[service]] with double brackets: there may be several"),
-        ("[service.check]", "[service.check] stands before any [[service]]: put it below the [[service]] that it is for"),
-        ("[[service.server]]", "[[service.server]] stands before any [[service]]: put it below the [[service]] that it is for"),
+        (
+            "[service.check]",
+            "[service.check] stands before any [[service]]: put it below the [[service]] that it is for",
+        ),
+        (
+            "[[service.server]]",
+            "[[service.server]] stands before any [[service]]: put it below the [[service]] that it is for",
+        ),
     ] {
-        assert_eq!(problems(&format!("\n{heading}\n")), [format!("c.toml:2:1: {expected_message}")], "{heading}");
+        assert_eq!(
+            problems(&format!("\n{heading}\n")),
+            [format!("c.toml:2:1: {expected_message}")],
+            "{heading}"
+        );
     }
     let text = "[[service]]\nname = \"a\"\nvip = \"web\"\nport = 1\n[[service.server]]\nvip = \"web\"\nname = \"r\"\naddress = \"10.0.0.1\"\n";
-    assert!(problems(text).iter().any(|line| line.contains("has no key `vip`: it may have name")), "a value is no table");
+    assert!(
+        problems(text).iter().any(|line| line.contains("has no key `vip`: it may have name")),
+        "a value is no table"
+    );
 }
 
 /// The manual lists every key that the parser reports as valid.
@@ -287,7 +347,10 @@ fn every_key_is_in_the_document() {
         ("[vip.vrrp]", format!("{group}[vip.vrrp]\nvrid = 1\n"), 10),
         (
             "[vip.vrrp.auth_hmac]",
-            format!("{group}[vip.vrrp]\nvrid = 1\n[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{}\" }}\n", "k".repeat(32)),
+            format!(
+                "{group}[vip.vrrp]\nvrid = 1\n[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{}\" }}\n",
+                "k".repeat(32)
+            ),
             5,
         ),
         ("[[vip.route]]", format!("{group}[[vip.route]]\nto = \"10.2.0.0/16\"\n"), 5),
@@ -295,8 +358,16 @@ fn every_key_is_in_the_document() {
         ("[[service]]", format!("{group}{service}"), 14),
         ("[service.check]", format!("{group}{service}[service.check]\ntype = \"ping\"\n"), 12),
         ("[service.persistence]", format!("{group}{service}[service.persistence]\n"), 4),
-        ("[service.sorry_server]", format!("{group}{service}[service.sorry_server]\naddress = \"10.0.0.9\"\n"), 7),
-        ("[[service.server]]", format!("{group}{service}[[service.server]]\nname = \"r\"\naddress = \"10.0.0.1\"\n"), 12),
+        (
+            "[service.sorry_server]",
+            format!("{group}{service}[service.sorry_server]\naddress = \"10.0.0.9\"\n"),
+            7,
+        ),
+        (
+            "[[service.server]]",
+            format!("{group}{service}[[service.server]]\nname = \"r\"\naddress = \"10.0.0.1\"\n"),
+            12,
+        ),
         ("[placement]", format!("{group}[placement]\n"), 1),
         ("[ipvs]", format!("{group}[ipvs]\n"), 6),
         ("[ipvs.sync]", format!("{group}[ipvs.sync]\n"), 6),
@@ -305,12 +376,19 @@ fn every_key_is_in_the_document() {
         let keys: Vec<&str> = line.split_once("it may have ").expect(&line).1.split(", ").collect();
         assert!(keys.len() >= least, "{line}");
         let part = document.split_once(&format!("**`{title}`**")).expect(title).1;
-        let rows: Vec<&str> =
-            part.lines().skip(1).skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|')).collect();
+        let rows: Vec<&str> = part
+            .lines()
+            .skip(1)
+            .skip_while(|line| !line.starts_with('|'))
+            .take_while(|line| line.starts_with('|'))
+            .collect();
         // Subtables are documented separately.
-        let is_table = |key: &&str| document.contains(&format!("[{}.{key}", title.trim_matches(['[', ']'])));
+        let is_table =
+            |key: &&str| document.contains(&format!("[{}.{key}", title.trim_matches(['[', ']'])));
         for key in keys.into_iter().filter(|key| !is_table(key)) {
-            let has = |row: &&str| row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{key}`")));
+            let has = |row: &&str| {
+                row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{key}`")))
+            };
             assert!(rows.iter().any(has), "{title} has {key}, and the document does not");
         }
     }
@@ -319,11 +397,26 @@ fn every_key_is_in_the_document() {
 #[test]
 fn json_input_is_recognised() {
     let hint = |file: &str, text: &str| parse(file, text).unwrap_err().lines();
-    let expected_message = "this is JSON, and a cluster file is TOML: `lvs-agent export` writes one";
-    for text in ["{\"vip\": [{\"name\": \"web\"}]}", "{}", "[{\"name\": \"web\"}]", "[ \"web\", 1]", "{ vip: 1 }"] {
-        assert_eq!(hint("c.toml", &format!("\n  {text}\n")), [format!("c.toml:2:3: {expected_message}")], "{text}");
+    let expected_message =
+        "this is JSON, and a cluster file is TOML: `lvs-agent export` writes one";
+    for text in [
+        "{\"vip\": [{\"name\": \"web\"}]}",
+        "{}",
+        "[{\"name\": \"web\"}]",
+        "[ \"web\", 1]",
+        "{ vip: 1 }",
+    ] {
+        assert_eq!(
+            hint("c.toml", &format!("\n  {text}\n")),
+            [format!("c.toml:2:3: {expected_message}")],
+            "{text}"
+        );
     }
-    assert_eq!(hint("cluster.JSON", "vip\n"), [format!("cluster.JSON:1:1: {expected_message}")], "by its name");
+    assert_eq!(
+        hint("cluster.JSON", "vip\n"),
+        [format!("cluster.JSON:1:1: {expected_message}")],
+        "by its name"
+    );
     assert!(parse("c.json", WEB).is_ok(), "what is TOML may be called so");
     assert!(!hint("c.toml", "[[vip]\n").concat().contains("JSON"));
     assert!(!hint("c.toml", "[check]\n").concat().contains("JSON"));
@@ -334,17 +427,27 @@ fn empty_file_needs_prune() {
     for text in ["", "# nothing\n", "vip = []\n"] {
         let lines = parse_to_apply("c.toml", text, false).unwrap_err().lines();
         assert_eq!(lines.len(), 1);
-        assert!(lines[0].starts_with("c.toml:1:1: the file has no [[vip]]") && lines[0].contains("--prune"), "{lines:?}");
+        assert!(
+            lines[0].starts_with("c.toml:1:1: the file has no [[vip]]")
+                && lines[0].contains("--prune"),
+            "{lines:?}"
+        );
         assert_eq!(parse_to_apply("c.toml", text, true), Ok(RuleSet::default()));
     }
-    assert!(parse_to_apply("c.toml", "[placement]\nrebalance = \"5m\"\n", false).is_err(), "settings alone keep no VIP");
+    assert!(
+        parse_to_apply("c.toml", "[placement]\nrebalance = \"5m\"\n", false).is_err(),
+        "settings alone keep no VIP"
+    );
     assert!(parse_to_apply("c.toml", WEB, false).is_ok());
-    assert!(parse_to_apply("c.toml", "colour = 1\n", true).unwrap_err().lines()[0].contains("colour"));
+    assert!(
+        parse_to_apply("c.toml", "colour = 1\n", true).unwrap_err().lines()[0].contains("colour")
+    );
 }
 
 #[test]
 fn syntax_errors_have_positions() {
-    let lines = problems("[[vip]]\nname = web\n[[service]\nport = 80\n[[service]]\nport = 1\nport = 2\n");
+    let lines =
+        problems("[[vip]]\nname = web\n[[service]\nport = 80\n[[service]]\nport = 1\nport = 2\n");
     for place in ["c.toml:2:8: ", "c.toml:3:", "c.toml:7:1: "] {
         assert!(lines.iter().any(|line| line.starts_with(place)), "{place} is not in {lines:?}");
     }
@@ -352,7 +455,10 @@ fn syntax_errors_have_positions() {
 
 #[test]
 fn columns_count_characters_not_bytes() {
-    assert_eq!(problems("vip = [\"ééé\", 3]\n")[1], "c.toml:1:15: expected a table headed [[vip]], found a number");
+    assert_eq!(
+        problems("vip = [\"ééé\", 3]\n")[1],
+        "c.toml:1:15: expected a table headed [[vip]], found a number"
+    );
 }
 
 #[test]

@@ -1,17 +1,28 @@
 //! Cross-validation of a cluster file: unique names, valid references and non-conflicting
 //! addresses.
 
-use super::{Draft, MAX_CHECKED, MAX_DESTINATIONS, MAX_IPVS_SERVICES, limits::Tally, server::DraftServer, service::DraftService};
-use crate::{config::{document::{Located, closest}, problem::ProblemCollector, value::{MAX_ADDRESSES, MAX_VRRP_ADDRESSES}}, Listener, Protocol, VipName, VipRoute, address_set::{self, MAX_ADDRESS_SET_BYTES}};
+use super::{
+    Draft, MAX_CHECKED, MAX_DESTINATIONS, MAX_IPVS_SERVICES, limits::Tally, server::DraftServer,
+    service::DraftService,
+};
+use crate::{
+    Listener, Protocol, VipName, VipRoute,
+    address_set::{self, MAX_ADDRESS_SET_BYTES},
+    config::{
+        document::{Located, closest},
+        problem::ProblemCollector,
+        value::{MAX_ADDRESSES, MAX_VRRP_ADDRESSES},
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
     net::IpAddr,
 };
 
+mod return_path;
 mod service;
 mod vrrp;
-mod return_path;
 
 /// The addresses of each VIP group.
 type Groups<'d> = BTreeMap<&'d VipName, BTreeSet<IpAddr>>;
@@ -30,7 +41,10 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     let mut groups = Groups::new();
     for vip in &draft.vips {
         let Some(name) = &vip.name else { continue };
-        groups.entry(&name.value).or_default().extend(vip.addresses.iter().map(|address| address.value));
+        groups
+            .entry(&name.value)
+            .or_default()
+            .extend(vip.addresses.iter().map(|address| address.value));
     }
     listeners(draft, &groups, problems);
     let vips: BTreeSet<IpAddr> = groups.values().flatten().copied().collect();
@@ -72,7 +86,9 @@ fn group_sizes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
         vip.addresses.iter().for_each(|address| addresses.count(address.at));
         Tally::check(&[addresses], problems);
     }
-    for vip in draft.vips.iter().filter(|vip| vip.vrrp.is_none() && vip.addresses.len() <= MAX_ADDRESSES) {
+    for vip in
+        draft.vips.iter().filter(|vip| vip.vrrp.is_none() && vip.addresses.len() <= MAX_ADDRESSES)
+    {
         let addresses = vip.addresses.iter().map(|address| address.value).collect();
         if address_set::to_bytes(&addresses).len() > MAX_ADDRESS_SET_BYTES {
             problems.add(vip.at, "this VIP group's addresses span too many networks for one lease message: split it into two groups");
@@ -84,17 +100,30 @@ fn names(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     unique("VIP group", draft.vips.iter().filter_map(|vip| vip.name.as_ref()), problems);
     unique("service", draft.services.iter().filter_map(|service| service.name.as_ref()), problems);
     for service in &draft.services {
-        unique("server of this service", service.servers.iter().filter_map(|server| server.name.as_ref()), problems);
+        unique(
+            "server of this service",
+            service.servers.iter().filter_map(|server| server.name.as_ref()),
+            problems,
+        );
     }
 }
 
 /// Commands match names case-insensitively, so names must differ in more than case.
-fn unique<'d, T: Display + 'd>(what: &str, names: impl Iterator<Item = &'d Located<T>>, problems: &mut ProblemCollector<'_>) {
+fn unique<'d, T: Display + 'd>(
+    what: &str,
+    names: impl Iterator<Item = &'d Located<T>>,
+    problems: &mut ProblemCollector<'_>,
+) {
     let mut seen = BTreeMap::new();
     for name in names {
-        if let Some(first) = first_use(&mut seen, name.value.to_string().to_ascii_lowercase(), name.at) {
+        if let Some(first) =
+            first_use(&mut seen, name.value.to_string().to_ascii_lowercase(), name.at)
+        {
             let line = problems.line_of(first);
-            problems.add(name.at, format!("another {what} is already named `{}` (line {line})", name.value));
+            problems.add(
+                name.at,
+                format!("another {what} is already named `{}` (line {line})", name.value),
+            );
         }
     }
 }
@@ -120,7 +149,8 @@ fn vip_references(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     if draft.vips.iter().any(|vip| vip.name.is_none()) {
         return;
     }
-    let known: BTreeSet<&VipName> = draft.vips.iter().filter_map(|vip| vip.name.as_ref()).map(|name| &name.value).collect();
+    let known: BTreeSet<&VipName> =
+        draft.vips.iter().filter_map(|vip| vip.name.as_ref()).map(|name| &name.value).collect();
     for vip in draft.services.iter().filter_map(|service| service.vip.as_ref()) {
         if known.contains(&vip.value) || problems.has_stopped() {
             continue;
@@ -135,10 +165,19 @@ fn vip_references(draft: &Draft, problems: &mut ProblemCollector<'_>) {
 
 /// A service needs a group that has addresses.
 fn addressless_groups(draft: &Draft, problems: &mut ProblemCollector<'_>) {
-    let without = draft.vips.iter().filter(|vip| vip.has_no_address()).filter_map(|vip| vip.name.as_ref());
+    let without =
+        draft.vips.iter().filter(|vip| vip.has_no_address()).filter_map(|vip| vip.name.as_ref());
     let without: BTreeSet<&VipName> = without.map(|name| &name.value).collect();
-    for vip in draft.services.iter().filter_map(|service| service.vip.as_ref()).filter(|vip| without.contains(&vip.value)) {
-        problems.add(vip.at, format!("VIP group `{}` has no address, so it cannot have services", vip.value));
+    for vip in draft
+        .services
+        .iter()
+        .filter_map(|service| service.vip.as_ref())
+        .filter(|vip| without.contains(&vip.value))
+    {
+        problems.add(
+            vip.at,
+            format!("VIP group `{}` has no address, so it cannot have services", vip.value),
+        );
     }
 }
 
@@ -147,9 +186,16 @@ fn addressless_groups(draft: &Draft, problems: &mut ProblemCollector<'_>) {
 fn shared_routes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for vip in &draft.vips {
-        for Located { value: route, at } in vip.routing.routes.iter().filter(|route| route.value.to.address.is_ipv6()) {
+        for Located { value: route, at } in
+            vip.routing.routes.iter().filter(|route| route.value.to.address.is_ipv6())
+        {
             let interface = route.interface.as_ref().or(vip.interface.as_ref());
-            let key = (route.to, route.via, interface, route.metric.unwrap_or(VipRoute::DEFAULT_IPV6_METRIC));
+            let key = (
+                route.to,
+                route.via,
+                interface,
+                route.metric.unwrap_or(VipRoute::DEFAULT_IPV6_METRIC),
+            );
             if let Some(first) = first_use(&mut seen, key, *at) {
                 let line = problems.line_of(first);
                 let to = route.to;
@@ -159,17 +205,29 @@ fn shared_routes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     }
 }
 
-fn chosen_addresses(service: &DraftService, groups: &Groups<'_>, problems: &mut ProblemCollector<'_>) {
-    let Some(group_addresses) = service.vip.as_ref().and_then(|vip| groups.get(&vip.value)) else { return };
-    for chosen in service.addresses.iter().filter(|chosen| !group_addresses.contains(&chosen.value)) {
-        problems.add(chosen.at, format!("{} is not an address of the service's VIP group", chosen.value));
+fn chosen_addresses(
+    service: &DraftService,
+    groups: &Groups<'_>,
+    problems: &mut ProblemCollector<'_>,
+) {
+    let Some(group_addresses) = service.vip.as_ref().and_then(|vip| groups.get(&vip.value)) else {
+        return;
+    };
+    for chosen in service.addresses.iter().filter(|chosen| !group_addresses.contains(&chosen.value))
+    {
+        problems.add(
+            chosen.at,
+            format!("{} is not an address of the service's VIP group", chosen.value),
+        );
     }
 }
 
 /// The service's addresses; empty if its group is unknown.
 fn addresses_of(service: &DraftService, groups: &Groups<'_>) -> BTreeSet<IpAddr> {
     let group_addresses = service.vip.as_ref().and_then(|vip| groups.get(&vip.value));
-    let chosen = |address: &&IpAddr| service.addresses.is_empty() || service.addresses.iter().any(|own| own.value == **address);
+    let chosen = |address: &&IpAddr| {
+        service.addresses.is_empty() || service.addresses.iter().any(|own| own.value == **address)
+    };
     group_addresses.into_iter().flatten().filter(chosen).copied().collect()
 }
 
@@ -180,36 +238,59 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCollector
     for service in &draft.services {
         let Some(listener) = &service.listener else { continue };
         let addresses = addresses_of(service, groups);
-        if count <= MAX_IPVS_SERVICES && count + listener.value.count() * addresses.len() > MAX_IPVS_SERVICES {
+        if count <= MAX_IPVS_SERVICES
+            && count + listener.value.count() * addresses.len() > MAX_IPVS_SERVICES
+        {
             let all = format!(
                 "this service brings the total above {MAX_IPVS_SERVICES} IPVS services (one per port and address)"
             );
             problems.add(listener.at, all);
         }
-        destinations(service, listener.value.count() * addresses.len(), &mut destination_count, problems);
+        destinations(
+            service,
+            listener.value.count() * addresses.len(),
+            &mut destination_count,
+            problems,
+        );
         count += listener.value.count() * addresses.len();
         if count > MAX_IPVS_SERVICES {
             return;
         }
         let taken = match &listener.value {
             Listener::Ports(protocol, all) => {
-                let mut each = addresses.iter().flat_map(|address| all.iter().map(move |port| (*address, *protocol, port)));
+                let mut each = addresses
+                    .iter()
+                    .flat_map(|address| all.iter().map(move |port| (*address, *protocol, port)));
                 each.find_map(|key| {
-                    Some((first_use(&mut ports, key, listener.at)?, format!("{} port {} of {}", key.1, key.2, key.0)))
+                    Some((
+                        first_use(&mut ports, key, listener.at)?,
+                        format!("{} port {} of {}", key.1, key.2, key.0),
+                    ))
                 })
             }
             Listener::Mark(mark) => addresses.iter().find_map(|address| {
-                Some((first_use(&mut marks, (*mark, address.is_ipv4()), listener.at)?, format!("mark {mark}")))
+                Some((
+                    first_use(&mut marks, (*mark, address.is_ipv4()), listener.at)?,
+                    format!("mark {mark}"),
+                ))
             }),
         };
         if let Some((first, what)) = taken {
-            problems.add(listener.at, format!("{what} already has a service (line {})", problems.line_of(first)));
+            problems.add(
+                listener.at,
+                format!("{what} already has a service (line {})", problems.line_of(first)),
+            );
         }
     }
 }
 
 /// Adds a service's destinations to `sum`, and reports the first service that exceeds the limit.
-fn destinations(service: &DraftService, ports: usize, sum: &mut usize, problems: &mut ProblemCollector<'_>) {
+fn destinations(
+    service: &DraftService,
+    ports: usize,
+    sum: &mut usize,
+    problems: &mut ProblemCollector<'_>,
+) {
     let before = std::mem::replace(sum, *sum + ports * service.servers.len());
     if before <= MAX_DESTINATIONS && *sum > MAX_DESTINATIONS {
         let all = format!(
@@ -219,18 +300,28 @@ fn destinations(service: &DraftService, ports: usize, sum: &mut usize, problems:
     }
 }
 
-fn server_addresses(service: &DraftService, vips: &BTreeSet<IpAddr>, problems: &mut ProblemCollector<'_>) {
+fn server_addresses(
+    service: &DraftService,
+    vips: &BTreeSet<IpAddr>,
+    problems: &mut ProblemCollector<'_>,
+) {
     let own_port = service.listener.as_ref().and_then(|listener| listener.value.first_port());
     let mut seen = BTreeMap::new();
     for server in &service.servers {
         let Some(address) = &server.address else { continue };
         if vips.contains(&address.value) {
-            problems.add(address.at, format!("{} is a VIP: a server needs its own address", address.value));
+            problems.add(
+                address.at,
+                format!("{} is a VIP: a server needs its own address", address.value),
+            );
         }
         let port = server.port.as_ref().map(|port| port.value).or(own_port);
         if let Some(first) = first_use(&mut seen, (address.value, port), address.at) {
             let line = problems.line_of(first);
-            problems.add(address.at, format!("{} is already a server of this service (line {line})", address.value));
+            problems.add(
+                address.at,
+                format!("{} is already a server of this service (line {line})", address.value),
+            );
         }
     }
 }

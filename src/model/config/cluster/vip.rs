@@ -6,7 +6,14 @@ use super::{
     vip_routing::{self, DraftRouting},
     vrrp::{self, DraftVrrp},
 };
-use crate::{config::{document::{Located, Decoded, Table, clip, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance};
+use crate::{
+    OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
+    config::{
+        document::{Decoded, Located, Table, clip, parsed, text, valid_or_absent},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
@@ -28,12 +35,18 @@ pub(super) struct DraftVip {
 
 pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> DraftVip {
     let name = table.required("name", parsed, problems);
-    let addresses = table.required_list("addresses", text(value::addresses_with_interface), problems);
+    let addresses =
+        table.required_list("addresses", text(value::addresses_with_interface), problems);
     if addresses.as_ref().is_some_and(|list| list.is_empty) {
         return without_address(table, name, problems);
     }
     let interface = table.required("interface", text(value::interface), problems);
-    let on_quorum_loss = table.with_default("on_quorum_loss", text(on_quorum_loss), OnQuorumLoss::default(), problems);
+    let on_quorum_loss = table.with_default(
+        "on_quorum_loss",
+        text(on_quorum_loss),
+        OnQuorumLoss::default(),
+        problems,
+    );
     let vrrp = table.table("vrrp", "[vip.vrrp]", problems).map(|table| vrrp::read(table, problems));
     let at = table.at;
     if vrrp.is_some() && table.has("on_quorum_loss") {
@@ -44,7 +57,10 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
     if let Some(list) = addresses {
         for Located { value: (found, on), at } in list.items {
             value::spend_range(at, &found, problems);
-            elsewhere.extend(on.into_iter().flat_map(|on| found.iter().map(move |address| (*address, on.clone()))));
+            elsewhere.extend(
+                on.into_iter()
+                    .flat_map(|on| found.iter().map(move |address| (*address, on.clone()))),
+            );
             all.extend(found.into_iter().map(|value| Located { value, at }));
         }
     }
@@ -66,7 +82,11 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
 }
 
 /// A group without addresses has a holder but no kernel state.
-fn without_address(mut table: Table<'_>, name: Option<Located<VipName>>, problems: &mut ProblemCollector<'_>) -> DraftVip {
+fn without_address(
+    mut table: Table<'_>,
+    name: Option<Located<VipName>>,
+    problems: &mut ProblemCollector<'_>,
+) -> DraftVip {
     for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
         if let Some(at) = table.unread(key) {
             problems.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
@@ -97,7 +117,8 @@ impl DraftVip {
     /// The addresses that `instance` advertises, apart from the link-local one.
     pub(super) fn advertised(&self, instance: &VrrpInstance) -> Vec<IpAddr> {
         let all = self.addresses.iter().map(|address| address.value);
-        all.filter(|address| instance.advertises(address, self.elsewhere.contains_key(address))).collect()
+        all.filter(|address| instance.advertises(address, self.elsewhere.contains_key(address)))
+            .collect()
     }
 
     pub(super) fn into_group(self) -> Option<VipGroup> {

@@ -1,6 +1,13 @@
 //! Parses and writes `[[vip.route]]` and `[[vip.rule]]`.
 
-use crate::{config::{document::{Located, Decoded, Table, integer, parsed, text}, problem::ProblemCollector, value::{self, quoted}}, IpPrefix, VipRoute, VipRouting, VipRule};
+use crate::{
+    IpPrefix, VipRoute, VipRouting, VipRule,
+    config::{
+        document::{Decoded, Located, Table, integer, parsed, text},
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+};
 use std::{
     fmt::{self, Write},
     net::{IpAddr, Ipv6Addr},
@@ -24,13 +31,23 @@ pub(super) struct DraftRouting {
 
 impl DraftRouting {
     pub(super) fn into_routing(self) -> VipRouting {
-        VipRouting { routes: self.routes.into_iter().map(|route| route.value).collect(), rules: self.rules.into_iter().collect() }
+        VipRouting {
+            routes: self.routes.into_iter().map(|route| route.value).collect(),
+            rules: self.rules.into_iter().collect(),
+        }
     }
 }
 
 /// `addresses` are those of the group.
-pub(super) fn read(table: &mut Table<'_>, addresses: &[Located<IpAddr>], problems: &mut ProblemCollector<'_>) -> DraftRouting {
-    let (routes, rules) = (table.tables("route", "[[vip.route]]", problems), table.tables("rule", "[[vip.rule]]", problems));
+pub(super) fn read(
+    table: &mut Table<'_>,
+    addresses: &[Located<IpAddr>],
+    problems: &mut ProblemCollector<'_>,
+) -> DraftRouting {
+    let (routes, rules) = (
+        table.tables("route", "[[vip.route]]", problems),
+        table.tables("rule", "[[vip.rule]]", problems),
+    );
     for (tables, title) in [(&routes, "[[vip.route]]"), (&rules, "[[vip.rule]]")] {
         if let Some(table) = tables.get(MAX_EACH) {
             problems.add(table.at, format!("{title}: at most {MAX_EACH} per VIP group"));
@@ -43,7 +60,11 @@ pub(super) fn read(table: &mut Table<'_>, addresses: &[Located<IpAddr>], problem
     }
 }
 
-fn route(mut table: Table<'_>, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) -> Option<Located<VipRoute>> {
+fn route(
+    mut table: Table<'_>,
+    addresses: &[IpAddr],
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Located<VipRoute>> {
     let to = table.required("to", parsed::<IpPrefix>, problems);
     let via = table.optional("via", text(next_hop), problems);
     let interface = table.optional("interface", text(value::interface), problems);
@@ -53,13 +74,22 @@ fn route(mut table: Table<'_>, addresses: &[IpAddr], problems: &mut ProblemColle
     let to = to?;
     let is_same_family = |address: &IpAddr| address.is_ipv4() == to.value.address.is_ipv4();
     if let Some(via) = via.as_ref().filter(|via| !is_same_family(&via.value)) {
-        problems.add(via.at, format!("{} cannot be a next hop for {}: the address families differ", via.value, to.value));
+        problems.add(
+            via.at,
+            format!(
+                "{} cannot be a next hop for {}: the address families differ",
+                via.value, to.value
+            ),
+        );
     }
     let source = match source {
         Some(source) if !addresses.contains(&source.value) || !is_same_family(&source.value) => {
             problems.add(
                 source.at,
-                format!("`source`: {} must be an address of the group in the same family as {}", source.value, to.value),
+                format!(
+                    "`source`: {} must be an address of the group in the same family as {}",
+                    source.value, to.value
+                ),
             );
             return None;
         }
@@ -88,10 +118,19 @@ fn next_hop(text: &str) -> Decoded<IpAddr> {
     }
 }
 
-fn rule(mut table: Table<'_>, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) -> Option<VipRule> {
+fn rule(
+    mut table: Table<'_>,
+    addresses: &[IpAddr],
+    problems: &mut ProblemCollector<'_>,
+) -> Option<VipRule> {
     let to = table.optional("to", parsed::<IpPrefix>, problems);
     let number = table.required("table", integer(1..=i64::from(u32::MAX)), problems);
-    let priority = table.with_default("priority", integer(1..=MAIN_TABLE_PRIORITY - 1), DEFAULT_PRIORITY, problems);
+    let priority = table.with_default(
+        "priority",
+        integer(1..=MAIN_TABLE_PRIORITY - 1),
+        DEFAULT_PRIORITY,
+        problems,
+    );
     table.finish(problems);
     if let Some(to) = &to
         && !addresses.iter().any(|address| address.is_ipv4() == to.value.address.is_ipv4())
@@ -105,7 +144,9 @@ pub(super) fn write(out: &mut String, routing: &VipRouting) -> fmt::Result {
     for VipRoute { to, via, interface, source, metric } in &routing.routes {
         writeln!(out, "\n  [[vip.route]]\n  to = {}", quoted(&to.to_string()))?;
         via.iter().try_for_each(|via| writeln!(out, "  via = {}", quoted(&via.to_string())))?;
-        interface.iter().try_for_each(|interface| writeln!(out, "  interface = {}", quoted(interface)))?;
+        interface
+            .iter()
+            .try_for_each(|interface| writeln!(out, "  interface = {}", quoted(interface)))?;
         writeln!(out, "  source = {}", quoted(&source.to_string()))?;
         metric.iter().try_for_each(|metric| writeln!(out, "  metric = {metric}"))?;
     }

@@ -1,7 +1,17 @@
 //! Parses and writes `[vip.vrrp]`.
 
 use super::vrrp_hmac;
-use crate::{config::{document::{Located, Decoded, Table, boolean, clip, integer, parsed, text, valid_or_absent}, problem::ProblemCollector, value::{self, quoted}}, DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol, vrrp_router::{RouterSettings, version}};
+use crate::{
+    DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol,
+    config::{
+        document::{
+            Decoded, Located, Table, boolean, clip, integer, parsed, text, valid_or_absent,
+        },
+        problem::ProblemCollector,
+        value::{self, quoted},
+    },
+    vrrp_router::{RouterSettings, version},
+};
 use std::{
     collections::BTreeSet,
     fmt::{self, Write},
@@ -25,21 +35,28 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
     let parse_interval = |text: &str| interval(text, protocol.as_ref());
     let interval = table.with_default("interval", text(parse_interval), DEFAULT_INTERVAL, problems);
     let priorities = table.table("priorities", "[vip.vrrp.priorities]", problems);
-    let priorities = priorities.map(|table| table.each(value::node_name, integer(1..=255), problems)).unwrap_or_default();
+    let priorities = priorities
+        .map(|table| table.each(value::node_name, integer(1..=255), problems))
+        .unwrap_or_default();
     let preempt = table.with_default("preempt", boolean, true, problems);
-    let preempt_delay = table.with_default("preempt_delay", text(preempt_delay), Duration::ZERO, problems);
+    let preempt_delay =
+        table.with_default("preempt_delay", text(preempt_delay), Duration::ZERO, problems);
     let sync = table.optional("sync", parsed, problems);
     let peers = table.list("peers", text(peer), problems);
     let link_local = table.optional("link_local", text(link_local), problems);
     let excluded = table.list("excluded", text(value::host_addresses), problems);
-    excluded.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, problems));
+    excluded
+        .iter()
+        .flat_map(|list| &list.items)
+        .for_each(|range| value::spend_range(range.at, &range.value, problems));
     let accept = table.with_default("accept", boolean, true, problems);
     let virtual_mac = table.with_default("virtual_mac", boolean, false, problems);
     let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", problems);
     if let (Some(table), Some(VrrpProtocol::V2 { password: Some(_) })) = (&hmac, &protocol) {
         problems.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
     }
-    let hmac = hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(DEFAULT_INTERVAL), problems));
+    let hmac =
+        hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(DEFAULT_INTERVAL), problems));
     table.finish(problems);
     let instance = || {
         Some(VrrpInstance {
@@ -52,7 +69,8 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
             sync: sync.map(|sync| sync.value),
             peers: peers.into_iter().flat_map(|list| list.items).map(|peer| peer.value).collect(),
             link_local: link_local.map(|address| address.value),
-            excluded: excluded.map(|list| list.items.into_iter().flat_map(|addresses| addresses.value).collect()),
+            excluded: excluded
+                .map(|list| list.items.into_iter().flat_map(|addresses| addresses.value).collect()),
             accept: accept?,
             virtual_mac: virtual_mac?,
             hmac: valid_or_absent(hmac)?,
@@ -70,19 +88,28 @@ fn protocol(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Optio
             problems.add(checksum.at, "`checksum` is only for version 3");
             None
         }
-        (2, password, None) => Some(VrrpProtocol::V2 { password: password.map(|password| password.value) }),
+        (2, password, None) => {
+            Some(VrrpProtocol::V2 { password: password.map(|password| password.value) })
+        }
         (_, Some(password), _) => {
-            problems.add(password.at, "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`");
+            problems.add(
+                password.at,
+                "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`",
+            );
             None
         }
-        (_, None, checksum) => Some(VrrpProtocol::V3 { checksum: checksum.map(|checksum| checksum.value).unwrap_or_default() }),
+        (_, None, checksum) => Some(VrrpProtocol::V3 {
+            checksum: checksum.map(|checksum| checksum.value).unwrap_or_default(),
+        }),
     }
 }
 
 /// Placeholder settings for this version, used to validate a single value.
 fn placeholder_router(protocol: Option<&VrrpProtocol>) -> RouterSettings {
-    let protocol = protocol.map_or(version(&VrrpProtocol::V3 { checksum: VrrpChecksum::default() }), version);
-    RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()]).expect("an ID and an IPv4 address suffice")
+    let protocol =
+        protocol.map_or(version(&VrrpProtocol::V3 { checksum: VrrpChecksum::default() }), version);
+    RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()])
+        .expect("an ID and an IPv4 address suffice")
 }
 
 fn interval(text: &str, protocol: Option<&VrrpProtocol>) -> Decoded<Duration> {
@@ -102,7 +129,9 @@ fn peer(text: &str) -> Decoded<IpAddr> {
 }
 
 fn password(text: &str) -> Decoded<String> {
-    let is_valid = !text.is_empty() && text.len() <= MAX_PASSWORD && text.chars().all(|letter| letter.is_ascii_graphic());
+    let is_valid = !text.is_empty()
+        && text.len() <= MAX_PASSWORD
+        && text.chars().all(|letter| letter.is_ascii_graphic());
     is_valid.then(|| text.to_owned()).ok_or_else(|| {
         format!("invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters (keepalived truncates longer ones)")
     })
@@ -112,7 +141,10 @@ fn checksum(text: &str) -> Decoded<VrrpChecksum> {
     match text {
         "pseudo-header" => Ok(VrrpChecksum::PseudoHeader),
         "message-only" => Ok(VrrpChecksum::MessageOnly),
-        other => Err(format!("`{}` is not a checksum type: use pseudo-header or message-only", clip(other))),
+        other => Err(format!(
+            "`{}` is not a checksum type: use pseudo-header or message-only",
+            clip(other)
+        )),
     }
 }
 
@@ -141,17 +173,23 @@ pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
     match protocol {
         VrrpProtocol::V2 { password } => {
             writeln!(out, "  version = 2")?;
-            password.iter().try_for_each(|password| writeln!(out, "  password = {}", quoted(password)))?;
+            password
+                .iter()
+                .try_for_each(|password| writeln!(out, "  password = {}", quoted(password)))?;
         }
         VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => {}
-        VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => writeln!(out, "  checksum = \"message-only\"")?,
+        VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => {
+            writeln!(out, "  checksum = \"message-only\"")?
+        }
     }
     if *interval != DEFAULT_INTERVAL {
         writeln!(out, "  interval = {}", quoted(&DurationText(*interval).to_string()))?;
     }
     if !priorities.is_empty() {
-        let each: Vec<String> =
-            priorities.iter().map(|(node, priority)| format!("{} = {priority}", quoted(node.as_str()))).collect();
+        let each: Vec<String> = priorities
+            .iter()
+            .map(|(node, priority)| format!("{} = {priority}", quoted(node.as_str())))
+            .collect();
         writeln!(out, "  priorities = {{ {} }}", each.join(", "))?;
     }
     if !preempt {
@@ -167,7 +205,9 @@ pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
     if !peers.is_empty() {
         writeln!(out, "  peers = [{}]", list(peers))?;
     }
-    link_local.iter().try_for_each(|address| writeln!(out, "  link_local = {}", quoted(&address.to_string())))?;
+    link_local
+        .iter()
+        .try_for_each(|address| writeln!(out, "  link_local = {}", quoted(&address.to_string())))?;
     excluded.iter().try_for_each(|excluded| writeln!(out, "  excluded = [{}]", list(excluded)))?;
     if !accept {
         writeln!(out, "  accept = false")?;

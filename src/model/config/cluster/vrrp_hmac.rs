@@ -1,6 +1,13 @@
 //! Parses and writes `[vip.vrrp.auth_hmac]`. Error messages never show a key.
 
-use crate::{config::{document::{Decoded, Table, clip, integer, text}, problem::ProblemCollector, value::quoted}, DurationText, VrrpHmac, VrrpHmacMode, VrrpKey};
+use crate::{
+    DurationText, VrrpHmac, VrrpHmacMode, VrrpKey,
+    config::{
+        document::{Decoded, Table, clip, integer, text},
+        problem::ProblemCollector,
+        value::quoted,
+    },
+};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use std::{
     fmt::{self, Write},
@@ -14,7 +21,11 @@ const MAX_WINDOW_S: u64 = 300;
 
 /// Returns `None` if the table is invalid. The advertisement `interval` determines the default time
 /// window.
-pub(super) fn read(mut table: Table<'_>, interval: Duration, problems: &mut ProblemCollector<'_>) -> Option<VrrpHmac> {
+pub(super) fn read(
+    mut table: Table<'_>,
+    interval: Duration,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<VrrpHmac> {
     let (at, before) = (table.at, problems.count());
     let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", problems);
     let keys = keys.map(|table| table.each(id, text(key), problems)).unwrap_or_default();
@@ -38,7 +49,10 @@ pub(super) fn read(mut table: Table<'_>, interval: Duration, problems: &mut Prob
     let by_time = table.with_default("anti_replay", text(anti_replay), true, problems);
     let time_window = table.optional("time_window", text(time_window), problems);
     if let (Some(false), Some(window)) = (by_time, &time_window) {
-        problems.add(window.at, "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them");
+        problems.add(
+            window.at,
+            "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them",
+        );
     }
     table.finish(problems);
     let time_window = time_window.map_or_else(|| default_window(interval), |window| window.value);
@@ -63,11 +77,13 @@ fn id(text: &str) -> Decoded<u8> {
 /// As in keepalived.conf(5): hexadecimal digits after `hex:`, otherwise the text itself.
 fn key(text: &str) -> Decoded<VrrpKey> {
     let bytes = match text.strip_prefix("hex:") {
-        Some(digits) => {
-            HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| "`hex:` must be followed by pairs of hex digits")?
-        }
+        Some(digits) => HEXLOWER_PERMISSIVE
+            .decode(digits.as_bytes())
+            .map_err(|_| "`hex:` must be followed by pairs of hex digits")?,
         None if text == HIDDEN => {
-            return Err("this is a placeholder from a read-only export: put the real key here".to_owned());
+            return Err(
+                "this is a placeholder from a read-only export: put the real key here".to_owned()
+            );
         }
         None if text.starts_with("file:") => {
             return Err("`file:` is not supported: put the key itself here".to_owned());
@@ -87,7 +103,9 @@ fn key(text: &str) -> Decoded<VrrpKey> {
 fn mode(text: &str) -> Decoded<VrrpHmacMode> {
     let all = [VrrpHmacMode::ReceiveOnly, VrrpHmacMode::Permissive, VrrpHmacMode::Enforce];
     let found = all.into_iter().find(|mode| mode.to_string() == text);
-    found.ok_or_else(|| format!("`{}` is not a mode: use receive-only, permissive or enforce", clip(text)))
+    found.ok_or_else(|| {
+        format!("`{}` is not a mode: use receive-only, permissive or enforce", clip(text))
+    })
 }
 
 /// Returns true for time-based replay protection.
@@ -95,28 +113,44 @@ fn anti_replay(text: &str) -> Decoded<bool> {
     match text {
         "time" => Ok(true),
         "monotonic" => Ok(false),
-        other => Err(format!("`{}` is not an anti-replay method: use time or monotonic", clip(other))),
+        other => {
+            Err(format!("`{}` is not an anti-replay method: use time or monotonic", clip(other)))
+        }
     }
 }
 
 fn time_window(text: &str) -> Decoded<Duration> {
     let DurationText(window) = clip(text).parse()?;
     let fits = (1..=MAX_WINDOW_S).contains(&window.as_secs()) && window.subsec_nanos() == 0;
-    fits.then_some(window)
-        .ok_or_else(|| format!("{} is not a valid time window: use whole seconds from 1s to {MAX_WINDOW_S}s", clip(text)))
+    fits.then_some(window).ok_or_else(|| {
+        format!(
+            "{} is not a valid time window: use whole seconds from 1s to {MAX_WINDOW_S}s",
+            clip(text)
+        )
+    })
 }
 
 pub(super) fn write(out: &mut String, hmac: &VrrpHmac, interval: Duration) -> fmt::Result {
     let VrrpHmac { keys, active_key, mode, time_window } = hmac;
-    let text = |key: &VrrpKey| key.expose().map_or_else(|| HIDDEN.to_owned(), |bytes| format!("hex:{}", HEXLOWER.encode(bytes)));
-    let keys: Vec<String> = keys.iter().map(|(id, key)| format!("{id} = {}", quoted(&text(key)))).collect();
-    writeln!(out, "\n  [vip.vrrp.auth_hmac]\n  keys = {{ {} }}\n  active_key = {active_key}", keys.join(", "))?;
+    let text = |key: &VrrpKey| {
+        key.expose()
+            .map_or_else(|| HIDDEN.to_owned(), |bytes| format!("hex:{}", HEXLOWER.encode(bytes)))
+    };
+    let keys: Vec<String> =
+        keys.iter().map(|(id, key)| format!("{id} = {}", quoted(&text(key)))).collect();
+    writeln!(
+        out,
+        "\n  [vip.vrrp.auth_hmac]\n  keys = {{ {} }}\n  active_key = {active_key}",
+        keys.join(", ")
+    )?;
     if *mode != VrrpHmacMode::default() {
         writeln!(out, "  mode = {}", quoted(&mode.to_string()))?;
     }
     match time_window {
         None => writeln!(out, "  anti_replay = \"monotonic\""),
         Some(window) if *window == default_window(interval) => Ok(()),
-        Some(window) => writeln!(out, "  time_window = {}", quoted(&DurationText(*window).to_string())),
+        Some(window) => {
+            writeln!(out, "  time_window = {}", quoted(&DurationText(*window).to_string()))
+        }
     }
 }

@@ -12,12 +12,19 @@ pub(in crate::config) type Decoded<T> = Result<T, String>;
 /// If `read` rejects the string, it is retried trimmed, and a single word also in lower case. An
 /// accepted string is never changed, so free text keeps its case and a valid file never changes its
 /// meaning.
-pub(in crate::config) fn text<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
+pub(in crate::config) fn text<T>(
+    read: impl Fn(&str) -> Decoded<T>,
+) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
     move |value| match value {
         DeValue::String(text) => read(text).or_else(|why| {
             let trimmed = text.trim_matches(' ');
-            let retried = if is_word(trimmed) { trimmed.to_ascii_lowercase() } else { trimmed.to_owned() };
-            let again = if retried == **text { None } else { read(trimmed).or_else(|_| read(&retried)).ok() };
+            let retried =
+                if is_word(trimmed) { trimmed.to_ascii_lowercase() } else { trimmed.to_owned() };
+            let again = if retried == **text {
+                None
+            } else {
+                read(trimmed).or_else(|_| read(&retried)).ok()
+            };
             again.ok_or_else(|| with_suspect(why, text))
         }),
         DeValue::Integer(number) => read(&number.to_string()),
@@ -28,7 +35,8 @@ pub(in crate::config) fn text<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&
 
 /// Case matters in other texts, such as the regular expression `\Z` and the duration `1M`.
 fn is_word(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+    text.starts_with(|c: char| c.is_ascii_alphabetic())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
 /// Appends a hint if the rejected text contains an invisible or look-alike character.
@@ -40,7 +48,9 @@ pub(in crate::config) fn with_suspect(why: String, text: &str) -> String {
 }
 
 /// Decodes a string with the type's `FromStr`.
-pub(in crate::config) fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(value: &DeValue<'_>) -> Decoded<T> {
+pub(in crate::config) fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(
+    value: &DeValue<'_>,
+) -> Decoded<T> {
     text(|text| text.parse().map_err(|why: T::Err| why.to_string()))(value)
 }
 
@@ -59,7 +69,9 @@ pub(in crate::config) fn boolean(value: &DeValue<'_>) -> Decoded<bool> {
 }
 
 /// Decodes an integer within `range`, quoted or not.
-pub(in crate::config) fn integer<T: TryFrom<i64>>(range: RangeInclusive<i64>) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
+pub(in crate::config) fn integer<T: TryFrom<i64>>(
+    range: RangeInclusive<i64>,
+) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
     move |value| {
         let number = match value {
             DeValue::Integer(number) => number.clone(),
@@ -67,7 +79,12 @@ pub(in crate::config) fn integer<T: TryFrom<i64>>(range: RangeInclusive<i64>) ->
             DeValue::String(text) if text.len() <= MAX_QUOTED_CHARS => {
                 match DeValue::parse(text.trim_matches(' ')).map(Spanned::into_inner) {
                     Ok(DeValue::Integer(number)) => number,
-                    _ => return Err(with_suspect(format!("expected a number, found `{text}`"), text)),
+                    _ => {
+                        return Err(with_suspect(
+                            format!("expected a number, found `{text}`"),
+                            text,
+                        ));
+                    }
                 }
             }
             other => return Err(expected("a number", other)),
@@ -76,7 +93,14 @@ pub(in crate::config) fn integer<T: TryFrom<i64>>(range: RangeInclusive<i64>) ->
             .ok()
             .filter(|number| range.contains(number))
             .and_then(|number| T::try_from(number).ok())
-            .ok_or_else(|| format!("{} is out of range: use {} to {}", clip(&number.to_string()), range.start(), range.end()))
+            .ok_or_else(|| {
+                format!(
+                    "{} is out of range: use {} to {}",
+                    clip(&number.to_string()),
+                    range.start(),
+                    range.end()
+                )
+            })
     }
 }
 
@@ -96,7 +120,9 @@ pub fn closest<'w>(word: &str, known: impl Iterator<Item = &'w str>) -> Option<&
     // The edit distance needs memory proportional to the product of the lengths.
     let word = clip(word).to_ascii_lowercase();
     known
-        .map(|candidate| (strsim::damerau_levenshtein(&word, &candidate.to_ascii_lowercase()), candidate))
+        .map(|candidate| {
+            (strsim::damerau_levenshtein(&word, &candidate.to_ascii_lowercase()), candidate)
+        })
         .filter(|(distance, candidate)| *distance <= 1 + candidate.chars().count() / 4)
         .min()
         .map(|(_, candidate)| candidate)

@@ -32,14 +32,23 @@ pub(in crate::config) struct Section<'s> {
 
 /// Splits a text at its headers. This only runs the lexer, which allocates nothing.
 pub(in crate::config) fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
-    let empty = |at| Section { path: [""; 2], depth: 0, is_array: false, at, end: at, weight: 0, too_deep: None };
+    let empty = |at| Section {
+        path: [""; 2],
+        depth: 0,
+        is_array: false,
+        at,
+        end: at,
+        weight: 0,
+        too_deep: None,
+    };
     let mut section = empty(0);
     let (mut nesting, mut is_line_start, mut is_in_header) = (0_usize, true, false);
     Source::new(text).lex().filter_map(move |token| {
         let (kind, at) = (token.kind(), token.span().start());
         // No value looks like this header, so it ends a list whose closing bracket is missing.
-        let is_header =
-            kind == TokenKind::LeftSquareBracket && is_line_start && (nesting == 0 || text[at..].starts_with("[[service"));
+        let is_header = kind == TokenKind::LeftSquareBracket
+            && is_line_start
+            && (nesting == 0 || text[at..].starts_with("[[service"));
         let mut done = None;
         if is_header || kind == TokenKind::Eof {
             let next = Section { is_array: text[at..].starts_with("[["), ..empty(at) };
@@ -63,13 +72,16 @@ pub(in crate::config) fn sections(text: &str) -> impl Iterator<Item = Section<'_
             }
             _ if is_in_header => {}
             TokenKind::LeftSquareBracket | TokenKind::LeftCurlyBracket => nesting += 1,
-            TokenKind::RightSquareBracket | TokenKind::RightCurlyBracket => nesting = nesting.saturating_sub(1),
+            TokenKind::RightSquareBracket | TokenKind::RightCurlyBracket => {
+                nesting = nesting.saturating_sub(1)
+            }
             _ => {}
         }
         if nesting > MAX_NESTING {
             section.too_deep.get_or_insert(at);
         }
-        is_line_start = kind == TokenKind::Newline || (is_line_start && kind == TokenKind::Whitespace);
+        is_line_start =
+            kind == TokenKind::Newline || (is_line_start && kind == TokenKind::Whitespace);
         done
     })
 }
@@ -84,14 +96,21 @@ pub(in crate::config) struct Part {
 
 impl Part {
     /// The whole text as one part; `None` and a problem if it is too large.
-    pub(in crate::config) fn whole(text: &str, problems: &mut ProblemCollector<'_>) -> Option<Self> {
+    pub(in crate::config) fn whole(
+        text: &str,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<Self> {
         let mut part = Self::default();
         sections(text).try_for_each(|section| part.push(&section, problems))?;
         Some(part)
     }
 
     /// Appends a section; `None` and a problem if the part becomes too large or deep to parse.
-    pub(in crate::config) fn push(&mut self, section: &Section<'_>, problems: &mut ProblemCollector<'_>) -> Option<()> {
+    pub(in crate::config) fn push(
+        &mut self,
+        section: &Section<'_>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<()> {
         if let Some(at) = section.too_deep {
             problems.add(at, format!("brackets are nested more than {MAX_NESTING} deep here: check that each one is closed"));
             return None;
@@ -137,7 +156,11 @@ impl<'s> Parser<'s> {
     }
 
     /// Parses a part and hands it to `read`; `None` if it has syntax errors.
-    pub(in crate::config) fn parse<T>(&mut self, part: &Part, read: impl FnOnce(&DeTable<'_>, &mut Self) -> T) -> Option<T> {
+    pub(in crate::config) fn parse<T>(
+        &mut self,
+        part: &Part,
+        read: impl FnOnce(&DeTable<'_>, &mut Self) -> T,
+    ) -> Option<T> {
         if self.errors.is_full() {
             return None;
         }
@@ -156,7 +179,10 @@ impl<'s> Parser<'s> {
             Ok(document) => Some(read(document.get_ref(), self)),
             Err(errors) => {
                 for error in errors {
-                    self.errors.add(part.in_file(error.span().map_or(0, |span| span.start)), error.message());
+                    self.errors.add(
+                        part.in_file(error.span().map_or(0, |span| span.start)),
+                        error.message(),
+                    );
                 }
                 None
             }

@@ -1,8 +1,14 @@
 //! Replaces TOML syntax errors with their likely causes, one message per cause.
 
 use super::decode::clip;
+use crate::{
+    config::{
+        keepalived,
+        problem::{ProblemCollector, Problems},
+    },
+    state::join_abbreviated,
+};
 use lvs_base::text::{Format, Text, characters::Suspect, decode, prompt};
-use crate::{config::{keepalived, problem::{ProblemCollector, Problems}}, state::join_abbreviated};
 use std::{collections::BTreeMap, ops::Range, path::Path};
 use toml::de::DeValue;
 use toml_parser::{Source, lexer::TokenKind};
@@ -34,7 +40,9 @@ impl<'s> SyntaxErrors<'s> {
 
     pub(super) fn add(&mut self, at: usize, message: &str) {
         let at = self.text.floor_char_boundary(at);
-        if !self.is_full() && self.lines.range(..=at).next_back().is_none_or(|(_, line)| line.end < at) {
+        if !self.is_full()
+            && self.lines.range(..=at).next_back().is_none_or(|(_, line)| line.end < at)
+        {
             let Range { start, end } = line_around(self.text, at);
             self.lines.insert(start, LineError { end, at, message: message.to_owned() });
         }
@@ -64,19 +72,29 @@ impl<'s> SyntaxErrors<'s> {
         }
         for (cause, places) in pasted {
             let others: Vec<usize> = places[1..].iter().map(|at| problems.line_of(*at)).collect();
-            let also = if others.is_empty() { String::new() } else { format!(" (also on line {})", join_abbreviated(&others)) };
+            let also = if others.is_empty() {
+                String::new()
+            } else {
+                format!(" (also on line {})", join_abbreviated(&others))
+            };
             problems.add(places[0], format!("{cause}{also}"));
         }
     }
 }
 
 fn line_around(text: &str, at: usize) -> Range<usize> {
-    text[..at].rfind('\n').map_or(0, |end| end + 1)..text[at..].find('\n').map_or(text.len(), |end| at + end)
+    text[..at].rfind('\n').map_or(0, |end| end + 1)
+        ..text[at..].find('\n').map_or(text.len(), |end| at + end)
 }
 
 /// Detects that an unparsable text is in another format, and returns the position and a message.
-pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) -> Option<(usize, String)> {
-    let has_json_extension = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
+pub(in crate::config) fn other_format(
+    file: &str,
+    text: &str,
+    wanted: Format,
+) -> Option<(usize, String)> {
+    let has_json_extension =
+        Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
     let (at, found) = Format::guess(text).or(has_json_extension.then_some((0, Format::Json)))?;
     let remedy = match found {
         _ if found == wanted => return None,
@@ -89,10 +107,14 @@ pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) ->
         Format::Keepalived | Format::Ldirectord | Format::Heartbeat => {
             "`ipvsadm -Sn | lvs-agent ipvs restore -` on the active director writes one"
         }
-        Format::Haproxy | Format::Nginx | Format::Json | Format::Yaml => "`lvs-agent export` writes one",
+        Format::Haproxy | Format::Nginx | Format::Json | Format::Yaml => {
+            "`lvs-agent export` writes one"
+        }
     };
     Some(match found {
-        Format::ClusterFile | Format::AgentFile => (at, format!("this is {found}, not {wanted}: {remedy}")),
+        Format::ClusterFile | Format::AgentFile => {
+            (at, format!("this is {found}, not {wanted}: {remedy}"))
+        }
         _ => (at, format!("this is {found}, and {wanted} is TOML: {remedy}")),
     })
 }
@@ -100,7 +122,10 @@ pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) ->
 /// Finds a copy-and-paste artefact in a line, with its offset.
 fn paste_fault(line: &str) -> Option<(usize, String)> {
     if prompt::strip(line).is_some() {
-        return Some((0, "this line is a shell prompt, copied from a terminal: remove it".to_owned()));
+        return Some((
+            0,
+            "this line is a shell prompt, copied from a terminal: remove it".to_owned(),
+        ));
     }
     if line.trim_start().starts_with("```") {
         return Some((0, "this line is a Markdown fence: remove it".to_owned()));
@@ -118,8 +143,13 @@ fn paste_fault(line: &str) -> Option<(usize, String)> {
                 TokenKind::LiteralString | TokenKind::MlLiteralString => is_closed('\''),
                 _ => false,
             };
-            let skipped = if is_free { content.find(|c: char| c.is_ascii_control() && c != '\t')? } else { 0 };
-            Suspect::find(&content[skipped..]).map(|(offset, suspect)| (at + skipped + offset, suspect))
+            let skipped = if is_free {
+                content.find(|c: char| c.is_ascii_control() && c != '\t')?
+            } else {
+                0
+            };
+            Suspect::find(&content[skipped..])
+                .map(|(offset, suspect)| (at + skipped + offset, suspect))
         })
         // The lexer skips a byte order mark at the start of its input.
         .or_else(|| Suspect::find(line).filter(|_| line.starts_with('\u{feff}')))?;
@@ -132,7 +162,9 @@ fn typing_fault(line: &str) -> Option<String> {
     if line.starts_with([';', '!']) || line.starts_with("//") {
         return Some("comments start with `#`".to_owned());
     }
-    let (key, rest) = line.split_at(line.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(line.len()));
+    let (key, rest) = line.split_at(
+        line.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(line.len()),
+    );
     if !key.starts_with(char::is_alphabetic) {
         return None;
     }
@@ -141,10 +173,14 @@ fn typing_fault(line: &str) -> Option<String> {
         return Some(format!("`{key}`: {hint}"));
     }
     let Some(value) = rest.strip_prefix('=').map(str::trim) else {
-        return (!line.contains('=')).then(|| format!("`{key}` needs `=` and a value, as in `port = 80`"));
+        return (!line.contains('='))
+            .then(|| format!("`{key}` needs `=` and a value, as in `port = 80`"));
     };
     let is_valid = value.bytes().all(|byte| byte.is_ascii_digit()) || DeValue::parse(value).is_ok();
-    if is_valid || value.contains(['"', '\'', '{']) || value.starts_with('[') != value.ends_with(']') {
+    if is_valid
+        || value.contains(['"', '\'', '{'])
+        || value.starts_with('[') != value.ends_with(']')
+    {
         return None;
     }
     let what = if key.starts_with("address") { "the address" } else { "the value" };
@@ -158,8 +194,14 @@ fn typing_fault(line: &str) -> Option<String> {
 /// the text that a check expects.
 pub fn decode_file(file: &str, bytes: Vec<u8>, wanted: Format) -> Result<String, Problems> {
     let Text { content, is_lossy } = decode(bytes);
-    let Some(at) = is_lossy.then(|| first_undecoded(&content)).flatten() else { return Ok(content) };
-    let own = (at, "this line has bytes that are not UTF-8 outside of a comment: save the file as UTF-8".to_owned());
+    let Some(at) = is_lossy.then(|| first_undecoded(&content)).flatten() else {
+        return Ok(content);
+    };
+    let own = (
+        at,
+        "this line has bytes that are not UTF-8 outside of a comment: save the file as UTF-8"
+            .to_owned(),
+    );
     let (at, message) = other_format(file, &content, wanted).unwrap_or(own);
     Err(Problems::one(file, &content, at, message))
 }

@@ -5,8 +5,8 @@ use super::{
     agent_file, decode_file,
     problem::Problems,
 };
-use lvs_base::text::Format;
 use crate::NodeName;
+use lvs_base::text::Format;
 use serde::Deserialize;
 use std::{
     fs::File,
@@ -21,15 +21,11 @@ const IDENTITY_FILE: &str = "identity.json";
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error("{} does not exist: run `{}`, or create it with `roles` and `address`", path.display(), configure_command(path))]
-    Missing {
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// The file sets neither `roles` nor `address`, like the package's template, and is otherwise
     /// valid.
     #[error("{} is not configured yet: run `{}`, or set `roles` and `address` in it", path.display(), configure_command(path))]
-    Unconfigured {
-        path: PathBuf,
-    },
+    Unconfigured { path: PathBuf },
     #[error("cannot read {}", path.display())]
     Read {
         path: PathBuf,
@@ -42,7 +38,11 @@ pub enum LoadError {
 
 /// The command that writes the file at `path`.
 fn configure_command(path: &Path) -> String {
-    let config = if path == Path::new(DEFAULT_FILE) { String::new() } else { format!("--config {} ", path.display()) };
+    let config = if path == Path::new(DEFAULT_FILE) {
+        String::new()
+    } else {
+        format!("--config {} ", path.display())
+    };
     format!("lvs-agent {config}configure --roles director")
 }
 
@@ -51,7 +51,10 @@ fn configure_command(path: &Path) -> String {
 /// # Errors
 /// The file is unreadable or invalid.
 pub fn load_agent(path: &Path) -> Result<AgentConfig, LoadError> {
-    parse_agent(path, &decode_file(&path.display().to_string(), read_agent(path)?, Format::AgentFile)?)
+    parse_agent(
+        path,
+        &decode_file(&path.display().to_string(), read_agent(path)?, Format::AgentFile)?,
+    )
 }
 
 /// Reads the bytes of an `agent.toml`.
@@ -59,9 +62,11 @@ pub fn load_agent(path: &Path) -> Result<AgentConfig, LoadError> {
 /// # Errors
 /// The file is missing or unreadable.
 pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
-    File::open(path).and_then(|file| read_bytes(file, MAX_AGENT_FILE_BYTES)).map_err(|source| match source.kind() {
-        io::ErrorKind::NotFound => LoadError::Missing { path: path.to_owned() },
-        _ => LoadError::Read { path: path.to_owned(), source },
+    File::open(path).and_then(|file| read_bytes(file, MAX_AGENT_FILE_BYTES)).map_err(|source| {
+        match source.kind() {
+            io::ErrorKind::NotFound => LoadError::Missing { path: path.to_owned() },
+            _ => LoadError::Read { path: path.to_owned(), source },
+        }
     })
 }
 
@@ -72,14 +77,17 @@ pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
 pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
     let host = rustix::system::uname();
     let hostname = host.nodename().to_string_lossy();
-    AgentConfig::parse_on_node(&path.display().to_string(), text, &hostname, &member_name).map_err(|problems| {
-        let sets_neither = agent_file::keys(text).is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
-        // Exactly the two missing keys. Any further problem must be shown.
-        if sets_neither && problems.list.len() == 2 {
-            return LoadError::Unconfigured { path: path.to_owned() };
-        }
-        problems.into()
-    })
+    AgentConfig::parse_on_node(&path.display().to_string(), text, &hostname, &member_name).map_err(
+        |problems| {
+            let sets_neither = agent_file::keys(text)
+                .is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
+            // Exactly the two missing keys. Any further problem must be shown.
+            if sets_neither && problems.list.len() == 2 {
+                return LoadError::Unconfigured { path: path.to_owned() };
+            }
+            problems.into()
+        },
+    )
 }
 
 /// The name under which this node joined its cluster, which outlives a change of the host name.
@@ -91,7 +99,8 @@ fn member_name(data_dir: &Path) -> Option<NodeName> {
     struct Identity {
         name: NodeName,
     }
-    let text = read_text(File::open(data_dir.join(IDENTITY_FILE)).ok()?, MAX_AGENT_FILE_BYTES).ok()?;
+    let text =
+        read_text(File::open(data_dir.join(IDENTITY_FILE)).ok()?, MAX_AGENT_FILE_BYTES).ok()?;
     serde_json::from_str(&text).ok().map(|identity: Identity| identity.name)
 }
 

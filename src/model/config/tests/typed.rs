@@ -1,8 +1,8 @@
 //! Hand-typed, pasted and re-encoded files either parse correctly or get one clear message.
 
 use super::*;
-use lvs_base::text::Format;
 use crate::{config::decode_file, state::RuleSet};
+use lvs_base::text::Format;
 
 const CLUSTER: &str = r#"# The shop.
 [[vip]]
@@ -60,16 +60,21 @@ enum Meaning {
 
 fn load(kind: Kind, bytes: impl Into<Vec<u8>>) -> Result<Meaning, Problems> {
     Ok(match kind {
-        Kind::Agent => {
-            Meaning::Agent(AgentConfig::parse("f", &decode_file("f", bytes.into(), Format::AgentFile)?, "lb1")?.into())
-        }
-        Kind::Cluster => Meaning::Cluster(cluster::parse("f", &decode_file("f", bytes.into(), Format::ClusterFile)?)?),
+        Kind::Agent => Meaning::Agent(
+            AgentConfig::parse("f", &decode_file("f", bytes.into(), Format::AgentFile)?, "lb1")?
+                .into(),
+        ),
+        Kind::Cluster => Meaning::Cluster(cluster::parse(
+            "f",
+            &decode_file("f", bytes.into(), Format::ClusterFile)?,
+        )?),
     })
 }
 
 /// Returns the sample that contains `from`, and a copy with it replaced by `to`.
 fn edited(from: &str, to: &str) -> (Kind, &'static str, String) {
-    let (kind, sample) = if CLUSTER.contains(from) { (Kind::Cluster, CLUSTER) } else { (Kind::Agent, AGENT) };
+    let (kind, sample) =
+        if CLUSTER.contains(from) { (Kind::Cluster, CLUSTER) } else { (Kind::Agent, AGENT) };
     assert!(sample.contains(from), "no sample has {from}");
     (kind, sample, sample.replacen(from, to, 1))
 }
@@ -119,10 +124,18 @@ fn unambiguous_spellings_mean_the_same() {
 
 #[test]
 fn names_keep_their_capitals() {
-    let rules = cluster::parse("f", &CLUSTER.replace("shop", "VI_1").replace("name = \"app1", "name = \"App1")).unwrap();
+    let rules = cluster::parse(
+        "f",
+        &CLUSTER.replace("shop", "VI_1").replace("name = \"app1", "name = \"App1"),
+    )
+    .unwrap();
     let exported = cluster::to_toml(&rules);
-    assert!(exported.contains("vip = \"VI_1\"") && exported.contains("name = \"App1\""), "{exported}");
-    let twin = format!("{CLUSTER}[[service.server]]\nname = \"APP1\"\naddress = \"198.51.100.32\"\n");
+    assert!(
+        exported.contains("vip = \"VI_1\"") && exported.contains("name = \"App1\""),
+        "{exported}"
+    );
+    let twin =
+        format!("{CLUSTER}[[service.server]]\nname = \"APP1\"\naddress = \"198.51.100.32\"\n");
     assert!(only_problem(Kind::Cluster, twin).contains("is called `APP1` already (line 28)"));
 }
 
@@ -159,30 +172,55 @@ fn mistakes_get_their_cause_and_line() {
         let problem = only_problem(kind, text.as_str());
         let number: usize = problem.split(':').nth(1).unwrap().parse().unwrap();
         let line = lvs_base::text::characters::visible(text.lines().nth(number - 1).unwrap());
-        assert!(problem.contains(cause) && problem.contains(&format!("\n    {line}\n")), "{problem}");
+        assert!(
+            problem.contains(cause) && problem.contains(&format!("\n    {line}\n")),
+            "{problem}"
+        );
     }
 }
 
 #[test]
 fn two_spellings_of_a_key_are_refused() {
-    let (kind, _, text) = edited("method = ", "headers = { Accept = \"a/b\", accept = \"c/d\" }\nmethod = ");
+    let (kind, _, text) =
+        edited("method = ", "headers = { Accept = \"a/b\", accept = \"c/d\" }\nmethod = ");
     let problem = only_problem(kind, text);
     assert!(problem.contains("are the same key: remove one"), "{problem}");
 }
 
 #[test]
 fn repeated_paste_fault_is_one_message() {
-    let problem = only_problem(Kind::Cluster, format!("[root@edge2 ~]# cat f\n{CLUSTER}[root@edge2 ~]# "));
-    assert!(problem.starts_with("f:1:1: this line is a shell prompt") && problem.contains("(also on line 34)"), "{problem}");
+    let problem =
+        only_problem(Kind::Cluster, format!("[root@edge2 ~]# cat f\n{CLUSTER}[root@edge2 ~]# "));
+    assert!(
+        problem.starts_with("f:1:1: this line is a shell prompt")
+            && problem.contains("(also on line 34)"),
+        "{problem}"
+    );
 }
 
 #[test]
 fn other_tools_files_get_one_message() {
     for (kind, text, cause) in [
-        (Kind::Cluster, "! edge2\nvrrp_instance VI_2 {\n  state BACKUP\n}\n", "this is keepalived.conf"),
-        (Kind::Cluster, "checkinterval=2\nvirtual=198.51.100.5:443\n  real=198.51.100.31:443 masq\n", "this is ldirectord.cf"),
-        (Kind::Cluster, "IP Virtual Server version 1.2.1\nTCP  198.51.100.5:443 wrr\n", "the output of `ipvsadm -L`"),
-        (Kind::Cluster, "-A -t 198.51.100.5:443\n-A -u 198.51.100.5:53\n", "`lvs-agent ipvs restore FILE`"),
+        (
+            Kind::Cluster,
+            "! edge2\nvrrp_instance VI_2 {\n  state BACKUP\n}\n",
+            "this is keepalived.conf",
+        ),
+        (
+            Kind::Cluster,
+            "checkinterval=2\nvirtual=198.51.100.5:443\n  real=198.51.100.31:443 masq\n",
+            "this is ldirectord.cf",
+        ),
+        (
+            Kind::Cluster,
+            "IP Virtual Server version 1.2.1\nTCP  198.51.100.5:443 wrr\n",
+            "the output of `ipvsadm -L`",
+        ),
+        (
+            Kind::Cluster,
+            "-A -t 198.51.100.5:443\n-A -u 198.51.100.5:53\n",
+            "`lvs-agent ipvs restore FILE`",
+        ),
         (Kind::Cluster, "services:\n  - name: https\n", "this is YAML"),
         (Kind::Cluster, AGENT, "this is an agent.toml, not a cluster file"),
         (Kind::Agent, CLUSTER, "this is a cluster file, not an agent.toml"),
@@ -197,8 +235,14 @@ fn other_tools_files_get_one_message() {
 fn legacy_bytes_in_a_value_are_refused() {
     let (before, after) = CLUSTER.split_once("method = \"HEAD\"").unwrap();
     for value in [b"\xd5\xfd\xb3\xa3".as_slice(), b"caf\xe9"] {
-        let problem = only_problem(Kind::Cluster, [before.as_bytes(), b"body = \"", value, b"\"", after.as_bytes()].concat());
-        assert!(problem.starts_with("f:21:") && problem.contains("save the file as UTF-8"), "{problem}");
+        let problem = only_problem(
+            Kind::Cluster,
+            [before.as_bytes(), b"body = \"", value, b"\"", after.as_bytes()].concat(),
+        );
+        assert!(
+            problem.starts_with("f:21:") && problem.contains("save the file as UTF-8"),
+            "{problem}"
+        );
     }
 }
 
@@ -210,8 +254,11 @@ fn examples_survive_encodings_and_line_ends() {
         for end in ["\n", "\r\n", "\r"] {
             let text = text.replace('\n', end);
             let marked = format!("\u{feff}{text}");
-            let commented =
-                |comment: &[u8]| text.split(end).flat_map(|line| [line.as_bytes(), comment, end.as_bytes()].concat()).collect();
+            let commented = |comment: &[u8]| {
+                text.split(end)
+                    .flat_map(|line| [line.as_bytes(), comment, end.as_bytes()].concat())
+                    .collect()
+            };
             let saved: [Vec<u8>; 6] = [
                 marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
@@ -222,7 +269,12 @@ fn examples_survive_encodings_and_line_ends() {
                 commented(b" # r\xe9serv\xe9"),
             ];
             for (number, bytes) in saved.into_iter().enumerate() {
-                assert_eq!(load(kind, bytes), meaning, "{}, {end:?}, encoding {number}", path.display());
+                assert_eq!(
+                    load(kind, bytes),
+                    meaning,
+                    "{}, {end:?}, encoding {number}",
+                    path.display()
+                );
             }
         }
     }
@@ -231,22 +283,38 @@ fn examples_survive_encodings_and_line_ends() {
 /// Upper-cases each value in turn. It must mean the same, or be free text that keeps its case.
 #[test]
 fn examples_survive_capitals() {
-    const KEYWORDS: [&str; 10] =
-        ["type", "scheduler", "forward", "protocol", "roles", "timing", "node", "zone", "vip", "addresses"];
+    const KEYWORDS: [&str; 10] = [
+        "type",
+        "scheduler",
+        "forward",
+        "protocol",
+        "roles",
+        "timing",
+        "node",
+        "zone",
+        "vip",
+        "addresses",
+    ];
     let mut tried = 0;
     for (kind, path) in examples() {
         let text = fs::read_to_string(&path).unwrap();
         let meaning = load(kind, text.as_str()).unwrap();
-        for line in text.lines().filter(|line| !line.trim_start().starts_with('#') && line.contains('"')) {
+        for line in
+            text.lines().filter(|line| !line.trim_start().starts_with('#') && line.contains('"'))
+        {
             let Some((key, value)) = line.split_once('=') else { continue };
-            let changed = load(kind, text.replace(line, &format!("{key}={}", value.to_uppercase())));
+            let changed =
+                load(kind, text.replace(line, &format!("{key}={}", value.to_uppercase())));
             if KEYWORDS.contains(&key.trim()) {
                 tried += 1;
                 assert_eq!(changed.as_ref(), Ok(&meaning), "{line}");
             } else if let Ok(changed) = changed {
                 let folded = |meaning: &Meaning| {
-                    let mut words: Vec<_> =
-                        format!("{meaning:?}").to_lowercase().split([' ', '{', '}', ',']).map(str::to_owned).collect();
+                    let mut words: Vec<_> = format!("{meaning:?}")
+                        .to_lowercase()
+                        .split([' ', '{', '}', ','])
+                        .map(str::to_owned)
+                        .collect();
                     // Capitals sort first.
                     words.sort();
                     words

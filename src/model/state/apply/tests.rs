@@ -1,13 +1,23 @@
 //! Tests of each command and refusal, and invariants over arbitrary command sequences.
 
-use crate::{state::{strategies::arb_rules, SecurityChange, Target, Verdict, VerdictChange, fixture::{check, cluster, founding, host, http, joined, joining, name, server, server_of, service, target, verdict_change, vip, web}}, PublicKey, Role, Roles, TimingProfile, Weight};
 use super::*;
+use crate::{
+    PublicKey, Role, Roles, TimingProfile, Weight,
+    state::{
+        SecurityChange, Target, Verdict, VerdictChange,
+        fixture::{
+            check, cluster, founding, host, http, joined, joining, name, server, server_of,
+            service, target, verdict_change, vip, web,
+        },
+        strategies::arb_rules,
+    },
+};
 use proptest::prelude::*;
 
-mod node_maintenance;
 mod maintenance;
 mod members;
 mod memory;
+mod node_maintenance;
 
 fn init(cluster_id: &str, timing: TimingProfile) -> Command {
     Command::Init { cluster_id: cluster_id.to_owned(), timing, founding: founding() }
@@ -39,7 +49,10 @@ fn assert_refused(state: &mut ClusterState, change: &Command, why: &CommandRefus
 fn cluster_is_initialised_once() {
     let mut state = ClusterState::default();
     assert_eq!(state.apply(&init("one", TimingProfile::Wan)), Ok(None));
-    assert_eq!((state.cluster_id.as_str(), state.timing, state.revision), ("one", TimingProfile::Wan, 0));
+    assert_eq!(
+        (state.cluster_id.as_str(), state.timing, state.revision),
+        ("one", TimingProfile::Wan, 0)
+    );
     assert_refused(&mut state, &init("two", TimingProfile::Fast), &CommandRefusal::Initialised);
     assert_refused(&mut state, &init("one", TimingProfile::Wan), &CommandRefusal::Initialised);
 }
@@ -61,10 +74,18 @@ fn only_changed_rules_bump_the_revision() {
 fn stale_base_revision_is_refused() {
     let mut state = cluster();
     for base in [0, 2, u64::MAX] {
-        assert_refused(&mut state, &replace(Some(base), RuleSet::default()), &CommandRefusal::Stale { base, current: 1 });
+        assert_refused(
+            &mut state,
+            &replace(Some(base), RuleSet::default()),
+            &CommandRefusal::Stale { base, current: 1 },
+        );
     }
     // A stale base is refused even if the result would be the same.
-    assert_refused(&mut state, &replace(Some(0), web()), &CommandRefusal::Stale { base: 0, current: 1 });
+    assert_refused(
+        &mut state,
+        &replace(Some(0), web()),
+        &CommandRefusal::Stale { base: 0, current: 1 },
+    );
     assert_eq!(state.apply(&replace(Some(1), RuleSet::default())), Ok(None));
 }
 
@@ -74,7 +95,11 @@ fn vip_cannot_be_a_node_address() {
     let mut rules = web();
     rules.vips.insert(name("back"), vip("back", 101));
     rules.vips.get_mut(&name("back")).unwrap().addresses.insert(host(22));
-    assert_refused(&mut state, &replace(None, rules.clone()), &CommandRefusal::VipIsNode { address: host(22), node: name("r2") });
+    assert_refused(
+        &mut state,
+        &replace(None, rules.clone()),
+        &CommandRefusal::VipIsNode { address: host(22), node: name("r2") },
+    );
     state.apply(&left("r2")).unwrap();
     assert_eq!(state.apply(&replace(None, rules)), Ok(None));
     // The reverse is refused too, on any port.
@@ -86,13 +111,18 @@ fn vip_cannot_be_a_node_address() {
     let new = joining("x", 1, Role::Witness);
     let name = new.name.clone();
     let moved = Command::NodeJoined(Joining { addr: (host(100), 9).into(), ..new });
-    assert_refused(&mut state, &moved, &CommandRefusal::VipIsNode { address: host(100), node: name });
+    assert_refused(
+        &mut state,
+        &moved,
+        &CommandRefusal::VipIsNode { address: host(100), node: name },
+    );
 }
 
 #[test]
 fn node_addresses_are_unique() {
     let mut state = cluster();
-    let taken = CommandRefusal::AddressTaken { addr: "192.0.2.12:7420".to_owned(), owner: name("d2") };
+    let taken =
+        CommandRefusal::AddressTaken { addr: "192.0.2.12:7420".to_owned(), owner: name("d2") };
     assert_refused(&mut state, &joined("d3", 12, Role::Director), &taken);
     assert_refused(&mut state, &keeping_id(joined("d1", 12, Role::Director)), &taken);
     state.apply(&left("d2")).unwrap();
@@ -178,7 +208,12 @@ fn verdicts_after(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
     let mut rules = web();
     edit(&mut rules);
     state.apply(&replace(None, rules)).unwrap();
-    assert!(state.verdicts.values().all(|verdict| *verdict == (Verdict::Down, "votes".to_owned().into())));
+    assert!(
+        state
+            .verdicts
+            .values()
+            .all(|verdict| *verdict == (Verdict::Down, "votes".to_owned().into()))
+    );
     state.verdicts.keys().map(ToString::to_string).collect()
 }
 
@@ -209,7 +244,10 @@ fn verdict_survives_unrelated_edits() {
 fn moved_or_renamed_server_loses_its_verdict() {
     assert_eq!(verdicts_after(|rules| server_of(rules, "r1").address = host(29)), ["http/r2"]);
     assert_eq!(verdicts_after(|rules| server_of(rules, "r1").port = Some(81)), ["http/r2"]);
-    assert_eq!(verdicts_after(|rules| drop(service(rules).servers.remove(&name("r1")))), ["http/r2"]);
+    assert_eq!(
+        verdicts_after(|rules| drop(service(rules).servers.remove(&name("r1")))),
+        ["http/r2"]
+    );
     let none = [""; 0];
     assert_eq!(verdicts_after(|rules| service(rules).check = None), none);
     assert_eq!(verdicts_after(|rules| rules.services.clear()), none);
@@ -224,12 +262,16 @@ fn moved_or_renamed_server_loses_its_verdict() {
 #[test]
 fn restored_check_starts_without_verdicts() {
     let mut state = cluster();
-    state.apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Down, "votes")])).unwrap();
+    state
+        .apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Down, "votes")]))
+        .unwrap();
     let mut unchecked = web();
     service(&mut unchecked).check = None;
     state.apply(&replace(None, unchecked)).unwrap();
     // Proposed before the check was removed, committed after.
-    state.apply(&Command::Verdicts(vec![verdict_change("http", "r2", Verdict::Down, "late votes")])).unwrap();
+    state
+        .apply(&Command::Verdicts(vec![verdict_change("http", "r2", Verdict::Down, "late votes")]))
+        .unwrap();
     state.apply(&replace(None, web())).unwrap();
     assert!(state.verdicts.is_empty(), "{:?}", state.verdicts);
 }
@@ -237,21 +279,33 @@ fn restored_check_starts_without_verdicts() {
 #[test]
 fn refused_apply_keeps_the_verdicts() {
     let mut state = cluster();
-    state.apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Up, "votes")])).unwrap();
-    assert_refused(&mut state, &replace(Some(7), RuleSet::default()), &CommandRefusal::Stale { base: 7, current: 1 });
+    state
+        .apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Up, "votes")]))
+        .unwrap();
+    assert_refused(
+        &mut state,
+        &replace(Some(7), RuleSet::default()),
+        &CommandRefusal::Stale { base: 7, current: 1 },
+    );
     let mut on_a_node = RuleSet::default();
     on_a_node.vips.insert(name("front"), vip("front", 11));
-    assert_refused(&mut state, &replace(None, on_a_node), &CommandRefusal::VipIsNode { address: host(11), node: name("d1") });
+    assert_refused(
+        &mut state,
+        &replace(None, on_a_node),
+        &CommandRefusal::VipIsNode { address: host(11), node: name("d1") },
+    );
 }
 
 /// Members are at `host(1)` to `host(5)`, which overlaps the VIPs of `arb_rules`.
 fn arb_command() -> impl Strategy<Value = Command> {
     let node = || (1_u8..5).prop_map(|n| format!("n{n}"));
     let verdict = || prop::bool::ANY.prop_map(|up| if up { Verdict::Up } else { Verdict::Down });
-    let change = (1_u8..5, 1_u8..5, verdict(), "[ab]").prop_map(|(service, server, to, why)| VerdictChange {
-        target: target(&format!("s{service}"), &format!("r{server}")),
-        to,
-        why: why.into(),
+    let change = (1_u8..5, 1_u8..5, verdict(), "[ab]").prop_map(|(service, server, to, why)| {
+        VerdictChange {
+            target: target(&format!("s{service}"), &format!("r{server}")),
+            to,
+            why: why.into(),
+        }
     });
     prop_oneof![
         1 => ("[ab]?", prop::bool::ANY).prop_map(|(id, own)| match init(&id, TimingProfile::Wan) {
@@ -290,8 +344,12 @@ fn restored(state: &ClusterState) -> ClusterState {
         bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0
     }
     let rules = serde_json::from_value(serde_json::to_value(&state.rules).unwrap()).unwrap();
-    let (verdicts, maintenance, nodes, security) =
-        round_trip(&(state.verdicts.clone(), state.maintenance.clone(), state.nodes.clone(), state.security.clone()));
+    let (verdicts, maintenance, nodes, security) = round_trip(&(
+        state.verdicts.clone(),
+        state.maintenance.clone(),
+        state.nodes.clone(),
+        state.security.clone(),
+    ));
     ClusterState { rules, verdicts, maintenance, nodes, security, ..state.clone() }
 }
 

@@ -1,7 +1,16 @@
 //! Tests that a plan shows every changeable property, and nothing else.
 
-use crate::{state::{strategies::arb_rules, fixture::{host, http, name, server, server_of, service, vip, web}}, Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress, Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, Weight, check::http::HttpRequest};
 use super::*;
+use crate::{
+    Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress,
+    Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode,
+    VrrpInstance, VrrpKey, Weight,
+    check::http::HttpRequest,
+    state::{
+        fixture::{host, http, name, server, server_of, service, vip, web},
+        strategies::arb_rules,
+    },
+};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -20,7 +29,9 @@ const CHECK: &str = "check tcp every 1s, timeout 500ms, fall 2, rise 2";
 
 #[test]
 fn additions_and_removals_list_everything() {
-    let lines = |old: &RuleSet, new: &RuleSet| diff(old, new).iter().map(ToString::to_string).collect::<Vec<_>>();
+    let lines = |old: &RuleSet, new: &RuleSet| {
+        diff(old, new).iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
     let none = RuleSet::default();
     assert_eq!(
         lines(&none, &web()),
@@ -31,7 +42,10 @@ fn additions_and_removals_list_everything() {
             "+ server http/r2: 192.0.2.22 dr weight 1".to_owned(),
         ]
     );
-    assert_eq!(lines(&web(), &none), ["- vip front", "- service http", "- server http/r1", "- server http/r2"]);
+    assert_eq!(
+        lines(&web(), &none),
+        ["- vip front", "- service http", "- server http/r1", "- server http/r2"]
+    );
     assert_eq!(lines(&none, &none), [""; 0]);
 }
 
@@ -57,14 +71,23 @@ fn each_server_change_is_one_line() {
 fn vrrp_key_change_shows_only_digests() {
     let signed_by = |byte: u8| {
         let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
-        let hmac = VrrpHmac { keys, active_key: 1, mode: VrrpHmacMode::Enforce, time_window: Some(Duration::from_secs(5)) };
+        let hmac = VrrpHmac {
+            keys,
+            active_key: 1,
+            mode: VrrpHmacMode::Enforce,
+            time_window: Some(Duration::from_secs(5)),
+        };
         let mut rules = web();
-        rules.vips.get_mut(&name("front")).unwrap().vrrp = Some(VrrpInstance { hmac: Some(hmac), ..VrrpInstance::new(51) });
+        rules.vips.get_mut(&name("front")).unwrap().vrrp =
+            Some(VrrpInstance { hmac: Some(hmac), ..VrrpInstance::new(51) });
         rules
     };
-    let lines: Vec<String> = diff(&signed_by(0), &signed_by(1)).iter().map(ToString::to_string).collect();
+    let lines: Vec<String> =
+        diff(&signed_by(0), &signed_by(1)).iter().map(ToString::to_string).collect();
     let of = |key| {
-        format!("192.0.2.100 on eth0, by VRRP 51 version 3 every 1s, auth_hmac enforce by key 1 of 1 (SHA-256 {key}…) within 5s")
+        format!(
+            "192.0.2.100 on eth0, by VRRP 51 version 3 every 1s, auth_hmac enforce by key 1 of 1 (SHA-256 {key}…) within 5s"
+        )
     };
     assert_eq!(lines, [format!("~ vip front: {} -> {}", of("66687aad"), of("72cd6e84"))]);
 }
@@ -97,7 +120,10 @@ fn every_property_change_is_one_line() {
                 |rules| front(rules).preference.only = [name("d2")].into(),
                 |rules| front(rules).preference.preempt_after = Some(Duration::from_secs(60)),
                 |rules| front(rules).vrrp = Some(VrrpInstance::new(51)),
-                |rules| front(rules).routing.rules = [VipRule { to: None, table: 100, priority: 7 }].into(),
+                |rules| {
+                    front(rules).routing.rules =
+                        [VipRule { to: None, table: 100, priority: 7 }].into()
+                },
                 |rules| {
                     front(rules).addresses.insert(host(101));
                 },
@@ -119,7 +145,9 @@ fn every_property_change_is_one_line() {
                 |rules| service(rules).persistence = Some(persistence(24)),
                 |rules| service(rules).when_down.path_faults.grace = Duration::from_secs(5),
                 |rules| service(rules).when_down.path_faults.share = 30,
-                |rules| service(rules).when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 1 }),
+                |rules| {
+                    service(rules).when_down.quorum = Some(PoolQuorum { weight: 2, hysteresis: 1 })
+                },
                 |rules| service(rules).further_checks = vec![Check::new(http("/"))],
                 |rules| check(rules).kind = http("/"),
                 |rules| check(rules).port = Some(80),
@@ -131,7 +159,9 @@ fn every_property_change_is_one_line() {
                 |rules| check(rules).connect = [(name("r1"), host(9))].into(),
                 |rules| check(rules).source.mark = Some(7),
                 |rules| check(rules).source.interface = Some("eth1".to_owned()),
-                |rules| check(rules).source.bind = Some(ProbeAddress { address: host(9), prefix: 24 }),
+                |rules| {
+                    check(rules).source.bind = Some(ProbeAddress { address: host(9), prefix: 24 })
+                },
             ],
         ),
         (
@@ -151,7 +181,10 @@ fn every_property_change_is_one_line() {
     for (head, edits) in edits {
         for (at, edit) in edits.iter().enumerate() {
             let lines = plan(edit);
-            assert!(lines.len() == 1 && lines[0].starts_with(head), "edit {at} of `{head}` gives {lines:?}");
+            assert!(
+                lines.len() == 1 && lines[0].starts_with(head),
+                "edit {at} of `{head}` gives {lines:?}"
+            );
         }
     }
 }
@@ -159,11 +192,18 @@ fn every_property_change_is_one_line() {
 #[test]
 fn different_checks_differ() {
     let http_check = |path: &str, host: Option<&str>, ranges: &[(u16, u16)]| {
-        let status = ranges.iter().map(|(first, last)| StatusRange { first: *first, last: *last }).collect();
-        CheckKind::Http(HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get(path) }.into())
+        let status =
+            ranges.iter().map(|(first, last)| StatusRange { first: *first, last: *last }).collect();
+        CheckKind::Http(
+            HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get(path) }.into(),
+        )
     };
     let script_check = |script: &str, args: &[&str]| {
-        CheckKind::script(name(script), args.iter().map(|arg| (*arg).to_owned()).collect(), script == "weighs")
+        CheckKind::script(
+            name(script),
+            args.iter().map(|arg| (*arg).to_owned()).collect(),
+            script == "weighs",
+        )
     };
     let kinds = [
         script_check("weighs", &[]),
@@ -200,7 +240,10 @@ fn plan_lists_vips_then_services_then_servers() {
         rules.vips.insert(name("back"), vip("back", 101));
     });
     let whats: Vec<&str> = lines.iter().map(|line| line.split(':').next().unwrap()).collect();
-    assert_eq!(whats, ["+ vip back", "~ service http", "~ server http/r1", "+ placement rebalance"]);
+    assert_eq!(
+        whats,
+        ["+ vip back", "~ service http", "~ server http/r1", "+ placement rebalance"]
+    );
 }
 
 /// The line as the reverse plan would have it. Removals carry no details.
@@ -208,7 +251,9 @@ fn mirrored(line: &Difference) -> (String, Option<(String, String)>, i8) {
     match line {
         Difference::Add { what, .. } => (what.clone(), None, -1),
         Difference::Remove { what } => (what.clone(), None, 1),
-        Difference::Change { what, from, to } => (what.clone(), Some((to.clone(), from.clone())), 0),
+        Difference::Change { what, from, to } => {
+            (what.clone(), Some((to.clone(), from.clone())), 0)
+        }
     }
 }
 

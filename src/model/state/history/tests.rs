@@ -1,7 +1,13 @@
 //! Tests of the events that commands produce.
 
 use super::*;
-use crate::{Role, Weight, state::{RuleSet, fixture::{cluster, joined, joining, name, server_of, verdict_change, web}}};
+use crate::{
+    Role, Weight,
+    state::{
+        RuleSet,
+        fixture::{cluster, joined, joining, name, server_of, verdict_change, web},
+    },
+};
 
 /// Applies a command issued on d1 and returns the kind, subject and text of its events.
 fn events_of(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, String, String)> {
@@ -9,7 +15,12 @@ fn events_of(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, Str
     state.apply(command).unwrap();
     let origin = Origin { node: name("d1"), unix_ms: 5 };
     let events = before.events(state, 7, &origin);
-    assert!(events.iter().enumerate().all(|(n, event)| event.id == format!("log/000000000007/{n:02}") && event.unix_ms == 5));
+    assert!(
+        events
+            .iter()
+            .enumerate()
+            .all(|(n, event)| event.id == format!("log/000000000007/{n:02}") && event.unix_ms == 5)
+    );
     events.into_iter().map(|event| (event.kind, event.subject, event.text)).collect()
 }
 
@@ -24,9 +35,17 @@ fn only_verdict_changes_produce_events() {
     assert_eq!(events_of(&mut state, &verdict(Verdict::Up, "all")), []);
     let down = one(EventKind::ServerDown, "http/r1", "is down (d1 refused)");
     assert_eq!(events_of(&mut state, &verdict(Verdict::Down, "d1 refused")), down);
-    assert_eq!(events_of(&mut state, &verdict(Verdict::Down, "d1 refused")), [], "it was proposed twice");
-    assert_eq!(events_of(&mut state, &verdict(Verdict::Up, "all")), one(EventKind::ServerUp, "http/r1", "is up (all)"));
-    let unknown = Command::Verdicts(vec![verdict_change("http", "r9", Verdict::Down, "gone from the rules")]);
+    assert_eq!(
+        events_of(&mut state, &verdict(Verdict::Down, "d1 refused")),
+        [],
+        "it was proposed twice"
+    );
+    assert_eq!(
+        events_of(&mut state, &verdict(Verdict::Up, "all")),
+        one(EventKind::ServerUp, "http/r1", "is up (all)")
+    );
+    let unknown =
+        Command::Verdicts(vec![verdict_change("http", "r9", Verdict::Down, "gone from the rules")]);
     assert_eq!(events_of(&mut state, &unknown), []);
 }
 
@@ -41,10 +60,14 @@ fn mass_failure_is_summarised() {
         rules.services.get_mut(&name("http")).unwrap().servers.insert(server.name.clone(), server);
     }
     events_of(&mut state, &Command::Apply { base_revision: None, rules: rules.into() });
-    let down = servers.iter().map(|server| verdict_change("http", server, Verdict::Down, "no answer"));
+    let down =
+        servers.iter().map(|server| verdict_change("http", server, Verdict::Down, "no answer"));
     let events_of = events_of(&mut state, &Command::Verdicts(down.collect()));
     assert_eq!(events_of.len(), MAX_SERVER_EVENTS + 1);
-    assert_eq!(events_of[MAX_SERVER_EVENTS..], one(EventKind::ServerDown, "30 more servers", "are down at the same time"));
+    assert_eq!(
+        events_of[MAX_SERVER_EVENTS..],
+        one(EventKind::ServerDown, "30 more servers", "are down at the same time")
+    );
 }
 
 #[test]
@@ -52,7 +75,8 @@ fn config_change_reports_revision_and_summary() {
     let mut state = cluster();
     let mut rules = web();
     server_of(&mut rules, "r1").weight = Weight(9);
-    let apply = |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
+    let apply =
+        |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
     let event = one(EventKind::RulesApplied, "revision 2", "applied on d1: services http changed");
     assert_eq!(events_of(&mut state, &apply(&rules)), event);
     assert_eq!(events_of(&mut state, &apply(&rules)), [], "the same again");
@@ -61,7 +85,11 @@ fn config_change_reports_revision_and_summary() {
 #[test]
 fn repeated_drain_produces_one_event() {
     let mut state = cluster();
-    let drain = Command::Maintenance { of: "r1".parse().unwrap(), change: MaintenanceChange::Drain, at_unix_s: 1 };
+    let drain = Command::Maintenance {
+        of: "r1".parse().unwrap(),
+        change: MaintenanceChange::Drain,
+        at_unix_s: 1,
+    };
     let event = one(EventKind::ServerMaintained, "r1", "drained by an administrator on d1");
     assert_eq!(events_of(&mut state, &drain), event);
     assert_eq!(events_of(&mut state, &drain), [], "it is drained already");
@@ -83,15 +111,27 @@ fn membership_changes_produce_events() {
     let mut state = cluster();
     let event = one(EventKind::NodeJoined, "r3", "has joined, as real-server at 192.0.2.23:7420");
     assert_eq!(events_of(&mut state, &joined("r3", 23, Role::RealServer)), event);
-    let again = one(EventKind::NodeJoined, "r3", "has joined again, with an empty disk, as real-server at 192.0.2.23:7420");
+    let again = one(
+        EventKind::NodeJoined,
+        "r3",
+        "has joined again, with an empty disk, as real-server at 192.0.2.23:7420",
+    );
     assert_eq!(events_of(&mut state, &joined("r3", 23, Role::RealServer)), again);
-    let moved = Command::NodeJoined(Joining { keeps_id: true, ..joining("r3", 24, Role::RealServer) });
-    let event = one(EventKind::NodeChanged, "r3", "is now at 192.0.2.24:7420 (was 192.0.2.23:7420)");
+    let moved =
+        Command::NodeJoined(Joining { keeps_id: true, ..joining("r3", 24, Role::RealServer) });
+    let event =
+        one(EventKind::NodeChanged, "r3", "is now at 192.0.2.24:7420 (was 192.0.2.23:7420)");
     assert_eq!(events_of(&mut state, &moved), event);
-    let roles = Command::NodeRoles { name: name("r3"), roles: crate::Roles::new([Role::Director]).unwrap() };
+    let roles = Command::NodeRoles {
+        name: name("r3"),
+        roles: crate::Roles::new([Role::Director]).unwrap(),
+    };
     let event = one(EventKind::NodeChanged, "r3", "is now director (was real-server)");
     assert_eq!(events_of(&mut state, &roles), event);
     let event = one(EventKind::NodeRemoved, "r3", "was removed by an administrator on d1");
     assert_eq!(events_of(&mut state, &Command::NodeRemoved(name("r3"))), event);
-    assert_eq!(events_of(&mut state, &Command::NodeLeft(name("r2"))), one(EventKind::NodeLeft, "r2", "has left the cluster"));
+    assert_eq!(
+        events_of(&mut state, &Command::NodeLeft(name("r2"))),
+        one(EventKind::NodeLeft, "r2", "has left the cluster")
+    );
 }

@@ -1,7 +1,13 @@
 //! Overrides across renames, removals and node maintenance.
 
 use super::*;
-use crate::{Listener, Ports, Protocol, Weight, state::{Command, fixture::{cluster, name, server_of, service, target}}};
+use crate::{
+    Listener, Ports, Protocol, Weight,
+    state::{
+        Command,
+        fixture::{cluster, name, server_of, service, target},
+    },
+};
 
 const DRAIN: MaintenanceChange = MaintenanceChange::Drain;
 
@@ -10,11 +16,15 @@ fn state() -> ClusterState {
 }
 
 fn set(state: &mut ClusterState, server: &str, change: MaintenanceChange) {
-    state.apply(&Command::Maintenance { of: server.parse().unwrap(), change, at_unix_s: 1 }).unwrap();
+    state
+        .apply(&Command::Maintenance { of: server.parse().unwrap(), change, at_unix_s: 1 })
+        .unwrap();
 }
 
 fn node_maintenance(state: &mut ClusterState, on: bool) {
-    state.apply(&Command::NodeMaintenance { name: name("r1"), on, force: false, at_unix_s: 1 }).unwrap();
+    state
+        .apply(&Command::NodeMaintenance { name: name("r1"), on, force: false, at_unix_s: 1 })
+        .unwrap();
 }
 
 fn edit(state: &mut ClusterState, unix_s: u64, change: impl FnOnce(&mut RuleSet)) {
@@ -48,7 +58,11 @@ fn overrides_follow_a_renamed_server() {
 fn swapped_names_leave_the_drain_on_the_machine() {
     let mut state = state();
     set(&mut state, "r1", DRAIN);
-    edit(&mut state, 10, |rules| [("r1", "x"), ("r2", "r1"), ("x", "r2")].iter().for_each(|(from, to)| rename(rules, from, to)));
+    edit(&mut state, 10, |rules| {
+        [("r1", "x"), ("r2", "r1"), ("x", "r2")]
+            .iter()
+            .for_each(|(from, to)| rename(rules, from, to))
+    });
     assert_eq!(overridden(&state), ["http/r2"]);
 }
 

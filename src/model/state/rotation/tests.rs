@@ -1,7 +1,13 @@
 //! Rotation steps, and a model cluster whose members apply and report late.
 
 use super::*;
-use crate::{Secret, state::{SecurityChange, fixture::{founding, name}}};
+use crate::{
+    Secret,
+    state::{
+        SecurityChange,
+        fixture::{founding, name},
+    },
+};
 use proptest::prelude::*;
 
 const OLD: Fingerprint = Fingerprint([1; 32]);
@@ -18,8 +24,14 @@ fn members(lines: &[&str]) -> BTreeMap<NodeName, KeyInventory> {
         let held = match words.as_slice() {
             [_] => KeyInventory::default(),
             [_, keys, authorities, issuer] => KeyInventory {
-                keys: keys.split(',').map(|key| KeyId(key.strip_prefix('k').unwrap().parse().unwrap())).collect(),
-                authorities: authorities.split(',').map(|word| ca(word.strip_prefix("ca").unwrap())).collect(),
+                keys: keys
+                    .split(',')
+                    .map(|key| KeyId(key.strip_prefix('k').unwrap().parse().unwrap()))
+                    .collect(),
+                authorities: authorities
+                    .split(',')
+                    .map(|word| ca(word.strip_prefix("ca").unwrap()))
+                    .collect(),
                 issuer: issuer.strip_prefix("by").filter(|n| *n != "-").map(ca),
                 // One signer is enough for a rotation to proceed.
                 signs: if words[0] == "a" { [OLD, NEW].into() } else { BTreeSet::new() },
@@ -31,10 +43,22 @@ fn members(lines: &[&str]) -> BTreeMap<NodeName, KeyInventory> {
     lines.iter().map(held).collect()
 }
 
-fn next_step(security: &Security, live: &[&str], age_s: u64, leavers_are_out: bool) -> Option<RotationStep> {
+fn next_step(
+    security: &Security,
+    live: &[&str],
+    age_s: u64,
+    leavers_are_out: bool,
+) -> Option<RotationStep> {
     let age = Duration::from_secs(age_s);
     let (me, live) = (name("a"), members(live));
-    next(&RotationInput { security, me: &me, live: &live, key_age: age, authority_age: age, departed_nodes_detached: leavers_are_out })
+    next(&RotationInput {
+        security,
+        me: &me,
+        live: &live,
+        key_age: age,
+        authority_age: age,
+        departed_nodes_detached: leavers_are_out,
+    })
 }
 
 fn after(changes: &[SecurityChange]) -> Security {
@@ -61,10 +85,25 @@ fn idle_cluster_needs_no_step() {
 fn key_is_promoted_once_live_members_have_it() {
     let added = after(&[key_added()]);
     assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 100, true), None);
-    assert_eq!(next_step(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true), None, "nor before the leader itself");
-    assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b"], 100, true), None, "b has not reported yet");
-    assert_eq!(next_step(&added, &["b k1,k2 ca1 by1"], 100, true), None, "the leader is not among the live members");
-    assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"], 0, true), Some(RotationStep::PromoteKey(K2)));
+    assert_eq!(
+        next_step(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true),
+        None,
+        "nor before the leader itself"
+    );
+    assert_eq!(
+        next_step(&added, &["a k1,k2 ca1 by1", "b"], 100, true),
+        None,
+        "b has not reported yet"
+    );
+    assert_eq!(
+        next_step(&added, &["b k1,k2 ca1 by1"], 100, true),
+        None,
+        "the leader is not among the live members"
+    );
+    assert_eq!(
+        next_step(&added, &["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"], 0, true),
+        Some(RotationStep::PromoteKey(K2))
+    );
 }
 
 #[test]
@@ -73,7 +112,11 @@ fn old_key_is_dropped_after_a_minute() {
     let both = ["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"];
     assert_eq!(next_step(&promoted, &both, 59, true), None);
     assert_eq!(next_step(&promoted, &both, 60, true), Some(RotationStep::DropKey(K1)));
-    assert_eq!(next_step(&promoted, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 60, true), None, "b came back without the new one");
+    assert_eq!(
+        next_step(&promoted, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 60, true),
+        None,
+        "b came back without the new one"
+    );
 }
 
 #[test]
@@ -87,7 +130,10 @@ fn departure_triggers_a_key_the_leaver_cannot_get() {
     let mut again = after(&[key_added()]);
     again.keyring.stale = true;
     assert_eq!(next_step(&again, &["a k1 ca1 by1"], 0, true), None);
-    assert_eq!(next_step(&again, &["a k1,k2 ca1 by1"], 0, true), Some(RotationStep::PromoteKey(K2)));
+    assert_eq!(
+        next_step(&again, &["a k1,k2 ca1 by1"], 0, true),
+        Some(RotationStep::PromoteKey(K2))
+    );
     again.apply(&SecurityChange::KeyPromoted(K2)).unwrap();
     assert_eq!(next_step(&again, &["a k1,k2 ca1 by1"], 0, true), Some(RotationStep::AddKey));
 }
@@ -96,7 +142,8 @@ fn departure_triggers_a_key_the_leaver_cannot_get() {
 fn full_keyring_drops_before_adding() {
     let mut full = after(&[]);
     for id in 2..=4 {
-        full.apply(&SecurityChange::KeyAdded { key: Secret::new([id; 32]), departures: None }).unwrap();
+        full.apply(&SecurityChange::KeyAdded { key: Secret::new([id; 32]), departures: None })
+            .unwrap();
         full.apply(&SecurityChange::KeyPromoted(KeyId(u16::from(id)))).unwrap();
     }
     full.keyring.stale = true;
@@ -109,15 +156,26 @@ fn full_keyring_drops_before_adding() {
 fn ca_is_promoted_then_old_one_dropped() {
     let added = after(&[ca_added()]);
     assert_eq!(next_step(&added, &["a k1 ca1,ca2 by1", "b k1 ca1 by1"], 100, true), None);
-    assert_eq!(next_step(&added, &["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"], 0, true), Some(RotationStep::PromoteAuthority(NEW)));
+    assert_eq!(
+        next_step(&added, &["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"], 0, true),
+        Some(RotationStep::PromoteAuthority(NEW))
+    );
     let promoted = after(&[ca_added(), SecurityChange::AuthorityPromoted(NEW)]);
     let renewed = ["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by2"];
     assert_eq!(next_step(&promoted, &["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by1"], 100, true), None);
     assert_eq!(next_step(&promoted, &renewed, 59, true), None);
     assert_eq!(next_step(&promoted, &renewed, 60, true), Some(RotationStep::DropAuthority(OLD)));
     let elsewhere = ["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by-"];
-    assert_eq!(next_step(&promoted, &elsewhere, 60, true), Some(RotationStep::DropAuthority(OLD)), "b's external CA is irrelevant");
-    assert_eq!(next_step(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true), None, "b has not reported yet");
+    assert_eq!(
+        next_step(&promoted, &elsewhere, 60, true),
+        Some(RotationStep::DropAuthority(OLD)),
+        "b's external CA is irrelevant"
+    );
+    assert_eq!(
+        next_step(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true),
+        None,
+        "b has not reported yet"
+    );
 }
 
 #[test]
@@ -125,14 +183,20 @@ fn each_stage_lists_pending_members() {
     let live = members(&["a k1,k2 ca1,ca2 by2", "b k1 ca1,ca2 by1", "c k1,k2 ca1 by1"]);
     let waits = |changes: &[SecurityChange]| {
         let stage = RotationStage::current(&after(changes))?;
-        Some((stage, stage.pending_members(&live).map(NodeName::as_str).collect::<Vec<_>>().join(" ")))
+        Some((
+            stage,
+            stage.pending_members(&live).map(NodeName::as_str).collect::<Vec<_>>().join(" "),
+        ))
     };
     let promoted = SecurityChange::AuthorityPromoted(NEW);
     assert_eq!(waits(&[]), None);
     assert_eq!(waits(&[key_added()]), Some((RotationStage::Key(K2), "b".to_owned())));
     assert_eq!(waits(&[ca_added(), key_added()]), Some((RotationStage::Key(K2), "b".to_owned())));
     assert_eq!(waits(&[ca_added()]), Some((RotationStage::Authority(NEW), "c".to_owned())));
-    assert_eq!(waits(&[ca_added(), promoted.clone()]), Some((RotationStage::Certificates(NEW), "b c".to_owned())));
+    assert_eq!(
+        waits(&[ca_added(), promoted.clone()]),
+        Some((RotationStage::Certificates(NEW), "b c".to_owned()))
+    );
     assert_eq!(waits(&[ca_added(), promoted, SecurityChange::AuthorityDropped(OLD)]), None);
 }
 
@@ -142,7 +206,14 @@ fn ca_without_live_signer_is_not_promoted() {
     let mut live = members(&["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"]);
     let decide = |live: &BTreeMap<NodeName, KeyInventory>| {
         let age = Duration::from_secs(100);
-        next(&RotationInput { security: &added, me: &name("a"), live, key_age: age, authority_age: age, departed_nodes_detached: true })
+        next(&RotationInput {
+            security: &added,
+            me: &name("a"),
+            live,
+            key_age: age,
+            authority_age: age,
+            departed_nodes_detached: true,
+        })
     };
     live.get_mut(&name("a")).unwrap().signs = [OLD].into();
     assert_eq!(decide(&live), None, "no live member has its key");
@@ -245,13 +316,18 @@ impl Cluster {
         let newest = self.history.len() - 1;
         match event {
             Event::Apply(n) if !self.members[*n].silent => self.members[*n].applied = newest,
-            Event::Report(n) if !self.members[*n].silent => self.members[*n].reported = self.members[*n].applied,
-            Event::Certify(n) if !self.members[*n].silent => self.members[*n].certified = self.members[*n].applied,
+            Event::Report(n) if !self.members[*n].silent => {
+                self.members[*n].reported = self.members[*n].applied
+            }
+            Event::Certify(n) if !self.members[*n].silent => {
+                self.members[*n].certified = self.members[*n].applied
+            }
             Event::Silence(n) => self.members[*n].silent = *n != 0,
             // Raft catches it up before gossip declares it live again.
             Event::Return(n) if self.members[*n].silent => {
                 let certified = self.members[*n].certified;
-                self.members[*n] = Member { applied: newest, silent: false, certified, ..self.members[*n] };
+                self.members[*n] =
+                    Member { applied: newest, silent: false, certified, ..self.members[*n] };
                 // If its certificate's CA has been dropped, it must renew before it can connect.
                 if !self.agreed().authorities.trusted.contains_key(&self.issuer(certified)) {
                     self.members[*n].certified = newest;
@@ -265,11 +341,17 @@ impl Cluster {
             }
             Event::RotateKey => {
                 let byte = u8::try_from(self.history.len() % 256).unwrap();
-                self.change(&SecurityChange::KeyAdded { key: Secret::new([byte; 32]), departures: None });
+                self.change(&SecurityChange::KeyAdded {
+                    key: Secret::new([byte; 32]),
+                    departures: None,
+                });
             }
             Event::RotateAuthority => {
                 let byte = u8::try_from(self.history.len() % 256).unwrap();
-                self.change(&SecurityChange::AuthorityAdded { fingerprint: Fingerprint([byte; 32]), der: vec![byte] });
+                self.change(&SecurityChange::AuthorityAdded {
+                    fingerprint: Fingerprint([byte; 32]),
+                    der: vec![byte],
+                });
             }
             Event::Leave => {
                 let mut security = self.agreed().clone();
@@ -335,8 +417,11 @@ impl Cluster {
     /// Checks that every live member accepts every other's primary key and certificate.
     fn check_interoperable(&self) -> Result<(), String> {
         let live: Vec<&Member> = self.members.iter().filter(|member| !member.silent).collect();
-        for (sender, receiver) in live.iter().flat_map(|sender| live.iter().map(move |receiver| (sender, receiver))) {
-            let (theirs, ours) = (&self.history[sender.applied].1, &self.history[receiver.applied].1);
+        for (sender, receiver) in
+            live.iter().flat_map(|sender| live.iter().map(move |receiver| (sender, receiver)))
+        {
+            let (theirs, ours) =
+                (&self.history[sender.applied].1, &self.history[receiver.applied].1);
             let key = theirs.keyring.primary.unwrap();
             if !ours.keyring.keys.contains_key(&key) {
                 return Err(format!("{receiver:?} has no {key} of {sender:?}"));

@@ -24,10 +24,17 @@ impl Authorities {
         if self.issuing.is_none() {
             return Err(SecurityRefusal::NotOurs);
         }
-        self.trusted.contains_key(&fingerprint).then_some(()).ok_or(SecurityRefusal::NoSuchAuthority(fingerprint))
+        self.trusted
+            .contains_key(&fingerprint)
+            .then_some(())
+            .ok_or(SecurityRefusal::NoSuchAuthority(fingerprint))
     }
 
-    pub(super) fn add(&mut self, fingerprint: Fingerprint, der: &[u8]) -> Result<(), SecurityRefusal> {
+    pub(super) fn add(
+        &mut self,
+        fingerprint: Fingerprint,
+        der: &[u8],
+    ) -> Result<(), SecurityRefusal> {
         if self.issuing.is_none() {
             return Err(SecurityRefusal::NotOurs);
         }
@@ -52,13 +59,19 @@ impl Authorities {
         Ok(())
     }
 
-    pub(super) fn drop_authority(&mut self, fingerprint: Fingerprint) -> Result<(), SecurityRefusal> {
+    pub(super) fn drop_authority(
+        &mut self,
+        fingerprint: Fingerprint,
+    ) -> Result<(), SecurityRefusal> {
         if self.issuing == Some(fingerprint) {
             return Err(SecurityRefusal::AuthorityInUse(fingerprint));
         }
         if self.upcoming == Some(fingerprint) {
             self.upcoming = None;
         }
-        self.trusted.remove(&fingerprint).map(|_| ()).ok_or(SecurityRefusal::NoSuchAuthority(fingerprint))
+        self.trusted
+            .remove(&fingerprint)
+            .map(|_| ())
+            .ok_or(SecurityRefusal::NoSuchAuthority(fingerprint))
     }
 }

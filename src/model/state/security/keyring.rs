@@ -30,7 +30,11 @@ impl KeyRing {
         self.departures = self.departures.wrapping_add(1);
     }
 
-    pub(super) fn add(&mut self, secret: &Secret, departures: Option<u64>) -> Result<(), SecurityRefusal> {
+    pub(super) fn add(
+        &mut self,
+        secret: &Secret,
+        departures: Option<u64>,
+    ) -> Result<(), SecurityRefusal> {
         if self.keys.values().any(|known| known == secret) {
             // A retry by a proposer that missed the result.
             return Ok(());

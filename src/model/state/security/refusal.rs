@@ -14,7 +14,9 @@ pub enum SecurityRefusal {
         "token {0} has expired according to the leader's clock: create another with `lvs-agent token create`, or correct the leader's clock if it is wrong"
     )]
     TokenExpired(TokenId),
-    #[error("token {id} allows {allowed}, but this node requests {asked}: create one with `lvs-agent token create --roles {asked}`")]
+    #[error(
+        "token {id} allows {allowed}, but this node requests {asked}: create one with `lvs-agent token create --roles {asked}`"
+    )]
     TokenRoles {
         id: TokenId,
         allowed: String,

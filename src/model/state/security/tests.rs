@@ -1,7 +1,13 @@
 //! Tests of each security change and its refusals.
 
 use super::*;
-use crate::{NodeId, Role, state::{Command, CommandRefusal, Joining, fixture::{cluster, founding, joining, name}}};
+use crate::{
+    NodeId, Role,
+    state::{
+        Command, CommandRefusal, Joining,
+        fixture::{cluster, founding, joining, name},
+    },
+};
 
 const OLD: Fingerprint = Fingerprint([1; 32]);
 const NEW: Fingerprint = Fingerprint([2; 32]);
@@ -12,7 +18,14 @@ fn security() -> Security {
 
 fn token(uses_left: u32, expires_unix_s: u64) -> Token {
     let roles = Roles::new([Role::RealServer]).unwrap();
-    Token { key: PublicKey([9; 32]), roles, uses_left, expires_unix_s, made_by: name("d1"), authority: OLD }
+    Token {
+        key: PublicKey([9; 32]),
+        roles,
+        uses_left,
+        expires_unix_s,
+        made_by: name("d1"),
+        authority: OLD,
+    }
 }
 
 fn token_created(id: u8, token: Token) -> SecurityChange {
@@ -34,8 +47,13 @@ fn token_admits_only_its_number_of_uses() {
     let refused = state.apply(&with_token(joining("r5", 25, Role::RealServer), 99)).unwrap_err();
     assert_eq!(refused, CommandRefusal::Security(SecurityRefusal::NoSuchToken(TokenId([1; 8]))));
     assert_eq!(state.nodes.len(), 6);
-    let revoked = state.apply(&Command::Security(SecurityChange::TokenRevoked(TokenId([1; 8])))).unwrap_err();
-    assert_eq!(revoked, CommandRefusal::Security(SecurityRefusal::NotThere(TokenId([1; 8]))), "revoking reports its own error");
+    let revoked =
+        state.apply(&Command::Security(SecurityChange::TokenRevoked(TokenId([1; 8])))).unwrap_err();
+    assert_eq!(
+        revoked,
+        CommandRefusal::Security(SecurityRefusal::NotThere(TokenId([1; 8]))),
+        "revoking reports its own error"
+    );
 }
 
 #[test]
@@ -47,14 +65,20 @@ fn expired_or_wrong_role_token_is_refused_unused() {
     assert!(late.to_string().contains("according to the leader's clock"), "{late}");
     let wrong = state.apply(&with_token(joining("d3", 13, Role::Director), 99)).unwrap_err();
     assert!(wrong.to_string().contains("token create --roles director"), "{wrong}");
-    assert_eq!(state.apply(&with_token(joining("r3", 23, Role::RealServer), 99)), Ok(Some(NodeId(5))));
+    assert_eq!(
+        state.apply(&with_token(joining("r3", 23, Role::RealServer), 99)),
+        Ok(Some(NodeId(5)))
+    );
 }
 
 #[test]
 fn refused_join_does_not_use_the_token() {
     let mut state = cluster();
     state.apply(&Command::Security(token_created(1, token(1, 100)))).unwrap();
-    assert!(matches!(state.apply(&with_token(joining("x", 21, Role::RealServer), 99)), Err(CommandRefusal::AddressTaken { .. })));
+    assert!(matches!(
+        state.apply(&with_token(joining("x", 21, Role::RealServer), 99)),
+        Err(CommandRefusal::AddressTaken { .. })
+    ));
     assert_eq!(state.security.tokens[&TokenId([1; 8])].uses_left, 1);
 }
 
@@ -110,11 +134,17 @@ fn gossip_key_is_added_promoted_and_dropped() {
     security.apply(&key_added(2, None)).unwrap();
     assert_eq!((security.keyring.primary, security.keyring.next()), (Some(one), Some(two)));
     assert_eq!(security.apply(&key_added(3, None)), Err(SecurityRefusal::Rotating));
-    assert_eq!(security.apply(&SecurityChange::KeyDropped(one)), Err(SecurityRefusal::KeyInUse(one)));
+    assert_eq!(
+        security.apply(&SecurityChange::KeyDropped(one)),
+        Err(SecurityRefusal::KeyInUse(one))
+    );
     security.apply(&SecurityChange::KeyPromoted(two)).unwrap();
     security.apply(&SecurityChange::KeyDropped(one)).unwrap();
     assert_eq!(security.keyring.keys.keys().copied().collect::<Vec<_>>(), [two]);
-    assert_eq!(security.apply(&SecurityChange::KeyPromoted(one)), Err(SecurityRefusal::NoSuchKey(one)));
+    assert_eq!(
+        security.apply(&SecurityChange::KeyPromoted(one)),
+        Err(SecurityRefusal::NoSuchKey(one))
+    );
 }
 
 #[test]
@@ -130,13 +160,22 @@ fn dropping_a_ca_revokes_its_tokens_and_identities() {
     let mut security = security();
     security.apply(&token_created(1, token(1, 100))).unwrap();
     security.apply(&identity_added("ann", OLD)).unwrap();
-    assert_eq!(security.apply(&token_created(2, Token { authority: NEW, ..token(1, 100) })), Err(SecurityRefusal::NoSuchAuthority(NEW)));
+    assert_eq!(
+        security.apply(&token_created(2, Token { authority: NEW, ..token(1, 100) })),
+        Err(SecurityRefusal::NoSuchAuthority(NEW))
+    );
     security.apply(&SecurityChange::AuthorityAdded { fingerprint: NEW, der: vec![2] }).unwrap();
-    assert_eq!((security.authorities.issuing, security.authorities.upcoming), (Some(OLD), Some(NEW)));
+    assert_eq!(
+        (security.authorities.issuing, security.authorities.upcoming),
+        (Some(OLD), Some(NEW))
+    );
     let again = SecurityChange::AuthorityAdded { fingerprint: Fingerprint([3; 32]), der: vec![3] };
     assert_eq!(security.apply(&again), Err(SecurityRefusal::Rotating));
     security.apply(&SecurityChange::AuthorityPromoted(NEW)).unwrap();
-    assert_eq!(security.apply(&SecurityChange::AuthorityDropped(NEW)), Err(SecurityRefusal::AuthorityInUse(NEW)));
+    assert_eq!(
+        security.apply(&SecurityChange::AuthorityDropped(NEW)),
+        Err(SecurityRefusal::AuthorityInUse(NEW))
+    );
     security.apply(&token_created(2, Token { authority: NEW, ..token(1, 100) })).unwrap();
     security.apply(&identity_added("bob", NEW)).unwrap();
     assert_eq!((security.tokens.len(), security.identities.len()), (2, 2));
@@ -144,11 +183,20 @@ fn dropping_a_ca_revokes_its_tokens_and_identities() {
     assert_eq!(security.authorities.trusted.keys().copied().collect::<Vec<_>>(), [NEW]);
     assert_eq!(security.tokens.keys().copied().collect::<Vec<_>>(), [TokenId([2; 8])]);
     assert_eq!(security.identities.keys().cloned().collect::<Vec<_>>(), [name("bob")]);
-    assert_eq!(security.apply(&identity_added("eve", OLD)), Err(SecurityRefusal::NoSuchAuthority(OLD)), "proposed before the drop, committed after");
+    assert_eq!(
+        security.apply(&identity_added("eve", OLD)),
+        Err(SecurityRefusal::NoSuchAuthority(OLD)),
+        "proposed before the drop, committed after"
+    );
 }
 
 fn identity_added(identity_name: &str, authority: Fingerprint) -> SecurityChange {
-    let identity = RemoteIdentity { access: Access::ReadOnly, certificate: Fingerprint([7; 32]), expires_unix_s: 100, authority };
+    let identity = RemoteIdentity {
+        access: Access::ReadOnly,
+        certificate: Fingerprint([7; 32]),
+        expires_unix_s: 100,
+        authority,
+    };
     SecurityChange::IdentityAdded { name: name(identity_name), identity }
 }
 
@@ -158,7 +206,10 @@ fn abandoned_upcoming_ca_frees_its_slot() {
     security.apply(&token_created(1, token(1, 100))).unwrap();
     security.apply(&SecurityChange::AuthorityAdded { fingerprint: NEW, der: vec![2] }).unwrap();
     security.apply(&SecurityChange::AuthorityDropped(NEW)).unwrap();
-    assert_eq!((security.authorities.issuing, security.authorities.upcoming, security.tokens.len()), (Some(OLD), None, 1));
+    assert_eq!(
+        (security.authorities.issuing, security.authorities.upcoming, security.tokens.len()),
+        (Some(OLD), None, 1)
+    );
     let another = Fingerprint([3; 32]);
     security.apply(&SecurityChange::AuthorityAdded { fingerprint: another, der: vec![3] }).unwrap();
     assert_eq!(security.authorities.upcoming, Some(another));
@@ -176,7 +227,10 @@ fn only_a_key_hidden_from_leavers_clears_stale() {
     let mut security = security();
     assert!(!is_stale_after(&mut security, &key_added(2, None)));
     security.keyring.record_departure();
-    assert!(is_stale_after(&mut security, &key_added(3, None)), "a manual rotation does not check for departed nodes");
+    assert!(
+        is_stale_after(&mut security, &key_added(3, None)),
+        "a manual rotation does not check for departed nodes"
+    );
     assert!(is_stale_after(&mut security, &key_added(4, Some(0))), "another node left in between");
     security.apply(&SecurityChange::KeyDropped(KeyId(1))).unwrap();
     assert!(!is_stale_after(&mut security, &key_added(5, Some(1))));

@@ -20,12 +20,18 @@ fn summary_has_one_result_and_names_the_others() {
 #[test]
 fn down_reason_follows_the_present_votes() {
     let reason = |letters, held_back| {
-        current_down_reason(&VerdictReason { held_back, ..VerdictReason::from("timeout".to_owned()) }, &ballots_of(letters))
+        current_down_reason(
+            &VerdictReason { held_back, ..VerdictReason::from("timeout".to_owned()) },
+            &ballots_of(letters),
+        )
     };
     let held = Some(Duration::from_secs(10));
     assert_eq!(reason("dd", None), "2 of 2 checkers: connection refused");
     assert_eq!(reason("dd", held), "2 of 2 checkers: connection refused");
-    assert_eq!(reason("uu", held), "held back for flapping until it has been up for 10s; 2 of 2 checkers: 200 in 1 ms");
+    assert_eq!(
+        reason("uu", held),
+        "held back for flapping until it has been up for 10s; 2 of 2 checkers: 200 in 1 ms"
+    );
     assert!(reason("uU", None).starts_with("passes its check again"));
     assert_eq!(reason("?D", None), "no current result; at the last verdict: timeout");
 }

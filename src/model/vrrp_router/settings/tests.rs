@@ -33,7 +33,10 @@ fn v3_interval_is_centiseconds_up_to_40_95_s() {
 #[test]
 fn errors_name_value_and_limit() {
     let error = router(V3).with_interval(Duration::from_secs(41)).unwrap_err();
-    assert_eq!(error.to_string(), "advertisement interval is 41s; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s");
+    assert_eq!(
+        error.to_string(),
+        "advertisement interval is 41s; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s"
+    );
     let error = router(V3).with_preempt_delay(Duration::from_secs(1001)).unwrap_err();
     assert_eq!(error.to_string(), "preemption delay is 1001s; the maximum is 1000s");
 }
@@ -51,10 +54,19 @@ fn address_count_and_family_are_checked() {
     let build = |version, addresses| RouterSettings::new(version, 1, addresses).map(|_| ());
     assert_eq!(build(V3, vec![]), Err(SettingsError::AddressCount(0)));
     assert_eq!(build(V3, vec![IpAddr::from([10, 9, 0, 100]); 255]), Ok(()));
-    assert_eq!(build(V3, vec![IpAddr::from([10, 9, 0, 100]); 256]), Err(SettingsError::AddressCount(256)));
-    assert_eq!([89, 90].map(|count| build(V3, vec![ips(&["fe80::1"])[0]; count])), [Ok(()), Err(SettingsError::AddressCount(90))]);
+    assert_eq!(
+        build(V3, vec![IpAddr::from([10, 9, 0, 100]); 256]),
+        Err(SettingsError::AddressCount(256))
+    );
+    assert_eq!(
+        [89, 90].map(|count| build(V3, vec![ips(&["fe80::1"])[0]; count])),
+        [Ok(()), Err(SettingsError::AddressCount(90))]
+    );
     let mixed = ips(&["10.9.0.100", "fe80::1"]);
-    assert_eq!(build(V3, mixed.clone()), Err(SettingsError::Families { first: mixed[0], other: mixed[1] }));
+    assert_eq!(
+        build(V3, mixed.clone()),
+        Err(SettingsError::Families { first: mixed[0], other: mixed[1] })
+    );
 }
 
 #[test]

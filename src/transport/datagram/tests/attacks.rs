@@ -42,10 +42,17 @@ fn member_cannot_forge_another_pairs_datagram() {
     for shared in &secrets {
         for ends in [ends, [ends[1], ends[0]], [endpoint(&c), endpoint(&b)]] {
             for cipher in Cipher::for_pair(&key(), shared, "blue", Kind::Lease, ends) {
-                let header = Header { sender: NodeId(1), session: 10, sequence: 50, to_session: 20 };
+                let header =
+                    Header { sender: NodeId(1), session: 10, sequence: 50, to_session: 20 };
                 let key = KeyId(1);
-                let fields =
-                    Fields { kind: Kind::Lease, form: Form::Paired, key, cluster_tag: cluster_tag("blue"), header, length: 7 };
+                let fields = Fields {
+                    kind: Kind::Lease,
+                    form: Form::Paired,
+                    key,
+                    cluster_tag: cluster_tag("blue"),
+                    header,
+                    length: 7,
+                };
                 let mut forged = Vec::new();
                 fields.write(&mut forged);
                 forged.extend_from_slice(b"release");
@@ -58,7 +65,9 @@ fn member_cannot_forge_another_pairs_datagram() {
     let overheard = a.seal(addr(2), b"ask").unwrap();
     let header = Fields::read(Kind::Lease, cluster_tag("blue"), &overheard).unwrap().header;
     let ring_cipher = Cipher::for_sender(&key(), "blue", Kind::Lease, NodeId(1), 10);
-    let pair_ciphers = secrets.iter().flat_map(|shared| Cipher::for_pair(&key(), shared, "blue", Kind::Lease, ends));
+    let pair_ciphers = secrets
+        .iter()
+        .flat_map(|shared| Cipher::for_pair(&key(), shared, "blue", Kind::Lease, ends));
     for cipher in pair_ciphers.chain([ring_cipher]) {
         assert!(decrypt(&cipher, NodeId(2), &header, &mut overheard.clone()).is_err());
     }
@@ -72,7 +81,9 @@ fn reflected_datagram_is_rejected() {
     let sent = a.seal(addr(2), b"ask").unwrap();
     assert_eq!(deliver(&a, addr(2), &sent), Err(Rejected::Sender(NodeId(1))));
     // Rewrite the header to look like the reply.
-    let back = with_header(&sent, |header| (header.sender, header.session, header.to_session) = (NodeId(2), 20, 10));
+    let back = with_header(&sent, |header| {
+        (header.sender, header.session, header.to_session) = (NodeId(2), 20, 10)
+    });
     assert_eq!(deliver(&a, addr(2), &back), Err(Rejected::Forged(NodeId(2))));
     assert_eq!(deliver(&b, addr(1), &sent), Ok(Outcome::Body(b"ask".to_vec())));
     assert_still_paired(&a, &b);
@@ -95,13 +106,19 @@ fn old_session_datagrams_are_rejected() {
     let notice = expect_reply(deliver(&a, addr(2), &b.seal(addr(1), b"new").unwrap()));
     let again = expect_reply(deliver(&b, addr(1), &notice));
     assert_eq!(deliver(&a, addr(2), &again), Ok(Outcome::Body(b"new".to_vec())));
-    assert_eq!(deliver(&b, addr(1), &a.seal(addr(2), b"yes").unwrap()), Ok(Outcome::Body(b"yes".to_vec())));
+    assert_eq!(
+        deliver(&b, addr(1), &a.seal(addr(2), b"yes").unwrap()),
+        Ok(Outcome::Body(b"yes".to_vec()))
+    );
     assert_still_paired(&a, &b);
 
     for old in &recorded {
         for (to, source) in [(&a, addr(2)), (&b, addr(1))] {
             let refused = deliver(to, source, old).unwrap_err();
-            assert!(!matches!(refused, Rejected::Forged(_) | Rejected::Signature(_)), "decryption was attempted: {refused}");
+            assert!(
+                !matches!(refused, Rejected::Forged(_) | Rejected::Signature(_)),
+                "decryption was attempted: {refused}"
+            );
             // With the current session numbers, decryption is attempted and fails.
             let renamed = with_header(old, |header| {
                 let from_a = header.sender == NodeId(1);
@@ -126,11 +143,20 @@ fn forms_are_not_interchangeable() {
         bytes
     };
     let long = a.seal(addr(2), &[7; 200]).unwrap();
-    assert_eq!(deliver(&b, addr(1), &as_form(&long, Form::Signed, 104)), Err(Rejected::Forged(NodeId(1))));
+    assert_eq!(
+        deliver(&b, addr(1), &as_form(&long, Form::Signed, 104)),
+        Err(Rejected::Forged(NodeId(1)))
+    );
     let signed = a.inner().envelope(Form::Signed, NodeId(2), &[7; 200]).unwrap();
-    assert_eq!(deliver(&b, addr(1), &as_form(&signed, Form::Paired, 296)), Err(Rejected::Forged(NodeId(1))));
+    assert_eq!(
+        deliver(&b, addr(1), &as_form(&signed, Form::Paired, 296)),
+        Err(Rejected::Forged(NodeId(1)))
+    );
     let empty = a.inner().envelope(Form::Signed, NodeId(2), &[]).unwrap();
-    assert_eq!(deliver(&b, addr(1), &as_form(&empty, Form::Notice, 0)), Err(Rejected::Forged(NodeId(1))));
+    assert_eq!(
+        deliver(&b, addr(1), &as_form(&empty, Form::Notice, 0)),
+        Err(Rejected::Forged(NodeId(1)))
+    );
     for datagram in [long, signed] {
         assert_eq!(deliver(&b, addr(1), &datagram), Ok(Outcome::Body(vec![7; 200])));
     }
@@ -152,7 +178,10 @@ fn node_without_replies_keeps_signing() {
         assert_eq!(deliver(&a, addr(2), &sent), Ok(Outcome::Body(vec![byte])));
     }
     let reply = a.seal(addr(2), b"yes").unwrap();
-    assert_eq!((form(&reply), deliver(&b, addr(1), &reply)), (Form::Paired, Ok(Outcome::Body(b"yes".to_vec()))));
+    assert_eq!(
+        (form(&reply), deliver(&b, addr(1), &reply)),
+        (Form::Paired, Ok(Outcome::Body(b"yes".to_vec())))
+    );
     assert_still_paired(&a, &b);
 }
 
@@ -163,17 +192,29 @@ fn low_order_session_key_is_rejected() {
     let sign = |public: [u8; 32]| {
         let mut inner = attacker.inner();
         let secret = inner.ring.keys[&KeyId(1)].clone();
-        let header = Header { sender: NodeId(1), session: 11, sequence: inner.sequence, to_session: 20 };
+        let header =
+            Header { sender: NodeId(1), session: 11, sequence: inner.sequence, to_session: 20 };
         inner.sequence += 1;
-        let fields =
-            Fields { kind: Kind::Lease, form: Form::Signed, key: KeyId(1), cluster_tag: cluster_tag("blue"), header, length: 2 };
+        let fields = Fields {
+            kind: Kind::Lease,
+            form: Form::Signed,
+            key: KeyId(1),
+            cluster_tag: cluster_tag("blue"),
+            header,
+            length: 2,
+        };
         let mut bytes = Vec::new();
         fields.write(&mut bytes);
         bytes.extend_from_slice(b"hi");
         bytes.extend_from_slice(&public);
         let signature = inner.node_key.sign(Purpose::Datagram, &signed_bytes(NodeId(2), &bytes));
         bytes.extend_from_slice(&signature.0);
-        Cipher::for_sender(&secret, "blue", Kind::Lease, NodeId(1), 11).seal(NodeId(2), &header, HEADER_BYTES, &mut bytes);
+        Cipher::for_sender(&secret, "blue", Kind::Lease, NodeId(1), 11).seal(
+            NodeId(2),
+            &header,
+            HEADER_BYTES,
+            &mut bytes,
+        );
         bytes
     };
     let mut one = [0; 32];
@@ -184,7 +225,10 @@ fn low_order_session_key_is_rejected() {
     assert_eq!(b.session_of(NodeId(1)), Some(0));
     expect_reply(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
     assert_eq!(b.session_of(NodeId(1)), Some(10));
-    assert_eq!(deliver(&b, addr(1), &sign(endpoint(&attacker).public)), Ok(Outcome::Body(b"hi".to_vec())));
+    assert_eq!(
+        deliver(&b, addr(1), &sign(endpoint(&attacker).public)),
+        Ok(Outcome::Body(b"hi".to_vec()))
+    );
 }
 
 /// A member that presents another's session key receives datagrams that the key's owner rejects.
@@ -216,7 +260,8 @@ fn forged_headers_cause_bounded_notices() {
     for turn in 0..500 {
         for (session, to_session) in [(10, 19), (11, 20), (u64::MAX, 0)] {
             let forged = with_header(&good, |header| {
-                (header.session, header.to_session, header.sequence) = (session, to_session, 1 << 40 | turn)
+                (header.session, header.to_session, header.sequence) =
+                    (session, to_session, 1 << 40 | turn)
             });
             match deliver(&b, addr(1), &forged) {
                 Ok(Outcome::Reply(notice)) => notices.push(notice),
@@ -252,12 +297,16 @@ fn forgotten_peer_is_paired_again() {
     b.update(&ring(&[1], 1), &members(&[2, 3]));
     b.update(&ring(&[1], 1), &members(&[1, 2, 3]));
     let sent = a.seal(addr(2), b"ask").unwrap();
-    let (notice, late) = (expect_reply(deliver(&b, addr(1), &sent)), expect_reply(deliver(&b, addr(1), &sent)));
+    let (notice, late) =
+        (expect_reply(deliver(&b, addr(1), &sent)), expect_reply(deliver(&b, addr(1), &sent)));
     let again = expect_reply(deliver(&a, addr(2), &notice));
     assert_eq!((form(&sent), form(&again)), (Form::Paired, Form::Signed));
     assert_eq!(deliver(&b, addr(1), &again), Ok(Outcome::Body(b"ask".to_vec())));
     assert_eq!(deliver(&a, addr(2), &late), Ok(Outcome::Nothing));
-    assert_eq!(deliver(&a, addr(2), &b.seal(addr(1), b"yes").unwrap()), Ok(Outcome::Body(b"yes".to_vec())));
+    assert_eq!(
+        deliver(&a, addr(2), &b.seal(addr(1), b"yes").unwrap()),
+        Ok(Outcome::Body(b"yes".to_vec()))
+    );
     assert_still_paired(&a, &b);
 }
 
@@ -273,7 +322,10 @@ fn late_notice_causes_no_retransmission() {
     let reply = b.seal(addr(1), b"yes").unwrap();
     assert_eq!(deliver(&a, addr(2), &reply), Ok(Outcome::Body(b"yes".to_vec())));
     let third = a.seal(addr(2), b"three").unwrap();
-    assert_eq!((form(&third), deliver(&b, addr(1), &third)), (Form::Paired, Ok(Outcome::Body(b"three".to_vec()))));
+    assert_eq!(
+        (form(&third), deliver(&b, addr(1), &third)),
+        (Form::Paired, Ok(Outcome::Body(b"three".to_vec())))
+    );
     assert_eq!(deliver(&a, addr(2), &second), Ok(Outcome::Nothing));
     assert_still_paired(&a, &b);
 }
@@ -281,9 +333,12 @@ fn late_notice_causes_no_retransmission() {
 #[test]
 fn simultaneous_first_messages_both_arrive() {
     let (a, b) = (node(1, 10), node(2, 20));
-    let (from_a, from_b) = (a.seal(addr(2), b"from a").unwrap(), b.seal(addr(1), b"from b").unwrap());
-    let (to_a, to_b) = (expect_reply(deliver(&b, addr(1), &from_a)), expect_reply(deliver(&a, addr(2), &from_b)));
-    let (again_a, again_b) = (expect_reply(deliver(&a, addr(2), &to_a)), expect_reply(deliver(&b, addr(1), &to_b)));
+    let (from_a, from_b) =
+        (a.seal(addr(2), b"from a").unwrap(), b.seal(addr(1), b"from b").unwrap());
+    let (to_a, to_b) =
+        (expect_reply(deliver(&b, addr(1), &from_a)), expect_reply(deliver(&a, addr(2), &from_b)));
+    let (again_a, again_b) =
+        (expect_reply(deliver(&a, addr(2), &to_a)), expect_reply(deliver(&b, addr(1), &to_b)));
     assert_eq!(deliver(&b, addr(1), &again_a), Ok(Outcome::Body(b"from a".to_vec())));
     assert_eq!(deliver(&a, addr(2), &again_b), Ok(Outcome::Body(b"from b".to_vec())));
     assert_still_paired(&a, &b);

@@ -1,8 +1,8 @@
 //! Property test of two restarting nodes on a network that drops, delays, duplicates and reorders.
 
-use super::{Outcome, NOW, addr, deliver_at, form, node};
+use super::{NOW, Outcome, addr, deliver_at, form, node};
+use crate::datagram::{DatagramCipher, Form};
 use lvs_base::clock::BootInstant;
-use crate::datagram::{Form, DatagramCipher};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -38,7 +38,14 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        Self { nodes: [node(1, 1), node(2, 1)], sessions: [1, 1], in_flight: Vec::new(), sent: 0, now: NOW, accepted: Vec::new() }
+        Self {
+            nodes: [node(1, 1), node(2, 1)],
+            sessions: [1, 1],
+            in_flight: Vec::new(),
+            sent: 0,
+            now: NOW,
+            accepted: Vec::new(),
+        }
     }
 
     fn send(&mut self, index: usize) -> Vec<u8> {

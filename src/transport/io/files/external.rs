@@ -26,8 +26,15 @@ pub fn external(certificate: &Path, key: &Path) -> Result<ChainAndKey, FileError
     )?;
     let key_der = private_key(key)?;
     if let Err(error) = tls::certified_key(&chain, &key_der) {
-        let hint = format!("the key was read from {}; see docs/security.md for the certificate format", key.display());
-        return Err(FileError::Invalid { path: certificate.to_owned(), why: error.to_string(), hint });
+        let hint = format!(
+            "the key was read from {}; see docs/security.md for the certificate format",
+            key.display()
+        );
+        return Err(FileError::Invalid {
+            path: certificate.to_owned(),
+            why: error.to_string(),
+            hint,
+        });
     }
     Ok((chain, key_der))
 }
@@ -41,12 +48,20 @@ pub fn external_authorities(file: &Path) -> Result<Vec<Vec<u8>>, FileError> {
     let authorities = certificates(file, HINT)?;
     match tls::roots(&authorities) {
         Ok(_) => Ok(authorities),
-        Err(error) => Err(FileError::Invalid { path: file.to_owned(), why: error.to_string(), hint: HINT.to_owned() }),
+        Err(error) => Err(FileError::Invalid {
+            path: file.to_owned(),
+            why: error.to_string(),
+            hint: HINT.to_owned(),
+        }),
     }
 }
 
 fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
-    let unsuitable = |why: &str| FileError::Invalid { path: path.to_owned(), why: why.to_owned(), hint: hint.to_owned() };
+    let unsuitable = |why: &str| FileError::Invalid {
+        path: path.to_owned(),
+        why: why.to_owned(),
+        hint: hint.to_owned(),
+    };
     let text = read(path)?.1;
     match pem::certificates(&text) {
         Some(found) if !found.is_empty() => Ok(found),
@@ -64,13 +79,23 @@ fn private_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     if mode & EXPOSED != 0 {
         tracing::warn!(file = %path.display(), mode = %format_args!("{mode:04o}"), "private key is readable by other users");
     }
-    let unsuitable = |why: &str, hint: String| FileError::Invalid { path: path.to_owned(), why: why.to_owned(), hint };
-    let convert = || format!("convert it with `openssl pkey -in {} -out KEY.pem` and configure that file", path.display());
+    let unsuitable = |why: &str, hint: String| FileError::Invalid {
+        path: path.to_owned(),
+        why: why.to_owned(),
+        hint,
+    };
+    let convert = || {
+        format!(
+            "convert it with `openssl pkey -in {} -out KEY.pem` and configure that file",
+            path.display()
+        )
+    };
     match pem::private_key(&text) {
         pem::ParsedKey::Key(der) => Ok(der),
-        pem::ParsedKey::Encrypted => {
-            Err(unsuitable("its private key is encrypted, and passphrases are not supported", convert()))
-        }
+        pem::ParsedKey::Encrypted => Err(unsuitable(
+            "its private key is encrypted, and passphrases are not supported",
+            convert(),
+        )),
         pem::ParsedKey::Missing => Err(unsuitable("no PEM private key found", convert())),
     }
 }

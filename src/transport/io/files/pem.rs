@@ -15,8 +15,12 @@ const LINE: usize = 64;
 pub fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>> {
     // Allocate once, because reallocation would leave copies of the key in memory.
     let bytes = |der: &T| BASE64.encode_len(der.as_ref().len());
-    let capacity =
-        sections.iter().map(|der| bytes(der) + bytes(der) / LINE + 2 * (label.len() + "-----BEGIN -----\n".len()) + 1).sum();
+    let capacity = sections
+        .iter()
+        .map(|der| {
+            bytes(der) + bytes(der) / LINE + 2 * (label.len() + "-----BEGIN -----\n".len()) + 1
+        })
+        .sum();
     let mut text = Zeroizing::new(Vec::with_capacity(capacity));
     for der in sections {
         let mut base64 = Zeroizing::new(vec![0; bytes(der)]);
@@ -33,7 +37,10 @@ pub fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>>
 
 /// Decodes a file with a single private key, as written by [`encode`].
 pub fn decode_secret(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let body = text.trim_ascii().strip_prefix(b"-----BEGIN PRIVATE KEY-----")?.strip_suffix(b"-----END PRIVATE KEY-----")?;
+    let body = text
+        .trim_ascii()
+        .strip_prefix(b"-----BEGIN PRIVATE KEY-----")?
+        .strip_suffix(b"-----END PRIVATE KEY-----")?;
     let mut base64 = Zeroizing::new(Vec::with_capacity(body.len()));
     base64.extend(body.iter().copied().filter(|byte| !byte.is_ascii_whitespace()));
     let mut der = Zeroizing::new(vec![0; BASE64.decode_len(base64.len()).ok()?]);
@@ -62,7 +69,11 @@ struct AnyKey(Zeroizing<Vec<u8>>);
 impl PemObject for AnyKey {
     fn from_pem(kind: SectionKind, der: Vec<u8>) -> Option<Self> {
         let der = Zeroizing::new(der);
-        matches!(kind, SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey).then_some(Self(der))
+        matches!(
+            kind,
+            SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey
+        )
+        .then_some(Self(der))
     }
 }
 

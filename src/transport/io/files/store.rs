@@ -51,7 +51,10 @@ pub(super) fn mode(file: &File) -> io::Result<u32> {
 pub(super) fn content(file: File) -> io::Result<Zeroizing<Vec<u8>>> {
     let length = file.metadata()?.len();
     if length > MAX_FILE_BYTES {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("{length} bytes exceed the limit of {MAX_FILE_BYTES}")));
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("{length} bytes exceed the limit of {MAX_FILE_BYTES}"),
+        ));
     }
     // Allocate once, because reallocation would leave copies of the key in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));

@@ -18,7 +18,8 @@ impl Dir {
     fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("lvs-agent-files-{}-{number}", std::process::id()));
+        let path =
+            std::env::temp_dir().join(format!("lvs-agent-files-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir(&path).unwrap();
         Self(path)
@@ -32,7 +33,10 @@ impl Dir {
     }
 
     fn names(&self) -> Vec<String> {
-        let mut names: Vec<_> = fs::read_dir(&self.0).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<_> = fs::read_dir(&self.0)
+            .unwrap()
+            .map(|e| e.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         names
     }
@@ -61,7 +65,9 @@ fn node_key_is_generated_once_and_private() {
 #[test]
 fn damaged_key_is_reported_and_kept() {
     let dir = Dir::new();
-    let whole = String::from_utf8(pem::encode(pem::PRIVATE_KEY, &[NodeKey::generate().pkcs8()]).to_vec()).unwrap();
+    let whole =
+        String::from_utf8(pem::encode(pem::PRIVATE_KEY, &[NodeKey::generate().pkcs8()]).to_vec())
+            .unwrap();
     for damaged in ["", "rubbish", &whole[..whole.len() / 2], &whole.replace('M', "N")] {
         dir.file(NODE_KEY, damaged);
         let error = node_key(&dir.0).unwrap_err();
@@ -110,7 +116,10 @@ fn ca_keys_are_loaded_and_wiped() {
     save_authority(&dir.0, &old).unwrap();
     assert!(authority(&dir.0, new.certificate()).unwrap().is_none());
     save_authority(&dir.0, &new).unwrap();
-    assert_eq!(authority(&dir.0, old.certificate()).unwrap().unwrap().fingerprint(), old.fingerprint());
+    assert_eq!(
+        authority(&dir.0, old.certificate()).unwrap().unwrap().fingerprint(),
+        old.fingerprint()
+    );
 
     // A hard link shows whether the content is overwritten.
     let other_name = dir.0.join("other-name");
@@ -120,7 +129,11 @@ fn ca_keys_are_loaded_and_wiped() {
     assert!(authority(&dir.0, new.certificate()).unwrap().is_some());
     assert!(fs::read(&other_name).unwrap().iter().all(|byte| *byte == 0));
 
-    fs::copy(dir.0.join(authority_file(&new.fingerprint())), dir.0.join(authority_file(&old.fingerprint()))).unwrap();
+    fs::copy(
+        dir.0.join(authority_file(&new.fingerprint())),
+        dir.0.join(authority_file(&old.fingerprint())),
+    )
+    .unwrap();
     let error = authority(&dir.0, old.certificate()).unwrap_err();
     assert!(error.to_string().contains("does not match key"), "{error}");
 }
@@ -165,9 +178,12 @@ fn oversized_files_are_rejected() {
     assert!(error.source().unwrap().to_string().contains("exceed the limit of 1048576"), "{error}");
 }
 
-const RSA: (&str, &str) = (include_str!("../../testdata/rsa.pem"), include_str!("../../testdata/rsa-pkcs1.key"));
-const EC: (&str, &str) = (include_str!("../../testdata/ec.pem"), include_str!("../../testdata/ec-sec1.key"));
-const ED25519: (&str, &str) = (include_str!("../../testdata/ed25519.pem"), include_str!("../../testdata/ed25519.key"));
+const RSA: (&str, &str) =
+    (include_str!("../../testdata/rsa.pem"), include_str!("../../testdata/rsa-pkcs1.key"));
+const EC: (&str, &str) =
+    (include_str!("../../testdata/ec.pem"), include_str!("../../testdata/ec-sec1.key"));
+const ED25519: (&str, &str) =
+    (include_str!("../../testdata/ed25519.pem"), include_str!("../../testdata/ed25519.key"));
 
 fn read_external(certificate: &str, key: &str) -> Result<usize, String> {
     let dir = Dir::new();
@@ -190,10 +206,18 @@ fn invalid_files_are_reported_with_a_hint() {
     let cases = [
         (RSA.0, EC.1, "their.pem cannot be used: the certificate (fingerprint "),
         (RSA.0, EC.1, "do not match; the key was read from "),
-        (RSA.0, include_str!("../../testdata/encrypted.key"), "their.key cannot be used: its private key is encrypted"),
+        (
+            RSA.0,
+            include_str!("../../testdata/encrypted.key"),
+            "their.key cannot be used: its private key is encrypted",
+        ),
         (RSA.0, include_str!("../../testdata/encrypted.key"), "convert it with `openssl pkey -in "),
         (RSA.0, "", "no PEM private key found"),
-        (RSA.1, RSA.1, "their.pem cannot be used: no certificate found; it must contain the node's PEM certificate"),
+        (
+            RSA.1,
+            RSA.1,
+            "their.pem cannot be used: no certificate found; it must contain the node's PEM certificate",
+        ),
         ("\x30\x10", RSA.1, "`openssl x509 -inform DER -in "),
         (&RSA.0[..500], RSA.1, "its PEM sections are damaged"),
         (include_str!("../../testdata/root.pem"), EC.1, "invalid certificate subject"),
@@ -203,14 +227,20 @@ fn invalid_files_are_reported_with_a_hint() {
         let error = read_external(certificate, key).unwrap_err();
         assert!(error.contains(expected), "{error}: not {expected}");
     }
-    let missing = external(Path::new("/nowhere/their.pem"), Path::new("/nowhere/their.key")).unwrap_err();
+    let missing =
+        external(Path::new("/nowhere/their.pem"), Path::new("/nowhere/their.key")).unwrap_err();
     assert_eq!(missing.to_string(), "cannot read /nowhere/their.pem");
 }
 
 #[test]
 fn only_ca_certificates_are_trusted() {
     let dir = Dir::new();
-    assert_eq!(external_authorities(&dir.file("root.pem", include_str!("../../testdata/root.pem"))).unwrap().len(), 1);
+    assert_eq!(
+        external_authorities(&dir.file("root.pem", include_str!("../../testdata/root.pem")))
+            .unwrap()
+            .len(),
+        1
+    );
     let error = external_authorities(&dir.file("leaf.pem", EC.0)).unwrap_err().to_string();
     assert!(error.contains("not a CA certificate"), "{error}");
     let error = external_authorities(&dir.file("none.pem", "")).unwrap_err().to_string();

@@ -1,8 +1,14 @@
 //! Tests of TLS handshakes over loopback.
 
 use super::*;
+use crate::{
+    authority::{Authority, NODE_LIFETIME, NodeSubject, request},
+    certificate::Subject,
+    node_key::NodeKey,
+    tls::{TlsIdentity, Trust},
+    token::JoinToken,
+};
 use lvs_base::clock::{BootClock, Clock};
-use crate::{authority::{Authority, NODE_LIFETIME, NodeSubject, request}, certificate::Subject, node_key::NodeKey, tls::{TlsIdentity, Trust}, token::JoinToken};
 use lvs_model::{Access, NodeId, Role, Roles};
 use rustls::{
     HandshakeKind, ProtocolVersion,
@@ -34,9 +40,17 @@ impl Cluster {
 
     fn presented(&self, name: &str, at: Duration) -> TlsIdentity {
         let (key, roles) = (NodeKey::generate(), Roles::new([Role::Director]).unwrap());
-        let subject = NodeSubject { cluster_id: self.id, name: &name.parse().unwrap(), id: NodeId(1), roles: &roles };
+        let subject = NodeSubject {
+            cluster_id: self.id,
+            name: &name.parse().unwrap(),
+            id: NodeId(1),
+            roles: &roles,
+        };
         let signed = self.ca.sign_node(&request(&key), &subject, at).unwrap();
-        TlsIdentity { chain: vec![signed.der, self.ca.certificate().to_vec()], key: Zeroizing::new(key.pkcs8().to_vec()) }
+        TlsIdentity {
+            chain: vec![signed.der, self.ca.certificate().to_vec()],
+            key: Zeroizing::new(key.pkcs8().to_vec()),
+        }
     }
 
     fn node_at(&self, name: &str, at: Duration) -> Credentials {
@@ -52,7 +66,8 @@ impl Cluster {
     }
 
     fn joining(&self) -> Credentials {
-        Credentials::new(None, Trust::Pinned(JoinToken::generate(self.ca.fingerprint()).pin())).unwrap()
+        Credentials::new(None, Trust::Pinned(JoinToken::generate(self.ca.fingerprint()).pin()))
+            .unwrap()
     }
 }
 
@@ -62,7 +77,8 @@ fn now() -> Duration {
 
 async fn pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (client, server) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), listener.accept());
+    let (client, server) =
+        tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), listener.accept());
     (server.unwrap().0, client.unwrap())
 }
 
@@ -131,22 +147,31 @@ async fn different_clusters_reject_each_other() {
     assert!(connected.contains("by another cluster's CA"), "{connected}");
     assert!(connected.contains("it claims to be node d9 of cluster theirs"), "{connected}");
     let accepted = error_text(accepted);
-    assert!(accepted.contains("rejected our certificate: it does not trust the issuing CA"), "{accepted}");
+    assert!(
+        accepted.contains("rejected our certificate: it does not trust the issuing CA"),
+        "{accepted}"
+    );
 
     // A client that trusts both CAs is still rejected by the server.
-    let trusting = Trust::Authorities(vec![theirs.ca.certificate().to_vec(), ours.ca.certificate().to_vec()]);
+    let trusting =
+        Trust::Authorities(vec![theirs.ca.certificate().to_vec(), ours.ca.certificate().to_vec()]);
     let trusting = Credentials::new(Some(ours.presented("d1", now())), trusting).unwrap();
     let (server_error, client_error) = expect_client_rejected(&theirs.node("d9"), &trusting).await;
     assert!(server_error.contains("by another cluster's CA"), "{server_error}");
     assert!(server_error.contains("it claims to be node d1 of cluster ours"), "{server_error}");
-    assert!(client_error.contains("rejected our certificate: it does not trust the issuing CA"), "{client_error}");
+    assert!(
+        client_error.contains("rejected our certificate: it does not trust the issuing CA"),
+        "{client_error}"
+    );
 }
 
 #[tokio::test]
 async fn forged_ca_with_same_name_is_rejected() {
     let ours = Cluster::new("c1");
     let forger = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-    let issuer = rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(ours.ca.certificate()), &forger).unwrap();
+    let issuer =
+        rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(ours.ca.certificate()), &forger)
+            .unwrap();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
     params.distinguished_name.push(rcgen::DnType::CommonName, "d1");
@@ -154,7 +179,11 @@ async fn forged_ca_with_same_name_is_rejected() {
     params.use_authority_key_identifier_extension = true;
     let forged = params.signed_by(&key, &issuer).unwrap().der().to_vec();
     let chain = vec![forged, ours.ca.certificate().to_vec()];
-    let forged = Credentials::new(Some(TlsIdentity { chain, key: Zeroizing::new(key.serialize_der()) }), ours.trust()).unwrap();
+    let forged = Credentials::new(
+        Some(TlsIdentity { chain, key: Zeroizing::new(key.serialize_der()) }),
+        ours.trust(),
+    )
+    .unwrap();
     for client in [ours.node("d2"), ours.joining()] {
         let message = error_text(handshake(&forged, &client).await.1);
         assert!(message.contains("not signed by the CA that it names"), "{message}");
@@ -167,19 +196,28 @@ async fn forged_ca_with_same_name_is_rejected() {
 #[tokio::test]
 async fn trusted_certificate_without_subject_is_rejected() {
     let root = CertificateDer::from_pem_slice(include_bytes!("../../testdata/root.pem")).unwrap();
-    let chain = CertificateDer::pem_slice_iter(include_bytes!("../../testdata/wrong.pem")).take(1).map(Result::unwrap).collect();
+    let chain = CertificateDer::pem_slice_iter(include_bytes!("../../testdata/wrong.pem"))
+        .take(1)
+        .map(Result::unwrap)
+        .collect();
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("../../testdata/ed25519.key")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(root.clone()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let nameless =
-        rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]).unwrap();
-    let nameless = TlsAcceptor::from(Arc::new(nameless.with_no_client_auth().with_single_cert(chain, key).unwrap()));
+    let nameless = rustls::ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap();
+    let nameless = TlsAcceptor::from(Arc::new(
+        nameless.with_no_client_auth().with_single_cert(chain, key).unwrap(),
+    ));
     let client = Credentials::new(None, Trust::Authorities(vec![root.to_vec()])).unwrap();
     let (inward, outward) = pair().await;
     let (_, connected) = tokio::join!(nameless.accept(inward), connect(outward, &client));
     let message = error_text(connected);
-    assert!(message.contains("cannot identify the peer") && message.contains("its subject has no CN"), "{message}");
+    assert!(
+        message.contains("cannot identify the peer") && message.contains("its subject has no CN"),
+        "{message}"
+    );
 }
 
 #[tokio::test]
@@ -190,7 +228,11 @@ async fn validity_errors_name_both_times() {
     let good = cluster.node("d1");
     for (wrong, ours, theirs) in [
         (&expired, "has expired: valid until ", "by its clock it has expired or is not valid yet"),
-        (&early, "is not valid yet: valid from ", "by its clock it has expired or is not valid yet"),
+        (
+            &early,
+            "is not valid yet: valid from ",
+            "by its clock it has expired or is not valid yet",
+        ),
     ] {
         let (accepted, connected) = handshake(wrong, &good).await;
         let (connected, accepted) = (error_text(connected), error_text(accepted));
@@ -213,7 +255,9 @@ async fn token_pins_its_cluster() {
     assert!(message.contains("node d9 of cluster theirs"), "{message}");
 
     // Validity dates are checked with a pin too.
-    let message = error_text(handshake(&ours.node_at("d1", now() - NODE_LIFETIME - DAY), &ours.joining()).await.1);
+    let message = error_text(
+        handshake(&ours.node_at("d1", now() - NODE_LIFETIME - DAY), &ours.joining()).await.1,
+    );
     assert!(message.contains("has expired"), "{message}");
 }
 
@@ -231,13 +275,19 @@ async fn pinned_certificate_must_be_a_presented_ca() {
     let mut presented = cluster.presented("d1", now());
     presented.chain.truncate(1);
     let without = Credentials::new(Some(presented), cluster.trust()).unwrap();
-    assert!(error_text(handshake(&without, &cluster.joining()).await.1).contains("it has a different CA"));
+    assert!(
+        error_text(handshake(&without, &cluster.joining()).await.1)
+            .contains("it has a different CA")
+    );
 }
 
 #[tokio::test]
 async fn remote_identity_is_client_only() {
     let cluster = Cluster::new("c1");
-    let (made, key) = cluster.ca.issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, DAY, now()).unwrap();
+    let (made, key) = cluster
+        .ca
+        .issue_identity("c1", &"alice".parse().unwrap(), Access::Admin, DAY, now())
+        .unwrap();
     let presented = TlsIdentity { chain: vec![made.der, cluster.ca.certificate().to_vec()], key };
     let alice = Credentials::new(Some(presented), cluster.trust()).unwrap();
     let (accepted, _) = handshake(&cluster.node("d1"), &alice).await;
@@ -254,7 +304,8 @@ async fn new_credentials_apply_only_to_new_connections() {
     let (mut inward, mut outward) = (accepted.unwrap().0, connected.unwrap().0);
 
     // Both trust both CAs, then the server switches, then the old CA is dropped.
-    let both = Trust::Authorities(vec![old.ca.certificate().to_vec(), new.ca.certificate().to_vec()]);
+    let both =
+        Trust::Authorities(vec![old.ca.certificate().to_vec(), new.ca.certificate().to_vec()]);
     client.clone().replace(Some(old.presented("d2", now())), both.clone()).unwrap();
     server.replace(Some(new.presented("d1", now())), both.clone()).unwrap();
     let (accepted, connected) = handshake(&server, &client).await;
@@ -277,9 +328,18 @@ async fn invalid_replacement_keeps_old_credentials() {
     let mut mixed = cluster.presented("d1", now());
     mixed.key = Zeroizing::new(NodeKey::generate().pkcs8().to_vec());
     let error = server.replace(Some(mixed), cluster.trust()).unwrap_err().to_string();
-    assert!(error.contains("the certificate (fingerprint ") && error.contains("do not match"), "{error}");
+    assert!(
+        error.contains("the certificate (fingerprint ") && error.contains("do not match"),
+        "{error}"
+    );
     let leaf = cluster.presented("d1", now()).chain.remove(0);
-    assert!(server.replace(None, Trust::Authorities(vec![leaf])).unwrap_err().to_string().contains("not a CA certificate"));
+    assert!(
+        server
+            .replace(None, Trust::Authorities(vec![leaf]))
+            .unwrap_err()
+            .to_string()
+            .contains("not a CA certificate")
+    );
     assert!(handshake(&server, &cluster.node("d2")).await.0.is_ok());
 }
 
@@ -298,7 +358,10 @@ async fn sessions_are_never_resumed() {
     for _ in 0..2 {
         let (inward, outward) = pair().await;
         let connector = TlsConnector::from(config.clone());
-        let (accepted, connected) = tokio::join!(accept(inward, &server), connector.connect("x".try_into().unwrap(), outward));
+        let (accepted, connected) = tokio::join!(
+            accept(inward, &server),
+            connector.connect("x".try_into().unwrap(), outward)
+        );
         let (mut inward, mut outward) = (accepted.unwrap().0, TlsStream::from(connected.unwrap()));
         echo(&mut inward, &mut outward).await;
         assert_eq!(outward.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
@@ -308,15 +371,30 @@ async fn sessions_are_never_resumed() {
 #[tokio::test]
 async fn external_pki_certificates_work() {
     let openssl = |chain: &str, key: &str| {
-        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(|der| der.unwrap().to_vec()).collect();
-        let key = Zeroizing::new(PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap().secret_der().to_vec());
-        let root = CertificateDer::from_pem_slice(include_bytes!("../../testdata/root.pem")).unwrap().to_vec();
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes())
+            .map(|der| der.unwrap().to_vec())
+            .collect();
+        let key = Zeroizing::new(
+            PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap().secret_der().to_vec(),
+        );
+        let root = CertificateDer::from_pem_slice(include_bytes!("../../testdata/root.pem"))
+            .unwrap()
+            .to_vec();
         Credentials::new(Some(TlsIdentity { chain, key }), Trust::Authorities(vec![root])).unwrap()
     };
-    let rsa = openssl(include_str!("../../testdata/rsa.pem"), include_str!("../../testdata/rsa-pkcs1.key"));
-    let ec = openssl(include_str!("../../testdata/ec.pem"), include_str!("../../testdata/ec-sec1.key"));
-    let admin = openssl(include_str!("../../testdata/ed25519.pem"), include_str!("../../testdata/ed25519.key"));
-    for (server, client, expected) in [(&rsa, &ec, "w1"), (&ec, &rsa, "d1"), (&rsa, &admin, "alice")] {
+    let rsa = openssl(
+        include_str!("../../testdata/rsa.pem"),
+        include_str!("../../testdata/rsa-pkcs1.key"),
+    );
+    let ec =
+        openssl(include_str!("../../testdata/ec.pem"), include_str!("../../testdata/ec-sec1.key"));
+    let admin = openssl(
+        include_str!("../../testdata/ed25519.pem"),
+        include_str!("../../testdata/ed25519.key"),
+    );
+    for (server, client, expected) in
+        [(&rsa, &ec, "w1"), (&ec, &rsa, "d1"), (&rsa, &admin, "alice")]
+    {
         let (accepted, connected) = handshake(server, client).await;
         assert_eq!(name(&accepted.unwrap().1.unwrap()), expected);
         assert!(connected.is_ok());
@@ -324,7 +402,11 @@ async fn external_pki_certificates_work() {
     assert!(error_text(handshake(&admin, &rsa).await.1).contains("wrong key usage"));
     let ours = Cluster::new("c1");
     let message = error_text(handshake(&rsa, &ours.node("d1")).await.1);
-    assert!(message.contains("by another cluster's CA") && message.contains("it claims to be node d1, fingerprint"), "{message}");
+    assert!(
+        message.contains("by another cluster's CA")
+            && message.contains("it claims to be node d1, fingerprint"),
+        "{message}"
+    );
 }
 
 #[tokio::test]
@@ -357,15 +439,23 @@ async fn non_tls_and_missing_certificate_are_distinguished() {
 #[tokio::test]
 async fn empty_trust_list_treats_clients_as_anonymous() {
     let cluster = Cluster::new("c1");
-    let trusting_none = Credentials::new(Some(cluster.presented("d1", now())), Trust::Authorities(Vec::new())).unwrap();
+    let trusting_none =
+        Credentials::new(Some(cluster.presented("d1", now())), Trust::Authorities(Vec::new()))
+            .unwrap();
     let (accepted, _) = handshake(&trusting_none, &cluster.node("d2")).await;
     assert_eq!(accepted.unwrap().1, None);
-    assert!(error_text(handshake(&cluster.node("d2"), &trusting_none).await.1).contains("another cluster's CA"));
+    assert!(
+        error_text(handshake(&cluster.node("d2"), &trusting_none).await.1)
+            .contains("another cluster's CA")
+    );
 }
 
 #[test]
 fn debug_hides_private_keys() {
     let cluster = Cluster::new("c1");
     let shown = format!("{:?} {:?}", cluster.node("d1"), cluster.anonymous());
-    assert!(shown.starts_with("certificate ") && shown.ends_with(" no certificate") && shown.len() < 60, "{shown}");
+    assert!(
+        shown.starts_with("certificate ") && shown.ends_with(" no certificate") && shown.len() < 60,
+        "{shown}"
+    );
 }

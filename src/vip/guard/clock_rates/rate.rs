@@ -18,13 +18,9 @@ pub enum Rate {
     /// Within the tolerance.
     Within,
     /// Certainly faster than the tolerance allows.
-    Fast {
-        ppm: i64,
-    },
+    Fast { ppm: i64 },
     /// Certainly slower than the tolerance allows.
-    Slow {
-        ppm: i64,
-    },
+    Slow { ppm: i64 },
 }
 
 impl Rate {
@@ -37,7 +33,9 @@ impl Rate {
         } else if windows.iter().all(|window| window.max_ppm < -TOLERATED_PPM) {
             Some(Rate::Slow { ppm })
         } else {
-            let is_within = |window: &Bounds| window.min_ppm >= -TOLERATED_PPM && window.max_ppm <= TOLERATED_PPM;
+            let is_within = |window: &Bounds| {
+                window.min_ppm >= -TOLERATED_PPM && window.max_ppm <= TOLERATED_PPM
+            };
             windows.iter().all(is_within).then_some(Rate::Within)
         }
     }
@@ -114,9 +112,15 @@ impl OwnClock {
     pub fn deviation(self) -> Option<String> {
         match self {
             OwnClock::Good => None,
-            OwnClock::Slow { ppm } => Some(format!("runs {} slower than most voters' clocks", percent(ppm))),
-            OwnClock::Fast { ppm } => Some(format!("runs {} faster than most voters' clocks", percent(ppm))),
-            OwnClock::SlowerOfTwo { ppm } => Some(format!("runs {} slower than the only other voter's clock", percent(ppm))),
+            OwnClock::Slow { ppm } => {
+                Some(format!("runs {} slower than most voters' clocks", percent(ppm)))
+            }
+            OwnClock::Fast { ppm } => {
+                Some(format!("runs {} faster than most voters' clocks", percent(ppm)))
+            }
+            OwnClock::SlowerOfTwo { ppm } => {
+                Some(format!("runs {} slower than the only other voter's clock", percent(ppm)))
+            }
         }
     }
 }

@@ -30,7 +30,9 @@ struct Clock {
 
 impl Clock {
     fn at(&self, real: u64) -> u64 {
-        self.local + u64::try_from(u128::from(real - self.real) * u128::from(self.rate) / 1_000_000).unwrap()
+        self.local
+            + u64::try_from(u128::from(real - self.real) * u128::from(self.rate) / 1_000_000)
+                .unwrap()
     }
 
     fn set_rate(&mut self, real: u64, rate: u64) {
@@ -63,10 +65,21 @@ impl World {
         let mut rng = Rng(seed);
         let mut clock = |rate| Clock { real: 0, local: SECOND * (1 + rng.below(1 << 20)), rate };
         let mine = clock(1_000_000);
-        let others = rates.iter().map(|rate| Other { clock: clock(*rate), session: 1, silent: false, echo: (0, 0) }).collect();
+        let others = rates
+            .iter()
+            .map(|rate| Other { clock: clock(*rate), session: 1, silent: false, echo: (0, 0) })
+            .collect();
         let mut known = ClockRates::new(ME);
         known.set_voters((1..=rates.len() as u64 + 1).map(NodeId).collect());
-        Self { is_requester: seed.is_multiple_of(2), rng, now: 0, slowest_ns, mine, others, rates: known }
+        Self {
+            is_requester: seed.is_multiple_of(2),
+            rng,
+            now: 0,
+            slowest_ns,
+            mine,
+            others,
+            rates: known,
+        }
     }
 
     fn run(&mut self, seconds: u64) {
@@ -85,9 +98,15 @@ impl World {
                     other.echo = answer;
                 }
                 let (heard_ns, heard_at_ns) = other.echo;
-                let stamp = ClockStamp { read_ns: other.clock.at(self.now + there), heard_ns, heard_at_ns };
+                let stamp =
+                    ClockStamp { read_ns: other.clock.at(self.now + there), heard_ns, heard_at_ns };
                 let heard_at = self.mine.at(self.now + there + back);
-                self.rates.record(NodeId(id), other.session, stamp, BootInstant::from_boot(Duration::from_nanos(heard_at)));
+                self.rates.record(
+                    NodeId(id),
+                    other.session,
+                    stamp,
+                    BootInstant::from_boot(Duration::from_nanos(heard_at)),
+                );
                 if !self.is_requester {
                     other.echo = (heard_at, other.clock.at(self.now + there + 2 * back));
                 }
@@ -96,7 +115,10 @@ impl World {
     }
 
     fn rate(&self, other: usize) -> Rate {
-        self.rates.rates().find(|(node, _)| node.0 == other as u64 + 2).map_or(Rate::Unknown, |(_, rate)| rate)
+        self.rates
+            .rates()
+            .find(|(node, _)| node.0 == other as u64 + 2)
+            .map_or(Rate::Unknown, |(_, rate)| rate)
     }
 }
 
@@ -108,12 +130,18 @@ fn rates_within_tolerance_are_never_flagged() {
             for _ in 0..90 {
                 world.run(1);
                 let all = [0, 1, 2].map(|other| world.rate(other));
-                assert!(all.iter().all(|rate| matches!(rate, Rate::Within | Rate::Unknown)), "{seed} {slowest_ns} {all:?}");
+                assert!(
+                    all.iter().all(|rate| matches!(rate, Rate::Within | Rate::Unknown)),
+                    "{seed} {slowest_ns} {all:?}"
+                );
                 assert_eq!(world.rates.own(), OwnClock::Good);
             }
             // Near the limit, only a precise estimate proves that a rate is within it.
             let known = slowest_ns <= 2_000_000;
-            assert!(!known || (0..3).all(|other| world.rate(other) == Rate::Within), "{seed} {slowest_ns}");
+            assert!(
+                !known || (0..3).all(|other| world.rate(other) == Rate::Within),
+                "{seed} {slowest_ns}"
+            );
         }
     }
 }
@@ -125,7 +153,10 @@ fn deviation_and_recovery_are_detected_in_15_s() {
         world.run(15);
         let Rate::Fast { ppm: fast } = world.rate(1) else { panic!("{seed}: {:?}", world.rate(1)) };
         let Rate::Slow { ppm: slow } = world.rate(2) else { panic!("{seed}: {:?}", world.rate(2)) };
-        assert!(fast.abs_diff(15_000) < 1_500 && slow.abs_diff(15_000) < 1_500, "{seed}: {fast} {slow}");
+        assert!(
+            fast.abs_diff(15_000) < 1_500 && slow.abs_diff(15_000) < 1_500,
+            "{seed}: {fast} {slow}"
+        );
         assert_eq!(world.rates.own(), OwnClock::Good, "the peers deviate in opposite directions");
         let now = world.now;
         world.others.iter_mut().for_each(|other| other.clock.set_rate(now, 1_000_000));
@@ -168,7 +199,12 @@ fn clock_jump_is_not_a_rate_error() {
         for _ in 0..30 {
             world.run(1);
             let all = [0, 1].map(|other| world.rate(other));
-            assert_eq!((all, world.rates.own()), ([Rate::Within; 2], OwnClock::Good), "{seed} {} s", (world.now - now) / SECOND);
+            assert_eq!(
+                (all, world.rates.own()),
+                ([Rate::Within; 2], OwnClock::Good),
+                "{seed} {} s",
+                (world.now - now) / SECOND
+            );
         }
     }
 }
@@ -179,8 +215,12 @@ fn rebooted_peer_is_compared_afresh() {
     world.run(15);
     assert!(matches!(world.rate(1), Rate::Fast { .. }));
     let now = world.now;
-    world.others[1] =
-        Other { clock: Clock { real: now, local: SECOND, rate: 1_000_000 }, session: 2, silent: false, echo: (0, 0) };
+    world.others[1] = Other {
+        clock: Clock { real: now, local: SECOND, rate: 1_000_000 },
+        session: 2,
+        silent: false,
+        echo: (0, 0),
+    };
     world.run(2);
     assert_eq!(world.rate(1), Rate::Unknown);
     world.run(13);
@@ -195,7 +235,11 @@ fn silent_peer_expires_and_is_compared_afresh() {
     world.others[1].silent = true;
     world.others[2].silent = true;
     world.run(18);
-    assert_eq!((world.rate(1), world.rates.own()), (Rate::Unknown, OwnClock::Good), "a single peer cannot block this node");
+    assert_eq!(
+        (world.rate(1), world.rates.own()),
+        (Rate::Unknown, OwnClock::Good),
+        "a single peer cannot block this node"
+    );
     let now = world.now;
     for other in &mut world.others {
         other.silent = false;
@@ -203,7 +247,10 @@ fn silent_peer_expires_and_is_compared_afresh() {
     }
     for _ in 0..20 {
         world.run(1);
-        assert!(matches!(world.rate(1), Rate::Unknown | Rate::Within), "samples from before the silence are discarded");
+        assert!(
+            matches!(world.rate(1), Rate::Unknown | Rate::Within),
+            "samples from before the silence are discarded"
+        );
     }
     assert_eq!(world.rate(1), Rate::Within);
 }
@@ -213,7 +260,8 @@ fn forged_stamps_affect_only_their_sender() {
     let mut world = World::new(9, 1_000_000, &[1_000_000, 1_000_000]);
     for second in 0..40 {
         world.run(1);
-        let now = BootInstant::from_boot(Duration::from_nanos(world.mine.at(world.now + SECOND / 2)));
+        let now =
+            BootInstant::from_boot(Duration::from_nanos(world.mine.at(world.now + SECOND / 2)));
         let lie = |read_ns, heard_ns| ClockStamp { read_ns, heard_ns, heard_at_ns: read_ns / 2 };
         for stamp in [lie(u64::MAX, 1), lie(second, u64::MAX), lie(0, 0), lie(u64::MAX / 2, 7)] {
             world.rates.record(NodeId(2), 1, stamp, now);
@@ -235,7 +283,8 @@ fn forged_stamps_affect_only_their_sender() {
 
 #[test]
 fn majority_decides_and_slower_of_two_is_blocked() {
-    let (fast, slow, within, unknown) = (Rate::Fast { ppm: 30_000 }, Rate::Slow { ppm: 30_000 }, Rate::Within, Rate::Unknown);
+    let (fast, slow, within, unknown) =
+        (Rate::Fast { ppm: 30_000 }, Rate::Slow { ppm: 30_000 }, Rate::Within, Rate::Unknown);
     let (own_slow, own_fast) = (OwnClock::Slow { ppm: 30_000 }, OwnClock::Fast { ppm: 30_000 });
     for (others, expected) in [
         (&[fast, fast][..], own_slow),

@@ -15,7 +15,11 @@ impl EventLoop {
         let seen = self.executor.arp.take(&arp_interest(leases, self.switchover.as_ref()));
         for (group, kind) in seen {
             self.check_switchover_done(&group, kind);
-            if lease_interest.values().flat_map(|vips| vips.values()).any(|concerned| *concerned == group) {
+            if lease_interest
+                .values()
+                .flat_map(|vips| vips.values())
+                .any(|concerned| *concerned == group)
+            {
                 self.lease_event(LeaseEvent::Arp(group, kind));
             }
         }
@@ -30,7 +34,9 @@ impl EventLoop {
         }
         for (group, was) in before.iter().filter(|(group, _)| !now.contains_key(*group)) {
             match was {
-                FallbackRole::Holding => tracing::info!(vip = %group, "fallback mode ended; this node was active"),
+                FallbackRole::Holding => {
+                    tracing::info!(vip = %group, "fallback mode ended; this node was active")
+                }
                 FallbackRole::Electing => tracing::info!(vip = %group, "fallback mode ended"),
             }
         }

@@ -1,9 +1,22 @@
 //! Handles the worker's `Hello`, which gives the guard its node identity.
 
 use super::EventLoop;
-use lvs_base::{errors::with_sources, clock::{BootClock, Clock, unix_ms}};
-use crate::guard::{clock_report::ClockMonitor, error::SessionError, identity::Identity, leases::{LeaseEvent, Leases}, supervisor::WorkerEvent};
-use lvs_transport::{datagram::{Kind, DatagramCipher}, io::files::next_session, node_key::NodeKey};
+use crate::guard::{
+    clock_report::ClockMonitor,
+    error::SessionError,
+    identity::Identity,
+    leases::{LeaseEvent, Leases},
+    supervisor::WorkerEvent,
+};
+use lvs_base::{
+    clock::{BootClock, Clock, unix_ms},
+    errors::with_sources,
+};
+use lvs_transport::{
+    datagram::{DatagramCipher, Kind},
+    io::files::next_session,
+    node_key::NodeKey,
+};
 use std::sync::Arc;
 
 impl EventLoop {
@@ -51,7 +64,13 @@ impl EventLoop {
         }
         let unix_ms = unix_ms(BootClock.unix_now());
         let session = next_session(&self.options.data_dir, "guard", unix_ms)?;
-        self.executor.socket.set_session(DatagramCipher::new(Kind::Lease, &identity.cluster_id, identity.id, session, Arc::new(key)));
+        self.executor.socket.set_session(DatagramCipher::new(
+            Kind::Lease,
+            &identity.cluster_id,
+            identity.id,
+            session,
+            Arc::new(key),
+        ));
         self.signing_key = Some(public);
         Ok(())
     }

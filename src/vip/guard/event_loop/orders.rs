@@ -18,7 +18,8 @@ impl EventLoop {
             }
             ToGuard::PeerKeys { keyring, members } => {
                 self.executor.socket.set_peer_keys(&keyring, &members);
-                let listening = members.into_iter().map(|(node, (address, _))| (node, address)).collect();
+                let listening =
+                    members.into_iter().map(|(node, (address, _))| (node, address)).collect();
                 self.lease_event(LeaseEvent::Members(listening));
             }
             ToGuard::Membership(membership) => {

@@ -1,8 +1,12 @@
 //! Publishes the guard's state to the worker, the service manager and the VIP file.
 
 use super::EventLoop;
+use crate::guard::{
+    leases::Leases,
+    protocol::{AddressDrift, ToWorker},
+    report::GuardStatus,
+};
 use lvs_base::clock::{BootClock, Clock};
-use crate::guard::{leases::Leases, protocol::{AddressDrift, ToWorker}, report::GuardStatus};
 use lvs_model::{HoldBlockers, Ownership, VipName};
 use std::collections::BTreeSet;
 
@@ -11,8 +15,11 @@ impl EventLoop {
     pub(super) fn publish_state(&mut self) {
         self.record_placements();
         self.log_fallbacks();
-        let (ownership, obstacles) =
-            self.leases.as_ref().map(|leases| (leases.ownership(), leases.blockers())).unwrap_or_default();
+        let (ownership, obstacles) = self
+            .leases
+            .as_ref()
+            .map(|leases| (leases.ownership(), leases.blockers()))
+            .unwrap_or_default();
         let state = (ownership, obstacles, self.executor.fence_error());
         self.notify_manager(&state.0);
         self.send_ownership(state);
@@ -44,7 +51,10 @@ impl EventLoop {
             worker: self.supervisor.is_running(),
             other_build: self.other_build,
             withdrawn: self.withdrawn,
-            node: self.identity.as_ref().map(|identity| (identity.id, identity.cluster_id.as_str())),
+            node: self
+                .identity
+                .as_ref()
+                .map(|identity| (identity.id, identity.cluster_id.as_str())),
             not_started: waits_for.as_deref(),
             held,
         };
@@ -63,7 +73,8 @@ impl EventLoop {
     /// Queues another announcement of these groups, if held, for the loop's next turn.
     pub(super) fn announce_again(&mut self, groups: &BTreeSet<VipName>) {
         let held = self.leases.as_ref().map(|leases| leases.claims().held).unwrap_or_default();
-        let places = held.iter().filter(|(group, _)| groups.contains(*group)).flat_map(|(_, places)| places);
+        let places =
+            held.iter().filter(|(group, _)| groups.contains(*group)).flat_map(|(_, places)| places);
         self.executor.announcer.queue.push(places);
     }
 

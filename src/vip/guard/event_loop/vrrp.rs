@@ -1,9 +1,9 @@
 //! Passes VRRP advertisements, listener state and source addresses to the leases.
 
 use super::EventLoop;
-use lvs_model::Problem;
-use lvs_base::clock::{BootClock, Clock};
 use crate::guard::leases::LeaseEvent;
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::Problem;
 
 impl EventLoop {
     /// Reads pending advertisements and updates the listener state.
@@ -25,7 +25,9 @@ impl EventLoop {
             }
         }
         if let Some(leases) = &self.leases {
-            self.executor.vrrp.log_mismatches(leases.vrrp_mismatches().map(|problem| problem.line()));
+            self.executor
+                .vrrp
+                .log_mismatches(leases.vrrp_mismatches().map(|problem| problem.line()));
         }
     }
 

@@ -2,8 +2,13 @@
 //! added.
 
 use super::EventLoop;
+use crate::guard::{
+    clock_report::ClockMonitor,
+    leases::LeaseEvent,
+    protocol::{AddressDrift, GroupSpec, ToWorker},
+    unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
+};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use crate::guard::{clock_report::ClockMonitor, leases::LeaseEvent, protocol::{AddressDrift, GroupSpec, ToWorker}, unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses}};
 use lvs_model::HoldBlockers;
 
 impl EventLoop {
@@ -49,12 +54,18 @@ impl EventLoop {
     }
 
     /// Handles the result of removing an unexpected address.
-    pub(super) fn on_unexpected_removed(&mut self, unexpected: &UnexpectedAddress, result: Result<(), String>) {
+    pub(super) fn on_unexpected_removed(
+        &mut self,
+        unexpected: &UnexpectedAddress,
+        result: Result<(), String>,
+    ) {
         let UnexpectedAddress { group, address, interface } = unexpected;
-        let attempts = self.watch.monitor.record_removal(unexpected, result.clone(), BootClock.now());
+        let attempts =
+            self.watch.monitor.record_removal(unexpected, result.clone(), BootClock.now());
         let is_recurring = UnexpectedAddresses::is_recurring(attempts);
         if result.is_ok() {
-            let (step, found) = (format!("remove {address} from {interface}"), format!("{address} on {interface}"));
+            let (step, found) =
+                (format!("remove {address} from {interface}"), format!("{address} on {interface}"));
             self.send_drift(AddressDrift { step, found });
         }
         match result {
@@ -73,10 +84,15 @@ impl EventLoop {
     /// Sent on every change and after `Hello`.
     pub(super) fn send_problems(&mut self) {
         let clocks = self.clocks.as_ref().map(ClockMonitor::problems).unwrap_or_default();
-        let routers = self.leases.iter().flat_map(|leases| leases.vrrp_send_problems().chain(leases.vrrp_mismatches()));
+        let routers = self
+            .leases
+            .iter()
+            .flat_map(|leases| leases.vrrp_send_problems().chain(leases.vrrp_mismatches()));
         let notes = self.other_routers.notes(BootClock.now());
-        let machine = self.watch.monitor.problems().into_iter().chain(self.executor.fence_fallback.clone());
-        let problems: Vec<_> = clocks.into_iter().chain(machine).chain(routers).chain(notes).collect();
+        let machine =
+            self.watch.monitor.problems().into_iter().chain(self.executor.fence_fallback.clone());
+        let problems: Vec<_> =
+            clocks.into_iter().chain(machine).chain(routers).chain(notes).collect();
         if self.greeted && self.watch.last_sent.as_ref() != Some(&problems) {
             self.watch.last_sent = Some(problems.clone());
             self.send(ToWorker::Problems(problems));

@@ -1,8 +1,14 @@
 //! Connects a group's fallback state machine to its holder and to the kernel.
 
-use super::{GroupState, Held, GroupEffect};
+use super::{GroupEffect, GroupState, Held};
+use crate::{
+    guard::effect::Effect,
+    lease::{
+        FallbackContext, FallbackEffect, FallbackEvent, HolderEffect, HolderState, LeaseMessage,
+        LeaseSide,
+    },
+};
 use lvs_base::clock::BootInstant;
-use crate::{guard::effect::Effect, lease::{FallbackContext, FallbackEffect, FallbackEvent, HolderEffect, HolderState, LeaseMessage, LeaseSide}};
 use lvs_model::{Fitness, OnQuorumLoss};
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -54,9 +60,10 @@ impl GroupState {
     pub(super) fn current_hold(&self) -> Option<(BootInstant, u64)> {
         match self.holder_mut.state() {
             HolderState::Holding { until, epoch } => Some((until, epoch)),
-            HolderState::Idle | HolderState::Requesting | HolderState::Removing | HolderState::Retired => {
-                Some((self.fallback.until().or(self.vrrp_until())?, 0))
-            }
+            HolderState::Idle
+            | HolderState::Requesting
+            | HolderState::Removing
+            | HolderState::Retired => Some((self.fallback.until().or(self.vrrp_until())?, 0)),
         }
     }
 
@@ -77,27 +84,40 @@ impl GroupState {
             HolderState::Idle | HolderState::Requesting => LeaseSide::Free,
             HolderState::Removing | HolderState::Retired => LeaseSide::Busy,
         };
-        let eligible = self.holder_mut.fallback_fitness(now).filter(|_| self.spec.group.on_quorum_loss == OnQuorumLoss::Fallback);
-        let (unanswered_since, was_answered) = (self.holder_mut.unanswered_since(), self.holder_mut.has_been_answered());
+        let eligible = self
+            .holder_mut
+            .fallback_fitness(now)
+            .filter(|_| self.spec.group.on_quorum_loss == OnQuorumLoss::Fallback);
+        let (unanswered_since, was_answered) =
+            (self.holder_mut.unanswered_since(), self.holder_mut.has_been_answered());
         FallbackContext { eligible, lease, unanswered_since, was_answered }
     }
 
-    fn translate_fallback(&mut self, effect: FallbackEffect, fitness: Fitness) -> Option<GroupEffect> {
+    fn translate_fallback(
+        &mut self,
+        effect: FallbackEffect,
+        fitness: Fitness,
+    ) -> Option<GroupEffect> {
         match effect {
-            FallbackEffect::Send { to, state } => {
-                Some(GroupEffect::Send(to, LeaseMessage::Advert { group: self.name(), state, fitness }))
-            }
+            FallbackEffect::Send { to, state } => Some(GroupEffect::Send(
+                to,
+                LeaseMessage::Advert { group: self.name(), state, fitness },
+            )),
             FallbackEffect::Probe { all } => {
                 let one = self.probe_count.checked_rem(self.vips().count());
                 let mut vips = BTreeMap::<String, Vec<IpAddr>>::new();
-                for (_, (interface, vip)) in self.vips().enumerate().filter(|(nth, _)| all || one == Some(*nth)) {
+                for (_, (interface, vip)) in
+                    self.vips().enumerate().filter(|(nth, _)| all || one == Some(*nth))
+                {
                     vips.entry(interface.to_owned()).or_default().push(vip);
                 }
                 self.probe_count = self.probe_count.wrapping_add(1);
                 Some(GroupEffect::Effect(Effect::Probe { group: self.name(), vips }))
             }
             FallbackEffect::Announce => Some(GroupEffect::Effect(self.announce_effect())),
-            FallbackEffect::Hold { until, fresh } => self.translate(HolderEffect::Install { until, fresh, epoch: 0 }),
+            FallbackEffect::Hold { until, fresh } => {
+                self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
+            }
             FallbackEffect::Remove { why } => self.translate(HolderEffect::Remove { why }),
         }
     }

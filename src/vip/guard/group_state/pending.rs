@@ -40,13 +40,15 @@ impl GroupState {
     /// the same time.
     pub(super) fn install_deadline(&self) -> Option<BootInstant> {
         let installed_by = self.installing.as_ref().map(|installing| installing.until);
-        let removed_by = self.removing.filter(|_| self.needs_install).and_then(|removing| removing.done_by);
+        let removed_by =
+            self.removing.filter(|_| self.needs_install).and_then(|removing| removing.done_by);
         installed_by.or(removed_by).filter(|_| self.held.is_none() && !self.given_up)
     }
 
     /// Returns true while a kernel request is pending.
     pub fn is_pending(&self) -> bool {
-        self.installing.is_some() || self.removing.is_some_and(|removing| removing.retry_at.is_none())
+        self.installing.is_some()
+            || self.removing.is_some_and(|removing| removing.retry_at.is_none())
     }
 
     /// Time of an installation that is needed regardless of holder events.

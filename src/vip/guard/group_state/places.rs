@@ -12,7 +12,8 @@ impl GroupState {
 
     /// Returns true if the installed `place` should stay.
     fn should_keep(&self, place: &Placement) -> bool {
-        ((!self.is_leaving && self.is_configured(place)) || self.transferring.contains(&place.1)) && self.may_have(place.1)
+        ((!self.is_leaving && self.is_configured(place)) || self.transferring.contains(&place.1))
+            && self.may_have(place.1)
     }
 
     /// Returns true if an installed address has left the group.
@@ -36,9 +37,13 @@ impl GroupState {
 
     /// The configured and transferring addresses that the lease covers.
     pub(super) fn wanted(&self) -> impl Iterator<Item = Placement> + '_ {
-        let kept =
-            self.placed.iter().filter(|place| self.transferring.contains(&place.1) && (self.is_leaving || !self.is_configured(place)));
-        self.configured_places().filter(|_| !self.is_leaving).chain(kept.cloned()).filter(|(_, address)| self.may_have(*address))
+        let kept = self.placed.iter().filter(|place| {
+            self.transferring.contains(&place.1) && (self.is_leaving || !self.is_configured(place))
+        });
+        self.configured_places()
+            .filter(|_| !self.is_leaving)
+            .chain(kept.cloned())
+            .filter(|(_, address)| self.may_have(*address))
     }
 
     /// Returns true if the address lifetimes outlast a lease ending at `until`, so that the renewal
@@ -51,13 +56,28 @@ impl GroupState {
     /// Cheaper variant of `outlasts` for a renewal of the same addresses. Any address change has
     /// already been requested.
     pub(super) fn is_settled_until(&self, until: BootInstant) -> bool {
-        let is_settled = self.held.is_some() && !self.needs_install && self.stale_due.is_none() && !self.is_pending();
+        let is_settled = self.held.is_some()
+            && !self.needs_install
+            && self.stale_due.is_none()
+            && !self.is_pending();
         is_settled && self.valid_until.is_some_and(|valid_until| valid_until >= until)
     }
 
     /// Returns true if every configured address that the lease covers is installed.
     fn has_placed_all(&self) -> bool {
-        let placed = self.placed.iter().filter(|place| self.is_configured(place) && self.may_have(place.1)).count();
-        self.is_leaving || placed == self.spec.group.addresses.iter().filter(|address| self.may_have(**address)).count()
+        let placed = self
+            .placed
+            .iter()
+            .filter(|place| self.is_configured(place) && self.may_have(place.1))
+            .count();
+        self.is_leaving
+            || placed
+                == self
+                    .spec
+                    .group
+                    .addresses
+                    .iter()
+                    .filter(|address| self.may_have(**address))
+                    .count()
     }
 }

@@ -1,9 +1,9 @@
 //! Releases a group. Its addresses are removed at once or, in a graceful handover, linger briefly
 //! behind the closed fence.
 
-use super::{GroupState, Removing, GroupEffect, pending::TOO_SLOW};
-use lvs_base::clock::BootInstant;
+use super::{GroupEffect, GroupState, Removing, pending::TOO_SLOW};
 use crate::guard::effect::Effect;
+use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::fence::Packets;
 use std::time::Duration;
 
@@ -26,7 +26,11 @@ pub(super) enum FenceClose {
 impl GroupState {
     /// Starts the release. For a handover, `by` is the time to remove the addresses if the fence is
     /// not yet closed.
-    pub(super) fn release(&mut self, why: &'static str, by: Option<BootInstant>) -> Option<GroupEffect> {
+    pub(super) fn release(
+        &mut self,
+        why: &'static str,
+        by: Option<BootInstant>,
+    ) -> Option<GroupEffect> {
         let is_settled = self.installing.is_none();
         let epoch = self.held.take().map(|held| held.epoch);
         (self.installing, self.needs_install) = (None, false);
@@ -40,7 +44,10 @@ impl GroupState {
         let closing = if by.is_some() { FenceClose::Requested } else { FenceClose::Open };
         self.removing = Some(Removing { why, epoch, retry_at: by, closing, done_by: None });
         if by.is_some() {
-            return Some(GroupEffect::Effect(Effect::Close { group: self.name(), places: self.placed.clone() }));
+            return Some(GroupEffect::Effect(Effect::Close {
+                group: self.name(),
+                places: self.placed.clone(),
+            }));
         }
         self.remove_effect().map(GroupEffect::Effect)
     }
@@ -48,7 +55,8 @@ impl GroupState {
     /// Completes [`Effect::Close`]. Returns true if it was still wanted: the group is then
     /// released, and its addresses are removed later.
     pub fn closed(&mut self, now: BootInstant) -> bool {
-        let requested = self.removing.as_mut().filter(|removing| removing.closing == FenceClose::Requested);
+        let requested =
+            self.removing.as_mut().filter(|removing| removing.closing == FenceClose::Requested);
         let Some(removing) = requested else { return false };
         (removing.closing, removing.retry_at) = (FenceClose::Closed, Some(now + LINGER_TIME));
         true
@@ -57,7 +65,10 @@ impl GroupState {
     /// The fence is unavailable, so addresses that rely on it are removed at the next tick, which
     /// becomes due.
     pub fn unfenced(&mut self) {
-        let waiting = self.removing.iter_mut().filter(|removing| removing.closing != FenceClose::Open && removing.retry_at.is_some());
+        let waiting = self
+            .removing
+            .iter_mut()
+            .filter(|removing| removing.closing != FenceClose::Open && removing.retry_at.is_some());
         waiting.for_each(|removing| removing.retry_at = Some(BootInstant::default()));
     }
 
@@ -94,7 +105,9 @@ impl GroupState {
     /// Lingering requires that late packets are forwarded as the successor would, and that no
     /// address moves to another group.
     fn may_linger(&self) -> bool {
-        let stays = !self.is_leaving && self.transferring.is_empty() && self.placed.iter().all(|place| self.is_configured(place));
+        let stays = !self.is_leaving
+            && self.transferring.is_empty()
+            && self.placed.iter().all(|place| self.is_configured(place));
         stays && self.spec.packets == Packets::Forward
     }
 }

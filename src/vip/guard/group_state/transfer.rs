@@ -13,7 +13,8 @@ impl GroupState {
     /// Returns true if this state can continue under a changed configuration of the same name.
     pub fn is_compatible(&self, spec: &GroupSpec) -> bool {
         let (before, now) = (&self.spec.group, &spec.group);
-        let same_kind = before.vrrp.is_some() == now.vrrp.is_some() && before.addresses.is_empty() == now.addresses.is_empty();
+        let same_kind = before.vrrp.is_some() == now.vrrp.is_some()
+            && before.addresses.is_empty() == now.addresses.is_empty();
         same_kind && before.virtual_mac() == now.virtual_mac()
     }
 
@@ -55,7 +56,9 @@ impl GroupState {
 
     /// Returns true if this group has installed `place` and will keep it.
     pub fn keeps(&self, place: &Placement) -> bool {
-        (self.held.is_some() || self.installing.is_some()) && self.removing.is_none() && self.placed.contains(place)
+        (self.held.is_some() || self.installing.is_some())
+            && self.removing.is_none()
+            && self.placed.contains(place)
     }
 
     /// Makes the next renewal refresh the lifetimes, which another group may have overwritten.

@@ -1,8 +1,19 @@
 //! Wraps the VRRP state machine with signatures, sync groups and diagnosis of misconfigured peers.
 
+use crate::{
+    guard::protocol::GroupSpec,
+    vrrp::{
+        DiscardReason, ReplayMarks, Router, RouterEvent, RouterState, Sequence, SignatureProblem,
+        SignedMessage, WireError, verify,
+    },
+};
 use lvs_base::clock::BootInstant;
-use crate::{guard::protocol::GroupSpec, vrrp::{DiscardReason, ReplayMarks, Router, RouterEvent, RouterState, Sequence, SignatureProblem, SignedMessage, WireError, verify}};
-use lvs_model::{Fitness, VrrpInstance, vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, advertised, router_settings}};
+use lvs_model::{
+    Fitness, VrrpInstance,
+    vrrp_router::{
+        Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, advertised, router_settings,
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -25,7 +36,8 @@ const OTHER_SETTINGS: &str = "change one of the ids, or use the same settings on
 /// Remedy for a router that does not receive this node's advertisements.
 const FIREWALLS: &str = "allow IP protocol 112 in both firewalls";
 /// The same for signed advertisements, which it may receive but reject.
-const FIREWALLS_AND_KEYS: &str = "allow IP protocol 112 in both firewalls, and sign with the same keys on both";
+const FIREWALLS_AND_KEYS: &str =
+    "allow IP protocol 112 in both firewalls, and sign with the same keys on both";
 
 /// A received advertisement.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -138,7 +150,11 @@ impl VirtualRouter {
         let instance = spec.group.vrrp.as_ref()?;
         let settings = settings_of(instance, spec)?;
         // The real source is set before startup.
-        let source = if settings.addresses()[0].is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let source = if settings.addresses()[0].is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
         let router = Router::new(settings, source);
         Some(Self {
             router,
@@ -180,10 +196,18 @@ impl VirtualRouter {
     }
 
     /// Returns the events that precede every step: source, priority, and startup or shutdown.
-    pub(super) fn prepare(&mut self, participation: Participation, spec: &GroupSpec, now: BootInstant) -> Vec<RouterEvent> {
+    pub(super) fn prepare(
+        &mut self,
+        participation: Participation,
+        spec: &GroupSpec,
+        now: BootInstant,
+    ) -> Vec<RouterEvent> {
         self.listen_retry_at = None;
         let is_ipv4 = self.router.settings().addresses()[0].is_ipv4();
-        let (Some(source), Some(fitness)) = (participation.source.filter(|source| source.is_ipv4() == is_ipv4), participation.eligible) else {
+        let (Some(source), Some(fitness)) = (
+            participation.source.filter(|source| source.is_ipv4() == is_ipv4),
+            participation.eligible,
+        ) else {
             return vec![RouterEvent::Shutdown];
         };
         (self.source, self.priority) = (source, spec.priority.effective(fitness));
@@ -192,7 +216,11 @@ impl VirtualRouter {
             self.listen_retry_at = Some(now + LISTEN_RETRY);
             return vec![RouterEvent::Shutdown];
         }
-        vec![RouterEvent::SetSource(source), RouterEvent::SetPriority(self.priority), RouterEvent::Startup { preempt_now: false }]
+        vec![
+            RouterEvent::SetSource(source),
+            RouterEvent::SetPriority(self.priority),
+            RouterEvent::Startup { preempt_now: false },
+        ]
     }
 
     /// Verifies a received advertisement. Returns `None` if it is valid or signing is not
@@ -220,21 +248,34 @@ impl VirtualRouter {
         now: BootInstant,
     ) {
         let from_spec = |addresses: &[IpAddr]| addresses.iter().copied().collect::<BTreeSet<_>>();
-        let has_others = from_spec(&advertisement.addresses) != from_spec(self.router.settings().addresses());
+        let has_others =
+            from_spec(&advertisement.addresses) != from_spec(self.router.settings().addresses());
         let is_signed = spec.group.vrrp.as_ref().is_some_and(|instance| instance.hmac.is_some());
         let found = match (discarded, problem) {
-            (Some(DiscardReason::Version), _) => Some(("uses a different VRRP version", OTHER_SETTINGS)),
-            (Some(DiscardReason::Authentication), _) => Some(("has a different password, or none", OTHER_SETTINGS)),
-            (Some(DiscardReason::Interval), _) => {
-                Some(("uses a different advertisement interval, which version 2 does not allow", OTHER_SETTINGS))
+            (Some(DiscardReason::Version), _) => {
+                Some(("uses a different VRRP version", OTHER_SETTINGS))
             }
-            (Some(DiscardReason::OwnAddress), _) => Some(("sends from this node's own address", OTHER_SETTINGS)),
+            (Some(DiscardReason::Authentication), _) => {
+                Some(("has a different password, or none", OTHER_SETTINGS))
+            }
+            (Some(DiscardReason::Interval), _) => Some((
+                "uses a different advertisement interval, which version 2 does not allow",
+                OTHER_SETTINGS,
+            )),
+            (Some(DiscardReason::OwnAddress), _) => {
+                Some(("sends from this node's own address", OTHER_SETTINGS))
+            }
             // It belongs to a different virtual router.
             (Some(DiscardReason::Vrid | DiscardReason::Family), _) => return,
-            (None, Some(problem)) if problem != SignatureProblem::Tolerated => Some(describe_signature_problem(problem)),
+            (None, Some(problem)) if problem != SignatureProblem::Tolerated => {
+                Some(describe_signature_problem(problem))
+            }
             (None, _) if has_others => Some(("advertises different addresses", OTHER_SETTINGS)),
             (None, _) if advertisement.priority == OWNER && self.router.settings().is_owner() => {
-                Some(("also has priority 255, which only one router may have", "lower one of the priorities"))
+                Some((
+                    "also has priority 255, which only one router may have",
+                    "lower one of the priorities",
+                ))
             }
             (None, _) if self.ignores_us(source, advertisement, now) => Some((
                 "stays MASTER with a lower priority, so it does not receive this node's advertisements",
@@ -246,7 +287,9 @@ impl VirtualRouter {
             Some((why, remedy)) => self.record_mismatch(source, why, remedy, now),
             None => drop(self.mismatches.remove(&source)),
         }
-        if discarded.is_none() && problem.is_none_or(|problem| problem == SignatureProblem::Tolerated) {
+        if discarded.is_none()
+            && problem.is_none_or(|problem| problem == SignatureProblem::Tolerated)
+        {
             self.master = Some(source).filter(|_| advertisement.priority != RESIGN_PRIORITY);
         }
     }
@@ -256,7 +299,13 @@ impl VirtualRouter {
         self.record_mismatch(source, describe_wire_error(why), OTHER_SETTINGS, now);
     }
 
-    fn record_mismatch(&mut self, source: IpAddr, why: &'static str, remedy: &'static str, now: BootInstant) {
+    fn record_mismatch(
+        &mut self,
+        source: IpAddr,
+        why: &'static str,
+        remedy: &'static str,
+        now: BootInstant,
+    ) {
         if self.mismatches.len() < MAX_MISMATCHES || self.mismatches.contains_key(&source) {
             self.mismatches.insert(source, Mismatch { why, remedy, last_seen: now });
         }
@@ -287,7 +336,9 @@ impl VirtualRouter {
     pub(super) fn expire(&mut self, now: BootInstant) {
         let state = self.router.state();
         // A router that is down is rarely stepped, so its entries would never expire.
-        self.mismatches.retain(|_, mismatch| state != RouterState::Down && now < mismatch.last_seen + MISMATCH_EXPIRY);
+        self.mismatches.retain(|_, mismatch| {
+            state != RouterState::Down && now < mismatch.last_seen + MISMATCH_EXPIRY
+        });
         self.send_failure.take_if(|send_failure| match state {
             RouterState::Master => false,
             RouterState::Backup => now >= send_failure.at + MISMATCH_EXPIRY,
@@ -307,14 +358,18 @@ fn settings_of(instance: &VrrpInstance, spec: &GroupSpec) -> Option<RouterSettin
 /// each would make a new log line.
 fn describe_wire_error(why: WireError) -> &'static str {
     match why {
-        WireError::HopLimit(_) => "sends with a TTL or hop limit other than 255, as if from another network",
+        WireError::HopLimit(_) => {
+            "sends with a TTL or hop limit other than 255, as if from another network"
+        }
         WireError::Short { .. } => "sends packets too short for VRRP, as CARP does",
         WireError::Version(_) => "uses an unsupported VRRP version",
         WireError::Authentication(_) => "uses an unsupported authentication type",
         WireError::Checksum => "sends wrong checksums",
         WireError::NoAddress => "advertises no address",
         WireError::Interval => "advertises an interval of 0",
-        WireError::Type(_) | WireError::Vrid | WireError::Families => "sends invalid advertisements",
+        WireError::Type(_) | WireError::Vrid | WireError::Families => {
+            "sends invalid advertisements"
+        }
     }
 }
 
@@ -325,13 +380,20 @@ fn describe_signature_problem(problem: SignatureProblem) -> (&'static str, &'sta
             "does not sign its advertisements, which `mode = \"permissive\"` tolerates",
             "give it the keys before switching to `enforce`",
         ),
-        SignatureProblem::Missing => ("does not sign its advertisements", "give it the keys, or a different id"),
-        SignatureProblem::Scheme => ("uses an unsupported signature scheme", OTHER_SETTINGS),
-        SignatureProblem::KeyId => ("signs with a key id that is not in `keys`", "use the same keys on both"),
-        SignatureProblem::Wrong => {
-            ("signs with a different key, or runs keepalived older than 2.4.2", "use the same keys on both, or upgrade keepalived")
+        SignatureProblem::Missing => {
+            ("does not sign its advertisements", "give it the keys, or a different id")
         }
-        SignatureProblem::Time => ("signs with a timestamp outside `time_window`", "synchronise both clocks"),
+        SignatureProblem::Scheme => ("uses an unsupported signature scheme", OTHER_SETTINGS),
+        SignatureProblem::KeyId => {
+            ("signs with a key id that is not in `keys`", "use the same keys on both")
+        }
+        SignatureProblem::Wrong => (
+            "signs with a different key, or runs keepalived older than 2.4.2",
+            "use the same keys on both, or upgrade keepalived",
+        ),
+        SignatureProblem::Time => {
+            ("signs with a timestamp outside `time_window`", "synchronise both clocks")
+        }
         SignatureProblem::Replayed => (
             "sends replayed advertisements, or its clock went back",
             "correct its clock, or look for a host that replays its advertisements",

@@ -1,11 +1,20 @@
 //! Connects a group's virtual router to the kernel and the network.
 
 use super::{
-    GroupState, GroupEffect,
-    virtual_router::{ReceivedAdvertisement, Participation, Mismatch, SendFailure, VirtualRouter, VrrpEvent},
+    GroupEffect, GroupState,
+    virtual_router::{
+        Mismatch, Participation, ReceivedAdvertisement, SendFailure, VirtualRouter, VrrpEvent,
+    },
+};
+use crate::{
+    guard::{effect::Effect, problem::GuardProblem},
+    lease::{HolderEffect, HolderState},
+    vrrp::{
+        Router, RouterEffect, RouterEvent, RouterState, SignatureProblem, checksum_form,
+        destinations, sign,
+    },
 };
 use lvs_base::clock::BootInstant;
-use crate::{guard::{effect::Effect, problem::GuardProblem}, lease::{HolderEffect, HolderState}, vrrp::{Router, RouterEffect, RouterEvent, RouterState, SignatureProblem, checksum_form, destinations, sign}};
 use lvs_model::{VrrpInstance, vrrp_router::RESIGN_PRIORITY};
 use std::{net::IpAddr, time::Duration};
 
@@ -16,10 +25,21 @@ impl GroupState {
     }
 
     /// Steps the virtual router. Also call this after every holder step. `unix` is for signatures.
-    pub fn step_vrrp(&mut self, event: VrrpEvent, participation: Participation, now: BootInstant, unix: Duration) -> Vec<GroupEffect> {
+    pub fn step_vrrp(
+        &mut self,
+        event: VrrpEvent,
+        participation: Participation,
+        now: BootInstant,
+        unix: Duration,
+    ) -> Vec<GroupEffect> {
         let Some(mut virtual_router) = self.virtual_router.take() else { return Vec::new() };
         // The holder's startup removal must finish first.
-        let participation = Participation { eligible: participation.eligible.filter(|_| self.holder_mut.state() == HolderState::Idle), ..participation };
+        let participation = Participation {
+            eligible: participation
+                .eligible
+                .filter(|_| self.holder_mut.state() == HolderState::Idle),
+            ..participation
+        };
         let mut actions = Vec::new();
         if event == VrrpEvent::Removed && std::mem::take(&mut virtual_router.resign_pending) {
             actions.extend(self.advertise(&mut virtual_router, RESIGN_PRIORITY, unix));
@@ -34,10 +54,18 @@ impl GroupState {
                 virtual_router.record_malformed(source, why, now);
                 None
             }
-            VrrpEvent::Received(ReceivedAdvertisement { source, decoded: Ok((advertisement, signed)), .. }) => {
-                let problem = virtual_router.verify_signature(signed.as_ref(), source, &self.spec, unix);
+            VrrpEvent::Received(ReceivedAdvertisement {
+                source,
+                decoded: Ok((advertisement, signed)),
+                ..
+            }) => {
+                let problem =
+                    virtual_router.verify_signature(signed.as_ref(), source, &self.spec, unix);
                 if problem.is_none_or(|problem| problem == SignatureProblem::Tolerated) {
-                    events.push(RouterEvent::Received { advertisement: advertisement.clone(), source });
+                    events.push(RouterEvent::Received {
+                        advertisement: advertisement.clone(),
+                        source,
+                    });
                 }
                 Some((source, advertisement, problem))
             }
@@ -61,15 +89,24 @@ impl GroupState {
             }
             VrrpEvent::Removed => None,
         };
-        let effects: Vec<RouterEffect> = events.into_iter().flat_map(|event| virtual_router.router.step(event, now)).collect();
+        let effects: Vec<RouterEffect> =
+            events.into_iter().flat_map(|event| virtual_router.router.step(event, now)).collect();
         if let Some((source, advertisement, problem)) = received {
             let discarded = effects.iter().find_map(|effect| match effect {
                 RouterEffect::Discard { why } => Some(*why),
-                RouterEffect::Send { .. } | RouterEffect::Hold { .. } | RouterEffect::Announce | RouterEffect::Remove { .. } => {
-                    None
-                }
+                RouterEffect::Send { .. }
+                | RouterEffect::Hold { .. }
+                | RouterEffect::Announce
+                | RouterEffect::Remove { .. } => None,
             });
-            virtual_router.record_sender(source, &advertisement, problem, discarded, &self.spec, now);
+            virtual_router.record_sender(
+                source,
+                &advertisement,
+                problem,
+                discarded,
+                &self.spec,
+                now,
+            );
             if effects.contains(&RouterEffect::Announce) {
                 virtual_router.count_rival(&advertisement, now);
             }
@@ -86,7 +123,8 @@ impl GroupState {
     }
 
     pub fn vrrp_deadline(&self) -> Option<BootInstant> {
-        let VirtualRouter { router, all_ready, listen_retry_at: listens_again, .. } = self.virtual_router.as_ref()?;
+        let VirtualRouter { router, all_ready, listen_retry_at: listens_again, .. } =
+            self.virtual_router.as_ref()?;
         match router.state() {
             RouterState::Down => *listens_again,
             RouterState::Backup => Some(router.deadline()?.max((*all_ready)?)),
@@ -104,7 +142,8 @@ impl GroupState {
     pub fn set_sync_ready_at(&mut self, at: Option<BootInstant>, now: BootInstant) -> bool {
         let Some(virtual_router) = &mut self.virtual_router else { return false };
         virtual_router.all_ready = at;
-        let is_alone = virtual_router.router.state() == RouterState::Master && at.is_none_or(|at| now < at);
+        let is_alone =
+            virtual_router.router.state() == RouterState::Master && at.is_none_or(|at| now < at);
         is_alone && !std::mem::replace(&mut virtual_router.step_back_queued, true)
     }
 
@@ -116,18 +155,23 @@ impl GroupState {
 
     /// Like `vrrp_link`, but only while the router needs advertisements.
     pub fn listens_on(&self) -> Option<(&str, bool)> {
-        let VirtualRouter { router, listen_retry_at: listens_again, .. } = self.virtual_router.as_ref()?;
+        let VirtualRouter { router, listen_retry_at: listens_again, .. } =
+            self.virtual_router.as_ref()?;
         self.vrrp_link().filter(|_| router.state() != RouterState::Down || listens_again.is_some())
     }
 
     /// Returns true if an advertisement is for this group's virtual router.
     pub fn concerns(&self, received: &ReceivedAdvertisement) -> bool {
-        let Some((instance, virtual_router)) = self.spec.group.vrrp.as_ref().zip(self.virtual_router.as_ref()) else {
+        let Some((instance, virtual_router)) =
+            self.spec.group.vrrp.as_ref().zip(self.virtual_router.as_ref())
+        else {
             return false;
         };
         let VrrpInstance { vrid, peers, .. } = instance;
-        let is_expected_sender = if peers.is_empty() { received.is_multicast } else { peers.contains(&received.source) };
-        let is_here = received.interface == self.spec.group.interface && received.source.is_ipv4() == virtual_router.source.is_ipv4();
+        let is_expected_sender =
+            if peers.is_empty() { received.is_multicast } else { peers.contains(&received.source) };
+        let is_here = received.interface == self.spec.group.interface
+            && received.source.is_ipv4() == virtual_router.source.is_ipv4();
         is_here && is_expected_sender && received.vrid == *vrid
     }
 
@@ -135,7 +179,11 @@ impl GroupState {
     pub fn vrrp_send_problem(&self) -> Option<GuardProblem> {
         let SendFailure { why, .. } = self.virtual_router.as_ref()?.send_failure.as_ref()?;
         let (group, interface) = (&self.spec.group.name, &self.spec.group.interface);
-        Some(GuardProblem::VrrpUnsent { group: group.clone(), interface: interface.clone(), error: why.clone() })
+        Some(GuardProblem::VrrpUnsent {
+            group: group.clone(),
+            interface: interface.clone(),
+            error: why.clone(),
+        })
     }
 
     /// The problems to report about other routers with this VRID.
@@ -155,7 +203,8 @@ impl GroupState {
 
     /// Priority, state, current Master and rival count. `None` for a leased group.
     pub(super) fn vrrp_status(&self) -> Option<(u8, RouterState, Option<IpAddr>, u32)> {
-        let VirtualRouter { router, priority, master, rivals, .. } = self.virtual_router.as_ref()?;
+        let VirtualRouter { router, priority, master, rivals, .. } =
+            self.virtual_router.as_ref()?;
         Some((*priority, router.state(), *master, *rivals))
     }
 
@@ -169,7 +218,12 @@ impl GroupState {
         self.virtual_router.as_ref().is_none_or(|router| router.router.state() == RouterState::Down)
     }
 
-    fn translate_router(&mut self, effect: RouterEffect, virtual_router: &mut VirtualRouter, unix: Duration) -> Option<GroupEffect> {
+    fn translate_router(
+        &mut self,
+        effect: RouterEffect,
+        virtual_router: &mut VirtualRouter,
+        unix: Duration,
+    ) -> Option<GroupEffect> {
         match effect {
             // Priority 0 makes others take over, so it waits until the addresses are removed.
             RouterEffect::Send { priority: RESIGN_PRIORITY } if self.removing.is_some() => {
@@ -185,7 +239,9 @@ impl GroupState {
                 virtual_router.until = Some(until);
                 self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
             }
-            RouterEffect::Announce => self.settled_places().is_some().then(|| GroupEffect::Effect(self.announce_effect())),
+            RouterEffect::Announce => {
+                self.settled_places().is_some().then(|| GroupEffect::Effect(self.announce_effect()))
+            }
             RouterEffect::Remove { why } => {
                 virtual_router.until = None;
                 self.translate(HolderEffect::Remove { why })
@@ -194,11 +250,19 @@ impl GroupState {
         }
     }
 
-    fn advertise(&self, virtual_router: &mut VirtualRouter, priority: u8, unix: Duration) -> Option<GroupEffect> {
+    fn advertise(
+        &self,
+        virtual_router: &mut VirtualRouter,
+        priority: u8,
+        unix: Duration,
+    ) -> Option<GroupEffect> {
         let VirtualRouter { router, source, last_sequence: signed, .. } = virtual_router;
         let instance = self.spec.group.vrrp.as_ref()?;
         let advertisement = router.settings().advertisement(priority);
-        let trailer = instance.hmac.as_ref().and_then(|hmac| sign(&advertisement, *source, hmac, signed, unix));
+        let trailer = instance
+            .hmac
+            .as_ref()
+            .and_then(|hmac| sign(&advertisement, *source, hmac, signed, unix));
         Some(GroupEffect::Effect(Effect::Advertise {
             group: self.name(),
             interface: self.spec.group.interface.clone(),

@@ -22,7 +22,13 @@ fn vip() -> IpAddr {
 }
 
 fn link(index: u32, name: &str, state: LinkState) -> Change {
-    Change::Link { index, name: name.to_owned(), alt_names: BTreeSet::new(), state, has_arp: !name.starts_with("dummy") }
+    Change::Link {
+        index,
+        name: name.to_owned(),
+        alt_names: BTreeSet::new(),
+        state,
+        has_arp: !name.starts_with("dummy"),
+    }
 }
 
 fn address(index: u32, address: &str, prefix: u8, gone: bool) -> Change {
@@ -53,7 +59,8 @@ fn specs(candidates: &[NodeId]) -> Vec<GroupSpec> {
 /// A machine with `lo`, `eth0` (its own address) and `eth1`.
 fn machine(candidates: &[NodeId], eth1: LinkState) -> InterfaceMonitor {
     let mut monitor = InterfaceMonitor::new("192.0.2.1".parse().unwrap());
-    let links = [link(1, "lo", LinkState::Up), link(ETH0, "eth0", LinkState::Up), link(ETH1, "eth1", eth1)];
+    let links =
+        [link(1, "lo", LinkState::Up), link(ETH0, "eth0", LinkState::Up), link(ETH1, "eth1", eth1)];
     let addresses = [address(1, "127.0.0.1", 8, false), address(ETH0, "192.0.2.1", 24, false)];
     monitor.apply_dump(links.into_iter().chain(addresses).collect(), true, at(0));
     monitor.set_groups(&specs(candidates), ME);
@@ -86,7 +93,8 @@ fn vrrp_source_prefers_peer_and_link_local_addresses() {
             ..VrrpInstance::new(51)
         };
         let mut specs = specs(&[ME]);
-        (specs[0].group.addresses, specs[0].group.vrrp) = ([vip.parse().unwrap()].into(), Some(instance));
+        (specs[0].group.addresses, specs[0].group.vrrp) =
+            ([vip.parse().unwrap()].into(), Some(instance));
         monitor.set_groups(&specs, ME);
         monitor.vrrp_sources()[&web()].to_string()
     };
@@ -99,17 +107,28 @@ fn vrrp_source_prefers_peer_and_link_local_addresses() {
 #[test]
 fn down_or_missing_link_blocks_only_candidates() {
     let mut monitor = machine(&[ME, OTHER], LinkState::NoCarrier);
-    let blocked = Assessment { blocked: blocked("its interface eth1 has no carrier"), ..Assessment::default() };
+    let blocked = Assessment {
+        blocked: blocked("its interface eth1 has no carrier"),
+        ..Assessment::default()
+    };
     assert_eq!(monitor.assess(&Claims::default(), false, at(0)), blocked);
     assert_eq!(
         monitor.problems().iter().map(lvs_model::Problem::line).collect::<Vec<_>>(),
-        ["interface eth1 has no carrier: bring it up; until then VIP group web is left to other directors"]
+        [
+            "interface eth1 has no carrier: bring it up; until then VIP group web is left to other directors"
+        ]
     );
     assert_eq!(monitor.assess(&Claims::default(), false, at(1)), blocked);
     monitor.apply_event(Change::LinkGone { index: ETH1 }, at(2));
-    assert_eq!(monitor.assess(&Claims::default(), false, at(2)).blocked, self::blocked("no interface eth1"));
+    assert_eq!(
+        monitor.assess(&Claims::default(), false, at(2)).blocked,
+        self::blocked("no interface eth1")
+    );
     assert_eq!(monitor.problems(), []);
-    assert_eq!(machine(&[OTHER], LinkState::NoCarrier).assess(&Claims::default(), false, at(0)), Assessment::default());
+    assert_eq!(
+        machine(&[OTHER], LinkState::NoCarrier).assess(&Claims::default(), false, at(0)),
+        Assessment::default()
+    );
 }
 
 #[test]
@@ -118,7 +137,10 @@ fn link_blocks_at_once_and_recovers_after_a_second() {
     monitor.apply_event(address(ETH1, "192.0.2.10", 32, false), at(10));
     assert_eq!(monitor.assess(&held(), false, at(10)), Assessment::default());
     monitor.apply_event(link(ETH1, "eth1", LinkState::SetDown), at(20));
-    assert_eq!(monitor.assess(&held(), false, at(20)).blocked, blocked("its interface eth1 is administratively down"));
+    assert_eq!(
+        monitor.assess(&held(), false, at(20)).blocked,
+        blocked("its interface eth1 is administratively down")
+    );
     monitor.apply_event(address(ETH1, "192.0.2.10", 32, true), at(20));
     monitor.apply_event(link(ETH1, "eth1", LinkState::Up), at(30));
     let settling = blocked("its interface eth1 has been up for less than a second");
@@ -135,7 +157,10 @@ fn brief_flap_restores_and_announces_vip() {
     monitor.apply_event(address(ETH1, "192.0.2.10", 32, false), at(10));
     monitor.apply_event(link(ETH1, "eth1", LinkState::SetDown), at(20));
     monitor.apply_event(link(ETH1, "eth1", LinkState::Up), at(20));
-    assert_eq!(monitor.assess(&held(), false, at(20)), Assessment { to_restore: vec![web()], ..Assessment::default() });
+    assert_eq!(
+        monitor.assess(&held(), false, at(20)),
+        Assessment { to_restore: vec![web()], ..Assessment::default() }
+    );
     assert_eq!(monitor.assess(&held(), false, at(21)), Assessment::default());
     assert_eq!(monitor.assess(&held(), false, at(2000)), Assessment::default());
 }
@@ -163,14 +188,23 @@ fn vip_outside_lo_and_leases_is_unexpected() {
     monitor.apply_event(address(ETH0, "192.0.2.10", 24, false), at(0));
     monitor.apply_event(address(ETH0, "192.0.2.10", 32, false), at(0));
     monitor.apply_event(address(ETH1, "192.0.2.10", 32, false), at(0));
-    assert_eq!(monitor.assess(&Claims::default(), false, at(0)).unexpected, [unexpected("eth0"), unexpected("eth1")]);
+    assert_eq!(
+        monitor.assess(&Claims::default(), false, at(0)).unexpected,
+        [unexpected("eth0"), unexpected("eth1")]
+    );
     for found in [unexpected("eth0"), unexpected("eth1")] {
         assert_eq!(monitor.record_removal(&found, Ok(()), at(0)), 1);
     }
     let claims = Claims { ours: held().ours, held: BTreeMap::new() };
-    assert_eq!(monitor.assess(&claims, false, at(1)).unexpected, [unexpected("eth0")], "not where a lease is changing it");
+    assert_eq!(
+        monitor.assess(&claims, false, at(1)).unexpected,
+        [unexpected("eth0")],
+        "not where a lease is changing it"
+    );
     assert!(
-        monitor.problems()[0].to_string().contains("192.0.2.10 of VIP group web from eth0: another program added it"),
+        monitor.problems()[0]
+            .to_string()
+            .contains("192.0.2.10 of VIP group web from eth0: another program added it"),
         "{:?}",
         monitor.problems()
     );
@@ -182,13 +216,20 @@ fn real_server_may_keep_vip_on_dummy_interface() {
     monitor.apply_event(link(9, "dummy0", LinkState::Up), at(0));
     monitor.apply_event(address(9, "192.0.2.10", 32, false), at(0));
     monitor.apply_event(address(ETH0, "192.0.2.10", 32, false), at(0));
-    assert_eq!(monitor.assess(&Claims::default(), false, at(0)).unexpected, [unexpected("dummy0"), unexpected("eth0")]);
+    assert_eq!(
+        monitor.assess(&Claims::default(), false, at(0)).unexpected,
+        [unexpected("dummy0"), unexpected("eth0")]
+    );
     let mut specs = specs(&[OTHER]);
     specs[0].is_silent = true;
     monitor.set_groups(&specs, ME);
     assert_eq!(monitor.find_unexpected(&BTreeSet::new()), [unexpected("eth0")]);
     monitor.apply_event(address(9, "192.0.2.10", 24, false), at(0));
-    assert_eq!(monitor.find_unexpected(&BTreeSet::new()), [unexpected("dummy0"), unexpected("eth0")], "with a network prefix");
+    assert_eq!(
+        monitor.find_unexpected(&BTreeSet::new()),
+        [unexpected("dummy0"), unexpected("eth0")],
+        "with a network prefix"
+    );
 }
 
 #[test]
@@ -197,7 +238,10 @@ fn vip_on_virtual_link_counts_for_its_parent() {
     monitor.apply_event(link(9, "vip4-51-3", LinkState::Up), at(0));
     assert!(monitor.apply_event(address(9, "192.0.2.10", 32, false), at(0)));
     assert_eq!(monitor.assess(&held(), false, at(0)), Assessment::default());
-    assert_eq!(monitor.assess(&Claims::default(), false, at(1)).unexpected, [unexpected("vip4-51-3")]);
+    assert_eq!(
+        monitor.assess(&Claims::default(), false, at(1)).unexpected,
+        [unexpected("vip4-51-3")]
+    );
     monitor.apply_event(Change::LinkGone { index: 9 }, at(2));
     assert_eq!(monitor.assess(&held(), false, at(2)).to_restore, [web()]);
 }
@@ -218,11 +262,21 @@ fn new_vip_is_found_but_own_address_is_spared() {
 fn dump_replaces_state() {
     let mut monitor = machine(&[ME, OTHER], LinkState::Up);
     monitor.apply_event(address(ETH1, "192.0.2.10", 32, false), at(0));
-    assert!(!monitor.apply_event(address(9, "192.0.2.10", 32, false), at(0)), "the interface is unknown");
+    assert!(
+        !monitor.apply_event(address(9, "192.0.2.10", 32, false), at(0)),
+        "the interface is unknown"
+    );
     let links = [link(ETH1, "eth1", LinkState::Up), link(9, "eth9", LinkState::Up)];
-    monitor.apply_dump(links.into_iter().chain([address(9, "192.0.2.10", 32, false)]).collect(), false, at(1));
+    monitor.apply_dump(
+        links.into_iter().chain([address(9, "192.0.2.10", 32, false)]).collect(),
+        false,
+        at(1),
+    );
     let assessment = monitor.assess(&held(), false, at(1));
-    assert_eq!((assessment.to_restore, assessment.unexpected), (vec![web()], vec![unexpected("eth9")]));
+    assert_eq!(
+        (assessment.to_restore, assessment.unexpected),
+        (vec![web()], vec![unexpected("eth9")])
+    );
 }
 
 #[test]

@@ -2,16 +2,32 @@
 //! holds the kernel's `rtnl_lock`. Logs every VIP change.
 
 use super::{
-    kernel_thread::{Completions, Completion, start},
+    kernel_thread::{Completion, Completions, start},
     mailbox::Mailbox,
     routing::Routing,
     sweep::sweep,
     vip_file::Placed,
     virtual_links::VirtualLinks,
 };
-use lvs_base::{errors::with_sources, io::memory::page_faults, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
-use crate::guard::{effect::{Effect, HeldBy}, kernel_queue::KernelQueue, leases::LeaseEvent, placement::{Placement, VirtualLink}, protocol::AddressDrift, unexpected_addresses::UnexpectedAddress};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LeaseLifetime, lifetime}, changes, PromoteSecondaries};
+use crate::guard::{
+    effect::{Effect, HeldBy},
+    kernel_queue::KernelQueue,
+    leases::LeaseEvent,
+    placement::{Placement, VirtualLink},
+    protocol::AddressDrift,
+    unexpected_addresses::UnexpectedAddress,
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    errors::with_sources,
+    io::memory::page_faults,
+    repeats::LogThrottles,
+};
+use lvs_dataplane::kernel::io::{
+    PromoteSecondaries,
+    address::{AddressError, Addresses, LeaseLifetime, lifetime},
+    changes,
+};
 use lvs_model::VipName;
 use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
 use tokio::{runtime::Runtime, sync::oneshot};
@@ -58,8 +74,11 @@ pub fn start_addresses(
     start("guard-addresses", completions, move |completions| {
         loop {
             // Addresses have priority. Routes and links are handled only while the queue is empty.
-            let request =
-                if worker.has_background_work() { requests.change(KernelQueue::take) } else { Some(requests.wait(KernelQueue::take)) };
+            let request = if worker.has_background_work() {
+                requests.change(KernelQueue::take)
+            } else {
+                Some(requests.wait(KernelQueue::take))
+            };
             let Some(request) = request else {
                 runtime.block_on(worker.do_background_work());
                 continue;
@@ -116,11 +135,33 @@ impl AddressWorker {
         match request {
             Request::Effect {
                 number,
-                effect: Effect::Install { group, places, link, kept, stale, until, fresh, epoch, by, routing, .. },
+                effect:
+                    Effect::Install {
+                        group,
+                        places,
+                        link,
+                        kept,
+                        stale,
+                        until,
+                        fresh,
+                        epoch,
+                        by,
+                        routing,
+                        ..
+                    },
                 extra_lifetime,
             } => {
                 let holding = HoldInfo { epoch, fresh, by };
-                let event = self.install(group, (&places, link.as_ref()), &kept, &stale, (until, extra_lifetime), holding).await;
+                let event = self
+                    .install(
+                        group,
+                        (&places, link.as_ref()),
+                        &kept,
+                        &stale,
+                        (until, extra_lifetime),
+                        holding,
+                    )
+                    .await;
                 let (gone, is_routine) = match &event {
                     LeaseEvent::Installed { group, left, valid_until } => {
                         self.routing.on_installed(group, routing, *valid_until);
@@ -130,10 +171,15 @@ impl AddressWorker {
                 };
                 Some(Completion::Effect { number, event, gone, is_routine })
             }
-            Request::Effect { number, effect: Effect::Remove { group, places, why, epoch }, .. } => {
+            Request::Effect {
+                number,
+                effect: Effect::Remove { group, places, why, epoch },
+                ..
+            } => {
                 self.routing.on_removed(&group);
                 let event = self.remove(group, &places, why, epoch).await;
-                let gone = if matches!(event, LeaseEvent::Removed(_)) { places } else { BTreeSet::new() };
+                let gone =
+                    if matches!(event, LeaseEvent::Removed(_)) { places } else { BTreeSet::new() };
                 Some(Completion::Effect { number, event, gone, is_routine: false })
             }
             // The event loop handles these itself.
@@ -148,10 +194,13 @@ impl AddressWorker {
                 ..
             } => None,
             Request::RemoveUnexpected(unexpected) => {
-                let result = self.remove_unexpected(&unexpected).await.map_err(|error| with_sources(&error));
+                let result =
+                    self.remove_unexpected(&unexpected).await.map_err(|error| with_sources(&error));
                 Some(Completion::UnexpectedRemoved(unexpected, result))
             }
-            Request::List => Some(Completion::Listed(changes::list().map_err(|error| with_sources(&error)))),
+            Request::List => {
+                Some(Completion::Listed(changes::list().map_err(|error| with_sources(&error))))
+            }
             // A failed send means that the process is exiting.
             Request::Sweep(recorded, answer) => {
                 let _ = answer.send(sweep(&self.addresses, &recorded).await.map(drop));
@@ -169,7 +218,10 @@ impl AddressWorker {
         }
     }
 
-    async fn remove_unexpected(&self, UnexpectedAddress { interface, address, .. }: &UnexpectedAddress) -> Result<(), AddressError> {
+    async fn remove_unexpected(
+        &self,
+        UnexpectedAddress { interface, address, .. }: &UnexpectedAddress,
+    ) -> Result<(), AddressError> {
         let _secondaries = PromoteSecondaries::enable(interface)?;
         self.addresses.remove(interface, *address).await
     }
@@ -192,13 +244,18 @@ impl AddressWorker {
         let lease = LeaseLifetime { valid_lft, until };
         let (kept, new): (Vec<_>, Vec<_>) = places.iter().partition(|place| kept.contains(place));
         let (missing, added) = match self.links.prepare(places, link, &self.addresses).await {
-            Ok(()) => self.addresses.install_all_for(self.links.places(kept), self.links.places(new), lease).await,
+            Ok(()) => {
+                self.addresses
+                    .install_all_for(self.links.places(kept), self.links.places(new), lease)
+                    .await
+            }
             Err(error) => (Vec::new(), Err(error)),
         };
         if !missing.is_empty() {
             let places = format_places(missing);
             tracing::warn!(vip = %group, epoch, places, drifted = true, "restored a VIP that another program removed");
-            self.drifts.push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
+            self.drifts
+                .push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
             self.routing.on_restored(&group);
         }
         match added {
@@ -222,14 +279,20 @@ impl AddressWorker {
                 HeldBy::Vrrp => {
                     tracing::info!(vip = %group, places = %format_places(as_text(places)), install_us, "VIP acquired as VRRP master")
                 }
-                HeldBy::Lease => tracing::info!(vip = %group, epoch, places = %format_places(as_text(places)), install_us, "VIP acquired"),
+                HeldBy::Lease => {
+                    tracing::info!(vip = %group, epoch, places = %format_places(as_text(places)), install_us, "VIP acquired")
+                }
             }
         }
         LeaseEvent::Installed { group, valid_until: started + lifetime(valid_lft), left }
     }
 
     /// Returns the addresses that may remain.
-    async fn remove_stale(&mut self, group: &VipName, stale: &BTreeSet<Placement>) -> BTreeSet<Placement> {
+    async fn remove_stale(
+        &mut self,
+        group: &VipName,
+        stale: &BTreeSet<Placement>,
+    ) -> BTreeSet<Placement> {
         let key = (group.clone(), Operation::Remove);
         match self.remove_all(stale).await {
             Ok(()) => BTreeSet::new(),
@@ -285,11 +348,16 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-fn as_text<'a>(places: impl IntoIterator<Item = &'a Placement>) -> impl Iterator<Item = (&'a str, IpAddr)> {
+fn as_text<'a>(
+    places: impl IntoIterator<Item = &'a Placement>,
+) -> impl Iterator<Item = (&'a str, IpAddr)> {
     places.into_iter().map(|(interface, address)| (interface.as_str(), *address))
 }
 
 fn format_places<'a>(places: impl IntoIterator<Item = (&'a str, IpAddr)>) -> String {
-    let each: Vec<String> = places.into_iter().map(|(interface, address)| format!("{address} on {interface}")).collect();
+    let each: Vec<String> = places
+        .into_iter()
+        .map(|(interface, address)| format!("{address} on {interface}"))
+        .collect();
     each.join(", ")
 }

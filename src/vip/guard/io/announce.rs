@@ -1,8 +1,18 @@
 //! Sends gratuitous ARP and neighbour advertisements.
 
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
-use crate::guard::{announcements::Announcements, arp::announcements, nd::announcement, placement::{Placement, VirtualLink}};
-use lvs_dataplane::kernel::io::{address::interface_index, ETH_P_ARP, ETH_P_IPV6, PacketSocket, hardware_address, link_address};
+use crate::guard::{
+    announcements::Announcements,
+    arp::announcements,
+    nd::announcement,
+    placement::{Placement, VirtualLink},
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    repeats::LogThrottles,
+};
+use lvs_dataplane::kernel::io::{
+    ETH_P_ARP, ETH_P_IPV6, PacketSocket, address::interface_index, hardware_address, link_address,
+};
 use lvs_model::Mac;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,14 +52,18 @@ impl Announcer {
     /// Does not block.
     pub fn send_due(&mut self) {
         // Read the clock only if something is queued.
-        let Some(due) = self.deadline().map(|_| self.queue.take_due(BootClock.now())) else { return };
+        let Some(due) = self.deadline().map(|_| self.queue.take_due(BootClock.now())) else {
+            return;
+        };
         for (interface, vips) in due {
             match self.announce(&interface, &vips) {
                 Ok(()) => {
                     self.failing.clear(&interface);
                 }
                 Err(error) => {
-                    if let Some(times) = self.failing.due(&interface, &error.to_string(), BootClock.now()) {
+                    if let Some(times) =
+                        self.failing.due(&interface, &error.to_string(), BootClock.now())
+                    {
                         tracing::warn!(interface, vips = vips.len(), %error, times, "cannot announce VIPs");
                     }
                 }

@@ -1,7 +1,7 @@
 //! Finds the hosts that answer for an address, by ARP or neighbour discovery.
 
 use crate::guard::{arp, nd};
-use lvs_dataplane::kernel::io::{own_ipv6_addresses, PacketSocket, arp_socket, neighbour_socket};
+use lvs_dataplane::kernel::io::{PacketSocket, arp_socket, neighbour_socket, own_ipv6_addresses};
 use lvs_model::Mac;
 use socket2::SockAddr;
 use std::{
@@ -28,7 +28,10 @@ const MAX_FRAMES: usize = 4096;
 ///
 /// The queries cannot poison caches: IPv4 ones have no sender address, and IPv6 ones use the
 /// interface's own.
-pub async fn resolve_owners(interface: &str, addresses: &BTreeSet<IpAddr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
+pub async fn resolve_owners(
+    interface: &str,
+    addresses: &BTreeSet<IpAddr>,
+) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     let (mut v4, mut v6) = (BTreeSet::new(), BTreeSet::new());
     for address in addresses {
         match address {
@@ -36,27 +39,48 @@ pub async fn resolve_owners(interface: &str, addresses: &BTreeSet<IpAddr>) -> io
             IpAddr::V6(address) => drop(v6.insert(*address)),
         }
     }
-    let (mut found, of_ipv6) = tokio::try_join!(by_arp(interface, &v4), by_neighbour_discovery(interface, &v6))?;
+    let (mut found, of_ipv6) =
+        tokio::try_join!(by_arp(interface, &v4), by_neighbour_discovery(interface, &v6))?;
     found.extend(of_ipv6);
     Ok(found)
 }
 
-async fn by_arp(interface: &str, addresses: &BTreeSet<Ipv4Addr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
+async fn by_arp(
+    interface: &str,
+    addresses: &BTreeSet<Ipv4Addr>,
+) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     if addresses.is_empty() {
         return Ok(BTreeMap::new());
     }
     let (socket, arp, mac) = arp_socket(interface)?;
-    query_all(socket, (&arp, mac), addresses, |address| arp::query(mac, address).to_vec(), arp::sender).await
+    query_all(
+        socket,
+        (&arp, mac),
+        addresses,
+        |address| arp::query(mac, address).to_vec(),
+        arp::sender,
+    )
+    .await
 }
 
-async fn by_neighbour_discovery(interface: &str, addresses: &BTreeSet<Ipv6Addr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
+async fn by_neighbour_discovery(
+    interface: &str,
+    addresses: &BTreeSet<Ipv6Addr>,
+) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     if addresses.is_empty() {
         return Ok(BTreeMap::new());
     }
     // The link-local address sorts last.
     let Some(own) = own_ipv6_addresses(interface)?.pop_last() else { return Ok(BTreeMap::new()) };
     let (socket, to, mac) = neighbour_socket(interface)?;
-    query_all(socket, (&to, mac), addresses, |address| nd::query(mac, own, address).to_vec(), nd::sender).await
+    query_all(
+        socket,
+        (&to, mac),
+        addresses,
+        |address| nd::query(mac, own, address).to_vec(),
+        nd::sender,
+    )
+    .await
 }
 
 async fn query_all<A: Ord + Copy + Into<IpAddr>>(
@@ -68,7 +92,8 @@ async fn query_all<A: Ord + Copy + Into<IpAddr>>(
 ) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     // SAFETY: the socket stays open and is not replaced while it is registered.
     let socket = unsafe { AsyncFd::register(socket) }?;
-    let mut found: BTreeMap<A, BTreeSet<Mac>> = addresses.iter().map(|address| (*address, BTreeSet::new())).collect();
+    let mut found: BTreeMap<A, BTreeSet<Mac>> =
+        addresses.iter().map(|address| (*address, BTreeSet::new())).collect();
     let mut frames = 0;
     for _ in 0..ROUNDS {
         let ends = Instant::now() + ROUND;

@@ -2,8 +2,14 @@
 //! protocol is open only while there is an address to watch.
 
 use super::own_macs::own_macs;
-use lvs_base::{clock::{BootClock, Clock}, repeats::LogThrottles};
-use crate::{guard::{arp, leases::ArpInterest, nd}, lease::ArpKind};
+use crate::{
+    guard::{arp, leases::ArpInterest, nd},
+    lease::ArpKind,
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    repeats::LogThrottles,
+};
 use lvs_dataplane::kernel::io::{PacketSocket, arp_socket, neighbour_socket};
 use lvs_model::{Mac, VipName};
 use socket2::SockAddr;
@@ -54,8 +60,12 @@ struct Listener {
 impl ArpWatch {
     /// Listens for exactly these addresses.
     pub fn listen(&mut self, interest: &ArpInterest) {
-        let is_of = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| vips.keys().any(|vip| Resolution::of(vip) == by);
-        self.open.retain(|(interface, by), _| interest.get(interface).is_some_and(|vips| is_of(vips, *by)));
+        let is_of = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| {
+            vips.keys().any(|vip| Resolution::of(vip) == by)
+        };
+        self.open.retain(|(interface, by), _| {
+            interest.get(interface).is_some_and(|vips| is_of(vips, *by))
+        });
         for (interface, vips) in interest {
             for by in Resolution::ALL.into_iter().filter(|by| is_of(vips, *by)) {
                 let key = (interface.clone(), by);
@@ -76,8 +86,13 @@ impl ArpWatch {
         probed == [true; 2]
     }
 
-    fn probe_by<'a>(&mut self, key: (String, Resolution), mut vips: impl Iterator<Item = &'a IpAddr>) -> bool {
-        let probed = self.listener(&key).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
+    fn probe_by<'a>(
+        &mut self,
+        key: (String, Resolution),
+        mut vips: impl Iterator<Item = &'a IpAddr>,
+    ) -> bool {
+        let probed =
+            self.listener(&key).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
         match &probed {
             Ok(()) => {
                 self.failing.clear(&key);
@@ -93,9 +108,14 @@ impl ArpWatch {
     /// Waits for a frame; forever if nothing is watched. Cancel-safe.
     pub async fn readable(&self) {
         poll_fn(|context| {
-            let is_ready = |listener: &Listener| listener.socket.poll_read_ready(context).is_ready();
+            let is_ready =
+                |listener: &Listener| listener.socket.poll_read_ready(context).is_ready();
             // Not `any`: every socket must register the waker.
-            if self.open.values().map(is_ready).filter(|ready| *ready).count() > 0 { Poll::Ready(()) } else { Poll::Pending }
+            if self.open.values().map(is_ready).filter(|ready| *ready).count() > 0 {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }
@@ -108,7 +128,9 @@ impl ArpWatch {
             let Some(vips) = interest.get(&key.0) else { continue };
             for _ in 0..MAX_FRAMES {
                 match listener.next() {
-                    Ok(Some((vip, what))) => taken.extend(vips.get(&vip).map(|group| (group.clone(), what))),
+                    Ok(Some((vip, what))) => {
+                        taken.extend(vips.get(&vip).map(|group| (group.clone(), what)))
+                    }
                     Ok(None) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) => {
@@ -169,8 +191,11 @@ impl Listener {
     fn next(&self) -> io::Result<Option<(IpAddr, ArpKind)>> {
         let mut frame = [0; nd::FRAME_BYTES];
         let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;
-        let by_arp = arp::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
-        let seen = by_arp.or_else(|| nd::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what)));
+        let by_arp =
+            arp::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
+        let seen = by_arp.or_else(|| {
+            nd::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what))
+        });
         Ok(seen.filter(|(_, mac, _)| !self.own.contains(mac)).map(|(vip, _, what)| (vip, what)))
     }
 }

@@ -1,9 +1,17 @@
 //! The worker's end of the socket pair to the guard.
 
+use crate::guard::{
+    problem::GuardProblem,
+    protocol::{
+        AddressDrift, GroupSpec, HEARTBEAT_INTERVAL, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker,
+    },
+};
 use lvs_base::{io::inherit, tasks::Tasks};
-use crate::guard::{problem::GuardProblem, protocol::{AddressDrift, HEARTBEAT_INTERVAL, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker}};
+use lvs_model::{
+    Fitness, HoldBlockers, LeaseMembership, MembershipId, NodeId, Ownership, PublicKey,
+    TimingProfile, VipName, state::security::KeyRing,
+};
 use lvs_transport::frame;
-use lvs_model::{Fitness, NodeId, HoldBlockers, Ownership, PublicKey, TimingProfile, VipName, state::security::KeyRing, LeaseMembership, MembershipId};
 use rustix::net::{AddressFamily, sockopt::socket_domain};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -99,7 +107,9 @@ impl GuardChannel {
     /// Takes the inherited socket and spawns its I/O and heartbeat on `tasks`. Call once, before
     /// anything else opens files.
     pub fn from_inherited(tasks: &Tasks) -> Result<Self, ChannelError> {
-        let inherited = inherit::take(GUARD_FD).ok().filter(|fd| socket_domain(fd).ok() == Some(AddressFamily::UNIX));
+        let inherited = inherit::take(GUARD_FD)
+            .ok()
+            .filter(|fd| socket_domain(fd).ok() == Some(AddressFamily::UNIX));
         let stream = StdUnixStream::from(inherited.ok_or(ChannelError::NoGuard)?);
         Self::serve(stream, tasks).map_err(ChannelError::Socket)
     }
@@ -115,10 +125,15 @@ impl GuardChannel {
         let (drifts_in, drifts) = broadcast::channel(DRIFTS_QUEUED);
         let (no_fence_in, no_fence) = watch::channel(None);
         let (switched_over_in, switched_over) = watch::channel(None);
-        let (stop, waiters, reload) = (CancellationToken::new(), Waiters::default(), Arc::new(Notify::new()));
+        let (stop, waiters, reload) =
+            (CancellationToken::new(), Waiters::default(), Arc::new(Notify::new()));
         let (ending, about_to_stop) = (CancellationToken::new(), CancellationToken::new());
         // Both tasks end when the guard closes its end, or with this process.
-        tasks.spawn("guard channel writer", &stop, write_requests(writer, requests_out, stop.clone()));
+        tasks.spawn(
+            "guard channel writer",
+            &stop,
+            write_requests(writer, requests_out, stop.clone()),
+        );
         let outputs = Outputs {
             ownership: ownership_in,
             blockers: blockers_in,
@@ -129,10 +144,23 @@ impl GuardChannel {
             ending: ending.clone(),
             about_to_stop: about_to_stop.clone(),
         };
-        let reading = read_responses(reader, outputs, Arc::clone(&waiters), stop.clone(), reload.clone());
+        let reading =
+            read_responses(reader, outputs, Arc::clone(&waiters), stop.clone(), reload.clone());
         tasks.spawn("guard channel reader", &stop, reading);
         let handle = GuardHandle { requests, waiters };
-        Ok(Self { handle, ownership, blockers, problems, drifts, no_fence, switched_over, stop, ending, about_to_stop, reload })
+        Ok(Self {
+            handle,
+            ownership,
+            blockers,
+            problems,
+            drifts,
+            no_fence,
+            switched_over,
+            stop,
+            ending,
+            about_to_stop,
+            reload,
+        })
     }
 }
 
@@ -149,7 +177,11 @@ impl GuardHandle {
     }
 
     /// Sends the gossip keys and the members' addresses and public keys.
-    pub fn peer_keys(&self, keyring: KeyRing, members: BTreeMap<NodeId, (SocketAddr, PublicKey)>) -> Result<(), GuardGone> {
+    pub fn peer_keys(
+        &self,
+        keyring: KeyRing,
+        members: BTreeMap<NodeId, (SocketAddr, PublicKey)>,
+    ) -> Result<(), GuardGone> {
         self.send(ToGuard::PeerKeys { keyring, members })
     }
 
@@ -211,7 +243,12 @@ impl GuardHandle {
         self.requests.try_send(request).map_err(|_| GuardGone)
     }
 
-    async fn call(&self, expected: Expected, request: ToGuard, limit: Duration) -> Result<(), GuardGone> {
+    async fn call(
+        &self,
+        expected: Expected,
+        request: ToGuard,
+        limit: Duration,
+    ) -> Result<(), GuardGone> {
         let (answer, wake_waiter) = oneshot::channel();
         {
             // Send under the lock, so that the queue order matches the wire order.
@@ -219,11 +256,18 @@ impl GuardHandle {
             self.send(request)?;
             waiters.push_back((expected, answer));
         }
-        tokio::time::timeout(limit, wake_waiter).await.map_err(|_| GuardGone)?.map_err(|_| GuardGone)
+        tokio::time::timeout(limit, wake_waiter)
+            .await
+            .map_err(|_| GuardGone)?
+            .map_err(|_| GuardGone)
     }
 }
 
-async fn write_requests(mut writer: OwnedWriteHalf, mut requests: mpsc::Receiver<ToGuard>, stop: CancellationToken) {
+async fn write_requests(
+    mut writer: OwnedWriteHalf,
+    mut requests: mpsc::Receiver<ToGuard>,
+    stop: CancellationToken,
+) {
     let mut beat = tokio::time::interval(HEARTBEAT_INTERVAL);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -254,10 +298,18 @@ struct Outputs {
     about_to_stop: CancellationToken,
 }
 
-async fn read_responses(mut reader: OwnedReadHalf, outputs: Outputs, waiters: Waiters, stop: CancellationToken, reload: Arc<Notify>) {
+async fn read_responses(
+    mut reader: OwnedReadHalf,
+    outputs: Outputs,
+    waiters: Waiters,
+    stop: CancellationToken,
+    reload: Arc<Notify>,
+) {
     loop {
         match frame::read_frame(&mut reader, MAX_FRAME_BYTES).await {
-            Ok(Some(ToWorker::MembershipKnown(id))) => wake_waiter(&waiters, Expected::Membership(id)),
+            Ok(Some(ToWorker::MembershipKnown(id))) => {
+                wake_waiter(&waiters, Expected::Membership(id))
+            }
             Ok(Some(ToWorker::Released)) => wake_waiter(&waiters, Expected::Release),
             Ok(Some(ToWorker::Ownership(held, blockers, why))) => {
                 outputs.no_fence.send_replace(why);

@@ -1,7 +1,7 @@
 //! Common setup of the guard's child processes.
 
-use lvs_base::io::inherit;
 use crate::guard::io::notify::ENVIRONMENT;
+use lvs_base::io::inherit;
 use rustix::process::Signal;
 use std::{
     io,

@@ -3,8 +3,8 @@
 //!
 //! The guard starts whichever binary is on disk. After a package upgrade that is a different build.
 
-use lvs_base::build_info;
 use crate::guard::protocol::{GUARD_CHANNEL, OTHER_BUILD};
+use lvs_base::build_info;
 use std::{env, process::Command};
 
 /// Holds the guard's [`GUARD_CHANNEL`].
@@ -68,17 +68,25 @@ mod tests {
 
     #[test]
     fn same_channel_version_is_accepted() {
-        assert_eq!(check_channel(Some(&GUARD_CHANNEL.to_string()), Some("0.0.9")), Ok("0.0.9".to_owned()));
+        assert_eq!(
+            check_channel(Some(&GUARD_CHANNEL.to_string()), Some("0.0.9")),
+            Ok("0.0.9".to_owned())
+        );
     }
 
     #[test]
     fn other_or_missing_channel_version_is_refused() {
-        for (channel, version) in [(Some((GUARD_CHANNEL + 1).to_string()), GUARD_CHANNEL + 1), (None, 0)] {
+        for (channel, version) in
+            [(Some((GUARD_CHANNEL + 1).to_string()), GUARD_CHANNEL + 1), (None, 0)]
+        {
             let refused = check_channel(channel.as_deref(), Some("0.0.9")).unwrap_err().to_string();
             let begins = format!(
                 "the running guard is a different build: lvs-agent 0.0.9 with worker channel version {version},"
             );
-            assert!(refused.starts_with(&begins) && refused.ends_with("`systemctl restart lvs-agent`"), "{refused}");
+            assert!(
+                refused.starts_with(&begins) && refused.ends_with("`systemctl restart lvs-agent`"),
+                "{refused}"
+            );
         }
     }
 
@@ -87,8 +95,14 @@ mod tests {
         let mut command = Command::new("true");
         set_for_child(&mut command, false);
         let told = |name: &str| {
-            command.get_envs().find(|(key, _)| *key == name).and_then(|(_, value)| Some(value?.to_str()?.to_owned()))
+            command
+                .get_envs()
+                .find(|(key, _)| *key == name)
+                .and_then(|(_, value)| Some(value?.to_str()?.to_owned()))
         };
-        assert_eq!(check_channel(told(CHANNEL).as_deref(), told(GUARD_VERSION).as_deref()), Ok(build_info::version().to_owned()));
+        assert_eq!(
+            check_channel(told(CHANNEL).as_deref(), told(GUARD_VERSION).as_deref()),
+            Ok(build_info::version().to_owned())
+        );
     }
 }

@@ -3,12 +3,15 @@
 
 use super::{
     address_thread::Request,
-    kernel_thread::{Completions, Completion, start},
+    kernel_thread::{Completion, Completions, start},
     mailbox::Mailbox,
 };
-use lvs_base::clock::BootInstant;
 use crate::guard::kernel_queue::KernelQueue;
-use lvs_dataplane::kernel::{fence::{Closed, Packets}, io::fence::Fence};
+use lvs_base::clock::BootInstant;
+use lvs_dataplane::kernel::{
+    fence::{Closed, Packets},
+    io::fence::Fence,
+};
 use lvs_model::VipName;
 use std::{collections::BTreeMap, io, mem::take, net::IpAddr, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
@@ -20,7 +23,12 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FenceOp {
     /// [`Fence::open`], followed by [`Fence::close`] if `closed` is set.
-    Open { until: BootInstant, guarded_until: BootInstant, packets: Packets, closed: Option<Closed> },
+    Open {
+        until: BootInstant,
+        guarded_until: BootInstant,
+        packets: Packets,
+        closed: Option<Closed>,
+    },
     Close(Closed),
     Forget,
 }
@@ -60,7 +68,10 @@ impl FenceThread {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn start(completions: Completions, addresses: Mailbox<KernelQueue<Request>>) -> io::Result<Self> {
+    pub fn start(
+        completions: Completions,
+        addresses: Mailbox<KernelQueue<Request>>,
+    ) -> io::Result<Self> {
         let inbox = Mailbox::<Inbox>::default();
         let ops = inbox.clone();
         start("guard-fence", completions, move |completions| run(&ops, completions, &addresses))?;
@@ -69,7 +80,13 @@ impl FenceThread {
 
     /// Queues [`Fence::open`]. Returns the change number that the next [`FenceThread::flush`] will
     /// use.
-    pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets) -> u64 {
+    pub fn open(
+        &mut self,
+        vip: IpAddr,
+        until: BootInstant,
+        guarded_until: BootInstant,
+        packets: Packets,
+    ) -> u64 {
         self.ops.put(vip, FenceOp::Open { until, guarded_until, packets, closed: None });
         self.is_due = true;
         self.change + 1
@@ -131,7 +148,9 @@ impl FenceOps {
         match (op, self.vips.get_mut(&vip)) {
             (FenceOp::Close(now), Some(FenceOp::Open { closed, .. })) => *closed = Some(now),
             (FenceOp::Close(_), Some(FenceOp::Forget)) => {}
-            (FenceOp::Open { .. } | FenceOp::Close(_) | FenceOp::Forget, _) => drop(self.vips.insert(vip, op)),
+            (FenceOp::Open { .. } | FenceOp::Close(_) | FenceOp::Forget, _) => {
+                drop(self.vips.insert(vip, op))
+            }
         }
     }
 
@@ -162,12 +181,20 @@ impl FenceOps {
 }
 
 /// The thread's main loop.
-fn run(inbox: &Mailbox<Inbox>, completions: &Completions, addresses: &Mailbox<KernelQueue<Request>>) {
+fn run(
+    inbox: &Mailbox<Inbox>,
+    completions: &Completions,
+    addresses: &Mailbox<KernelQueue<Request>>,
+) {
     let mut fence = Fence::default();
     let (mut last_error, mut fallback) = (None, None);
     loop {
         let Inbox { ops, change, end } = inbox.wait(|Inbox { ops, change, end }| {
-            (ops.is_some() || end.is_some()).then(|| Inbox { ops: ops.take(), change: *change, end: end.take() })
+            (ops.is_some() || end.is_some()).then(|| Inbox {
+                ops: ops.take(),
+                change: *change,
+                end: end.take(),
+            })
         });
         if let Some(end) = end {
             fence.remove();
@@ -209,17 +236,30 @@ mod tests {
         let all = Some(Closed::All);
         let mut waiting = ops(open(300, None), open(300, None), Some(300));
         waiting.merge(ops(FenceOp::Close(Closed::All), FenceOp::Forget, Some(375)));
-        assert_eq!((&waiting.vips, waiting.renew), (&[(one, open(300, all)), (two, FenceOp::Forget)].into(), Some(at(375))));
+        assert_eq!(
+            (&waiting.vips, waiting.renew),
+            (&[(one, open(300, all)), (two, FenceOp::Forget)].into(), Some(at(375)))
+        );
         waiting.merge(ops(open(500, None), FenceOp::Close(Closed::All), None));
-        assert_eq!((&waiting.vips, waiting.renew), (&[(one, open(500, None)), (two, FenceOp::Forget)].into(), Some(at(375))));
+        assert_eq!(
+            (&waiting.vips, waiting.renew),
+            (&[(one, open(500, None)), (two, FenceOp::Forget)].into(), Some(at(375)))
+        );
     }
 
     #[test]
     fn removal_upgrades_handover_to_full_close() {
         let vip = IpAddr::from([192, 0, 2, 10]);
-        let close = |closed| FenceOps { vips: [(vip, FenceOp::Close(closed))].into(), ..FenceOps::default() };
-        let mut waiting = FenceOps { handed_over: vec!["web".parse().unwrap()], ..close(Closed::Claims) };
+        let close = |closed| FenceOps {
+            vips: [(vip, FenceOp::Close(closed))].into(),
+            ..FenceOps::default()
+        };
+        let mut waiting =
+            FenceOps { handed_over: vec!["web".parse().unwrap()], ..close(Closed::Claims) };
         waiting.merge(close(Closed::All));
-        assert_eq!((waiting.vips[&vip], waiting.handed_over.len()), (FenceOp::Close(Closed::All), 1));
+        assert_eq!(
+            (waiting.vips[&vip], waiting.handed_over.len()),
+            (FenceOp::Close(Closed::All), 1)
+        );
     }
 }

@@ -1,7 +1,10 @@
 //! Common code of the guard's helper threads: spawning, completions and detection of their exit.
 
+use crate::guard::{
+    leases::LeaseEvent, placement::Placement, protocol::AddressDrift,
+    unexpected_addresses::UnexpectedAddress,
+};
 use lvs_base::io::memory;
-use crate::guard::{leases::LeaseEvent, placement::Placement, protocol::AddressDrift, unexpected_addresses::UnexpectedAddress};
 use lvs_dataplane::kernel::io::changes::Change;
 use lvs_model::VipName;
 use std::{collections::BTreeSet, io, thread};
@@ -73,7 +76,11 @@ impl Drop for ExitNotice {
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
-pub fn start(name: &'static str, completions: Completions, work: impl FnOnce(&Completions) + Send + 'static) -> io::Result<()> {
+pub fn start(
+    name: &'static str,
+    completions: Completions,
+    work: impl FnOnce(&Completions) + Send + 'static,
+) -> io::Result<()> {
     let run = move || {
         let notice = ExitNotice(name, completions);
         memory::prefault_thread();

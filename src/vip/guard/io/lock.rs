@@ -18,10 +18,7 @@ pub enum LockError {
         dir: PathBuf,
     },
     #[error("cannot lock {path}: it must be a writable file")]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
 }
 
 /// Holds the lock until dropped. Children do not inherit it, and the kernel releases it when this
@@ -37,7 +34,13 @@ impl DataDirLock {
         let path = dir.join("guard.lock");
         let failed = |source| LockError::File { path: path.clone(), source };
         std::fs::create_dir_all(dir).map_err(failed)?;
-        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path).map_err(failed)?;
+        let mut file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+            .map_err(failed)?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => (),
             Err(rustix::io::Errno::WOULDBLOCK) => {

@@ -27,14 +27,18 @@ pub struct ServiceManager {
 
 impl ServiceManager {
     pub fn from_environment() -> Self {
-        let connection = env::var_os(ENVIRONMENT[0]).and_then(|path| match connection(path.as_bytes()) {
-            Ok(connection) => Some(connection),
-            Err(error) => {
-                tracing::warn!(%error, ?path, "cannot connect to the service manager");
-                None
-            }
-        });
-        Self { watchdog_timeout: connection.as_ref().and_then(|_| sd_notify::watchdog_enabled()), connection }
+        let connection =
+            env::var_os(ENVIRONMENT[0]).and_then(|path| match connection(path.as_bytes()) {
+                Ok(connection) => Some(connection),
+                Err(error) => {
+                    tracing::warn!(%error, ?path, "cannot connect to the service manager");
+                    None
+                }
+            });
+        Self {
+            watchdog_timeout: connection.as_ref().and_then(|_| sd_notify::watchdog_enabled()),
+            connection,
+        }
     }
 
     /// The watchdog timeout, if enabled.
@@ -87,17 +91,30 @@ mod tests {
         let name = format!("lvs-agent-notify-{name}-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let reader = UnixDatagram::bind_addr(&address).unwrap();
-        (reader, ServiceManager { connection: Some(connection(format!("@{name}").as_bytes()).unwrap()), watchdog_timeout: None })
+        (
+            reader,
+            ServiceManager {
+                connection: Some(connection(format!("@{name}").as_bytes()).unwrap()),
+                watchdog_timeout: None,
+            },
+        )
     }
 
     #[test]
     fn notifications_share_one_datagram() {
         let (reader, manager) = manager("words");
         manager.notify(&[]);
-        manager.notify(&[SdNotify::Ready, SdNotify::Status("no active VIP groups".to_owned()), SdNotify::Watchdog]);
+        manager.notify(&[
+            SdNotify::Ready,
+            SdNotify::Status("no active VIP groups".to_owned()),
+            SdNotify::Watchdog,
+        ]);
         let mut buffer = [0; 200];
         let length = reader.recv(&mut buffer).unwrap();
-        assert_eq!(std::str::from_utf8(&buffer[..length]).unwrap(), "READY=1\nSTATUS=no active VIP groups\nWATCHDOG=1\n");
+        assert_eq!(
+            std::str::from_utf8(&buffer[..length]).unwrap(),
+            "READY=1\nSTATUS=no active VIP groups\nWATCHDOG=1\n"
+        );
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Buffers lease messages so that those for the same guard share a datagram.
 
 use super::socket::{LeaseSocket, MAX_LIST_BYTES};
-use lvs_model::codec::ListBatcher;
 use crate::lease::LeaseMessage;
+use lvs_model::codec::ListBatcher;
 use std::net::SocketAddr;
 
 /// Number of per-peer buffers kept. Exceeds a holder's voters and candidates.

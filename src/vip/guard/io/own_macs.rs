@@ -1,6 +1,8 @@
 //! Lists this machine's MAC addresses without taking `rtnl_lock`, which getifaddrs(3) may wait for.
 
-use lvs_dataplane::kernel::io::{address::interface_index, PacketSocket, hardware_address, link_address};
+use lvs_dataplane::kernel::io::{
+    PacketSocket, address::interface_index, hardware_address, link_address,
+};
 use lvs_model::Mac;
 use std::{collections::BTreeSet, fs, io};
 

@@ -1,8 +1,8 @@
 //! Protects the guard's deadlines with locked memory and a low real-time priority. Both are best
 //! effort.
 
-use lvs_base::io::{memory, privilege::unlimit_locked_memory};
 use caps::Capability;
+use lvs_base::io::{memory, privilege::unlimit_locked_memory};
 use std::io;
 
 /// The lowest real-time priority: above ordinary processes, below the kernel's own threads.

@@ -3,8 +3,15 @@
 //! Requests are made one at a time while the address thread is otherwise idle, so no address waits
 //! for a route.
 
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
-use lvs_dataplane::kernel::{RoutingEntry, io::address::{AddressError, Addresses}};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    errors::with_sources,
+    repeats::LogThrottles,
+};
+use lvs_dataplane::kernel::{
+    RoutingEntry,
+    io::address::{AddressError, Addresses},
+};
 use lvs_model::VipName;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,9 +60,15 @@ enum RouteRequest {
 
 impl Routing {
     /// Schedules the entries of a group whose addresses are installed until `valid_until`.
-    pub fn on_installed(&mut self, group: &VipName, entries: BTreeSet<RoutingEntry>, valid_until: BootInstant) {
+    pub fn on_installed(
+        &mut self,
+        group: &VipName,
+        entries: BTreeSet<RoutingEntry>,
+        valid_until: BootInstant,
+    ) {
         let installed = self.installed.get(group).into_iter().flatten();
-        let stale: Vec<RoutingEntry> = installed.filter(|entry| !entries.contains(*entry)).cloned().collect();
+        let stale: Vec<RoutingEntry> =
+            installed.filter(|entry| !entries.contains(*entry)).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(stale);
         // A refresh that arrives during the previous one continues it. Restarting would starve the
@@ -80,7 +93,8 @@ impl Routing {
     /// routes are deleted first.
     pub fn on_restored(&mut self, group: &VipName) {
         let is_of_ipv6 = |entry: &&RoutingEntry| matches!(entry, RoutingEntry::Route { route, .. } if route.to.address.is_ipv6());
-        let of_ipv6: Vec<RoutingEntry> = self.installed.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
+        let of_ipv6: Vec<RoutingEntry> =
+            self.installed.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(of_ipv6);
         // IPv4 routes were deleted with the address, so the next refresh starts over.
@@ -101,7 +115,11 @@ impl Routing {
                 }
             }
             RouteRequest::Add(entry, valid_lft) => {
-                self.has_failed(&group, &entry, addresses.add_routing_entry(&entry, valid_lft).await);
+                self.has_failed(
+                    &group,
+                    &entry,
+                    addresses.add_routing_entry(&entry, valid_lft).await,
+                );
             }
         }
     }
@@ -150,10 +168,16 @@ impl Routing {
 
     /// Returns true if a group other than the one being processed has or wants the entry.
     fn is_used_elsewhere(&self, entry: &RoutingEntry) -> bool {
-        self.installed.values().any(|entries| entries.contains(entry)) || self.due.values().any(|due| due.wanted.contains(entry))
+        self.installed.values().any(|entries| entries.contains(entry))
+            || self.due.values().any(|due| due.wanted.contains(entry))
     }
 
-    fn has_failed(&mut self, group: &VipName, entry: &RoutingEntry, result: Result<(), AddressError>) -> bool {
+    fn has_failed(
+        &mut self,
+        group: &VipName,
+        entry: &RoutingEntry,
+        result: Result<(), AddressError>,
+    ) -> bool {
         let Err(error) = result else {
             self.failing.clear(entry);
             return false;
@@ -180,8 +204,13 @@ mod tests {
 
     fn entries(to: &[&str]) -> BTreeSet<RoutingEntry> {
         let entry = |to: &&str| {
-            let route =
-                VipRoute { to: to.parse().unwrap(), via: None, interface: None, source: [10, 0, 0, 1].into(), metric: None };
+            let route = VipRoute {
+                to: to.parse().unwrap(),
+                via: None,
+                interface: None,
+                source: [10, 0, 0, 1].into(),
+                metric: None,
+            };
             RoutingEntry::Route { interface: "eth0".to_owned(), route }
         };
         to.iter().map(entry).collect()
@@ -206,7 +235,8 @@ mod tests {
 
     #[test]
     fn ipv6_route_is_recreated_after_address_restore() {
-        let (mut routing, web, both) = (Routing::default(), group("web"), entries(&["10.2.0.0/16", "2001:db8:1::/48"]));
+        let (mut routing, web, both) =
+            (Routing::default(), group("web"), entries(&["10.2.0.0/16", "2001:db8:1::/48"]));
         let put = ["put 10.2.0.0/16 web", "put 2001:db8:1::/48 web"];
         for _ in 0..2 {
             routing.on_installed(&web, both.clone(), VALID_UNTIL);
@@ -221,7 +251,8 @@ mod tests {
 
     #[test]
     fn refresh_continues_where_the_last_one_was() {
-        let (mut routing, web, both) = (Routing::default(), group("web"), entries(&["10.2.0.0/16", "10.3.0.0/16"]));
+        let (mut routing, web, both) =
+            (Routing::default(), group("web"), entries(&["10.2.0.0/16", "10.3.0.0/16"]));
         routing.on_installed(&web, both.clone(), VALID_UNTIL);
         assert_eq!(next(&mut routing).as_deref(), Some("put 10.2.0.0/16 web"));
         routing.on_installed(&web, both, VALID_UNTIL);

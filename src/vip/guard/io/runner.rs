@@ -1,9 +1,15 @@
 //! Starts the script runner, once, before the guard drops the privileges that the runner needs.
 
-use lvs_base::io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady};
 use crate::guard::io::child;
+use lvs_base::io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady};
 use lvs_model::codec;
-use rustix::{net::{RecvFlags, recv, sockopt::{Timeout, set_socket_timeout}}, process::Signal};
+use rustix::{
+    net::{
+        RecvFlags, recv,
+        sockopt::{Timeout, set_socket_timeout},
+    },
+    process::Signal,
+};
 use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
 
 /// The runner reads two files before it reports readiness.
@@ -24,7 +30,9 @@ pub enum RunnerStartError {
     #[error("cannot run script checks: {0}")]
     Refused(String),
     /// The runner exited or hung before reporting readiness.
-    #[error("the script runner did not start: see its log, or remove [scripts] from agent.toml to run without it")]
+    #[error(
+        "the script runner did not start: see its log, or remove [scripts] from agent.toml to run without it"
+    )]
     Silent,
 }
 
@@ -51,10 +59,12 @@ pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
 }
 
 fn wait_until_ready(ours: &OwnedFd) -> Result<(), RunnerStartError> {
-    set_socket_timeout(ours, Timeout::Recv, Some(READY_TIMEOUT)).map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
+    set_socket_timeout(ours, Timeout::Recv, Some(READY_TIMEOUT))
+        .map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
     let mut buffer = vec![0; MAX_REPORT_BYTES];
     let length = rustix::io::retry_on_intr(|| recv(ours, &mut buffer[..], RecvFlags::empty()));
     let (length, _) = length.map_err(|_| RunnerStartError::Silent)?;
-    let greeting: RunnerReady = codec::decode(&buffer[..length], MAX_REPORT_BYTES).map_err(|_| RunnerStartError::Silent)?;
+    let greeting: RunnerReady =
+        codec::decode(&buffer[..length], MAX_REPORT_BYTES).map_err(|_| RunnerStartError::Silent)?;
     greeting.map_err(RunnerStartError::Refused)
 }

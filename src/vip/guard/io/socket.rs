@@ -1,9 +1,12 @@
 //! The guard's UDP socket for encrypted and authenticated lease messages.
 
-use lvs_base::clock::{BootClock, BootInstant, Clock};
 use crate::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
-use lvs_model::{codec, NodeId, PublicKey, state::security::KeyRing};
-use lvs_transport::{datagram::{MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected, DatagramCipher}, udp};
+use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_model::{NodeId, PublicKey, codec, state::security::KeyRing};
+use lvs_transport::{
+    datagram::{DatagramCipher, MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected},
+    udp,
+};
 use std::{collections::BTreeMap, io, net::SocketAddr};
 use tokio::net::UdpSocket;
 
@@ -63,7 +66,11 @@ impl LeaseSocket {
         let socket = udp::bind(self.listen)?;
         let options = socket2::SockRef::from(&socket);
         // Best effort.
-        let _ = if self.listen.is_ipv4() { options.set_tos_v4(TRAFFIC_CLASS) } else { options.set_tclass_v6(TRAFFIC_CLASS) };
+        let _ = if self.listen.is_ipv4() {
+            options.set_tos_v4(TRAFFIC_CLASS)
+        } else {
+            options.set_tclass_v6(TRAFFIC_CLASS)
+        };
         self.socket = Some(UdpSocket::from_std(socket)?);
         Ok(())
     }
@@ -76,7 +83,11 @@ impl LeaseSocket {
     }
 
     /// Sets the peers and keys. Keeps the state of peers that remain.
-    pub fn set_peer_keys(&mut self, keyring: &KeyRing, members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>) {
+    pub fn set_peer_keys(
+        &mut self,
+        keyring: &KeyRing,
+        members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>,
+    ) {
         self.peer_clocks.retain(|_, clock| members.contains_key(&clock.node));
         match &self.seal {
             Some(seal) => seal.update(keyring, members),
@@ -111,7 +122,10 @@ impl LeaseSocket {
         match codec::decode::<(ClockStamp, _)>(body, MAX_BODY_BYTES) {
             Ok((stamp, messages)) => {
                 let (from, session) = (header.sender, header.session);
-                self.peer_clocks.insert(source, PeerClock { node: from, session, read_ns: stamp.read_ns, at: now });
+                self.peer_clocks.insert(
+                    source,
+                    PeerClock { node: from, session, read_ns: stamp.read_ns, at: now },
+                );
                 Some(Incoming { from, source, session, stamp, at: now, messages })
             }
             Err(error) => {
@@ -125,9 +139,13 @@ impl LeaseSocket {
     pub fn send(&self, to: SocketAddr, list: &[u8]) {
         let (Some(socket), Some(seal)) = (&self.socket, &self.seal) else { return };
         // Do not echo a reading from the peer's previous session: its clock may have been reset.
-        let clock = self.peer_clocks.get(&to).filter(|clock| seal.session_of(clock.node) == Some(clock.session));
+        let clock = self
+            .peer_clocks
+            .get(&to)
+            .filter(|clock| seal.session_of(clock.node) == Some(clock.session));
         let stamp = ClockStamp::new(BootClock.now(), clock.map(|clock| (clock.read_ns, clock.at)));
-        let mut body = codec::encode(&stamp, STAMP_BYTES).expect("three numbers take 27 bytes at most");
+        let mut body =
+            codec::encode(&stamp, STAMP_BYTES).expect("three numbers take 27 bytes at most");
         body.extend_from_slice(list);
         match seal.seal(to, &body) {
             Ok(datagram) => send_now(socket, to, &datagram),

@@ -1,14 +1,19 @@
 //! Removes addresses that a previous guard may have left.
 
 use super::vip_file::{self, Placed};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LOOPBACK}, fence};
+use lvs_dataplane::kernel::io::{
+    address::{AddressError, Addresses, LOOPBACK},
+    fence,
+};
 use std::{io, path::Path};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SweepError {
     #[error("cannot remove VIPs left by a previous run")]
     Addresses(#[from] AddressError),
-    #[error("cannot access guard-vips in the data directory, which lists VIPs left by a previous run")]
+    #[error(
+        "cannot access guard-vips in the data directory, which lists VIPs left by a previous run"
+    )]
     File(#[source] io::Error),
 }
 

@@ -4,7 +4,10 @@
 use lvs_base::clock::BootInstant;
 use rustix::{
     fs::Timespec,
-    time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime},
+    time::{
+        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create,
+        timerfd_settime,
+    },
 };
 use std::{cell::Cell, io, os::fd::OwnedFd};
 use tokio::io::{Interest, unix::AsyncFd};
@@ -19,7 +22,10 @@ pub struct BootTimer {
 impl BootTimer {
     /// Creates a timer on the current runtime.
     pub fn new() -> io::Result<Self> {
-        let fd = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
+        let fd = timerfd_create(
+            TimerfdClockId::Boottime,
+            TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
+        )?;
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole life.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
         Ok(Self { fd, armed: Cell::new(None) })
@@ -90,7 +96,11 @@ mod tests {
     async fn cancelled_wait_does_not_shorten_the_next() {
         let timer = BootTimer::new().unwrap();
         let soon = BootClock.now() + Duration::from_millis(5);
-        let _ = tokio::time::timeout(Duration::from_millis(20), timer.until(Some(soon + Duration::from_secs(60)))).await;
+        let _ = tokio::time::timeout(
+            Duration::from_millis(20),
+            timer.until(Some(soon + Duration::from_secs(60))),
+        )
+        .await;
         let at = BootClock.now() + Duration::from_millis(20);
         timer.until(Some(at)).await.unwrap();
         assert!(BootClock.now() >= at);

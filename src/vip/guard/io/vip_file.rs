@@ -39,7 +39,9 @@ impl VipFile {
         // Unbounded, but the guard sends only when VIP groups change and the thread keeps only the
         // newest set.
         let (writer, sets) = channel();
-        thread::Builder::new().name("guard-vips".to_owned()).spawn(move || write_all(&path, &sets))?;
+        thread::Builder::new()
+            .name("guard-vips".to_owned())
+            .spawn(move || write_all(&path, &sets))?;
         Ok(Self { writer, last })
     }
 
@@ -107,8 +109,11 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("lvs-agent-vips-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         assert_eq!(read(&dir).unwrap(), Placed::new());
-        let placed: Placed =
-            [("eth0".to_owned(), "192.0.2.10".parse().unwrap()), ("eth1".to_owned(), "2001:db8::1".parse().unwrap())].into();
+        let placed: Placed = [
+            ("eth0".to_owned(), "192.0.2.10".parse().unwrap()),
+            ("eth1".to_owned(), "2001:db8::1".parse().unwrap()),
+        ]
+        .into();
         let path = VipFile::path(&dir);
         write(&path, &placed).unwrap();
         fs::write(&path, fs::read_to_string(&path).unwrap() + "eth2\n\neth3 nonsense\n").unwrap();

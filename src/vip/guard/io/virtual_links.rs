@@ -1,9 +1,12 @@
 //! Manages the macvlan links for VRRP virtual MAC addresses. A link is created before its first VIP
 //! and deleted after its last, because frames for that MAC then belong to another director.
 
-use lvs_base::errors::with_sources;
 use crate::guard::placement::{Placement, VirtualLink};
-use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, interface_index}, virtual_link};
+use lvs_base::errors::with_sources;
+use lvs_dataplane::kernel::io::{
+    address::{AddressError, Addresses, interface_index},
+    virtual_link,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -20,7 +23,10 @@ pub struct VirtualLinks {
 
 impl VirtualLinks {
     /// Maps placements to the devices that the kernel has them on.
-    pub fn places<'a>(&'a self, places: impl IntoIterator<Item = &'a Placement>) -> impl Iterator<Item = (&'a str, IpAddr)> {
+    pub fn places<'a>(
+        &'a self,
+        places: impl IntoIterator<Item = &'a Placement>,
+    ) -> impl Iterator<Item = (&'a str, IpAddr)> {
         places.into_iter().map(move |place| self.place(place))
     }
 
@@ -60,7 +66,11 @@ impl VirtualLinks {
     }
 
     /// Creates the link if needed. It may have been deleted, or its parent interface replaced.
-    async fn ensure_link(&mut self, VirtualLink { over, mac, .. }: &VirtualLink, addresses: &Addresses) -> Result<String, AddressError> {
+    async fn ensure_link(
+        &mut self,
+        VirtualLink { over, mac, .. }: &VirtualLink,
+        addresses: &Addresses,
+    ) -> Result<String, AddressError> {
         let name = virtual_link(over, *mac)?;
         if !self.created.contains(&name) || interface_index(&name).is_err() {
             addresses.create_virtual_link(over, *mac).await?;
@@ -84,7 +94,11 @@ impl VirtualLinks {
         let Some(name) = self.unused().cloned() else { return };
         self.created.remove(&name);
         if let Err(error) = addresses.delete_virtual_link(&name).await {
-            tracing::warn!(link = name, error = with_sources(&error), "cannot delete an unused virtual MAC link; it stays until the guard restarts");
+            tracing::warn!(
+                link = name,
+                error = with_sources(&error),
+                "cannot delete an unused virtual MAC link; it stays until the guard restarts"
+            );
         }
     }
 
@@ -99,11 +113,14 @@ mod tests {
 
     #[test]
     fn link_is_unused_after_its_last_vip() {
-        let place = |interface: &str, last| -> Placement { (interface.to_owned(), [192, 0, 2, last].into()) };
+        let place = |interface: &str, last| -> Placement {
+            (interface.to_owned(), [192, 0, 2, last].into())
+        };
         let (one, two, other) = (place("eth0", 1), place("eth0", 2), place("eth1", 3));
         let on = [&one, &two].map(|place| (place.clone(), "vip4-51-2".to_owned())).into();
         let mut links = VirtualLinks { on, created: ["vip4-51-2".to_owned()].into() };
-        let interfaces: Vec<&str> = links.places([&one, &other]).map(|(interface, _)| interface).collect();
+        let interfaces: Vec<&str> =
+            links.places([&one, &other]).map(|(interface, _)| interface).collect();
         assert_eq!(interfaces, ["vip4-51-2", "eth1"]);
         links.forget(&[one.clone(), other].into());
         assert!(!links.has_unused());

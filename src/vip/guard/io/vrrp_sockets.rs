@@ -3,8 +3,17 @@
 
 mod raw;
 
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::LogThrottles};
-use crate::{guard::{group_state::ReceivedAdvertisement, leases::VrrpInterest}, vrrp::{ChecksumForm, SignedMessage, Trailer, WireError, check_hop_limit, decode, encode_signed, vrid}};
+use crate::{
+    guard::{group_state::ReceivedAdvertisement, leases::VrrpInterest},
+    vrrp::{
+        ChecksumForm, SignedMessage, Trailer, WireError, check_hop_limit, decode, encode_signed,
+        vrid,
+    },
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    repeats::LogThrottles,
+};
 use lvs_model::vrrp_router::Advertisement;
 use raw::{Packet, RawListener, RawSender};
 use std::{collections::BTreeMap, future::poll_fn, io, net::IpAddr, sync::Arc, task::Poll};
@@ -34,7 +43,9 @@ impl VrrpSockets {
         }
         let now = BootClock.now();
         self.listeners.retain(|key, opened| interest.contains(key) && !opened.has_failed(now));
-        self.senders.retain(|(interface, source), _| interest.contains(&(interface.clone(), source.is_ipv4())));
+        self.senders.retain(|(interface, source), _| {
+            interest.contains(&(interface.clone(), source.is_ipv4()))
+        });
         for (interface, is_ipv4) in interest {
             let key = (interface.clone(), *is_ipv4);
             if self.listeners.contains_key(&key) {
@@ -49,7 +60,11 @@ impl VrrpSockets {
 
     /// The listeners that have joined the multicast group.
     pub fn listeners(&self) -> VrrpInterest {
-        self.listeners.iter().filter(|(_, opened)| opened.has_joined()).map(|(key, _)| key.clone()).collect()
+        self.listeners
+            .iter()
+            .filter(|(_, opened)| opened.has_joined())
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     /// Sends without blocking or retrying, since the next advertisement follows soon. On failure
@@ -66,7 +81,9 @@ impl VrrpSockets {
         for to in to {
             let message = encode_signed(advertisement, trailer, source, *to, form);
             // One unreachable peer must not block the others.
-            if let Err(error) = self.sender(&interface, source).and_then(|sender| sender.send(&message, *to)) {
+            if let Err(error) =
+                self.sender(&interface, source).and_then(|sender| sender.send(&message, *to))
+            {
                 failures.push((*to, error));
             }
         }
@@ -156,17 +173,29 @@ impl VrrpSockets {
     }
 
     fn log_failure(&mut self, interface: &str, what: &'static str, error: &io::Error) {
-        if let Some(times) = self.failing.due(&interface.to_owned(), &error.to_string(), BootClock.now()) {
+        if let Some(times) =
+            self.failing.due(&interface.to_owned(), &error.to_string(), BootClock.now())
+        {
             tracing::warn!(interface, what, %error, times, "VRRP socket error; retrying");
         }
     }
 }
 
 /// Checks the hop limit only for multicast, since unicast peers may be routed.
-fn parse(interface: &str, Packet { source, destination, hop_limit, payload }: &Packet) -> ReceivedAdvertisement {
+fn parse(
+    interface: &str,
+    Packet { source, destination, hop_limit, payload }: &Packet,
+) -> ReceivedAdvertisement {
     let (source, is_multicast) = (*source, destination.is_multicast());
     let hop_check = if is_multicast { check_hop_limit(*hop_limit) } else { Ok(()) };
     let decoded = hop_check.and_then(|()| decode(payload, source, *destination));
-    let decoded = decoded.map(|advertisement| (advertisement, SignedMessage::from_payload(payload, source)));
-    ReceivedAdvertisement { interface: interface.to_owned(), source, is_multicast, vrid: vrid(payload), decoded }
+    let decoded =
+        decoded.map(|advertisement| (advertisement, SignedMessage::from_payload(payload, source)));
+    ReceivedAdvertisement {
+        interface: interface.to_owned(),
+        source,
+        is_multicast,
+        vrid: vrid(payload),
+        decoded,
+    }
 }

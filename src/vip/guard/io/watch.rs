@@ -1,8 +1,11 @@
 //! Follows the kernel's interface and address events, and resynchronises when some were lost.
 
-use lvs_base::{clock::BootInstant, repeats::{LogThrottle, LogThrottles}};
-use crate::guard::{problem::GuardProblem, interface_monitor::InterfaceMonitor};
-use lvs_dataplane::kernel::io::changes::{Change, LinkEvents, Drained};
+use crate::guard::{interface_monitor::InterfaceMonitor, problem::GuardProblem};
+use lvs_base::{
+    clock::BootInstant,
+    repeats::{LogThrottle, LogThrottles},
+};
+use lvs_dataplane::kernel::io::changes::{Change, Drained, LinkEvents};
 use std::{io, net::IpAddr, time::Duration};
 
 /// Retry interval after a failed dump.
@@ -44,7 +47,11 @@ impl InterfaceWatcher {
     /// Time of the next check without an event. Queued events wake the loop by themselves.
     /// `is_busy` is true while the guard changes addresses.
     pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
-        if self.changes.has_pending() || self.is_dumping { None } else { self.dump_at.or_else(|| self.monitor.deadline(is_busy)) }
+        if self.changes.has_pending() || self.is_dumping {
+            None
+        } else {
+            self.dump_at.or_else(|| self.monitor.deadline(is_busy))
+        }
     }
 
     /// Waits for events. Cancel-safe.
@@ -63,7 +70,10 @@ impl InterfaceWatcher {
             Drained::Partial(changes) => (changes, false),
             Drained::Lost => {
                 if let Some(times) = self.missed.due(now) {
-                    tracing::warn!(times, "missed netlink events; reloading interfaces and addresses");
+                    tracing::warn!(
+                        times,
+                        "missed netlink events; reloading interfaces and addresses"
+                    );
                 }
                 // Any remaining events are older than the dump.
                 self.schedule_dump(now);
@@ -103,7 +113,11 @@ impl InterfaceWatcher {
             Err(why) => {
                 self.dump_at = Some(now + DUMP_RETRY);
                 if let Some(times) = self.failing.due(&(), &why, now) {
-                    tracing::error!(error = why, times, "cannot list interfaces and addresses; retrying");
+                    tracing::error!(
+                        error = why,
+                        times,
+                        "cannot list interfaces and addresses; retrying"
+                    );
                 }
             }
         }

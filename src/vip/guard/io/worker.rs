@@ -1,6 +1,9 @@
 //! The guard's handle to the worker process and its socket pair.
 
-use crate::guard::{io::{channel::GUARD_FD, child, environment}, protocol::{MAX_FRAME_BYTES, ToGuard, ToWorker}};
+use crate::guard::{
+    io::{channel::GUARD_FD, child, environment},
+    protocol::{MAX_FRAME_BYTES, ToGuard, ToWorker},
+};
 use lvs_base::io::runner_channel::RUNNER_FD;
 use lvs_transport::frame::{self, FrameError};
 use rustix::process::Signal;
@@ -126,7 +129,11 @@ impl WorkerProcess {
 fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io::Result<Child> {
     let fd = theirs.as_raw_fd();
     let mut std_command = StdCommand::new(&command.program);
-    std_command.args(&command.args).env(GUARD_FD, fd.to_string()).env_remove(RUNNER_FD).stdin(Stdio::null());
+    std_command
+        .args(&command.args)
+        .env(GUARD_FD, fd.to_string())
+        .env_remove(RUNNER_FD)
+        .stdin(Stdio::null());
     let mut kept = vec![fd];
     if let Some(runner) = &command.runner {
         std_command.env(RUNNER_FD, runner.as_raw_fd().to_string());

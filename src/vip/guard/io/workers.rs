@@ -1,7 +1,7 @@
 //! Spawns successive workers on a dedicated thread, because loading a program can be slow and no
 //! lease may wait for it.
 
-use super::worker::{WorkerCommand, WorkerActivity, WorkerProcess};
+use super::worker::{WorkerActivity, WorkerCommand, WorkerProcess};
 use std::{
     io,
     sync::mpsc::{Receiver, Sender, channel},
@@ -36,7 +36,9 @@ impl Workers {
     pub fn new(command: WorkerCommand) -> io::Result<Self> {
         let (requests, receiver) = channel();
         let runtime = Handle::current();
-        thread::Builder::new().name("guard-workers".to_owned()).spawn(move || start_all(&command, &runtime, &receiver))?;
+        thread::Builder::new()
+            .name("guard-workers".to_owned())
+            .spawn(move || start_all(&command, &runtime, &receiver))?;
         Ok(Self { requests, current: Current::None })
     }
 
@@ -59,7 +61,10 @@ impl Workers {
     pub async fn next(&mut self) -> WorkerActivity {
         let (now, activity) = match &mut self.current {
             Current::None => std::future::pending().await,
-            Current::Starting(spawned) => match spawned.await.unwrap_or_else(|_| Err(io::Error::other("the spawner thread has exited"))) {
+            Current::Starting(spawned) => match spawned
+                .await
+                .unwrap_or_else(|_| Err(io::Error::other("the spawner thread has exited")))
+            {
                 Ok(worker) => {
                     let pid = worker.pid();
                     (Current::Running(worker), WorkerActivity::Spawned(Ok(pid)))
@@ -102,7 +107,9 @@ mod tests {
         let (mut workers, activity) = spawn_first("/bin/true").await;
         assert!(matches!(activity, WorkerActivity::Spawned(Ok(Some(_)))));
         assert!(workers.running().is_some());
-        assert!(matches!(workers.next().await, WorkerActivity::Exited(Ok(status)) if status.success()));
+        assert!(
+            matches!(workers.next().await, WorkerActivity::Exited(Ok(status)) if status.success())
+        );
         assert!(workers.running().is_none());
         workers.start(false);
         assert!(matches!(workers.next().await, WorkerActivity::Spawned(Ok(_))));
@@ -111,7 +118,9 @@ mod tests {
     #[tokio::test]
     async fn spawn_failure_is_reported() {
         let (mut workers, activity) = spawn_first("/no/such/program").await;
-        assert!(matches!(activity, WorkerActivity::Spawned(Err(error)) if error.kind() == io::ErrorKind::NotFound));
+        assert!(
+            matches!(activity, WorkerActivity::Spawned(Err(error)) if error.kind() == io::ErrorKind::NotFound)
+        );
         assert!(workers.running().is_none());
     }
 }

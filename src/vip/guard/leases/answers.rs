@@ -1,13 +1,22 @@
 //! Handles the completions of kernel requests.
 
 use super::{Leases, Placement, Step, work::Work};
+use crate::{
+    guard::group_state::VrrpEvent,
+    lease::{FallbackEvent, HolderEvent},
+};
 use lvs_base::clock::BootInstant;
-use crate::{guard::group_state::VrrpEvent, lease::{FallbackEvent, HolderEvent}};
 use lvs_model::VipName;
 use std::collections::BTreeSet;
 
 impl Leases {
-    pub(super) fn on_installed(&mut self, group: VipName, valid_until: BootInstant, left: BTreeSet<Placement>, step: &mut Step) {
+    pub(super) fn on_installed(
+        &mut self,
+        group: VipName,
+        valid_until: BootInstant,
+        left: BTreeSet<Placement>,
+        step: &mut Step,
+    ) {
         let Some(state) = self.groups.get_mut(&group) else { return };
         let before = state.placed().clone();
         state.installed(step.at.now, step.at.unix, valid_until, left);

@@ -2,9 +2,13 @@
 //! another node holds.
 
 use super::{GroupState, Leases, Step};
+use crate::lease::{
+    Holder, HolderEffect, HolderEvent, HolderIncarnation, LeaseMessage, Round,
+    message::BatchId,
+    renewal_batch::{BatchHasher, BatchRounds},
+};
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, VipName};
-use crate::lease::{Holder, HolderEffect, HolderEvent, LeaseMessage, HolderIncarnation, Round, renewal_batch::{BatchHasher, BatchRounds}, message::BatchId};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 /// One paused group still sends a request this often, so that guards can compare their clocks.
@@ -57,15 +61,32 @@ impl Leases {
         self.batch.rounds.start(round, ttl, now);
         self.deadlines_changed = true;
         for voter in membership.all_voters() {
-            step.post(self.me, &self.peers, voter, LeaseMessage::Renew { round, membership: id, ttl, batch });
+            step.post(
+                self.me,
+                &self.peers,
+                voter,
+                LeaseMessage::Renew { round, membership: id, ttl, batch },
+            );
         }
-        self.for_each_holding(step, |holder, holder_effects| holder.on_batch_sent(round, now, holder_effects));
+        self.for_each_holding(step, |holder, holder_effects| {
+            holder.on_batch_sent(round, now, holder_effects)
+        });
         true
     }
 
     /// Handles a voter's response to a batch.
-    pub(super) fn on_batch_response(&mut self, by: NodeId, round: Round, is_renewed: bool, step: &mut Step) {
-        let Some(membership) = self.membership.as_ref().filter(|membership| membership.has_voter(by)) else { return };
+    pub(super) fn on_batch_response(
+        &mut self,
+        by: NodeId,
+        round: Round,
+        is_renewed: bool,
+        step: &mut Step,
+    ) {
+        let Some(membership) =
+            self.membership.as_ref().filter(|membership| membership.has_voter(by))
+        else {
+            return;
+        };
         if !is_renewed {
             return self.batch.rounds.record_not_renewed(round);
         }
@@ -73,16 +94,25 @@ impl Leases {
         self.deadlines_changed = true;
         let from = step.effects.len();
         let now = step.at.now;
-        self.for_each_holding(step, |holder, holder_effects| holder.on_batch_renewed(won, now, holder_effects));
+        self.for_each_holding(step, |holder, holder_effects| {
+            holder.on_batch_renewed(won, now, holder_effects)
+        });
         self.review_effects(from, step);
     }
 
-    fn for_each_holding(&mut self, step: &mut Step, notify: impl Fn(&mut Holder, &mut Vec<HolderEffect>)) {
+    fn for_each_holding(
+        &mut self,
+        step: &mut Step,
+        notify: impl Fn(&mut Holder, &mut Vec<HolderEffect>),
+    ) {
         let mut holder_effects = std::mem::take(&mut step.holder_effects);
         for state in self.groups.values_mut().filter(|state| state.holds()) {
             notify(state.holder_mut(), &mut holder_effects);
             for effect in holder_effects.drain(..) {
-                state.translate(effect).into_iter().for_each(|action| step.apply(self.me, &self.peers, action));
+                state
+                    .translate(effect)
+                    .into_iter()
+                    .for_each(|action| step.apply(self.me, &self.peers, action));
             }
         }
         step.holder_effects = holder_effects;
@@ -90,7 +120,10 @@ impl Leases {
 
     /// A group's current batch entry.
     pub(super) fn batch_entry(state: &GroupState) -> BatchEntry {
-        state.holder().batch_entry().map(|(incarnation, addresses)| (incarnation, Arc::clone(addresses)))
+        state
+            .holder()
+            .batch_entry()
+            .map(|(incarnation, addresses)| (incarnation, Arc::clone(addresses)))
     }
 
     /// Invalidates the batch id if a group's entry differs from `before`.
@@ -98,7 +131,9 @@ impl Leases {
         let now = self.groups.get(group).and_then(Self::batch_entry);
         let is_same = match (before, &now) {
             (None, None) => true,
-            (Some((incarnation, addresses)), Some((now, present))) => incarnation == now && Arc::ptr_eq(addresses, present),
+            (Some((incarnation, addresses)), Some((now, present))) => {
+                incarnation == now && Arc::ptr_eq(addresses, present)
+            }
             (None, Some(_)) | (Some(_), None) => false,
         };
         if !is_same {
@@ -110,7 +145,9 @@ impl Leases {
     /// the group to another node.
     pub(super) fn due_event(&mut self, group: &VipName, now: BootInstant) -> HolderEvent {
         match self.promised_elsewhere(group, now) {
-            Some(until) if now < self.batch.last_keepalive + MAX_PAUSE => HolderEvent::PromisedUntil(until),
+            Some(until) if now < self.batch.last_keepalive + MAX_PAUSE => {
+                HolderEvent::PromisedUntil(until)
+            }
             Some(_) => {
                 self.batch.last_keepalive = now;
                 HolderEvent::Tick
@@ -120,15 +157,24 @@ impl Leases {
     }
 
     /// Wakes a paused holder after the local voter's promise was released early.
-    pub(super) fn on_promise_released(&self, group: &VipName, now: BootInstant) -> Option<HolderEvent> {
-        let waits = self.groups.contains_key(group) && self.promised_elsewhere(group, now).is_none();
+    pub(super) fn on_promise_released(
+        &self,
+        group: &VipName,
+        now: BootInstant,
+    ) -> Option<HolderEvent> {
+        let waits =
+            self.groups.contains_key(group) && self.promised_elsewhere(group, now).is_none();
         // Wait briefly: a `HandOver` may follow and set the order.
         waits.then(|| HolderEvent::PromisedUntil(now + self.timing.step * 2))
     }
 
     fn promised_elsewhere(&self, group: &VipName, now: BootInstant) -> Option<BootInstant> {
-        let votes = self.membership.as_ref().is_some_and(|membership| membership.has_voter(self.me));
-        let (by, until) = self.voter.promise(group).filter(|(by, until)| votes && *by != self.me && *until > now)?;
+        let votes =
+            self.membership.as_ref().is_some_and(|membership| membership.has_voter(self.me));
+        let (by, until) = self
+            .voter
+            .promise(group)
+            .filter(|(by, until)| votes && *by != self.me && *until > now)?;
         self.groups.get(group).filter(|state| state.holder().may_pause(by, now)).map(|_| until)
     }
 }

@@ -1,8 +1,8 @@
 //! Computes the next deadline of all groups and handles ticks.
 
 use super::{Leases, Step, work::Work};
-use lvs_base::clock::BootInstant;
 use crate::{guard::effect::Effect, lease::HolderEvent};
+use lvs_base::clock::BootInstant;
 use lvs_model::VipName;
 
 impl Leases {
@@ -31,7 +31,8 @@ impl Leases {
     /// shared datagrams.
     pub(super) fn tick(&mut self, step: &mut Step) {
         let now = step.at.now;
-        let renews = self.groups.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
+        let renews =
+            self.groups.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
         let batched = renews && self.renew_batch(step);
         let due = self.groups.iter().filter(|(_, state)| is_due(state.deadline(), now));
         let due: Vec<VipName> = due.map(|(group, _)| group.clone()).collect();
@@ -39,19 +40,23 @@ impl Leases {
         self.tick_holders(&due, step);
         if renews && !batched {
             let held = self.groups.iter().filter(|(_, state)| state.holds());
-            step.queue.extend(held.map(|(group, _)| Work::Holder(group.clone(), HolderEvent::Renew)));
+            step.queue
+                .extend(held.map(|(group, _)| Work::Holder(group.clone(), HolderEvent::Renew)));
         }
         self.tick_fallbacks(&due, step);
         self.tick_routers(&due, step);
         self.drain_queue(step);
         let from = step.effects.len();
-        step.effects.extend(due.iter().filter_map(|group| self.groups.get_mut(group)?.take_due(now)));
+        step.effects
+            .extend(due.iter().filter_map(|group| self.groups.get_mut(group)?.take_due(now)));
         self.review_effects(from, step);
     }
 
     fn tick_holders(&mut self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
-        let deadlines = due.iter().filter_map(|group| Some((self.groups.get(group)?.holder_deadline()?, group)));
+        let deadlines = due
+            .iter()
+            .filter_map(|group| Some((self.groups.get(group)?.holder_deadline()?, group)));
         let mut due: Vec<_> = deadlines.filter(|(deadline, _)| *deadline <= now).collect();
         due.sort();
         for (_, group) in due {

@@ -25,14 +25,23 @@ impl Leases {
 
     /// The groups in fallback mode, with this node's role.
     pub fn fallbacks(&self) -> BTreeMap<VipName, FallbackRole> {
-        self.groups.iter().filter_map(|(group, state)| Some((group.clone(), state.fallback_role()?))).collect()
+        self.groups
+            .iter()
+            .filter_map(|(group, state)| Some((group.clone(), state.fallback_role()?)))
+            .collect()
     }
 
     /// Ticks the fallbacks that are due among these groups.
     pub(super) fn tick_fallbacks(&self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
-        let is_due = |group: &&VipName| self.groups.get(*group).is_some_and(|state| is_due(state.fallback_deadline(), now));
-        step.queue.extend(due.iter().filter(is_due).map(|group| Work::Fallback(group.clone(), FallbackEvent::Tick)));
+        let is_due = |group: &&VipName| {
+            self.groups.get(*group).is_some_and(|state| is_due(state.fallback_deadline(), now))
+        };
+        step.queue.extend(
+            due.iter()
+                .filter(is_due)
+                .map(|group| Work::Fallback(group.clone(), FallbackEvent::Tick)),
+        );
     }
 
     pub(super) fn step_fallback(&mut self, group: &VipName, event: FallbackEvent, step: &mut Step) {

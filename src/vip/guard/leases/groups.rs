@@ -1,7 +1,10 @@
 //! Creates and retires group states as the configuration changes.
 
 use super::{GroupState, Leases, Step, work::Work};
-use crate::{guard::protocol::GroupSpec, lease::{Fallback, Holder, HolderEvent, HolderState, VoterEvent, voter::transition_time}};
+use crate::{
+    guard::protocol::GroupSpec,
+    lease::{Fallback, Holder, HolderEvent, HolderState, VoterEvent, voter::transition_time},
+};
 use lvs_model::VipName;
 
 impl Leases {
@@ -9,8 +12,11 @@ impl Leases {
         self.groups_changed = true;
         self.transfer_until = Some(step.at.now + transition_time(self.timing.ttl));
         // Grant no lease for a VRRP group, even to a node with an outdated configuration.
-        let by_lease = |spec: &GroupSpec| if spec.group.vrrp.is_some() { Vec::new() } else { spec.candidates.clone() };
-        let candidates = specs.iter().map(|spec| (spec.group.name.clone(), by_lease(spec))).collect();
+        let by_lease = |spec: &GroupSpec| {
+            if spec.group.vrrp.is_some() { Vec::new() } else { spec.candidates.clone() }
+        };
+        let candidates =
+            specs.iter().map(|spec| (spec.group.name.clone(), by_lease(spec))).collect();
         step.queue.push_back(Work::Voter(VoterEvent::Candidates(candidates)));
         self.specs = specs.into_iter().map(|spec| (spec.group.name.clone(), spec)).collect();
         for (name, state) in &mut self.groups {
@@ -18,8 +24,14 @@ impl Leases {
             // first address, loses its last, or changes its MAC.
             if let Some(spec) = self.specs.get(name).filter(|spec| state.is_compatible(spec)) {
                 state.set_spec(spec.clone());
-                step.queue.push_back(Work::Holder(name.clone(), HolderEvent::Addresses(state.requested_addresses())));
-                step.queue.push_back(Work::Holder(name.clone(), HolderEvent::Candidates(spec.candidates.clone())));
+                step.queue.push_back(Work::Holder(
+                    name.clone(),
+                    HolderEvent::Addresses(state.requested_addresses()),
+                ));
+                step.queue.push_back(Work::Holder(
+                    name.clone(),
+                    HolderEvent::Candidates(spec.candidates.clone()),
+                ));
             } else {
                 state.mark_leaving();
             }
@@ -30,21 +42,26 @@ impl Leases {
     /// group that returns meanwhile gets a new state.
     pub(super) fn reconcile_groups(&mut self, step: &mut Step) {
         self.groups.retain(|_, state| !state.is_retired());
-        let missing: Vec<GroupSpec> = self.specs.values().filter(|spec| self.lacks(&spec.group.name)).cloned().collect();
+        let missing: Vec<GroupSpec> =
+            self.specs.values().filter(|spec| self.lacks(&spec.group.name)).cloned().collect();
         for spec in missing {
             self.add_group(spec, step);
         }
         self.drain_queue(step);
         self.settle_transfers(step);
         for (name, state) in &self.groups {
-            if (!self.wants(name) || state.is_leaving()) && state.state() != HolderState::Removing && !state.is_transferring() {
+            if (!self.wants(name) || state.is_leaving())
+                && state.state() != HolderState::Removing
+                && !state.is_transferring()
+            {
                 step.queue.push_back(Work::Holder(name.clone(), HolderEvent::Retire));
             }
         }
     }
 
     pub(super) fn wants(&self, group: &VipName) -> bool {
-        !self.retiring && self.specs.get(group).is_some_and(|spec| spec.candidates.contains(&self.me))
+        !self.retiring
+            && self.specs.get(group).is_some_and(|spec| spec.candidates.contains(&self.me))
     }
 
     fn lacks(&self, group: &VipName) -> bool {
@@ -54,7 +71,14 @@ impl Leases {
     fn add_group(&mut self, spec: GroupSpec, step: &mut Step) {
         let name = spec.group.name.clone();
         let first_round = u64::try_from(step.at.unix.as_micros()).unwrap_or(u64::MAX);
-        let mut holder = Holder::with_toggles(self.me, name.clone(), self.timing, first_round, self.next_incarnation, self.toggles);
+        let mut holder = Holder::with_toggles(
+            self.me,
+            name.clone(),
+            self.timing,
+            first_round,
+            self.next_incarnation,
+            self.toggles,
+        );
         if spec.group.addresses.is_empty() {
             holder.set_name_only();
         }
@@ -67,7 +91,8 @@ impl Leases {
         send(HolderEvent::Addresses(spec.group.addresses.clone()));
         send(HolderEvent::Fitness(self.fitness_for(&name)));
         send(self.readiness(&name));
-        self.groups.insert(name, GroupState::new(spec, holder, Fallback::new(self.me, self.timing)));
+        self.groups
+            .insert(name, GroupState::new(spec, holder, Fallback::new(self.me, self.timing)));
         self.update_blockers();
     }
 }

@@ -1,7 +1,7 @@
 //! The network addresses of other guards.
 
-use lvs_model::{NodeId, LeaseMembership};
 use crate::lease::{LeaseMessage, RefusalReason};
+use lvs_model::{LeaseMembership, NodeId};
 use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Exceeds the number of nodes that hold VIPs. Untracked nodes are reached at their membership
@@ -48,7 +48,8 @@ impl PeerAddresses {
     /// Responses go to the request's source address, other messages to the node's listening
     /// address.
     pub fn destination(&self, node: NodeId, message: &LeaseMessage) -> Option<SocketAddr> {
-        let (last_source, listening) = (self.learn.get(&node), self.listening.get(&node).or_else(|| self.members.get(&node)));
+        let (last_source, listening) =
+            (self.learn.get(&node), self.listening.get(&node).or_else(|| self.members.get(&node)));
         let address = match message {
             LeaseMessage::Grant { .. }
             | LeaseMessage::Refuse { .. }

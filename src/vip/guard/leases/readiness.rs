@@ -14,7 +14,10 @@ impl Leases {
     pub(super) fn set_blocked_links(&mut self, blocked: HoldBlockers, step: &mut Step) {
         let before = std::mem::replace(&mut self.blocked_links, blocked);
         self.update_blockers();
-        let changed = self.groups.keys().filter(|group| before.contains_key(*group) != self.blocked_links.contains_key(*group));
+        let changed = self
+            .groups
+            .keys()
+            .filter(|group| before.contains_key(*group) != self.blocked_links.contains_key(*group));
         step.queue.extend(changed.map(|group| Work::Holder(group.clone(), self.readiness(group))));
     }
 
@@ -27,7 +30,9 @@ impl Leases {
     }
 
     pub(super) fn broadcast_readiness(&self, step: &mut Step) {
-        step.queue.extend(self.groups.keys().map(|group| Work::Holder(group.clone(), self.readiness(group))));
+        step.queue.extend(
+            self.groups.keys().map(|group| Work::Holder(group.clone(), self.readiness(group))),
+        );
     }
 
     pub(super) fn update_blockers(&mut self) {
@@ -47,7 +52,10 @@ impl Leases {
     /// the clock is good, and no installation has timed out.
     pub(super) fn is_ready(&self, group: &VipName) -> bool {
         let is_given_up = self.groups.get(group).is_some_and(GroupState::is_given_up);
-        self.ready && !self.blocked_links.contains_key(group) && self.clock.may_hold() && !is_given_up
+        self.ready
+            && !self.blocked_links.contains_key(group)
+            && self.clock.may_hold()
+            && !is_given_up
     }
 
     /// Releases groups that the kernel has not installed within one lease.
@@ -66,6 +74,7 @@ impl Leases {
 
     pub(super) fn broadcast_fitness(&self, step: &mut Step) {
         let fitness = |group: &VipName| HolderEvent::Fitness(self.fitness_for(group));
-        step.queue.extend(self.groups.keys().map(|group| Work::Holder(group.clone(), fitness(group))));
+        step.queue
+            .extend(self.groups.keys().map(|group| Work::Holder(group.clone(), fitness(group))));
     }
 }

@@ -2,8 +2,8 @@
 //! their leases expire.
 
 use super::Leases;
-use lvs_base::clock::BootInstant;
 use crate::guard::effect::Effect;
+use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
 /// Removal times vary, so twice the estimate is reserved.
@@ -95,8 +95,16 @@ mod tests {
         assert_eq!(removals.reserve(64, MIN, TTL), MIN, "a removal is still pending");
         removals.end(at(104));
         assert_eq!(removals.reserve(4, MIN, TTL), MIN);
-        assert_eq!(removals.reserve(20, MIN, TTL), Duration::from_millis(20), "twice 0.5 ms per address");
-        assert_eq!(removals.reserve(1000, MIN, TTL), Duration::from_millis(50), "capped at a sixth of the lease");
+        assert_eq!(
+            removals.reserve(20, MIN, TTL),
+            Duration::from_millis(20),
+            "twice 0.5 ms per address"
+        );
+        assert_eq!(
+            removals.reserve(1000, MIN, TTL),
+            Duration::from_millis(50),
+            "capped at a sixth of the lease"
+        );
     }
 
     #[test]

@@ -19,11 +19,16 @@ impl Leases {
     /// Expiry of the lease under which this node has `place` for `group`, if any.
     #[doc(hidden)]
     pub fn lease_on(&self, group: &VipName, place: &Placement) -> Option<BootInstant> {
-        let state =
-            self.groups.get(group).filter(|state| state.placed().contains(place) && state.leased().contains(&place.1))?;
+        let state = self
+            .groups
+            .get(group)
+            .filter(|state| state.placed().contains(place) && state.leased().contains(&place.1))?;
         match state.state() {
             HolderState::Holding { until, .. } => Some(until),
-            HolderState::Idle | HolderState::Requesting | HolderState::Removing | HolderState::Retired => None,
+            HolderState::Idle
+            | HolderState::Requesting
+            | HolderState::Removing
+            | HolderState::Retired => None,
         }
     }
 

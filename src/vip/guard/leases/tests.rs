@@ -3,15 +3,15 @@
 mod epoch;
 mod fallback;
 mod fitness;
-mod transfer;
-mod kernel;
 mod handover;
+mod kernel;
 mod links;
 mod no_address;
+mod transfer;
 mod vrrp;
 
 use super::*;
-use crate::guard::{kernel_queue::KernelQueue, interface_monitor::Claims};
+use crate::guard::{interface_monitor::Claims, kernel_queue::KernelQueue};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{Holding, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
 
@@ -56,7 +56,11 @@ fn address(node: NodeId) -> SocketAddr {
 
 fn membership(voters: &[NodeId]) -> LeaseMembership {
     let addresses = voters.iter().map(|node| (*node, address(*node))).collect();
-    LeaseMembership { id: lvs_model::MembershipId::default(), voters: vec![voters.iter().copied().collect()], addresses }
+    LeaseMembership {
+        id: lvs_model::MembershipId::default(),
+        voters: vec![voters.iter().copied().collect()],
+        addresses,
+    }
 }
 
 fn place(vip: &str) -> Placement {
@@ -65,8 +69,18 @@ fn place(vip: &str) -> Placement {
 
 fn spec(vips: &[&str]) -> GroupSpec {
     let addresses = vips.iter().map(|vip| vip.parse().unwrap()).collect();
-    let group = VipGroup { addresses, on_quorum_loss: OnQuorumLoss::Release, ..lvs_model::state::fixture::vip("web", 1) };
-    GroupSpec { group, candidates: vec![D1, D2], packets: Packets::Stop, is_silent: false, priority: VrrpPriority::default() }
+    let group = VipGroup {
+        addresses,
+        on_quorum_loss: OnQuorumLoss::Release,
+        ..lvs_model::state::fixture::vip("web", 1)
+    };
+    GroupSpec {
+        group,
+        candidates: vec![D1, D2],
+        packets: Packets::Stop,
+        is_silent: false,
+        priority: VrrpPriority::default(),
+    }
 }
 
 fn web() -> VipName {
@@ -75,7 +89,12 @@ fn web() -> VipName {
 
 impl World {
     fn new(voters: &[NodeId]) -> Self {
-        let mut world = World { now: START, one_holder_only: true, nodes: BTreeMap::new(), in_flight: VecDeque::new() };
+        let mut world = World {
+            now: START,
+            one_holder_only: true,
+            nodes: BTreeMap::new(),
+            in_flight: VecDeque::new(),
+        };
         for id in [D1, D2, WITNESS] {
             let started = BootInstant::from_boot(START.saturating_sub(Duration::from_secs(60)));
             let leases = Leases::new(id, TimingProfile::Lan, started, id.0 << 32);
@@ -141,7 +160,12 @@ impl World {
             }
             let result = match effect {
                 Effect::Send { to, message } => {
-                    self.in_flight.push_back((self.now + Duration::from_millis(1), address(id), to, message));
+                    self.in_flight.push_back((
+                        self.now + Duration::from_millis(1),
+                        address(id),
+                        to,
+                        message,
+                    ));
                     continue;
                 }
                 Effect::Install { group, .. } if node.fails_installs => {
@@ -151,11 +175,18 @@ impl World {
                     node.kernel.extend(places);
                     let left = if node.fails_removals { stale.clone() } else { BTreeSet::new() };
                     node.kernel.retain(|place| left.contains(place) || !stale.contains(place));
-                    node.valid_until = self.now + Duration::from_secs((until - at.now).as_secs() + 1);
-                    LeaseEvent::Installed { group, valid_until: BootInstant::from_boot(node.valid_until), left }
+                    node.valid_until =
+                        self.now + Duration::from_secs((until - at.now).as_secs() + 1);
+                    LeaseEvent::Installed {
+                        group,
+                        valid_until: BootInstant::from_boot(node.valid_until),
+                        left,
+                    }
                 }
                 Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => continue,
-                Effect::Remove { group, .. } if node.fails_removals => LeaseEvent::RemovalFailed(group),
+                Effect::Remove { group, .. } if node.fails_removals => {
+                    LeaseEvent::RemovalFailed(group)
+                }
                 Effect::Remove { group, places, .. } => {
                     node.kernel.retain(|place| !places.contains(place));
                     LeaseEvent::Removed(group)
@@ -181,7 +212,10 @@ impl World {
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
-            let deadlines = self.nodes.iter().filter_map(|(id, node)| Some((node.leases.deadline()?.since_boot(), *id)));
+            let deadlines = self
+                .nodes
+                .iter()
+                .filter_map(|(id, node)| Some((node.leases.deadline()?.since_boot(), *id)));
             let tick = deadlines.min();
             let arrival = self.in_flight.front().map(|(at, ..)| *at);
             let next = tick.map(|(at, _)| at).into_iter().chain(arrival).min();
@@ -224,7 +258,10 @@ fn first_candidate_installs_announces_and_reports() {
     world.run_ms(1100);
     assert_eq!(world.holders(), [D1]);
     assert_eq!(world.node(D1).announced, 5);
-    assert_eq!(world.node(D1).leases.ownership(), [(web(), Holding::Held { epoch: 1, since_unix_ms: 1_000_002 })].into());
+    assert_eq!(
+        world.node(D1).leases.ownership(),
+        [(web(), Holding::Held { epoch: 1, since_unix_ms: 1_000_002 })].into()
+    );
     assert_eq!(world.node(D2).leases.ownership(), [(web(), Holding::NotHeld)].into());
     assert_eq!(world.node(WITNESS).leases.ownership(), [(web(), Holding::NotHeld)].into());
 }
@@ -243,7 +280,10 @@ fn guard_removes_before_sending() {
     // A non-candidate only sends responses.
     let answers = |effect: &Effect| {
         let Effect::Send { message, .. } = effect else { return false };
-        matches!(message, LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } | LeaseMessage::Renewed { .. })
+        matches!(
+            message,
+            LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } | LeaseMessage::Renewed { .. }
+        )
     };
     assert!(world.node(WITNESS).log.iter().all(answers));
 }
@@ -284,10 +324,17 @@ fn release_waits_for_confirmed_removal() {
     world.node(D1).log.clear();
     world.event(D1, LeaseEvent::RetireAll);
     world.run_ms(120);
-    let removals = world.node(D1).log.iter().filter(|effect| matches!(effect, Effect::Remove { epoch: Some(1), .. })).count();
+    let removals = world
+        .node(D1)
+        .log
+        .iter()
+        .filter(|effect| matches!(effect, Effect::Remove { epoch: Some(1), .. }))
+        .count();
     assert_eq!(removals, 3, "at 0, 50 and 100 ms");
     let released = |world: &mut World| {
-        world.node(D1).log.iter().any(|effect| matches!(effect, Effect::Send { message: LeaseMessage::Release { .. }, .. }))
+        world.node(D1).log.iter().any(|effect| {
+            matches!(effect, Effect::Send { message: LeaseMessage::Release { .. }, .. })
+        })
     };
     assert!(!released(&mut world));
     assert!(!world.node(D1).leases.all_retired());
@@ -337,7 +384,10 @@ fn dropped_address_is_removed_with_retries() {
 fn non_voting_candidates_reach_each_other() {
     let mut world = World::new(&[WITNESS]);
     for id in [D1, D2, WITNESS] {
-        world.event(id, LeaseEvent::Members([D1, D2, WITNESS].map(|member| (member, address(member))).into()));
+        world.event(
+            id,
+            LeaseEvent::Members([D1, D2, WITNESS].map(|member| (member, address(member))).into()),
+        );
     }
     world.run_ms(2000);
     assert_eq!(world.holders(), [D1]);
@@ -384,7 +434,10 @@ fn datagram_from_own_node_id_is_ignored() {
     world.run_ms(1000);
     let release = LeaseMessage::Release { group: web(), round: u64::MAX, incarnation: 7 };
     world.node(WITNESS).log.clear();
-    world.event(WITNESS, LeaseEvent::Received { from: WITNESS, source: address(D2), messages: vec![release] });
+    world.event(
+        WITNESS,
+        LeaseEvent::Received { from: WITNESS, source: address(D2), messages: vec![release] },
+    );
     assert_eq!(world.node(WITNESS).log, []);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);

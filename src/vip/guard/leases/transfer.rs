@@ -3,8 +3,8 @@
 //! the target now holds. Otherwise the target's candidates are notified.
 
 use super::{Effect, GroupState, Leases, Placement, Step, work::Work};
-use lvs_model::VipName;
 use crate::lease::{HolderEvent, HolderState, LeaseMessage};
+use lvs_model::VipName;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -22,7 +22,9 @@ impl Leases {
             let is_settled = self.groups.get(&source).is_some_and(|state| !state.is_pending());
             for (place, target) in self.pending_transfers(&source) {
                 let Some(state) = self.groups.get(&target) else { continue };
-                if is_settled && state.settled_places().is_some_and(|places| places.contains(&place)) {
+                if is_settled
+                    && state.settled_places().is_some_and(|places| places.contains(&place))
+                {
                     ceded.insert(place);
                     succeeded.insert(target);
                 } else if in_time && may_win(state) {
@@ -32,14 +34,23 @@ impl Leases {
             }
             let Some(state) = self.groups.get_mut(&source) else { continue };
             if state.cede(&ceded) {
-                step.queue.push_back(Work::Holder(source.clone(), HolderEvent::Addresses(state.requested_addresses())));
+                step.queue.push_back(Work::Holder(
+                    source.clone(),
+                    HolderEvent::Addresses(state.requested_addresses()),
+                ));
             }
             state.keep_for_transfer(kept);
         }
         // The source group may have been the last to set their lifetimes.
-        self.groups.iter_mut().filter(|(group, _)| succeeded.contains(*group)).for_each(|(_, state)| state.refresh_soon());
+        self.groups
+            .iter_mut()
+            .filter(|(group, _)| succeeded.contains(*group))
+            .for_each(|(_, state)| state.refresh_soon());
         for group in self.groups.keys() {
-            step.queue.push_back(Work::Holder(group.clone(), HolderEvent::AwaitsTransfer(targets.contains(group))));
+            step.queue.push_back(Work::Holder(
+                group.clone(),
+                HolderEvent::AwaitsTransfer(targets.contains(group)),
+            ));
         }
         if targets.is_empty() {
             self.transfer_until = None;
@@ -51,10 +62,13 @@ impl Leases {
     fn pending_transfers(&self, source: &VipName) -> BTreeMap<Placement, VipName> {
         let Some(state) = self.groups.get(source) else { return BTreeMap::new() };
         // A leaving group is recreated under the same name as a different kind of group.
-        let is_its_own = |place: &Placement| self.wants(source) && !state.is_leaving() && state.is_configured(place);
+        let is_its_own = |place: &Placement| {
+            self.wants(source) && !state.is_leaving() && state.is_configured(place)
+        };
         let target = |place: &Placement| {
-            let has =
-                |(name, state): &(&VipName, &GroupState)| *name != source && self.wants(name) && state.is_configured(place);
+            let has = |(name, state): &(&VipName, &GroupState)| {
+                *name != source && self.wants(name) && state.is_configured(place)
+            };
             self.groups.iter().find(has).map(|(name, _)| name.clone())
         };
         let leaving = state.placed().iter().filter(|place| !is_its_own(place));
@@ -94,14 +108,25 @@ impl Leases {
     }
 
     /// Tells the voters about removed addresses, and notes the groups that now own them.
-    pub(super) fn on_addresses_removed(&mut self, group: &VipName, gone: &BTreeSet<Placement>, step: &mut Step) {
+    pub(super) fn on_addresses_removed(
+        &mut self,
+        group: &VipName,
+        gone: &BTreeSet<Placement>,
+        step: &mut Step,
+    ) {
         let Some(state) = self.groups.get(group) else { return };
         if gone.is_empty() {
             return;
         }
-        step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Addresses(state.requested_addresses())));
+        step.queue.push_back(Work::Holder(
+            group.clone(),
+            HolderEvent::Addresses(state.requested_addresses()),
+        ));
         let gone: BTreeSet<IpAddr> = gone.iter().map(|(_, address)| *address).collect();
-        let others = self.specs.iter().filter(|(name, spec)| *name != group && !spec.group.addresses.is_disjoint(&gone));
+        let others = self
+            .specs
+            .iter()
+            .filter(|(name, spec)| *name != group && !spec.group.addresses.is_disjoint(&gone));
         self.freed_groups.extend(others.map(|(name, _)| name.clone()));
     }
 
@@ -110,7 +135,12 @@ impl Leases {
         for group in std::mem::take(&mut self.freed_groups) {
             let Some(spec) = self.specs.get(&group) else { continue };
             for to in spec.candidates.iter().filter(|node| **node != self.me) {
-                step.post(self.me, &self.peers, *to, LeaseMessage::HandOver { group: group.clone(), first: None });
+                step.post(
+                    self.me,
+                    &self.peers,
+                    *to,
+                    LeaseMessage::HandOver { group: group.clone(), first: None },
+                );
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{GroupState, Leases, Placement};
 use crate::guard::interface_monitor::Claims;
-use lvs_model::{Holding, HoldBlockers, Ownership, VipName};
+use lvs_model::{HoldBlockers, Holding, Ownership, VipName};
 use std::collections::BTreeSet;
 
 impl Leases {
@@ -15,11 +15,17 @@ impl Leases {
     /// Reasons why this node cannot hold groups: kernel errors, its clock, VRRP faults and
     /// interfaces.
     pub fn blockers(&self) -> HoldBlockers {
-        let refused = self.groups.iter().filter_map(|(group, state)| Some((group.clone(), state.install_error()?.to_owned())));
+        let refused = self
+            .groups
+            .iter()
+            .filter_map(|(group, state)| Some((group.clone(), state.install_error()?.to_owned())));
         let clock = self.clock.problem().into_iter();
-        let clock = clock.flat_map(|why| self.groups.keys().map(move |group| (group.clone(), why.clone())));
+        let clock =
+            clock.flat_map(|why| self.groups.keys().map(move |group| (group.clone(), why.clone())));
         let of_routers = self.faulty_routers().chain(self.sourceless_routers());
-        self.with_sync_blockers(refused.chain(clock).chain(of_routers).chain(self.blocked_links.clone()).collect())
+        self.with_sync_blockers(
+            refused.chain(clock).chain(of_routers).chain(self.blocked_links.clone()).collect(),
+        )
     }
 
     /// The last value of `LeaseEvent::Links`.
@@ -29,7 +35,9 @@ impl Leases {
 
     /// The addresses that the leases have on interfaces.
     pub fn claims(&self) -> Claims {
-        let held = |(group, state): (&VipName, &GroupState)| Some((group.clone(), state.held_places()?.clone()));
+        let held = |(group, state): (&VipName, &GroupState)| {
+            Some((group.clone(), state.held_places()?.clone()))
+        };
         Claims {
             ours: self.groups.values().flat_map(GroupState::claims).collect(),
             held: self.groups.iter().filter_map(held).collect(),

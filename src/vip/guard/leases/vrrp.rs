@@ -1,7 +1,13 @@
 //! Drives the virtual routers of all VRRP groups.
 
 use super::{Leases, Step, deadlines::is_due, work::Work};
-use crate::{guard::{group_state::{GroupState, ReceivedAdvertisement, Participation, VrrpEvent}, problem::GuardProblem}, lease::HolderEvent};
+use crate::{
+    guard::{
+        group_state::{GroupState, Participation, ReceivedAdvertisement, VrrpEvent},
+        problem::GuardProblem,
+    },
+    lease::HolderEvent,
+};
 use lvs_model::{Fitness, NodeId, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,15 +47,24 @@ impl Leases {
 
     /// Blockers for VRRP groups without a source address.
     pub(super) fn sourceless_routers(&self) -> impl Iterator<Item = (VipName, String)> {
-        let sourceless = self.groups.iter().filter(|(group, state)| state.uses_vrrp() && !self.vrrp_sources.contains_key(*group));
-        sourceless.map(|(group, _)| (group.clone(), "its interface has no source address for VRRP".to_owned()))
+        let sourceless = self
+            .groups
+            .iter()
+            .filter(|(group, state)| state.uses_vrrp() && !self.vrrp_sources.contains_key(*group));
+        sourceless.map(|(group, _)| {
+            (group.clone(), "its interface has no source address for VRRP".to_owned())
+        })
     }
 
     /// Blockers for VRRP groups with a failing track.
     pub(super) fn faulty_routers(&self) -> impl Iterator<Item = (VipName, String)> {
-        let faulty =
-            self.groups.iter().filter(|(group, state)| state.uses_vrrp() && self.fitness_for(group) == Fitness::NONE);
-        faulty.map(|(group, _)| (group.clone(), "a failing track puts it in VRRP FAULT state".to_owned()))
+        let faulty = self
+            .groups
+            .iter()
+            .filter(|(group, state)| state.uses_vrrp() && self.fitness_for(group) == Fitness::NONE);
+        faulty.map(|(group, _)| {
+            (group.clone(), "a failing track puts it in VRRP FAULT state".to_owned())
+        })
     }
 
     pub(super) fn set_vrrp_sources(&mut self, sources: VrrpSources, step: &mut Step) {
@@ -83,28 +98,42 @@ impl Leases {
 
     /// Returns true if any configured group uses this VRID on the interface.
     pub fn has_vrid(&self, interface: &str, vrid: u8) -> bool {
-        let mut groups = self.specs.values().map(|spec| &spec.group).filter(|group| group.interface == interface);
+        let mut groups = self
+            .specs
+            .values()
+            .map(|spec| &spec.group)
+            .filter(|group| group.interface == interface);
         groups.any(|group| group.vrrp.as_ref().is_some_and(|instance| instance.vrid == vrid))
     }
 
     pub(super) fn receive_advert(&self, advert: &ReceivedAdvertisement, step: &mut Step) {
         let concerned = self.groups.iter().filter(|(_, state)| state.concerns(advert));
-        step.queue.extend(concerned.map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Received(advert.clone()))));
+        step.queue.extend(
+            concerned
+                .map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Received(advert.clone()))),
+        );
     }
 
     /// Ticks the routers that are due among these groups.
     pub(super) fn tick_routers(&self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
-        let is_due = |group: &&VipName| self.groups.get(*group).is_some_and(|state| is_due(state.vrrp_deadline(), now));
-        step.queue.extend(due.iter().filter(is_due).map(|group| Work::Vrrp(group.clone(), VrrpEvent::Tick)));
+        let is_due = |group: &&VipName| {
+            self.groups.get(*group).is_some_and(|state| is_due(state.vrrp_deadline(), now))
+        };
+        step.queue.extend(
+            due.iter().filter(is_due).map(|group| Work::Vrrp(group.clone(), VrrpEvent::Tick)),
+        );
     }
 
     pub(super) fn step_router(&mut self, group: &VipName, event: VrrpEvent, step: &mut Step) {
         if !self.groups.get(group).is_some_and(GroupState::uses_vrrp) {
             return;
         }
-        let participation =
-            Participation { eligible: self.vrrp_fitness(group), source: self.vrrp_sources.get(group).copied(), can_receive: self.can_receive_vrrp(group) };
+        let participation = Participation {
+            eligible: self.vrrp_fitness(group),
+            source: self.vrrp_sources.get(group).copied(),
+            can_receive: self.can_receive_vrrp(group),
+        };
         let Some(state) = self.groups.get_mut(group) else { return };
         let from = step.effects.len();
         self.deadlines_changed = true;
@@ -119,7 +148,9 @@ impl Leases {
     /// Returns true if the group's advertisements can be received.
     fn can_receive_vrrp(&self, group: &VipName) -> bool {
         let link = self.groups.get(group).and_then(GroupState::vrrp_link);
-        link.is_some_and(|(interface, is_ipv4)| self.vrrp_listeners.contains(&(interface.to_owned(), is_ipv4)))
+        link.is_some_and(|(interface, is_ipv4)| {
+            self.vrrp_listeners.contains(&(interface.to_owned(), is_ipv4))
+        })
     }
 
     /// This node's fitness for a VRRP group, or `None` if it is not eligible.

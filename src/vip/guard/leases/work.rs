@@ -1,6 +1,9 @@
 //! The internal work queue of a step.
 
-use crate::{guard::group_state::VrrpEvent, lease::{FallbackEvent, HolderEvent, LeaseMessage, Round, VoterEvent}};
+use crate::{
+    guard::group_state::VrrpEvent,
+    lease::{FallbackEvent, HolderEvent, LeaseMessage, Round, VoterEvent},
+};
 use lvs_model::{NodeId, VipName};
 
 /// An event for one of this node's state machines.
@@ -21,16 +24,22 @@ pub(super) enum Work {
 /// Routes a message to its state machine.
 pub(super) fn route(from: NodeId, message: LeaseMessage) -> Work {
     match message {
-        LeaseMessage::Request { .. } | LeaseMessage::Release { .. } | LeaseMessage::Renew { .. } => {
-            Work::Voter(VoterEvent::Received { from, message })
+        LeaseMessage::Request { .. }
+        | LeaseMessage::Release { .. }
+        | LeaseMessage::Renew { .. } => Work::Voter(VoterEvent::Received { from, message }),
+        LeaseMessage::Renewed { round } => {
+            Work::BatchResponse { by: from, round, is_renewed: true }
         }
-        LeaseMessage::Renewed { round } => Work::BatchResponse { by: from, round, is_renewed: true },
-        LeaseMessage::NotRenewed { round } => Work::BatchResponse { by: from, round, is_renewed: false },
+        LeaseMessage::NotRenewed { round } => {
+            Work::BatchResponse { by: from, round, is_renewed: false }
+        }
         LeaseMessage::Grant { ref group, .. }
         | LeaseMessage::Refuse { ref group, .. }
         | LeaseMessage::HandOver { ref group, .. }
         | LeaseMessage::Seek { ref group, .. }
-        | LeaseMessage::Offer { ref group, .. } => Work::Holder(group.clone(), HolderEvent::Received { from, message }),
+        | LeaseMessage::Offer { ref group, .. } => {
+            Work::Holder(group.clone(), HolderEvent::Received { from, message })
+        }
         LeaseMessage::Advert { group, state, fitness } => {
             Work::Fallback(group, FallbackEvent::Advert { from, state, fitness })
         }

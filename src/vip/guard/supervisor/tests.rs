@@ -68,7 +68,10 @@ fn failed_starts_hand_over_once_after_grace() {
 
 #[test]
 fn crash_loop_hands_over() {
-    assert_eq!(handed_over_if(&[WorkerEvent::Started, WorkerEvent::Heartbeat, WorkerEvent::Exited]), [11_000]);
+    assert_eq!(
+        handed_over_if(&[WorkerEvent::Started, WorkerEvent::Heartbeat, WorkerEvent::Exited]),
+        [11_000]
+    );
 }
 
 #[test]
@@ -100,7 +103,10 @@ fn heartbeat_timeout_doubles_after_each_hang() {
     for _ in 0..6 {
         let due = worker.deadline().unwrap();
         timeouts.push((due - now).as_secs());
-        assert_eq!(worker.step(WorkerEvent::Tick, due), [SupervisorEffect::Kill("heartbeat timeout")]);
+        assert_eq!(
+            worker.step(WorkerEvent::Tick, due),
+            [SupervisorEffect::Kill("heartbeat timeout")]
+        );
         worker.step(WorkerEvent::Exited, due);
         now = worker.deadline().unwrap();
         assert_eq!(worker.step(WorkerEvent::Tick, now), [SupervisorEffect::Start]);

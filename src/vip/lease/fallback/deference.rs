@@ -23,7 +23,12 @@ impl Deference {
 
     /// Resets once adverts have stopped for long enough. Continuing adverts do not restart the
     /// limit.
-    pub fn expire(&mut self, last_advert: Option<BootInstant>, times: &FallbackTiming, now: BootInstant) {
+    pub fn expire(
+        &mut self,
+        last_advert: Option<BootInstant>,
+        times: &FallbackTiming,
+        now: BootInstant,
+    ) {
         let Some(since) = self.since else { return };
         let last = last_advert.map_or(since, |last_advert| last_advert.max(since));
         if now >= last + times.deference {

@@ -1,8 +1,8 @@
 //! Inputs and effects of the fallback state machine.
 
+use crate::lease::message::AdvertState;
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
-use crate::lease::message::AdvertState;
 
 /// State of the lease side, passed with every event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,11 +30,7 @@ pub enum LeaseSide {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FallbackEvent {
     /// An advert from another candidate.
-    Advert {
-        from: NodeId,
-        state: AdvertState,
-        fitness: Fitness,
-    },
+    Advert { from: NodeId, state: AdvertState, fitness: Fitness },
     /// A frame from another host on the VIP's interface.
     Arp(ArpKind),
     /// [`FallbackEffect::Probe`] could not be sent.
@@ -60,10 +56,7 @@ pub enum ArpKind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FallbackEffect {
     /// Send an advert to another candidate.
-    Send {
-        to: NodeId,
-        state: AdvertState,
-    },
+    Send { to: NodeId, state: AdvertState },
     /// Probe for other owners of the VIPs.
     Probe {
         /// Probe every address, rather than the next one in rotation.

@@ -21,8 +21,12 @@ impl Director {
     fn unanswered() -> Self {
         let mut fallback = Fallback::new(ME, LeaseTiming::from_ttl(Duration::from_millis(300)));
         fallback.set_candidates(vec![BETTER, ME, WORSE]);
-        let context =
-            FallbackContext { eligible: Some(Fitness::FULL), lease: LeaseSide::Free, unanswered_since: Some(at(0)), was_answered: true };
+        let context = FallbackContext {
+            eligible: Some(Fitness::FULL),
+            lease: LeaseSide::Free,
+            unanswered_since: Some(at(0)),
+            was_answered: true,
+        };
         Self { fallback, context }
     }
 
@@ -34,7 +38,12 @@ impl Director {
         self.step(FallbackEvent::Tick, millis)
     }
 
-    fn advert_from(&mut self, from: NodeId, state: AdvertState, millis: u64) -> Vec<FallbackEffect> {
+    fn advert_from(
+        &mut self,
+        from: NodeId,
+        state: AdvertState,
+        millis: u64,
+    ) -> Vec<FallbackEffect> {
         self.step(FallbackEvent::Advert { from, state, fitness: Fitness::FULL }, millis)
     }
 
@@ -109,7 +118,10 @@ fn answered_probe_backs_off_and_retries() {
     assert_eq!(director.step(FallbackEvent::Arp(ArpKind::Claim), 641), []);
     assert_eq!(director.run(900), []);
     let again = director.run(990);
-    assert_eq!(again.iter().map(|(_, effect)| *effect).collect::<Vec<_>>(), [FallbackEffect::Probe { all: true }]);
+    assert_eq!(
+        again.iter().map(|(_, effect)| *effect).collect::<Vec<_>>(),
+        [FallbackEffect::Probe { all: true }]
+    );
 }
 
 #[test]
@@ -120,7 +132,10 @@ fn failed_probe_claims_nothing() {
     assert_eq!(director.step(FallbackEvent::ProbeFailed, 741), []);
     assert_eq!(director.run(1040), []);
     let again = director.run(1042);
-    assert_eq!(again.iter().map(|(_, effect)| *effect).collect::<Vec<_>>(), [FallbackEffect::Probe { all: true }]);
+    assert_eq!(
+        again.iter().map(|(_, effect)| *effect).collect::<Vec<_>>(),
+        [FallbackEffect::Probe { all: true }]
+    );
 }
 
 #[test]
@@ -129,7 +144,11 @@ fn simultaneous_probes_back_off_by_rank() {
     second.tick(0);
     second.run(640);
     second.step(FallbackEvent::Arp(ArpKind::Probe), 650);
-    assert_eq!(second.fallback.deadline(), Some(at(850)), "backs off for one director's probe time");
+    assert_eq!(
+        second.fallback.deadline(),
+        Some(at(850)),
+        "backs off for one director's probe time"
+    );
     let mut first = Director::unanswered();
     first.fallback.set_candidates(vec![ME, BETTER, WORSE]);
     first.tick(0);
@@ -152,7 +171,11 @@ fn holder_renews_and_probes_every_quarter_ttl() {
     assert!(matches!(done[0], (863, FallbackEffect::Hold { fresh: false, .. })), "{done:?}");
     assert_eq!(
         done[1..].iter().map(|(_, effect)| *effect).collect::<Vec<_>>(),
-        [to_both(AdvertState::Fallback)[0], to_both(AdvertState::Fallback)[1], FallbackEffect::Probe { all: false },]
+        [
+            to_both(AdvertState::Fallback)[0],
+            to_both(AdvertState::Fallback)[1],
+            FallbackEffect::Probe { all: false },
+        ]
     );
 }
 
@@ -168,12 +191,21 @@ fn late_wakeup_removes_vip_first() {
 #[test]
 fn holder_yields_to_lease_arp_and_better_holder() {
     let removes = |why| vec![FallbackEffect::Remove { why }];
-    assert_eq!(Director::holding().advert_from(WORSE, AdvertState::Leased, 800), removes("another director holds the lease"));
-    assert_eq!(Director::holding().step(FallbackEvent::Arp(ArpKind::Claim), 800), removes("another host answers for the VIP"));
+    assert_eq!(
+        Director::holding().advert_from(WORSE, AdvertState::Leased, 800),
+        removes("another director holds the lease")
+    );
+    assert_eq!(
+        Director::holding().step(FallbackEvent::Arp(ArpKind::Claim), 800),
+        removes("another host answers for the VIP")
+    );
     let better = removes("a higher-ranked director holds the VIP in fallback mode");
     assert_eq!(Director::holding().advert_from(BETTER, AdvertState::Fallback, 800), better);
     let answer = FallbackEffect::Send { to: WORSE, state: AdvertState::Fallback };
-    assert_eq!(Director::holding().advert_from(WORSE, AdvertState::Fallback, 800), [answer, FallbackEffect::Announce]);
+    assert_eq!(
+        Director::holding().advert_from(WORSE, AdvertState::Fallback, 800),
+        [answer, FallbackEffect::Announce]
+    );
     assert_eq!(Director::holding().advert_from(WORSE, AdvertState::Probing, 800), [answer]);
     let mut degraded = Director::holding();
     degraded.context.eligible = Some(Fitness(500));
@@ -198,7 +230,8 @@ fn standby_does_not_preempt_holder() {
 #[test]
 fn winning_the_lease_keeps_the_vip() {
     let mut director = Director::holding();
-    director.context = FallbackContext { lease: LeaseSide::Holds, unanswered_since: None, ..director.context };
+    director.context =
+        FallbackContext { lease: LeaseSide::Holds, unanswered_since: None, ..director.context };
     assert_eq!(director.tick(800), to_both(AdvertState::Leased));
     assert_eq!((director.fallback.until(), director.fallback.deadline()), (None, None));
     // The lease holder now answers fallback adverts.
@@ -206,14 +239,20 @@ fn winning_the_lease_keeps_the_vip() {
         director.advert_from(BETTER, AdvertState::Fallback, 900),
         [FallbackEffect::Send { to: BETTER, state: AdvertState::Leased }, FallbackEffect::Announce]
     );
-    assert_eq!(director.advert_from(WORSE, AdvertState::Probing, 900), [FallbackEffect::Send { to: WORSE, state: AdvertState::Leased }]);
+    assert_eq!(
+        director.advert_from(WORSE, AdvertState::Probing, 900),
+        [FallbackEffect::Send { to: WORSE, state: AdvertState::Leased }]
+    );
 }
 
 #[test]
 fn ineligible_holder_releases_and_advertises_it() {
     let mut director = Director::holding();
     director.context.eligible = None;
-    assert_eq!(director.tick(800), [FallbackEffect::Remove { why: "this node is no longer eligible" }]);
+    assert_eq!(
+        director.tick(800),
+        [FallbackEffect::Remove { why: "this node is no longer eligible" }]
+    );
     assert_eq!(director.step(FallbackEvent::Removed, 801), to_both(AdvertState::Released));
 }
 
@@ -222,10 +261,18 @@ fn holder_releases_if_quorum_grants_no_lease() {
     let mut director = Director::holding();
     director.context.unanswered_since = None;
     director.tick(800);
-    assert!(director.run(1999).iter().all(|(_, effect)| !matches!(effect, FallbackEffect::Remove { .. })));
+    assert!(
+        director
+            .run(1999)
+            .iter()
+            .all(|(_, effect)| !matches!(effect, FallbackEffect::Remove { .. }))
+    );
     let done = director.run(2100);
     let why = "quorum is back, but the lease was not granted";
-    assert!(matches!(done.last(), Some((_, FallbackEffect::Remove { why: reason })) if *reason == why), "{done:?}");
+    assert!(
+        matches!(done.last(), Some((_, FallbackEffect::Remove { why: reason })) if *reason == why),
+        "{done:?}"
+    );
 }
 
 #[test]

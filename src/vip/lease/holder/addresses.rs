@@ -1,8 +1,8 @@
 //! Tracks the addresses that a holder requests and those that its lease covers.
 
 use super::{Holder, HolderEffect, HolderPhase};
-use lvs_base::clock::BootInstant;
 use crate::lease::message::Round;
+use lvs_base::clock::BootInstant;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -64,8 +64,13 @@ impl Addresses {
     }
 
     /// Filters `won` to the addresses for which `round` counts.
-    pub fn valid_in_round(&self, won: impl Iterator<Item = IpAddr>, round: Round) -> BTreeSet<IpAddr> {
-        won.filter(|address| self.wanted.get(address).is_some_and(|first| *first <= round)).collect()
+    pub fn valid_in_round(
+        &self,
+        won: impl Iterator<Item = IpAddr>,
+        round: Round,
+    ) -> BTreeSet<IpAddr> {
+        won.filter(|address| self.wanted.get(address).is_some_and(|first| *first <= round))
+            .collect()
     }
 
     pub fn are_all_leased(&self) -> bool {
@@ -93,11 +98,17 @@ impl Holder {
     /// Returns true if a majority refused the last round because the group or its addresses are
     /// promised to another node.
     pub fn is_held_elsewhere(&self) -> bool {
-        self.held_elsewhere && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting)
+        self.held_elsewhere
+            && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting)
     }
 
     /// A change is sent to the voters immediately.
-    pub(super) fn set_addresses(&mut self, wanted: &BTreeSet<IpAddr>, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub(super) fn set_addresses(
+        &mut self,
+        wanted: &BTreeSet<IpAddr>,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         let changed = self.addresses.set_wanted(wanted, self.rounds.next());
         if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
             self.renew(now, effects);
@@ -112,7 +123,8 @@ impl Holder {
         if let HolderPhase::Waiting { .. } = self.phase
             && begins
         {
-            self.phase = HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_for_transfer(now)) };
+            self.phase =
+                HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_for_transfer(now)) };
         }
     }
 

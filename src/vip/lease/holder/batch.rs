@@ -2,15 +2,16 @@
 //! to another node.
 
 use super::{Holder, HolderEffect, HolderPhase};
-use lvs_base::clock::BootInstant;
-use lvs_model::{NodeId, MembershipId};
 use crate::lease::message::{HolderIncarnation, Round};
+use lvs_base::clock::BootInstant;
+use lvs_model::{MembershipId, NodeId};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 impl Holder {
     /// This lease's entry in the batch: incarnation and requested addresses. `None` unless holding.
     pub fn batch_entry(&self) -> Option<(HolderIncarnation, &Arc<BTreeSet<IpAddr>>)> {
-        matches!(self.phase, HolderPhase::Holding { .. }).then(|| (self.incarnation, self.addresses.requested()))
+        matches!(self.phase, HolderPhase::Holding { .. })
+            .then(|| (self.incarnation, self.addresses.requested()))
     }
 
     /// Returns true if this lease can be renewed in a batch. It must cover all wanted addresses,
@@ -33,7 +34,12 @@ impl Holder {
     }
 
     /// Records that a batch request was sent in `round`. `now` must be read before sending.
-    pub fn on_batch_sent(&mut self, round: Round, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub fn on_batch_sent(
+        &mut self,
+        round: Round,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         self.rounds.record_batch(round, now);
         self.silence.on_request(now);
         self.seek(effects);
@@ -41,7 +47,12 @@ impl Holder {
     }
 
     /// Extends the lease after a majority renewed the batch sent at `t0`.
-    pub fn on_batch_renewed(&mut self, (t0, ttl): (BootInstant, Duration), now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub fn on_batch_renewed(
+        &mut self,
+        (t0, ttl): (BootInstant, Duration),
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         self.remove_if_expiring(now, effects);
         let renewed = t0 + self.toggles.hold_duration(ttl);
         if let HolderPhase::Holding { until, epoch } = self.phase
@@ -57,7 +68,10 @@ impl Holder {
     /// refused for the same reason, and no handover is under way.
     pub fn may_pause(&self, by: NodeId, now: BootInstant) -> bool {
         let waits = matches!(self.phase, HolderPhase::Waiting { .. });
-        waits && self.is_held_elsewhere() && !self.awaits_transfer && !self.rank.has_handed_over(by, now)
+        waits
+            && self.is_held_elsewhere()
+            && !self.awaits_transfer
+            && !self.rank.has_handed_over(by, now)
     }
 
     /// Reschedules the next request for the end of the local voter's promise to another node, which
@@ -70,6 +84,8 @@ impl Holder {
         if self.is_held_elsewhere() {
             self.silence.reset();
         }
-        self.phase = HolderPhase::Waiting { retry_at: if now >= retry_at { turn } else { retry_at.min(turn) } };
+        self.phase = HolderPhase::Waiting {
+            retry_at: if now >= retry_at { turn } else { retry_at.min(turn) },
+        };
     }
 }

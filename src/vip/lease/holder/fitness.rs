@@ -1,9 +1,12 @@
 //! Fitness-based handover: a degraded holder looks for a fitter candidate and hands over to it.
 
 use super::{Holder, HolderEffect, HolderPhase, LeaseMessage, Successor};
+use crate::lease::{
+    majority_of_each,
+    message::{HolderIncarnation, Round},
+};
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, NodeId, LeaseMembership};
-use crate::lease::{majority_of_each, message::{HolderIncarnation, Round}};
+use lvs_model::{Fitness, LeaseMembership, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A candidate offers to take over only if a majority responded to it within this many ttls.
@@ -34,13 +37,20 @@ impl Responses {
 
     /// Returns true if a majority of the voters has responded since `since`.
     pub fn has_majority_since(&self, membership: &LeaseMembership, since: BootInstant) -> bool {
-        majority_of_each(&membership.voters, |voter| self.last.get(voter).is_some_and(|at| *at >= since))
+        majority_of_each(&membership.voters, |voter| {
+            self.last.get(voter).is_some_and(|at| *at >= since)
+        })
     }
 }
 
 impl Holder {
     /// Records a response from any voter.
-    pub(super) fn on_response(&mut self, by: NodeId, (round, incarnation): (Round, HolderIncarnation), now: BootInstant) {
+    pub(super) fn on_response(
+        &mut self,
+        by: NodeId,
+        (round, incarnation): (Round, HolderIncarnation),
+        now: BootInstant,
+    ) {
         let votes = self.membership.at(now).is_some_and(|membership| membership.has_voter(by));
         if votes && incarnation == self.incarnation {
             self.responses.record(by, now);
@@ -61,16 +71,29 @@ impl Holder {
     pub(super) fn seek(&self, effects: &mut Vec<HolderEffect>) {
         if self.fitness < Fitness::FULL && self.fitness > Fitness::NONE {
             let message = LeaseMessage::Seek { group: self.group.clone(), fitness: self.fitness };
-            effects.extend(self.rank.others().map(|to| HolderEffect::Send { to, message: message.clone() }));
+            effects.extend(
+                self.rank.others().map(|to| HolderEffect::Send { to, message: message.clone() }),
+            );
         }
     }
 
-    pub(super) fn on_seek(&mut self, by: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub(super) fn on_seek(
+        &mut self,
+        by: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         let since = now.saturating_sub(self.timing.ttl * ANSWERED_WITHIN_TTLS);
-        let answered = self.membership.at(now).is_some_and(|membership| self.responses.has_majority_since(membership, since));
+        let answered = self
+            .membership
+            .at(now)
+            .is_some_and(|membership| self.responses.has_majority_since(membership, since));
         let wants = matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting);
         // `Seek` with `Fitness::NONE` means a switchover to this node.
-        let no_failback = self.no_failback.is_some_and(|(until, chosen)| now < until && fitness >= chosen && fitness > Fitness::NONE);
+        let no_failback = self.no_failback.is_some_and(|(until, chosen)| {
+            now < until && fitness >= chosen && fitness > Fitness::NONE
+        });
         if !wants || no_failback || self.fitness <= fitness || !self.rank.may_request(now) {
             return;
         }
@@ -84,7 +107,13 @@ impl Holder {
         }
     }
 
-    pub(super) fn on_offer(&mut self, by: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub(super) fn on_offer(
+        &mut self,
+        by: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         if !matches!(self.phase, HolderPhase::Holding { .. }) {
             return;
         }
@@ -101,7 +130,10 @@ impl Holder {
     /// Adjusts the request time `at`. A degraded node lets healthy ones go first, unless it is the
     /// named successor or the addresses are transferring between its own groups.
     pub(super) fn turn(&self, at: BootInstant) -> BootInstant {
-        if self.fitness < Fitness::FULL && !self.awaits_transfer && !self.rank.is_named_successor(at) {
+        if self.fitness < Fitness::FULL
+            && !self.awaits_transfer
+            && !self.rank.is_named_successor(at)
+        {
             at + self.timing.renewal_interval()
         } else {
             at

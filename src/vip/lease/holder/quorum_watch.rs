@@ -54,7 +54,8 @@ impl Holder {
 
     /// This node's fitness for fallback mode, or `None` if it may not hold the group at all.
     pub fn fallback_fitness(&self, now: BootInstant) -> Option<Fitness> {
-        (self.ineligible_reason(now).is_none() && self.rank.may_request(now)).then_some(self.fitness)
+        (self.ineligible_reason(now).is_none() && self.rank.may_request(now))
+            .then_some(self.fitness)
     }
 
     /// Sends only pre-votes until `until`, so that the fallback holder wins the lease first.
@@ -64,10 +65,15 @@ impl Holder {
 
     /// Records a voter's response, which may complete a majority.
     pub(super) fn record_timely_response(&mut self, by: NodeId, round: Round, now: BootInstant) {
-        let is_late = round < self.rounds.last() || now > self.rounds.sent_at() + self.timing.renewal_interval();
+        let is_late = round < self.rounds.last()
+            || now > self.rounds.sent_at() + self.timing.renewal_interval();
         let Some(since) = self.silence.since.filter(|_| !is_late) else { return };
         self.silence.in_time.record(by, now);
-        if self.membership.at(now).is_some_and(|membership| self.silence.in_time.has_majority_since(membership, since)) {
+        if self
+            .membership
+            .at(now)
+            .is_some_and(|membership| self.silence.in_time.has_majority_since(membership, since))
+        {
             self.silence.on_majority();
         }
     }

@@ -17,9 +17,15 @@ pub(super) struct SwitchoverTarget {
 }
 
 impl Holder {
-    pub(super) fn start_switchover(&mut self, node: NodeId, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+    pub(super) fn start_switchover(
+        &mut self,
+        node: NodeId,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         if matches!(self.phase, HolderPhase::Holding { .. }) && self.rank.is_other(node) {
-            self.switchover = Some(SwitchoverTarget { node, until: now + self.timing.ttl * OFFERS_WITHIN_TTLS });
+            self.switchover =
+                Some(SwitchoverTarget { node, until: now + self.timing.ttl * OFFERS_WITHIN_TTLS });
             self.seek_target(now, effects);
         }
     }

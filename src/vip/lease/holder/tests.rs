@@ -10,9 +10,9 @@ use std::{
 };
 
 mod addresses;
-mod pre_vote;
 mod fitness;
 mod hints;
+mod pre_vote;
 mod switchover;
 
 fn at(ms: u64) -> BootInstant {
@@ -25,7 +25,11 @@ fn web() -> VipName {
 
 fn membership(index: u64, sets: &[&[u64]]) -> LeaseMembership {
     let voters = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
-    LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index }, voters, addresses: BTreeMap::new() }
+    LeaseMembership {
+        id: MembershipId { term: 1, leader: NodeId(1), index },
+        voters,
+        addresses: BTreeMap::new(),
+    }
 }
 
 fn vips() -> BTreeSet<IpAddr> {
@@ -45,7 +49,10 @@ fn install(until: u64, fresh: bool, epoch: u64) -> HolderEffect {
 }
 
 fn to(nodes: &[u64], message: &LeaseMessage) -> Vec<HolderEffect> {
-    nodes.iter().map(|node| HolderEffect::Send { to: NodeId(*node), message: message.clone() }).collect()
+    nodes
+        .iter()
+        .map(|node| HolderEffect::Send { to: NodeId(*node), message: message.clone() })
+        .collect()
 }
 
 fn requests(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
@@ -69,7 +76,9 @@ fn requests(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEf
 fn pre_votes(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
     let mut requests = requests(nodes, round, index, epoch);
     for request in &mut requests {
-        if let HolderEffect::Send { message: LeaseMessage::Request { pre_vote: dry, .. }, .. } = request {
+        if let HolderEffect::Send { message: LeaseMessage::Request { pre_vote: dry, .. }, .. } =
+            request
+        {
             *dry = true;
         }
     }
@@ -87,12 +96,21 @@ fn handovers(nodes: &[u64]) -> Vec<HolderEffect> {
 fn grant(from: u64, round: Round) -> HolderEvent {
     HolderEvent::Received {
         from: NodeId(from),
-        message: LeaseMessage::Grant { group: web(), round, incarnation: 7, lacking: BTreeSet::new(), epoch: 4 },
+        message: LeaseMessage::Grant {
+            group: web(),
+            round,
+            incarnation: 7,
+            lacking: BTreeSet::new(),
+            epoch: 4,
+        },
     }
 }
 
 fn refuse(from: u64, round: Round, why: RefusalReason) -> HolderEvent {
-    HolderEvent::Received { from: NodeId(from), message: LeaseMessage::Refuse { group: web(), round, incarnation: 7, why, epoch: 4 } }
+    HolderEvent::Received {
+        from: NodeId(from),
+        message: LeaseMessage::Refuse { group: web(), round, incarnation: 7, why, epoch: 4 },
+    }
 }
 
 fn held(by: u64, remaining: u64) -> RefusalReason {
@@ -100,17 +118,29 @@ fn held(by: u64, remaining: u64) -> RefusalReason {
 }
 
 fn handover_from(node: u64) -> HolderEvent {
-    HolderEvent::Received { from: NodeId(node), message: LeaseMessage::HandOver { group: web(), first: None } }
+    HolderEvent::Received {
+        from: NodeId(node),
+        message: LeaseMessage::HandOver { group: web(), first: None },
+    }
 }
 
 /// A holder that has swept and has every input except readiness. `candidates` is best first.
 fn unready(candidates: &[u64]) -> Holder {
-    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
-    assert_eq!(holder.deadline(), Some(BootInstant::default()), "the startup removal is due before any input");
+    let mut holder =
+        Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
+    assert_eq!(
+        holder.deadline(),
+        Some(BootInstant::default()),
+        "the startup removal is due before any input"
+    );
     assert_eq!(holder.step(HolderEvent::Tick, at(0)), vec![remove("guard started")]);
     assert_eq!(holder.step(HolderEvent::Removed, at(0)), vec![]);
     assert_eq!(holder.step(HolderEvent::Membership(membership(5, &[&[1, 2, 3]])), at(0)), vec![]);
-    assert_eq!(holder.step(HolderEvent::Candidates(candidates.iter().copied().map(NodeId).collect()), at(0)), vec![]);
+    assert_eq!(
+        holder
+            .step(HolderEvent::Candidates(candidates.iter().copied().map(NodeId).collect()), at(0)),
+        vec![]
+    );
     assert_eq!(holder.step(HolderEvent::Addresses(vips()), at(0)), vec![]);
     holder
 }
@@ -135,7 +165,8 @@ fn holding() -> Holder {
 
 #[test]
 fn startup_removes_vip_before_sending() {
-    let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
+    let mut holder =
+        Holder::new(NodeId(2), web(), LeaseTiming::from_ttl(Duration::from_millis(300)), 100, 7);
     let first = holder.step(HolderEvent::Membership(membership(5, &[&[1, 2, 3]])), at(0));
     assert_eq!(first, vec![remove("guard started")]);
     holder.step(HolderEvent::Candidates(vec![NodeId(2)]), at(0));
@@ -151,9 +182,11 @@ fn lease_counts_from_before_the_request() {
 
 #[test]
 fn responses_from_non_voters_are_ignored() {
-    for lie in
-        [RefusalReason::NewerMembership(membership(900, &[&[4]])), RefusalReason::OldRound { last: u64::MAX }, held(4, 10_000)]
-    {
+    for lie in [
+        RefusalReason::NewerMembership(membership(900, &[&[4]])),
+        RefusalReason::OldRound { last: u64::MAX },
+        held(4, 10_000),
+    ] {
         let mut holder = holding();
         assert_eq!(holder.step(HolderEvent::Tick, at(1075)), requests(&[1, 2, 3], 102, 5, 5));
         assert_eq!(holder.step(refuse(4, 102, lie), at(1076)), vec![]);
@@ -172,8 +205,17 @@ fn responses_from_non_voters_are_ignored() {
 fn response_to_earlier_incarnation_is_ignored() {
     let mut holder = requesting();
     for voter in [1, 3] {
-        let late = LeaseMessage::Grant { group: web(), round: 101, incarnation: 6, lacking: BTreeSet::new(), epoch: 4 };
-        assert_eq!(holder.step(HolderEvent::Received { from: NodeId(voter), message: late }, at(1001)), vec![]);
+        let late = LeaseMessage::Grant {
+            group: web(),
+            round: 101,
+            incarnation: 6,
+            lacking: BTreeSet::new(),
+            epoch: 4,
+        };
+        assert_eq!(
+            holder.step(HolderEvent::Received { from: NodeId(voter), message: late }, at(1001)),
+            vec![]
+        );
     }
     assert_eq!(holder.state(), HolderState::Requesting);
 }
@@ -197,7 +239,11 @@ fn worse_candidate_requests_one_step_later() {
 fn renewal_extends_lease_from_its_own_t0() {
     let mut holder = holding();
     assert_eq!(holder.step(HolderEvent::Tick, at(1075)), requests(&[1, 2, 3], 102, 5, 5));
-    assert_eq!(holder.step(grant(3, 101), at(1076)), vec![], "a late grant of the previous round changes nothing");
+    assert_eq!(
+        holder.step(grant(3, 101), at(1076)),
+        vec![],
+        "a late grant of the previous round changes nothing"
+    );
     assert_eq!(holder.step(grant(3, 102), at(1076)), vec![]);
     assert_eq!(holder.step(grant(1, 102), at(1077)), vec![install(1369, false, 5)]);
 }
@@ -218,7 +264,10 @@ fn expiring_lease_is_removed_then_released() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1278));
     assert_eq!(holder.deadline(), Some(at(1279)));
-    assert_eq!(holder.step(HolderEvent::Tick, at(1279)), vec![remove("lease expired without renewal")]);
+    assert_eq!(
+        holder.step(HolderEvent::Tick, at(1279)),
+        vec![remove("lease expired without renewal")]
+    );
     assert_eq!(holder.state(), HolderState::Removing);
     assert_eq!(holder.step(grant(1, 102), at(1280)), vec![], "too late");
     let expected = [releases(&[1, 2, 3], 102), pre_votes(&[1, 2, 3], 103, 5, 5)].concat();
@@ -227,7 +276,9 @@ fn expiring_lease_is_removed_then_released() {
 
 #[test]
 fn late_wakeup_removes_first_on_any_event() {
-    for event in [grant(3, 101), HolderEvent::Tick, HolderEvent::Ready(false), HolderEvent::Installed] {
+    for event in
+        [grant(3, 101), HolderEvent::Tick, HolderEvent::Ready(false), HolderEvent::Installed]
+    {
         assert_eq!(holding().step(event, at(5000)), vec![remove("lease expired without renewal")]);
     }
 }
@@ -244,7 +295,11 @@ fn lost_round_is_released_and_closed() {
     let mut holder = requesting();
     holder.step(grant(2, 101), at(1001));
     holder.step(refuse(1, 101, held(3, 200)), at(1002));
-    assert_eq!(holder.step(refuse(3, 101, held(3, 200)), at(1003)), releases(&[2], 101), "voters that refused get no release");
+    assert_eq!(
+        holder.step(refuse(3, 101, held(3, 200)), at(1003)),
+        releases(&[2], 101),
+        "voters that refused get no release"
+    );
     assert_eq!(holder.step(grant(1, 101), at(1004)), vec![]);
     assert_eq!(holder.step(grant(3, 101), at(1004)), vec![]);
     assert_eq!(holder.state(), HolderState::Requesting);
@@ -296,7 +351,10 @@ fn refused_duplicate_does_not_undo_grant() {
 #[test]
 fn retire_removes_releases_then_hands_over() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Retire, at(1010)), vec![handover("shutting down or group removed", 1279)]);
+    assert_eq!(
+        holder.step(HolderEvent::Retire, at(1010)),
+        vec![handover("shutting down or group removed", 1279)]
+    );
     let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Retired);
@@ -307,7 +365,10 @@ fn retire_removes_releases_then_hands_over() {
 #[test]
 fn unready_holder_hands_over() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Ready(false), at(1010)), vec![remove("this node is not ready to forward")]);
+    assert_eq!(
+        holder.step(HolderEvent::Ready(false), at(1010)),
+        vec![remove("this node is not ready to forward")]
+    );
     let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Idle);
@@ -316,7 +377,10 @@ fn unready_holder_hands_over() {
 #[test]
 fn former_candidate_releases() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Candidates(vec![NodeId(3)]), at(1010)), vec![remove("this node is no longer a candidate")]);
+    assert_eq!(
+        holder.step(HolderEvent::Candidates(vec![NodeId(3)]), at(1010)),
+        vec![remove("this node is no longer a candidate")]
+    );
 }
 
 #[test]
@@ -324,7 +388,10 @@ fn install_failure_backs_off() {
     let mut holder = requesting();
     holder.step(grant(1, 101), at(1001));
     holder.step(grant(2, 101), at(1001));
-    assert_eq!(holder.step(HolderEvent::InstallFailed, at(1010)), vec![remove("the kernel rejected the VIP")]);
+    assert_eq!(
+        holder.step(HolderEvent::InstallFailed, at(1010)),
+        vec![remove("the kernel rejected the VIP")]
+    );
     let expected = [releases(&[1, 2, 3], 101), handovers(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.deadline(), Some(at(4010)));

@@ -3,10 +3,13 @@
 mod batch;
 
 use super::request::LeaseRequest;
+use crate::lease::{
+    message::{HolderIncarnation, RefusalReason, Round},
+    rule_toggles::RuleToggles,
+};
+pub use batch::BatchRequest;
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, VipName};
-use crate::lease::{message::{HolderIncarnation, RefusalReason, Round}, rule_toggles::RuleToggles};
-pub use batch::BatchRequest;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -53,10 +56,21 @@ struct Expiry {
 
 impl Expiry {
     /// `before` is the expiry being renewed.
-    fn renewed(until: BootInstant, before: Option<Expiry>, same_incarnation: bool, toggles: RuleToggles) -> Self {
-        let Some(before) = before else { return Self { until, other_incarnations_until: BootInstant::default() } };
-        let other_incarnations_until = if same_incarnation { before.other_incarnations_until } else { before.until };
-        Self { until: if toggles.max_of_until { until.max(before.until) } else { until }, other_incarnations_until }
+    fn renewed(
+        until: BootInstant,
+        before: Option<Expiry>,
+        same_incarnation: bool,
+        toggles: RuleToggles,
+    ) -> Self {
+        let Some(before) = before else {
+            return Self { until, other_incarnations_until: BootInstant::default() };
+        };
+        let other_incarnations_until =
+            if same_incarnation { before.other_incarnations_until } else { before.until };
+        Self {
+            until: if toggles.max_of_until { until.max(before.until) } else { until },
+            other_incarnations_until,
+        }
     }
 
     fn released(self) -> Self {
@@ -73,7 +87,11 @@ struct Taken {
 impl Promises {
     /// The holder and expiry of a group's last promise, which may have expired.
     pub fn last_promise(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
-        self.groups.get(group)?.promise.as_ref().map(|promise| (promise.holder, promise.expiry.until))
+        self.groups
+            .get(group)?
+            .promise
+            .as_ref()
+            .map(|promise| (promise.holder, promise.expiry.until))
     }
 
     /// Returns true if `node` has an unexpired promise for the group.
@@ -93,7 +111,11 @@ impl Promises {
 
     /// Drops groups and candidates that are no longer configured. Unexpired promises stay, and
     /// carry their holder's last round.
-    pub fn retain_configured(&mut self, candidates: &BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
+    pub fn retain_configured(
+        &mut self,
+        candidates: &BTreeMap<VipName, Vec<NodeId>>,
+        now: BootInstant,
+    ) {
         self.batch_ids.clear();
         self.groups.retain(|group, record| {
             let allowed = candidates.get(group).map_or(&[][..], Vec::as_slice);
@@ -102,21 +124,34 @@ impl Promises {
             record.promise.is_some() || !allowed.is_empty()
         });
         self.by_address.retain(|address, groups| {
-            groups.retain(|group| self.groups.get(group).is_some_and(|record| record.has_promised(*address)));
+            groups.retain(|group| {
+                self.groups.get(group).is_some_and(|record| record.has_promised(*address))
+            });
             !groups.is_empty()
         });
     }
 
     /// Records a request's round and epoch. If `enforced`, refuses a round that is not higher than
     /// the last.
-    pub fn record_round(&mut self, group: &VipName, request: &LeaseRequest, enforced: bool) -> Result<(), RefusalReason> {
+    pub fn record_round(
+        &mut self,
+        group: &VipName,
+        request: &LeaseRequest,
+        enforced: bool,
+    ) -> Result<(), RefusalReason> {
         let record = self.groups.entry(group.clone()).or_default();
         record.epoch = record.epoch.max(request.epoch);
-        let promised = record.promise.as_ref().filter(|promise| promise.holder == request.from).map(|promise| promise.round);
+        let promised = record
+            .promise
+            .as_ref()
+            .filter(|promise| promise.holder == request.from)
+            .map(|promise| promise.round);
         let last = record.last_rounds.get(&request.from).copied().max(promised);
         record.last_rounds.insert(request.from, request.round.max(last.unwrap_or(0)));
         match last {
-            Some(last) if request.round <= last && enforced => Err(RefusalReason::OldRound { last }),
+            Some(last) if request.round <= last && enforced => {
+                Err(RefusalReason::OldRound { last })
+            }
             _ => Ok(()),
         }
     }
@@ -135,20 +170,35 @@ impl Promises {
     ) -> Result<BTreeSet<IpAddr>, RefusalReason> {
         let running = self.running(group, now);
         if let Some(promise) = running.filter(|promise| promise.holder != request.from) {
-            return Err(RefusalReason::Held { by: promise.holder, remaining: promise.expiry.until - now });
+            return Err(RefusalReason::Held {
+                by: promise.holder,
+                remaining: promise.expiry.until - now,
+            });
         }
-        let taken = if toggles.by_address { self.taken(group, request, now) } else { BTreeMap::new() };
-        let has_some = || request.addresses.iter().any(|address| self.has_address(request.from, *address, now));
-        let goes_first = running.is_some() || (taken.len() < request.addresses.len() && (!in_transition || has_some()));
-        if let Some(first_free) = taken.values().min_by_key(|taken| taken.until).filter(|_| !goes_first) {
-            return Err(RefusalReason::Held { by: first_free.by, remaining: first_free.until - now });
+        let taken =
+            if toggles.by_address { self.taken(group, request, now) } else { BTreeMap::new() };
+        let has_some = || {
+            request.addresses.iter().any(|address| self.has_address(request.from, *address, now))
+        };
+        let goes_first = running.is_some()
+            || (taken.len() < request.addresses.len() && (!in_transition || has_some()));
+        if let Some(first_free) =
+            taken.values().min_by_key(|taken| taken.until).filter(|_| !goes_first)
+        {
+            return Err(RefusalReason::Held {
+                by: first_free.by,
+                remaining: first_free.until - now,
+            });
         }
         let lacking: BTreeSet<IpAddr> = taken.into_keys().collect();
         if !request.pre_vote && !self.try_renew_in_place(group, request, &lacking, toggles, now) {
             let running = self.running(group, now);
             let promise = Promise::renewed(running, request, &lacking, toggles, now);
             if promise.addresses.len() > MAX_ADDRESSES {
-                return Err(RefusalReason::Held { by: request.from, remaining: promise.expiry.until - now });
+                return Err(RefusalReason::Held {
+                    by: request.from,
+                    remaining: promise.expiry.until - now,
+                });
             }
             self.replace(group, promise);
         }
@@ -167,7 +217,9 @@ impl Promises {
         self.batch_ids.remove(&from);
         let any_incarnation = !toggles.same_incarnation;
         let ended = record.promise.take_if(|promise| {
-            let released = promise.holder == from && promise.round <= round && (promise.incarnation == incarnation || any_incarnation);
+            let released = promise.holder == from
+                && promise.round <= round
+                && (promise.incarnation == incarnation || any_incarnation);
             if released {
                 promise.expiry = promise.expiry.released();
                 promise.addresses.values_mut().for_each(|expiry| *expiry = expiry.released());
@@ -198,10 +250,14 @@ impl Promises {
         now: BootInstant,
     ) -> bool {
         let is_same = |promise: &&mut Promise| {
-            let same_node = promise.holder == request.from && promise.incarnation == request.incarnation && promise.expiry.until > now;
+            let same_node = promise.holder == request.from
+                && promise.incarnation == request.incarnation
+                && promise.expiry.until > now;
             same_node && lacking.is_empty() && promise.addresses.keys().eq(request.addresses.iter())
         };
-        let Some(promise) = self.groups.get_mut(group).and_then(|record| record.promise.as_mut()).filter(is_same) else {
+        let Some(promise) =
+            self.groups.get_mut(group).and_then(|record| record.promise.as_mut()).filter(is_same)
+        else {
             return false;
         };
         promise.renew_in_place(request.round, now + toggles.promise_duration(request.ttl), toggles);
@@ -215,7 +271,12 @@ impl Promises {
         self.batch_ids.remove(&promise.holder);
         let Some(record) = self.groups.get_mut(group) else { return };
         let gone = |before: &Promise| -> Vec<IpAddr> {
-            before.addresses.keys().copied().filter(|address| !promise.addresses.contains_key(address)).collect()
+            before
+                .addresses
+                .keys()
+                .copied()
+                .filter(|address| !promise.addresses.contains_key(address))
+                .collect()
         };
         let gone = record.promise.as_ref().map(gone).unwrap_or_default();
         record.promise = Some(promise);
@@ -234,10 +295,16 @@ impl Promises {
     }
 
     /// The requested addresses that other nodes have under other groups.
-    fn taken(&self, group: &VipName, request: &LeaseRequest, now: BootInstant) -> BTreeMap<IpAddr, Taken> {
+    fn taken(
+        &self,
+        group: &VipName,
+        request: &LeaseRequest,
+        now: BootInstant,
+    ) -> BTreeMap<IpAddr, Taken> {
         let taken = |address: &IpAddr| {
-            let others =
-                self.promises_containing(*address, now).filter(|(other, promise, _)| *other != group && promise.holder != request.from);
+            let others = self
+                .promises_containing(*address, now)
+                .filter(|(other, promise, _)| *other != group && promise.holder != request.from);
             let last = others.max_by_key(|(_, _, until)| *until)?;
             Some((*address, Taken { by: last.1.holder, until: last.2 }))
         };
@@ -249,7 +316,11 @@ impl Promises {
     }
 
     /// The unexpired promises that contain `address`, with its expiry.
-    fn promises_containing(&self, address: IpAddr, now: BootInstant) -> impl Iterator<Item = (&VipName, &Promise, BootInstant)> {
+    fn promises_containing(
+        &self,
+        address: IpAddr,
+        now: BootInstant,
+    ) -> impl Iterator<Item = (&VipName, &Promise, BootInstant)> {
         let groups = self.by_address.get(&address).into_iter().flatten();
         groups.filter_map(move |group| {
             let promise = self.groups.get(group)?.promise.as_ref()?;
@@ -277,15 +348,35 @@ impl Promise {
         now: BootInstant,
     ) -> Promise {
         let until = now + toggles.promise_duration(request.ttl);
-        let same_incarnation = running.is_some_and(|promise| promise.incarnation == request.incarnation);
-        let renewed = |before: Option<Expiry>| Expiry::renewed(until, before, same_incarnation, toggles);
-        let before = |address: &IpAddr| running.and_then(|promise| promise.addresses.get(address)).copied();
+        let same_incarnation =
+            running.is_some_and(|promise| promise.incarnation == request.incarnation);
+        let renewed =
+            |before: Option<Expiry>| Expiry::renewed(until, before, same_incarnation, toggles);
+        let before =
+            |address: &IpAddr| running.and_then(|promise| promise.addresses.get(address)).copied();
         let former = running.map(|promise| &promise.addresses).into_iter().flatten();
-        let left = |expiry: &Expiry| if same_incarnation { expiry.released() } else { Expiry { other_incarnations_until: expiry.until, ..*expiry } };
-        let former = former.map(|(address, expiry)| (*address, left(expiry))).filter(|(_, expiry)| expiry.until > now);
-        let granted = request.addresses.difference(lacking).map(|address| (*address, renewed(before(address))));
+        let left = |expiry: &Expiry| {
+            if same_incarnation {
+                expiry.released()
+            } else {
+                Expiry { other_incarnations_until: expiry.until, ..*expiry }
+            }
+        };
+        let former = former
+            .map(|(address, expiry)| (*address, left(expiry)))
+            .filter(|(_, expiry)| expiry.until > now);
+        let granted = request
+            .addresses
+            .difference(lacking)
+            .map(|address| (*address, renewed(before(address))));
         let addresses = former.chain(granted).collect();
         let expiry = renewed(running.map(|promise| promise.expiry));
-        Promise { holder: request.from, round: request.round, incarnation: request.incarnation, expiry, addresses }
+        Promise {
+            holder: request.from,
+            round: request.round,
+            incarnation: request.incarnation,
+            expiry,
+            addresses,
+        }
     }
 }

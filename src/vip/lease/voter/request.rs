@@ -1,7 +1,7 @@
 //! A lease request as the voter receives it.
 
-use lvs_model::{NodeId, MembershipId};
 use crate::lease::message::{HolderIncarnation, Round};
+use lvs_model::{MembershipId, NodeId};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 /// The content of a `LeaseMessage::Request`, with its sender.

@@ -1,12 +1,17 @@
 //! Validation of received advertisements.
 
 use super::events::DiscardReason;
-use lvs_model::vrrp_router::{Advertisement, VrrpVersion, RouterSettings};
+use lvs_model::vrrp_router::{Advertisement, RouterSettings, VrrpVersion};
 use std::net::IpAddr;
 
 /// Returns the reason to discard an advertisement from `source`, if any. A different address list
 /// is accepted (RFC 9568 §7.1).
-pub(super) fn discard_reason(settings: &RouterSettings, own: IpAddr, received: &Advertisement, source: IpAddr) -> Option<DiscardReason> {
+pub(super) fn discard_reason(
+    settings: &RouterSettings,
+    own: IpAddr,
+    received: &Advertisement,
+    source: IpAddr,
+) -> Option<DiscardReason> {
     if received.vrid != settings.vrid {
         return Some(DiscardReason::Vrid);
     }
@@ -17,9 +22,15 @@ pub(super) fn discard_reason(settings: &RouterSettings, own: IpAddr, received: &
         return Some(DiscardReason::OwnAddress);
     }
     match (settings.version, received.version) {
-        (VrrpVersion::V2(own), VrrpVersion::V2(other)) if own != other => Some(DiscardReason::Authentication),
-        (VrrpVersion::V2(_), VrrpVersion::V2(_)) if received.interval != settings.interval => Some(DiscardReason::Interval),
+        (VrrpVersion::V2(own), VrrpVersion::V2(other)) if own != other => {
+            Some(DiscardReason::Authentication)
+        }
+        (VrrpVersion::V2(_), VrrpVersion::V2(_)) if received.interval != settings.interval => {
+            Some(DiscardReason::Interval)
+        }
         (VrrpVersion::V2(_), VrrpVersion::V2(_)) | (VrrpVersion::V3, VrrpVersion::V3) => None,
-        (VrrpVersion::V2(_), VrrpVersion::V3) | (VrrpVersion::V3, VrrpVersion::V2(_)) => Some(DiscardReason::Version),
+        (VrrpVersion::V2(_), VrrpVersion::V3) | (VrrpVersion::V3, VrrpVersion::V2(_)) => {
+            Some(DiscardReason::Version)
+        }
     }
 }

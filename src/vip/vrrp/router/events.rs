@@ -25,10 +25,7 @@ pub enum RouterEvent {
     /// Stop participating: the agent is stopping, the interface is down, or a track failed.
     Shutdown,
     /// An advertisement was received and decoded.
-    Received {
-        advertisement: Advertisement,
-        source: IpAddr,
-    },
+    Received { advertisement: Advertisement, source: IpAddr },
     /// The deadline passed. Deliver advertisements that arrived earlier first.
     Tick,
     /// Sets the effective priority. As in keepalived, it is clamped to 1..=254 and an owner keeps
@@ -69,9 +66,7 @@ pub enum RouterEffect {
         why: &'static str,
     },
     /// Count a discarded advertisement.
-    Discard {
-        why: DiscardReason,
-    },
+    Discard { why: DiscardReason },
 }
 
 /// Reason to discard a well-formed advertisement (RFC 3768 §7.1, RFC 9568 §7.1).

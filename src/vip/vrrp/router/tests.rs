@@ -61,7 +61,12 @@ fn master(settings: RouterSettings) -> Router {
 }
 
 /// An advertisement from another router with the same settings, modified by `change`.
-fn advert(router: &Router, source: &str, priority: u8, change: impl FnOnce(&mut Advertisement)) -> RouterEvent {
+fn advert(
+    router: &Router,
+    source: &str,
+    priority: u8,
+    change: impl FnOnce(&mut Advertisement),
+) -> RouterEvent {
     let mut advertisement = router.settings().advertisement(priority);
     change(&mut advertisement);
     RouterEvent::Received { advertisement, source: ip(source) }
@@ -74,14 +79,21 @@ impl Router {
 
     /// The state, and the deadline in milliseconds.
     fn status(&self) -> (RouterState, Option<i64>) {
-        let millis = |deadline: BootInstant| i64::try_from(deadline.since_boot().as_millis()).unwrap() - 1_000_000;
+        let millis = |deadline: BootInstant| {
+            i64::try_from(deadline.since_boot().as_millis()).unwrap() - 1_000_000
+        };
         (self.state(), self.deadline().map(millis))
     }
 }
 
 /// See `rows`.
 #[track_caller]
-fn row(mut router: Router, event: (i64, RouterEvent), effects: &[RouterEffect], status: (RouterState, Option<i64>)) {
+fn row(
+    mut router: Router,
+    event: (i64, RouterEvent),
+    effects: &[RouterEffect],
+    status: (RouterState, Option<i64>),
+) {
     assert_eq!(router.step(event.1, at(event.0)), effects);
     assert_eq!(router.status(), status);
 }
@@ -90,9 +102,11 @@ fn sends(priority: u8, until: i64, fresh: bool) -> [RouterEffect; 2] {
     [RouterEffect::Send { priority }, RouterEffect::Hold { until: at(until), fresh }]
 }
 
-const BETTER: RouterEffect = RouterEffect::Remove { why: "a router with a higher priority or address is master" };
+const BETTER: RouterEffect =
+    RouterEffect::Remove { why: "a router with a higher priority or address is master" };
 const SHUT_DOWN: RouterEffect = RouterEffect::Remove { why: "virtual router was shut down" };
-const PAUSED: RouterEffect = RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" };
+const PAUSED: RouterEffect =
+    RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" };
 
 #[test]
 fn v2_skew_is_independent_of_interval() {
@@ -104,7 +118,11 @@ fn v2_skew_is_independent_of_interval() {
 fn v3_skew_follows_master_interval() {
     let mut router = started(settings(V3).with_interval(Duration::from_secs(4)).unwrap());
     assert_eq!(router.status(), (RouterState::Backup, Some(14_000)));
-    assert_eq!(router.step(advert(&router, OTHER, 200, |it| it.interval = Duration::from_secs(2)), at(1000)), []);
+    assert_eq!(
+        router
+            .step(advert(&router, OTHER, 200, |it| it.interval = Duration::from_secs(2)), at(1000)),
+        []
+    );
     assert_eq!(router.status(), (RouterState::Backup, Some(8000)));
 }
 
@@ -135,7 +153,10 @@ fn install_failure_suspends_preemption() {
 fn giving_way_suspends_preemption() {
     let mut router = master(settings(V3));
     let moved = RouterEffect::Remove { why: "switchover to another router" };
-    assert_eq!(router.step(RouterEvent::GiveWay, at(10)), [moved, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
+    assert_eq!(
+        router.step(RouterEvent::GiveWay, at(10)),
+        [moved, RouterEffect::Send { priority: RESIGN_PRIORITY }]
+    );
     assert_eq!(router.step(RouterEvent::GiveWay, at(20)), [], "no longer master");
     for second in 1..35 {
         router.receives(127, second * 1000);
@@ -155,9 +176,16 @@ fn changed_settings_are_advertised_immediately() {
 
 #[test]
 fn higher_address_wins_priority_tie() {
-    let pairs = [("10.9.0.100", "10.9.0.200"), ("10.9.0.255", "10.9.1.0"), ("100.0.0.1", "200.0.0.1"), ("fe80::ff", "fe80::1:0")];
+    let pairs = [
+        ("10.9.0.100", "10.9.0.200"),
+        ("10.9.0.255", "10.9.1.0"),
+        ("100.0.0.1", "200.0.0.1"),
+        ("fe80::ff", "fe80::1:0"),
+    ];
     for (low, high) in pairs {
-        for (own, other, stays) in [(low, high, RouterState::Backup), (high, low, RouterState::Master)] {
+        for (own, other, stays) in
+            [(low, high, RouterState::Backup), (high, low, RouterState::Master)]
+        {
             let mut router = master(settings(V3));
             router.step(RouterEvent::SetSource(ip(own)), at(0));
             router.step(advert(&router, other, 128, |_| {}), at(10));
@@ -168,7 +196,8 @@ fn higher_address_wins_priority_tie() {
 
 #[test]
 fn owner_always_preempts_except_after_failure() {
-    let no_preempt = settings(V3).with_preemption(false).with_preempt_delay(Duration::from_secs(60)).unwrap();
+    let no_preempt =
+        settings(V3).with_preemption(false).with_preempt_delay(Duration::from_secs(60)).unwrap();
     let mut router = started(no_preempt.with_priority(OWNER).unwrap());
     assert_eq!(router.step(RouterEvent::InstallFailed, at(0)).len(), 2);
     for millis in [29_000, 31_000] {
@@ -181,7 +210,10 @@ fn owner_always_preempts_except_after_failure() {
 fn higher_address_wins_between_owners() {
     let owner = settings(V3).with_priority(OWNER).unwrap();
     let mut router = started(owner);
-    assert_eq!(router.receives(OWNER, 10), [sends(OWNER, 4010, false).as_slice(), &[RouterEffect::Announce]].concat());
+    assert_eq!(
+        router.receives(OWNER, 10),
+        [sends(OWNER, 4010, false).as_slice(), &[RouterEffect::Announce]].concat()
+    );
     assert_eq!(router.step(advert(&router, "10.9.0.6", OWNER, |_| {}), at(20)), [BETTER]);
     router.step(advert(&router, "10.9.0.6", OWNER, |_| {}), at(1020));
     assert_eq!(router.status(), (RouterState::Backup, Some(4023)));
@@ -190,7 +222,11 @@ fn higher_address_wins_between_owners() {
 #[test]
 fn different_address_list_is_accepted() {
     let mut router = started(settings(V3));
-    assert_eq!(router.step(advert(&router, OTHER, 200, |it| it.addresses.push(ip("10.9.0.101"))), at(1000)), []);
+    assert_eq!(
+        router
+            .step(advert(&router, OTHER, 200, |it| it.addresses.push(ip("10.9.0.101"))), at(1000)),
+        []
+    );
     assert_eq!(router.status(), (RouterState::Backup, Some(4500)));
 }
 
@@ -225,7 +261,9 @@ fn mismatched_advertisements_are_discarded() {
 #[test]
 fn preemption_waits_for_delay() {
     let mut router = started(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap());
-    for (received_at, deadline) in [(1000, 4500), (3000, 6500), (5999, 9499), (6000, 9499), (9000, 9499)] {
+    for (received_at, deadline) in
+        [(1000, 4500), (3000, 6500), (5999, 9499), (6000, 9499), (9000, 9499)]
+    {
         assert_eq!(router.receives(100, received_at), []);
         assert_eq!(router.status(), (RouterState::Backup, Some(deadline)));
     }
@@ -244,7 +282,8 @@ fn preempt_delay_restarts_and_skips_dead_master() {
 
 #[test]
 fn startup_can_skip_preempt_delay() {
-    let mut router = Router::new(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap(), ip(ME));
+    let mut router =
+        Router::new(settings(V3).with_preempt_delay(Duration::from_secs(5)).unwrap(), ip(ME));
     router.step(RouterEvent::Startup { preempt_now: true }, at(0));
     router.receives(100, 1000);
     assert_eq!(router.status(), (RouterState::Backup, Some(3500)));
@@ -273,7 +312,10 @@ fn priority_change_is_advertised_unless_owner() {
 fn install_failure_backoff_survives_resignation() {
     let mut router = master(settings(V3));
     let refused = RouterEffect::Remove { why: "the kernel rejected the addresses" };
-    assert_eq!(router.step(RouterEvent::InstallFailed, at(10)), [refused, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
+    assert_eq!(
+        router.step(RouterEvent::InstallFailed, at(10)),
+        [refused, RouterEffect::Send { priority: RESIGN_PRIORITY }]
+    );
     assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
     router.receives(RESIGN_PRIORITY, 1000);
     assert_eq!(router.step(RouterEvent::InstallFailed, at(1100)), []);
@@ -284,8 +326,12 @@ fn install_failure_backoff_survives_resignation() {
 #[test]
 fn step_back_resigns_master_and_ignores_backup() {
     let mut router = master(settings(V3));
-    let back = RouterEffect::Remove { why: "another VIP group in the sync group cannot be master here" };
-    assert_eq!(router.step(RouterEvent::StepBack, at(10)), [back, RouterEffect::Send { priority: RESIGN_PRIORITY }]);
+    let back =
+        RouterEffect::Remove { why: "another VIP group in the sync group cannot be master here" };
+    assert_eq!(
+        router.step(RouterEvent::StepBack, at(10)),
+        [back, RouterEffect::Send { priority: RESIGN_PRIORITY }]
+    );
     assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
     assert_eq!(router.step(RouterEvent::StepBack, at(20)), []);
     assert_eq!(router.status(), (RouterState::Backup, Some(3510)));
@@ -300,8 +346,13 @@ fn master_that_cannot_send_yields_to_another() {
 
     let mut router = master(settings(V3));
     router.receives(100, 10);
-    assert_eq!(router.step(RouterEvent::SendFailed(vec![ip("10.9.0.7")]), at(20)), [], "the other master is still reachable");
-    let silent = RouterEffect::Remove { why: "cannot send advertisements, and another router is master" };
+    assert_eq!(
+        router.step(RouterEvent::SendFailed(vec![ip("10.9.0.7")]), at(20)),
+        [],
+        "the other master is still reachable"
+    );
+    let silent =
+        RouterEffect::Remove { why: "cannot send advertisements, and another router is master" };
     assert_eq!(router.step(network(), at(20)), [silent]);
     assert_eq!(router.status(), (RouterState::Backup, Some(3520)));
     // It does not preempt for ten master-down intervals.
@@ -325,7 +376,10 @@ fn paused_master_removes_addresses_first() {
     assert_eq!(router.step(RouterEvent::Tick, at(4000)), [PAUSED]);
     assert_eq!(router.status(), (RouterState::Backup, Some(7500)));
 
-    for (event, state) in [(RouterEvent::Shutdown, RouterState::Down), (RouterEvent::InstallFailed, RouterState::Backup)] {
+    for (event, state) in [
+        (RouterEvent::Shutdown, RouterState::Down),
+        (RouterEvent::InstallFailed, RouterState::Backup),
+    ] {
         let mut router = master(settings(V3));
         assert_eq!(router.step(event, at(9000)), [PAUSED]);
         assert_eq!(router.state(), state);

@@ -1,16 +1,19 @@
 //! Signature tests with published test vectors.
 
 use super::*;
-use lvs_model::vrrp_router::{Authentication, RouterSettings, VrrpVersion};
 use crate::vrrp::{ChecksumForm, MULTICAST_V4, decode, encode_signed};
 use data_encoding::HEXLOWER;
+use lvs_model::vrrp_router::{Authentication, RouterSettings, VrrpVersion};
 use std::net::Ipv4Addr;
 
 /// Vectors from the draft's appendix, which keepalived's own test uses: key 1 is 00 01 … 1f, VRID
 /// 51, priority 200, interval 1 s. An independent Python script (`hmac`, `hashlib`) computed the
 /// same HMACs. None was captured from a running keepalived.
-const SIGNED_V4: (&str, &str, &str) =
-    ("198.51.100.10", "224.0.0.18", "3133c80100644402c00002640101000068000000800000001b84bc4e8e43892dc6d98448f8ee2265");
+const SIGNED_V4: (&str, &str, &str) = (
+    "198.51.100.10",
+    "224.0.0.18",
+    "3133c80100644402c00002640101000068000000800000001b84bc4e8e43892dc6d98448f8ee2265",
+);
 const SIGNED_V6: (&str, &str, &str) = (
     "fe80::10",
     "fe80::20",
@@ -34,7 +37,12 @@ fn bytes(hex: &str) -> Vec<u8> {
 }
 
 /// Verifies with empty replay state.
-fn verify_once(payload: &[u8], source: &str, hmac: &VrrpHmac, unix: Duration) -> Option<SignatureProblem> {
+fn verify_once(
+    payload: &[u8],
+    source: &str,
+    hmac: &VrrpHmac,
+    unix: Duration,
+) -> Option<SignatureProblem> {
     let message = SignedMessage::from_payload(payload, ip(source));
     verify(message.as_ref(), ip(source), hmac, &mut ReplayMarks::default(), unix)
 }
@@ -47,7 +55,13 @@ fn keepalived_vectors_verify_and_encode_exactly() {
         assert_eq!((advertisement.vrid, advertisement.priority), (51, 200));
         assert_eq!(verify_once(&bytes(hex), source, &hmac, SIGNED_AT), None);
         let trailer = sign(&advertisement, ip(source), &hmac, &mut None, SIGNED_AT);
-        let written = encode_signed(&advertisement, trailer.as_ref(), ip(source), ip(destination), ChecksumForm::MessageOnly);
+        let written = encode_signed(
+            &advertisement,
+            trailer.as_ref(),
+            ip(source),
+            ip(destination),
+            ChecksumForm::MessageOnly,
+        );
         assert_eq!(HEXLOWER.encode(&written), hex);
     }
 }
@@ -55,10 +69,18 @@ fn keepalived_vectors_verify_and_encode_exactly() {
 #[test]
 fn v2_trailer_follows_empty_password() {
     let (hmac, source) = (hmac(VrrpHmacMode::Enforce), "10.9.0.1");
-    let settings = RouterSettings::new(VrrpVersion::V2(Authentication::None), 51, vec![ip("10.9.0.100")]).unwrap();
+    let settings =
+        RouterSettings::new(VrrpVersion::V2(Authentication::None), 51, vec![ip("10.9.0.100")])
+            .unwrap();
     let advertisement = settings.advertisement(100);
     let trailer = sign(&advertisement, ip(source), &hmac, &mut None, SIGNED_AT).unwrap();
-    let payload = encode_signed(&advertisement, Some(&trailer), ip(source), MULTICAST_V4.into(), ChecksumForm::PseudoHeader);
+    let payload = encode_signed(
+        &advertisement,
+        Some(&trailer),
+        ip(source),
+        MULTICAST_V4.into(),
+        ChecksumForm::PseudoHeader,
+    );
     assert_eq!(payload.len(), 8 + 4 + 8 + 28);
     assert_eq!(decode(&payload, ip(source), MULTICAST_V4.into()), Ok(advertisement));
     assert_eq!(verify_once(&payload, source, &hmac, SIGNED_AT), None);
@@ -90,9 +112,15 @@ fn any_changed_byte_except_checksum_is_detected() {
 fn signature_is_bound_to_sender_and_key() {
     let (source, _, hex) = SIGNED_V4;
     let hmac = hmac(VrrpHmacMode::Enforce);
-    assert_eq!(verify_once(&bytes(hex), "198.51.100.11", &hmac, SIGNED_AT), Some(SignatureProblem::Wrong));
+    assert_eq!(
+        verify_once(&bytes(hex), "198.51.100.11", &hmac, SIGNED_AT),
+        Some(SignatureProblem::Wrong)
+    );
     let exchanged = VrrpHmac { keys: [(1, hmac.keys[&2].clone())].into(), ..hmac };
-    assert_eq!(verify_once(&bytes(hex), source, &exchanged, SIGNED_AT), Some(SignatureProblem::Wrong));
+    assert_eq!(
+        verify_once(&bytes(hex), source, &exchanged, SIGNED_AT),
+        Some(SignatureProblem::Wrong)
+    );
 }
 
 #[test]
@@ -131,7 +159,10 @@ fn replay_is_rejected_and_forgery_leaves_no_mark() {
     // A later sequence number, which would lock out the real sender.
     forged[19] += 1;
     assert_eq!(receive(&forged), Some(SignatureProblem::Wrong));
-    assert_eq!([receive(&bytes(hex)), receive(&bytes(hex))], [None, Some(SignatureProblem::Replayed)]);
+    assert_eq!(
+        [receive(&bytes(hex)), receive(&bytes(hex))],
+        [None, Some(SignatureProblem::Replayed)]
+    );
 }
 
 #[test]
@@ -141,10 +172,17 @@ fn adjacent_rollout_modes_interoperate() {
     let advertisement = decode(&bytes(SIGNED_V4.2), source, MULTICAST_V4.into()).unwrap();
     let receive = |own: VrrpHmacMode, other: VrrpHmacMode| {
         let trailer = sign(&advertisement, source, &hmac(other), &mut None, SIGNED_AT);
-        let payload = encode_signed(&advertisement, trailer.as_ref(), source, MULTICAST_V4.into(), ChecksumForm::PseudoHeader);
+        let payload = encode_signed(
+            &advertisement,
+            trailer.as_ref(),
+            source,
+            MULTICAST_V4.into(),
+            ChecksumForm::PseudoHeader,
+        );
         verify_once(&payload, "198.51.100.10", &hmac(own), SIGNED_AT)
     };
-    let [receive_only, permissive, enforce] = modes.map(|own| modes.map(|other| receive(own, other)));
+    let [receive_only, permissive, enforce] =
+        modes.map(|own| modes.map(|other| receive(own, other)));
     assert_eq!(receive_only, [None; 3]);
     assert_eq!(permissive, [Some(SignatureProblem::Tolerated), None, None]);
     assert_eq!(enforce, [Some(SignatureProblem::Missing), None, None]);
@@ -152,6 +190,9 @@ fn adjacent_rollout_modes_interoperate() {
     let mut payload = bytes(SIGNED_V4.2);
     payload[2] = 255;
     for mode in modes {
-        assert_eq!(verify_once(&payload, "198.51.100.10", &hmac(mode), SIGNED_AT), Some(SignatureProblem::Wrong));
+        assert_eq!(
+            verify_once(&payload, "198.51.100.10", &hmac(mode), SIGNED_AT),
+            Some(SignatureProblem::Wrong)
+        );
     }
 }

@@ -16,7 +16,12 @@ pub enum ChecksumForm {
 }
 
 /// The RFC 1071 checksum. Zero if `message` already contains its correct checksum.
-pub(super) fn checksum(message: &[u8], form: ChecksumForm, source: IpAddr, destination: IpAddr) -> u16 {
+pub(super) fn checksum(
+    message: &[u8],
+    form: ChecksumForm,
+    source: IpAddr,
+    destination: IpAddr,
+) -> u16 {
     let mut sum = sum_of(message);
     if form == ChecksumForm::PseudoHeader {
         let length = u32::try_from(message.len()).expect("a message has at most 255 addresses");

@@ -15,7 +15,8 @@ const KEEPALIVED: [(&str, u8, &str); 4] = [
 // Computed by an independent Python script (RFC 1071).
 const V2_PLAIN: &str = "21336402000165ee0a0900640a0900650000000000000000";
 const V2_SECRET: &str = "213396010103010f0a0900647365637265740000";
-const V3_IPV6: &str = "3107c80200fadb87fe80000000000000000000000000000120010db8000000000000000000000001";
+const V3_IPV6: &str =
+    "3107c80200fadb87fe80000000000000000000000000000120010db8000000000000000000000001";
 /// As keepalived sends it when `virtual_ipaddress` has no link-local address.
 const V3_IPV6_GLOBAL: &str = "3134640100643d8520010db8000000000000000000000100";
 const V3_MESSAGE_ONLY: &str = "3133960100642dfa0a090064";
@@ -30,13 +31,25 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-fn advertisement(version: VrrpVersion, vrid: u8, priority: u8, millis: u64, addresses: &[&str]) -> Advertisement {
+fn advertisement(
+    version: VrrpVersion,
+    vrid: u8,
+    priority: u8,
+    millis: u64,
+    addresses: &[&str],
+) -> Advertisement {
     let addresses = addresses.iter().copied().map(ip).collect();
     Advertisement { version, vrid, priority, interval: Duration::from_millis(millis), addresses }
 }
 
 /// Asserts that `expected` encodes to `hex` and decodes from it.
-fn assert_same(hex: &str, source: &str, destination: IpAddr, form: ChecksumForm, expected: &Advertisement) {
+fn assert_same(
+    hex: &str,
+    source: &str,
+    destination: IpAddr,
+    form: ChecksumForm,
+    expected: &Advertisement,
+) {
     assert_eq!(decode(&bytes(hex), ip(source), destination).as_ref(), Ok(expected));
     assert_eq!(encode(expected, ip(source), destination, form), bytes(hex));
 }
@@ -71,7 +84,13 @@ fn keepalived_messages_round_trip() {
 #[test]
 fn v3_ipv4_checksum_may_omit_pseudo_header() {
     let expected = advertisement(VrrpVersion::V3, 51, 150, 1000, &["10.9.0.100"]);
-    assert_same(V3_MESSAGE_ONLY, "10.9.0.1", MULTICAST_V4.into(), ChecksumForm::MessageOnly, &expected);
+    assert_same(
+        V3_MESSAGE_ONLY,
+        "10.9.0.1",
+        MULTICAST_V4.into(),
+        ChecksumForm::MessageOnly,
+        &expected,
+    );
 }
 
 #[test]
@@ -80,12 +99,21 @@ fn v3_ipv6_checksum_includes_pseudo_header() {
     for form in FORMS {
         assert_same(V3_IPV6, "fe80::a", MULTICAST_V6.into(), form, &expected);
     }
-    assert_eq!(decode(&bytes(V3_IPV6), ip("fe80::b"), MULTICAST_V6.into()), Err(WireError::Checksum));
+    assert_eq!(
+        decode(&bytes(V3_IPV6), ip("fe80::b"), MULTICAST_V6.into()),
+        Err(WireError::Checksum)
+    );
 }
 
 #[test]
 fn v2_round_trips_with_and_without_password() {
-    let plain = advertisement(VrrpVersion::V2(Authentication::None), 51, 100, 1000, &["10.9.0.100", "10.9.0.101"]);
+    let plain = advertisement(
+        VrrpVersion::V2(Authentication::None),
+        51,
+        100,
+        1000,
+        &["10.9.0.100", "10.9.0.101"],
+    );
     let password = Authentication::SimpleText(Password::from_text("secret"));
     let secret = advertisement(VrrpVersion::V2(password), 51, 150, 3000, &["10.9.0.100"]);
     for form in FORMS {
@@ -116,7 +144,11 @@ fn truncated_message_is_rejected() {
         for length in 0..message.len() {
             let needed = if length < HEADER_BYTES { HEADER_BYTES } else { message.len() };
             assert_eq!(decode_v4(&message[..length]), Err(WireError::Short { length, needed }));
-            assert_eq!(vrid(&message[..length]), if length > 1 { 51 } else { 0 }, "the VRID is still readable");
+            assert_eq!(
+                vrid(&message[..length]),
+                if length > 1 { 51 } else { 0 },
+                "the VRID is still readable"
+            );
         }
     }
 }
@@ -130,14 +162,23 @@ fn each_invalid_field_has_its_own_error() {
     assert_eq!(decode_v4(&changed("3133960000640000", 3, 0)), Err(WireError::NoAddress));
     assert_eq!(decode_v4(&changed(v3, 5, 0)), Err(WireError::Interval));
     assert_eq!(decode_v4(&changed(V2_PLAIN, 4, 2)), Err(WireError::Authentication(2)));
-    assert_eq!(decode(&bytes(V2_PLAIN), ip("fe80::a"), MULTICAST_V6.into()), Err(WireError::Version(2)));
+    assert_eq!(
+        decode(&bytes(V2_PLAIN), ip("fe80::a"), MULTICAST_V6.into()),
+        Err(WireError::Version(2))
+    );
     assert_eq!(decode(&bytes(v3), ip("10.9.0.1"), MULTICAST_V6.into()), Err(WireError::Families));
 }
 
 #[test]
 fn ipv6_accepts_global_first_address() {
     let expected = advertisement(VrrpVersion::V3, 52, 100, 1000, &["2001:db8::100"]);
-    assert_same(V3_IPV6_GLOBAL, "fe80::a", MULTICAST_V6.into(), ChecksumForm::PseudoHeader, &expected);
+    assert_same(
+        V3_IPV6_GLOBAL,
+        "fe80::a",
+        MULTICAST_V6.into(),
+        ChecksumForm::PseudoHeader,
+        &expected,
+    );
 }
 
 #[test]
@@ -166,11 +207,17 @@ fn any_settings() -> impl Strategy<Value = RouterSettings> {
     let authentication = prop_oneof![Just(Authentication::None), passwords];
     let v4 = || prop::collection::vec(any::<[u8; 4]>().prop_map(IpAddr::from), 1..=255);
     let v6 = prop::collection::vec(any::<[u8; 16]>().prop_map(IpAddr::from), 1..=89);
-    let v2 = (authentication.prop_map(VrrpVersion::V2), v4(), (1..=255_u64).prop_map(Duration::from_secs));
+    let v2 = (
+        authentication.prop_map(VrrpVersion::V2),
+        v4(),
+        (1..=255_u64).prop_map(Duration::from_secs),
+    );
     let centiseconds = || (1..=4095_u64).prop_map(|count| Duration::from_millis(count * 10));
     let v3 = (Just(VrrpVersion::V3), prop_oneof![v4(), v6], centiseconds());
     (prop_oneof![v2, v3], 1..=255_u8).prop_map(|((version, addresses, interval), vrid)| {
-        RouterSettings::new(version, vrid, addresses).and_then(|settings| settings.with_interval(interval)).unwrap()
+        RouterSettings::new(version, vrid, addresses)
+            .and_then(|settings| settings.with_interval(interval))
+            .unwrap()
     })
 }
 

@@ -1,8 +1,11 @@
 //! Tests of which observations become events.
 
 use super::*;
-use lvs_model::{Weight, state::fixture::{cluster, name, target}};
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
+use lvs_model::{
+    Weight,
+    state::fixture::{cluster, name, target},
+};
 
 fn texts(events: &[Event]) -> Vec<String> {
     events.iter().map(|event| format!("{} {} {}", event.kind, event.subject, event.text)).collect()
@@ -29,19 +32,31 @@ fn takeover_names_the_previous_director_and_reason() {
     detector.on_gossip(&view(&[("d1", true, held(3, 50))]), &cluster(), 60);
     assert_eq!(detector.on_ownership(&not_held(), &ClusterView::default(), 70), []);
     let mut now = view(&[("d1", true, not_held())]);
-    now.nodes.get_mut(&name("d1")).unwrap().hold_blockers.insert(name("front"), "eth0 has no carrier".to_owned());
+    now.nodes
+        .get_mut(&name("d1"))
+        .unwrap()
+        .hold_blockers
+        .insert(name("front"), "eth0 has no carrier".to_owned());
     let events = detector.on_ownership(&held(4, 100), &now, 101);
     assert_eq!(texts(&events), ["vip-taken front d2 took over from d1 (eth0 has no carrier)"]);
-    assert_eq!((events[0].unix_ms, events[0].id.as_str(), events[0].epoch), (100, "vip/front/4/100", Some(4)));
+    assert_eq!(
+        (events[0].unix_ms, events[0].id.as_str(), events[0].epoch),
+        (100, "vip/front/4/100", Some(4))
+    );
     assert_eq!(detector.on_ownership(&held(4, 100), &now, 102), [], "nothing has changed");
     let events = detector.on_ownership(&not_held(), &now, 103);
-    assert_eq!((texts(&events), events[0].epoch), (vec!["vip-released front d2 released it".to_owned()], Some(4)));
+    assert_eq!(
+        (texts(&events), events[0].epoch),
+        (vec!["vip-released front d2 released it".to_owned()], Some(4))
+    );
 }
 
 #[test]
 fn takeover_event_is_the_same_after_a_restart() {
-    let one = EventDetector::new(name("d2")).on_ownership(&held(4, 100), &ClusterView::default(), 101);
-    let other = EventDetector::new(name("d2")).on_ownership(&held(4, 100), &ClusterView::default(), 999);
+    let one =
+        EventDetector::new(name("d2")).on_ownership(&held(4, 100), &ClusterView::default(), 101);
+    let other =
+        EventDetector::new(name("d2")).on_ownership(&held(4, 100), &ClusterView::default(), 999);
     assert_eq!(one, other);
     assert_eq!(texts(&one), ["vip-taken front d2 took over"]);
 }
@@ -50,11 +65,27 @@ fn takeover_event_is_the_same_after_a_restart() {
 fn only_reachability_changes_of_members_are_events() {
     let (mut detector, state) = (EventDetector::new(name("d2")), cluster());
     let view_of = |d1, r1, gone| {
-        view(&[("d1", d1, not_held()), ("d2", true, not_held()), ("r1", r1, not_held()), ("r9", gone, not_held())])
+        view(&[
+            ("d1", d1, not_held()),
+            ("d2", true, not_held()),
+            ("r1", r1, not_held()),
+            ("r9", gone, not_held()),
+        ])
     };
-    assert_eq!(detector.on_gossip(&view_of(true, false, true), &state, 1), [], "r1 was already unreachable");
-    assert_eq!(texts(&detector.on_gossip(&view_of(false, false, false), &state, 2)), ["node-silent d1 is unreachable"]);
-    assert_eq!(detector.on_gossip(&view_of(false, true, false), &state, 3), [], "r1 is reachable for the first time");
+    assert_eq!(
+        detector.on_gossip(&view_of(true, false, true), &state, 1),
+        [],
+        "r1 was already unreachable"
+    );
+    assert_eq!(
+        texts(&detector.on_gossip(&view_of(false, false, false), &state, 2)),
+        ["node-silent d1 is unreachable"]
+    );
+    assert_eq!(
+        detector.on_gossip(&view_of(false, true, false), &state, 3),
+        [],
+        "r1 is reachable for the first time"
+    );
     let events = detector.on_gossip(&view_of(true, true, false), &state, 4);
     assert_eq!(texts(&events), ["node-heard d1 is reachable again"]);
     assert_eq!(events[0].seen_by, [name("d2")].into());
@@ -66,24 +97,42 @@ fn lasting_local_decisions_become_events() {
         let (target, reason) = (target("http", "r1"), "why".to_owned());
         ReconcileReport {
             own_decisions: own.map(|is_in| (target.clone(), is_in)).into_iter().collect(),
-            decisions: [Decision { target, presence, reason: reason.into(), remarks: "".into(), slow_start: None }]
-                .into_iter()
-                .collect(),
+            decisions: [Decision {
+                target,
+                presence,
+                reason: reason.into(),
+                remarks: "".into(),
+                slow_start: None,
+            }]
+            .into_iter()
+            .collect(),
             ..ReconcileReport::default()
         }
     };
     let left_out = report(Presence::Out(OutReason::PathFault("refused".to_owned())), Some(false));
-    let (back, down) =
-        (report(Presence::In { weight: Weight(1) }, None), report(Presence::Out(OutReason::Down("votes".to_owned())), None));
+    let (back, down) = (
+        report(Presence::In { weight: Weight(1) }, None),
+        report(Presence::Out(OutReason::Down("votes".to_owned())), None),
+    );
     let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
     let mut detector = EventDetector::new(name("d2"));
-    assert_eq!(detector.on_report(&left_out, at(10), 1), [], "the cluster may reach the same decision");
+    assert_eq!(
+        detector.on_report(&left_out, at(10), 1),
+        [],
+        "the cluster may reach the same decision"
+    );
     assert_eq!(detector.next_due(at(11)), Some(Duration::from_secs(2)));
     assert_eq!(detector.on_report(&back, at(12), 1), []);
     let mut lasts = |from| {
         assert_eq!(detector.on_report(&left_out, at(from), 1), []);
-        assert_eq!(texts(&detector.on_report(&left_out, at(from + 3), 1)), ["server-left-out http/r1 d2 took it out of rotation locally: why"]);
-        assert_eq!((detector.on_report(&left_out, at(from + 4), 1).len(), detector.next_due(at(from + 4))), (0, None));
+        assert_eq!(
+            texts(&detector.on_report(&left_out, at(from + 3), 1)),
+            ["server-left-out http/r1 d2 took it out of rotation locally: why"]
+        );
+        assert_eq!(
+            (detector.on_report(&left_out, at(from + 4), 1).len(), detector.next_due(at(from + 4))),
+            (0, None)
+        );
         let then = if from == 20 { &back } else { &down };
         texts(&detector.on_report(then, at(from + 5), 1))
     };
@@ -95,9 +144,13 @@ fn lasting_local_decisions_become_events() {
 fn repeated_drift_is_reported_once_a_minute() {
     let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
     let mut detector = EventDetector::new(name("d2"));
-    let drift = |last| [Drift { step: "add r1".to_owned(), found: "nothing".to_owned(), times: 9, last }];
-    let events: Vec<String> = (100..170).flat_map(|second| texts(&detector.drift_repeats(&drift(at(second)), at(second), 1))).collect();
-    let first = "drift-put-back d2 reverted another program's change to the kernel (found nothing): add r1";
+    let drift =
+        |last| [Drift { step: "add r1".to_owned(), found: "nothing".to_owned(), times: 9, last }];
+    let events: Vec<String> = (100..170)
+        .flat_map(|second| texts(&detector.drift_repeats(&drift(at(second)), at(second), 1)))
+        .collect();
+    let first =
+        "drift-put-back d2 reverted another program's change to the kernel (found nothing): add r1";
     let later = "drift-put-back d2 reverted another program's change to the kernel 60 times (found nothing): add r1";
     assert_eq!(events, [first, later]);
     assert_eq!(detector.drift_repeats(&drift(at(169)), at(300), 1), [], "it was already reported");
@@ -106,10 +159,15 @@ fn repeated_drift_is_reported_once_a_minute() {
 #[test]
 fn election_is_reported_once_per_term() {
     let mut detector = EventDetector::new(name("d2"));
-    let events: Vec<Event> =
-        [None, Some(4), Some(4), None, Some(4), Some(6)].into_iter().filter_map(|term| detector.on_leadership(term, 1)).collect();
+    let events: Vec<Event> = [None, Some(4), Some(4), None, Some(4), Some(6)]
+        .into_iter()
+        .filter_map(|term| detector.on_leadership(term, 1))
+        .collect();
     assert_eq!(
         texts(&events),
-        ["leader-elected d2 became Raft leader in term 4", "leader-elected d2 became Raft leader in term 6"]
+        [
+            "leader-elected d2 became Raft leader in term 4",
+            "leader-elected d2 became Raft leader in term 6"
+        ]
     );
 }

@@ -29,7 +29,10 @@ pub fn gateways(interface: &str, from: &BTreeSet<IpAddr>) -> io::Result<BTreeSet
         let mut routes = ipv6_routes()?;
         // Put the default route first; the kernel lists it last.
         routes.sort_by_key(|route| route.to.length);
-        let gateways = routes.iter().filter(|route| route.interface == interface).filter_map(|route| route.gateway);
+        let gateways = routes
+            .iter()
+            .filter(|route| route.interface == interface)
+            .filter_map(|route| route.gateway);
         found.extend(gateways.take(MAX_GATEWAYS).map(IpAddr::V6));
     }
     Ok(found)
@@ -56,7 +59,10 @@ mod tests {
     fn parses_gateways_of_an_interface() {
         let number = |of: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(of));
         let line = |interface: &str, gateway, flags| {
-            format!("{interface}\t00000000\t{}\t{flags}\t0\t0\t0\t00000000\t0\t0\t0\n", number(gateway))
+            format!(
+                "{interface}\t00000000\t{}\t{flags}\t0\t0\t0\t00000000\t0\t0\t0\n",
+                number(gateway)
+            )
         };
         let text = "Iface\tDestination\tGateway \tFlags\n".to_owned()
             + &line("eth0", [10, 0, 0, 1], "0003")
@@ -64,9 +70,13 @@ mod tests {
             + &line("eth0", [10, 0, 0, 2], "0007")
             + &line("eth0", [0, 0, 0, 0], "0001")
             + &line("eth1", [10, 0, 1, 1], "0003");
-        assert_eq!(parse_gateways(&text, "eth0"), [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()].into());
+        assert_eq!(
+            parse_gateways(&text, "eth0"),
+            [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()].into()
+        );
         assert_eq!(parse_gateways(&text, "eth2"), BTreeSet::new());
-        let of_both = ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap()).into();
+        let of_both =
+            ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap()).into();
         assert!(gateways("no-such-if", &of_both).unwrap().is_empty());
     }
 }

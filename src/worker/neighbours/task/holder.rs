@@ -2,13 +2,19 @@
 //! disagree, and logs disagreements.
 
 use super::inputs::{NeighbourInputs, update_report};
+use crate::neighbours::{
+    disagreement::{Disagreement, DisagreementKind, disagreements},
+    gateway_caches::{Batch, BatchResults, CacheEntry, GatewayCaches, Held},
+    io::{echo, gateways::gateways},
+    lookup::tenure,
+    reannounce::Reannouncer,
+};
+use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::GuardGone;
 use lvs_dataplane::kernel::io::own_ipv6_addresses;
 use lvs_model::{NeighbourReport, NodeName, VipGroup, VipName, state::ClusterState};
-use crate::neighbours::{reannounce::Reannouncer, gateway_caches::{CacheEntry, GatewayCaches, BatchResults, Held, Batch}, disagreement::{Disagreement, DisagreementKind, disagreements}, io::{echo, gateways::gateways}, lookup::tenure};
-use futures_util::StreamExt as _;
+use lvs_vip::guard::GuardGone;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -33,8 +39,12 @@ pub async fn run(
     }
 }
 
-async fn run_loop(mut inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourReport>>) -> Result<(), GuardGone> {
-    let (mut reannouncer, mut caches, mut logged) = (Reannouncer::default(), GatewayCaches::default(), BTreeMap::new());
+async fn run_loop(
+    mut inputs: NeighbourInputs,
+    out: watch::Sender<Arc<NeighbourReport>>,
+) -> Result<(), GuardGone> {
+    let (mut reannouncer, mut caches, mut logged) =
+        (Reannouncer::default(), GatewayCaches::default(), BTreeMap::new());
     loop {
         let (state, view) = inputs.snapshot();
         let held = held(&inputs.me, &state, &view);
@@ -45,16 +55,21 @@ async fn run_loop(mut inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourR
             caches.record(&run_loop, &found, BootClock.now());
         }
         update_report(&out, |report| report.stale = caches.reported());
-        let found = disagreements(&state, &view).into_iter().filter(|found| is_held.contains(&found.group));
+        let found =
+            disagreements(&state, &view).into_iter().filter(|found| is_held.contains(&found.group));
         let found: Vec<Disagreement> = found.filter(|found| found.holder == inputs.me).collect();
-        let disputed: BTreeSet<VipName> = found.iter().map(|found| found.group.clone()).chain(caches.stale_groups()).collect();
+        let disputed: BTreeSet<VipName> =
+            found.iter().map(|found| found.group.clone()).chain(caches.stale_groups()).collect();
         log(&mut logged, found, &is_held);
-        let due: BTreeSet<VipName> = reannouncer.due(&disputed, BootClock.now()).intersection(&is_held).cloned().collect();
+        let due: BTreeSet<VipName> =
+            reannouncer.due(&disputed, BootClock.now()).intersection(&is_held).cloned().collect();
         if !due.is_empty() {
             tracing::info!(vips = %names(&due), "re-announcing VIPs that neighbours resolve to another machine");
             inputs.guard.announce(due)?;
         }
-        inputs.wait(caches.deadline().into_iter().chain(reannouncer.deadline(&disputed)).min()).await;
+        inputs
+            .wait(caches.deadline().into_iter().chain(reannouncer.deadline(&disputed)).min())
+            .await;
     }
 }
 
@@ -68,7 +83,12 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
         let interface = network.local_interface(&group.interface, one_interface).to_owned();
         // A cached virtual MAC is correct on whichever director holds the group.
         let virtual_mac = group.virtual_mac();
-        let has_it = |vip: &IpAddr| group.vrrp.as_ref().is_some_and(|instance| virtual_mac == Some(instance.mac(vip.is_ipv4())));
+        let has_it = |vip: &IpAddr| {
+            group
+                .vrrp
+                .as_ref()
+                .is_some_and(|instance| virtual_mac == Some(instance.mac(vip.is_ipv4())))
+        };
         // Addresses on other interfaces are the real servers' return path; no gateway sends to
         // them.
         let vips = group.addresses_on(&group.interface).filter(|vip| !has_it(vip)).collect();
@@ -80,12 +100,19 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
 async fn check_gateways(run_loop: &Batch) -> BatchResults {
     let mut found = BatchResults::new();
     for gateway in gateways(&run_loop.interface, &run_loop.vips).unwrap_or_default() {
-        let vips: Vec<IpAddr> = run_loop.vips.iter().copied().filter(|vip| vip.is_ipv4() == gateway.is_ipv4()).collect();
+        let vips: Vec<IpAddr> = run_loop
+            .vips
+            .iter()
+            .copied()
+            .filter(|vip| vip.is_ipv4() == gateway.is_ipv4())
+            .collect();
         let own = own_address(&run_loop.interface, gateway);
-        let replies = || async { echo::ping(&run_loop.interface, own, gateway).await.unwrap_or(false) };
+        let replies =
+            || async { echo::ping(&run_loop.interface, own, gateway).await.unwrap_or(false) };
         let mut caches: Vec<(IpAddr, CacheEntry)> = match replies().await {
             true => {
-                let checks = vips.iter().copied().map(|vip| cache(&run_loop.interface, vip, gateway));
+                let checks =
+                    vips.iter().copied().map(|vip| cache(&run_loop.interface, vip, gateway));
                 futures_util::stream::iter(checks).buffer_unordered(MAX_ECHOES).collect().await
             }
             false => vips.iter().map(|vip| (*vip, CacheEntry::Unknown)).collect(),
@@ -123,7 +150,11 @@ async fn cache(interface: &str, vip: IpAddr, gateway: IpAddr) -> (IpAddr, CacheE
 }
 
 /// Logs each disagreement when it starts, and its end if the group is still held.
-fn log(logged: &mut BTreeMap<(VipName, DisagreementKind), BTreeSet<IpAddr>>, found: Vec<Disagreement>, held: &BTreeSet<VipName>) {
+fn log(
+    logged: &mut BTreeMap<(VipName, DisagreementKind), BTreeSet<IpAddr>>,
+    found: Vec<Disagreement>,
+    held: &BTreeSet<VipName>,
+) {
     let mut before = std::mem::take(logged);
     for Disagreement { group, kind: mistaken, addresses, seen_by, .. } in found {
         let about = (group, mistaken);
@@ -136,7 +167,9 @@ fn log(logged: &mut BTreeMap<(VipName, DisagreementKind), BTreeSet<IpAddr>>, fou
                 DisagreementKind::OtherHost { mac, owner: None, .. } => {
                     tracing::warn!(%vip, places, %mac, seen_by, "address conflict: a non-member answers for the VIP");
                 }
-                DisagreementKind::Unanswered => tracing::warn!(%vip, places, seen_by, "no host answers for the VIP"),
+                DisagreementKind::Unanswered => {
+                    tracing::warn!(%vip, places, seen_by, "no host answers for the VIP")
+                }
                 DisagreementKind::StaleGateway(gateway) => {
                     tracing::warn!(%vip, places, %gateway, "a gateway still has a stale entry for the VIP after re-announcing");
                 }
@@ -145,7 +178,8 @@ fn log(logged: &mut BTreeMap<(VipName, DisagreementKind), BTreeSet<IpAddr>>, fou
         logged.insert(about, addresses);
     }
     let ongoing: BTreeSet<&VipName> = logged.keys().map(|(vip, _)| vip).collect();
-    let resolved: BTreeSet<&VipName> = before.keys().map(|(vip, _)| vip).filter(|vip| held.contains(*vip)).collect();
+    let resolved: BTreeSet<&VipName> =
+        before.keys().map(|(vip, _)| vip).filter(|vip| held.contains(*vip)).collect();
     for vip in resolved.difference(&ongoing) {
         tracing::info!(%vip, "neighbours resolve the VIP correctly again");
     }

@@ -1,9 +1,12 @@
 //! The inputs that both neighbour tasks share.
 
-use lvs_base::{clock::{BootClock, BootInstant, Clock}, tasks::sleep_until_some};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    tasks::sleep_until_some,
+};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::GuardHandle;
 use lvs_model::{NeighbourReport, NodeName, state::ClusterState};
+use lvs_vip::guard::GuardHandle;
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
@@ -52,7 +55,10 @@ impl NeighbourInputs {
 }
 
 /// Updates the report, and notifies receivers only if it changed.
-pub fn update_report(out: &watch::Sender<Arc<NeighbourReport>>, change: impl FnOnce(&mut NeighbourReport)) {
+pub fn update_report(
+    out: &watch::Sender<Arc<NeighbourReport>>,
+    change: impl FnOnce(&mut NeighbourReport),
+) {
     out.send_if_modified(|last| {
         let mut report = NeighbourReport::clone(last);
         change(&mut report);

@@ -1,12 +1,15 @@
 //! Probes the assigned VIPs by ARP or neighbour discovery, and reports this node's LANs.
 
 use super::inputs::{NeighbourInputs, update_report};
+use crate::neighbours::{
+    arp_probes::{ArpProbes, Replies},
+    probers::{Assignment, GroupPart, assignments},
+};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_vip::guard::arp_probe;
 use lvs_dataplane::kernel::io::lans::{bond_members, has_carrier, lans};
 use lvs_model::{Lan, NeighbourReport, NodeName, state::ClusterState};
-use crate::neighbours::{probers::{Assignment, GroupPart, assignments}, arp_probes::{Replies, ArpProbes}};
+use lvs_vip::guard::arp_probe;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -19,7 +22,11 @@ use tokio_util::sync::CancellationToken;
 const LAN_POLL: Duration = Duration::from_secs(5);
 
 /// Runs until `shutdown`.
-pub async fn run(inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourReport>>, shutdown: CancellationToken) {
+pub async fn run(
+    inputs: NeighbourInputs,
+    out: watch::Sender<Arc<NeighbourReport>>,
+    shutdown: CancellationToken,
+) {
     // Probes change nothing, so they can be cancelled anywhere.
     tokio::select! {
         () = shutdown.cancelled() => {}
@@ -47,9 +54,14 @@ async fn probe_loop(mut inputs: NeighbourInputs, out: watch::Sender<Arc<Neighbou
 }
 
 async fn probe(probes: &mut ArpProbes, interface: &str, parts: BTreeMap<GroupPart, Assignment>) {
-    let addresses: BTreeSet<_> = parts.values().flat_map(|assignment| &assignment.addresses).copied().collect();
+    let addresses: BTreeSet<_> =
+        parts.values().flat_map(|assignment| &assignment.addresses).copied().collect();
     // A node without carrier reports nothing about others.
-    let replies = if has_carrier(interface) { arp_probe::resolve_owners(interface, &addresses).await } else { Ok(Replies::new()) };
+    let replies = if has_carrier(interface) {
+        arp_probe::resolve_owners(interface, &addresses).await
+    } else {
+        Ok(Replies::new())
+    };
     let replies = replies.unwrap_or_default();
     for (part, assignment) in parts {
         probes.record(&part, &assignment, &replies, BootClock.now());
@@ -60,10 +72,17 @@ async fn probe(probes: &mut ArpProbes, interface: &str, parts: BTreeMap<GroupPar
 /// members.
 fn own_lans(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<String, Lan> {
     let Ok(mut all) = lans() else { return BTreeMap::new() };
-    let (network, one) = (view.nodes.get(me).and_then(|node| node.network.as_ref()), state.rules.is_on_one_interface());
-    let here = |configured| network.map_or(configured, |network| network.local_interface(configured, one)).to_owned();
+    let (network, one) = (
+        view.nodes.get(me).and_then(|node| node.network.as_ref()),
+        state.rules.is_on_one_interface(),
+    );
+    let here = |configured| {
+        network.map_or(configured, |network| network.local_interface(configured, one)).to_owned()
+    };
     let mut wanted: BTreeSet<String> = state.rules.interfaces().into_iter().map(here).collect();
-    wanted.extend(all.iter().filter(|(_, lan)| !lan.networks.is_empty()).map(|(name, _)| name.clone()));
+    wanted.extend(
+        all.iter().filter(|(_, lan)| !lan.networks.is_empty()).map(|(name, _)| name.clone()),
+    );
     let below: Vec<String> = wanted.iter().flat_map(|interface| bond_members(interface)).collect();
     wanted.extend(below);
     all.retain(|interface, _| wanted.contains(interface));

@@ -1,9 +1,9 @@
 //! Problems of the cluster as a whole: quorum, directors and CA keys.
 
 use super::LONGEST_GRACE;
+use crate::status::StatusInput;
 use lvs_cluster::{gossip::NodeView, members::RemovalCheck};
 use lvs_model::{Fingerprint, Problem, Severity, Subject};
-use crate::status::StatusInput;
 use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -30,7 +30,9 @@ impl Problem for ClusterProblem {
     fn severity(&self) -> Severity {
         match self {
             Self::NoQuorum | Self::NoDirector { has_vips: true } => Severity::Critical,
-            Self::NoDirector { has_vips: false } | Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => Severity::Warning,
+            Self::NoDirector { has_vips: false }
+            | Self::IssuingKeyLost(_)
+            | Self::UpcomingKeyLost(_) => Severity::Warning,
         }
     }
 
@@ -61,7 +63,8 @@ impl Problem for ClusterProblem {
 pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
     let has_vips = !input.state.rules.vips.is_empty();
     let no_quorum = (!input.raft.quorum).then_some(ClusterProblem::NoQuorum);
-    let no_director = input.state.directors().next().is_none().then_some(ClusterProblem::NoDirector { has_vips });
+    let no_director =
+        input.state.directors().next().is_none().then_some(ClusterProblem::NoDirector { has_vips });
     no_quorum.into_iter().chain(no_director).chain(lost_keys(input)).collect()
 }
 
@@ -71,13 +74,21 @@ fn lost_keys(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
     let StatusInput { state, view, raft, .. } = input;
     let check = RemovalCheck { state, view, voters: &raft.voters };
     let authorities = &state.security.authorities;
-    let has_inventory = |node: &NodeView| node.live && node.info.as_ref().is_some_and(|facts| !facts.key_inventory.keys.is_empty());
+    let has_inventory = |node: &NodeView| {
+        node.live && node.info.as_ref().is_some_and(|facts| !facts.key_inventory.keys.is_empty())
+    };
     // Nodes that have just started have not published their key inventory yet.
     if !view.nodes.iter().any(|(name, node)| state.is_director(name) && has_inventory(node)) {
         return Vec::new();
     }
     let is_lost = |ca: &Fingerprint| check.signers(*ca).is_empty();
-    let issuing = authorities.issuing.filter(|ca| is_lost(ca) && authorities.upcoming.is_none_or(|next| is_lost(&next)));
+    let issuing = authorities
+        .issuing
+        .filter(|ca| is_lost(ca) && authorities.upcoming.is_none_or(|next| is_lost(&next)));
     let upcoming = authorities.upcoming.filter(is_lost);
-    issuing.map(ClusterProblem::IssuingKeyLost).into_iter().chain(upcoming.map(ClusterProblem::UpcomingKeyLost)).collect()
+    issuing
+        .map(ClusterProblem::IssuingKeyLost)
+        .into_iter()
+        .chain(upcoming.map(ClusterProblem::UpcomingKeyLost))
+        .collect()
 }

@@ -1,8 +1,8 @@
 //! Problems of single members.
 
+use crate::status::StatusInput;
 use lvs_api::status::{NodeStatus, Status};
 use lvs_model::{NodeName, Problem, Roles, Severity, Subject, VipName};
-use crate::status::StatusInput;
 use std::time::Duration;
 
 /// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
@@ -57,7 +57,9 @@ impl Problem for MemberProblem {
             MemberFault::StateDiffers => "replica_differs",
             MemberFault::StateBehind(_) => "replica_behind",
             MemberFault::SlowDisk(_) => "slow_disk",
-            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => "node_certificate_expiring",
+            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => {
+                "node_certificate_expiring"
+            }
         }
     }
 
@@ -73,11 +75,15 @@ impl Problem for MemberProblem {
         match self.fault {
             MemberFault::Unreachable => "check the machine, its agent and the network",
             MemberFault::GossipOverflow => "reduce the number of checked servers",
-            MemberFault::Withdrawn => "`systemctl restart lvs-agent` there (or a reboot) puts it back in service",
+            MemberFault::Withdrawn => {
+                "`systemctl restart lvs-agent` there (or a reboot) puts it back in service"
+            }
             MemberFault::StateDiffers => "it resynchronises automatically",
             MemberFault::StateBehind(_) => "it catches up once the leader can reach it over TCP",
             MemberFault::SlowDisk(_) => "move its `data_dir` to a faster disk",
-            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => "see its log for the renewal error",
+            MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => {
+                "see its log for the renewal error"
+            }
         }
         .to_owned()
     }
@@ -95,7 +101,9 @@ pub enum LocalProblem {
     Untrusted { node: NodeName, error: String, has_external_ca: bool },
     #[error("node {node} has no interface {interface}, so it cannot serve VIP group {group}")]
     InterfaceMissing { node: NodeName, interface: String, group: VipName },
-    #[error("`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups use several interfaces")]
+    #[error(
+        "`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups use several interfaces"
+    )]
     InterfaceUnused { node: NodeName, interface: String, unmapped: Vec<String> },
     #[error("{0}")]
     RenewalFailed(String),
@@ -127,7 +135,9 @@ impl Problem for LocalProblem {
 
     fn severity(&self) -> Severity {
         match self {
-            Self::Refused(_) | Self::Untrusted { .. } | Self::KernelRefuses { affects_held_vip: true, .. } => Severity::Critical,
+            Self::Refused(_)
+            | Self::Untrusted { .. }
+            | Self::KernelRefuses { affects_held_vip: true, .. } => Severity::Critical,
             _ => Severity::Warning,
         }
     }
@@ -172,7 +182,9 @@ impl Problem for LocalProblem {
 pub(super) fn problems(input: &StatusInput<'_>, status: &Status) -> Vec<impl Problem + use<>> {
     let of_node = |node: &NodeStatus| {
         let name = node.name.clone();
-        faults(input, node).into_iter().map(move |fault| MemberProblem { node: name.clone(), fault })
+        faults(input, node)
+            .into_iter()
+            .map(move |fault| MemberProblem { node: name.clone(), fault })
     };
     status.nodes.iter().flat_map(of_node).collect()
 }
@@ -181,10 +193,13 @@ fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
     let peer = input.view.nodes.get(&node.name);
     let mut faults = Vec::new();
     faults.extend((!node.reachable).then_some(MemberFault::Unreachable));
-    faults.extend(peer.is_some_and(|peer| peer.is_oversized).then_some(MemberFault::GossipOverflow));
+    faults
+        .extend(peer.is_some_and(|peer| peer.is_oversized).then_some(MemberFault::GossipOverflow));
     // A withdrawn node reports that itself, even without a running member.
     faults.extend((node.withdrawn && node.name != *input.me).then_some(MemberFault::Withdrawn));
-    if let Some(replica) = peer.filter(|peer| peer.live).and_then(|peer| peer.info.as_ref()).map(|facts| facts.replica) {
+    if let Some(replica) =
+        peer.filter(|peer| peer.live).and_then(|peer| peer.info.as_ref()).map(|facts| facts.replica)
+    {
         if replica.differs {
             faults.push(MemberFault::StateDiffers);
         } else if replica.behind {
@@ -194,9 +209,15 @@ fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
     }
     let now = input.unix_now.as_secs();
     faults.extend(
-        node.certificate_expires_unix_s.filter(|ends| *ends < now + EXPIRES_SOON.as_secs()).map(|ends| {
-            if ends <= now { MemberFault::CertificateExpired } else { MemberFault::CertificateExpires((ends - now) / 3600) }
-        }),
+        node.certificate_expires_unix_s.filter(|ends| *ends < now + EXPIRES_SOON.as_secs()).map(
+            |ends| {
+                if ends <= now {
+                    MemberFault::CertificateExpired
+                } else {
+                    MemberFault::CertificateExpires((ends - now) / 3600)
+                }
+            },
+        ),
     );
     faults
 }
@@ -204,7 +225,8 @@ fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
 /// Problems with this node's own membership.
 pub(super) fn own_problems(input: &StatusInput<'_>) -> Vec<LocalProblem> {
     let StatusInput { me, state, raft, configured, .. } = *input;
-    let granted = state.nodes.get(me).map(|node| &node.roles).filter(|granted| *granted != configured);
+    let granted =
+        state.nodes.get(me).map(|node| &node.roles).filter(|granted| *granted != configured);
     let roles = granted.map(|granted| LocalProblem::RolesDiffer {
         node: me.clone(),
         configured: configured.clone(),
@@ -216,13 +238,15 @@ pub(super) fn own_problems(input: &StatusInput<'_>) -> Vec<LocalProblem> {
     let untrusted = raft.untrusted.clone().map(|error| LocalProblem::Untrusted {
         node: me.clone(),
         error,
-        has_external_ca: state.security.authorities.issuing.is_none() && !state.cluster_id.is_empty(),
+        has_external_ca: state.security.authorities.issuing.is_none()
+            && !state.cluster_id.is_empty(),
     });
     roles.into_iter().chain(raft.refused.clone().map(LocalProblem::Refused).or(untrusted)).collect()
 }
 
 /// The last failure to program this node's kernel.
 pub fn kernel_problem(input: &StatusInput<'_>) -> Option<LocalProblem> {
-    let affects_held_vip = input.report.unprogrammed.keys().any(|vip| input.view.holds(input.me, vip));
+    let affects_held_vip =
+        input.report.unprogrammed.keys().any(|vip| input.view.holds(input.me, vip));
     input.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
 }

@@ -47,7 +47,10 @@ impl Problem for Note {
     fn fix(&self) -> String {
         match self {
             Self::RealServersDecide { lacking: 0, idle, .. } => {
-                format!("{} could vote instead; `lvs-agent node list` shows why not", idle.join(", "))
+                format!(
+                    "{} could vote instead; `lvs-agent node list` shows why not",
+                    idle.join(", ")
+                )
             }
             Self::RealServersDecide { lacking: 1, .. } => {
                 "add one more director or witness".to_owned()
@@ -55,10 +58,15 @@ impl Problem for Note {
             Self::RealServersDecide { lacking, .. } => {
                 format!("add {lacking} more directors or witnesses")
             }
-            Self::NodesInMaintenance(_) => "end it with `lvs-agent maintenance off NODE`".to_owned(),
+            Self::NodesInMaintenance(_) => {
+                "end it with `lvs-agent maintenance off NODE`".to_owned()
+            }
             Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
             Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
-            Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features and prevents a downgrade".to_owned(),
+            Self::UpgradeUnfinished(_) => {
+                "`lvs-agent upgrade finish` enables its features and prevents a downgrade"
+                    .to_owned()
+            }
         }
     }
 

@@ -1,9 +1,13 @@
 //! Problems of services and their servers, derived from the decisions on each pool.
 
 use super::LONGEST_GRACE;
-use lvs_model::{Problem, ServerName, Service, ServiceName, Severity, Subject, state::{ClusterState, Target, Verdict, join_abbreviated}, verdict::{Ballot, HealthState, current_down_reason}};
-use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use crate::status::StatusInput;
+use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
+use lvs_model::{
+    Problem, ServerName, Service, ServiceName, Severity, Subject,
+    state::{ClusterState, Target, Verdict, join_abbreviated},
+    verdict::{Ballot, HealthState, current_down_reason},
+};
 use std::time::Duration;
 
 /// Each kind of problem names at most this many services or servers, and counts the rest.
@@ -15,7 +19,10 @@ pub(in crate::status) enum ServiceProblem {
     NoHealthyServer { service: ServiceName, outcome: Outcome },
     #[error("service {0} has no server in rotation: waiting for the first health check results")]
     Starting(ServiceName),
-    #[error("service {service}: `floor` keeps {} in rotation although down, so some clients fail", names(servers))]
+    #[error(
+        "service {service}: `floor` keeps {} in rotation although down, so some clients fail",
+        names(servers)
+    )]
     DeadServersKept { service: ServiceName, servers: Vec<ServerName> },
     #[error("service {service}: {shortfall}")]
     BelowQuorum { service: ServiceName, shortfall: String },
@@ -57,12 +64,14 @@ impl Problem for ServiceProblem {
 
     fn severity(&self) -> Severity {
         match self {
-            Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) | Self::Starting(_) | Self::DeadServersKept { .. } => {
-                Severity::Critical
-            }
-            Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) | Self::ServerDown { .. } | Self::MoreServersDown(_) => {
-                Severity::Warning
-            }
+            Self::NoHealthyServer { .. }
+            | Self::MoreServicesDown(_)
+            | Self::Starting(_)
+            | Self::DeadServersKept { .. } => Severity::Critical,
+            Self::BelowQuorum { .. }
+            | Self::MoreBelowQuorum(_)
+            | Self::ServerDown { .. }
+            | Self::MoreServersDown(_) => Severity::Warning,
         }
     }
 
@@ -72,15 +81,23 @@ impl Problem for ServiceProblem {
             | Self::Starting(service)
             | Self::DeadServersKept { service, .. }
             | Self::BelowQuorum { service, .. } => Subject::Service(service.clone()),
-            Self::ServerDown { target, .. } => Subject::Server(target.service.clone(), target.server.clone()),
-            Self::MoreServicesDown(_) | Self::MoreBelowQuorum(_) | Self::MoreServersDown(_) => Subject::Cluster,
+            Self::ServerDown { target, .. } => {
+                Subject::Server(target.service.clone(), target.server.clone())
+            }
+            Self::MoreServicesDown(_) | Self::MoreBelowQuorum(_) | Self::MoreServersDown(_) => {
+                Subject::Cluster
+            }
         }
     }
 
     fn fix(&self) -> String {
         match (self, self.subject()) {
-            (Self::DeadServersKept { .. }, _) => "repair or disable them, or lower `floor`".to_owned(),
-            (_, Subject::Server(service, server)) => format!("see `lvs-agent explain {service}/{server}`"),
+            (Self::DeadServersKept { .. }, _) => {
+                "repair or disable them, or lower `floor`".to_owned()
+            }
+            (_, Subject::Server(service, server)) => {
+                format!("see `lvs-agent explain {service}/{server}`")
+            }
             (_, Subject::Service(service)) => format!("see `lvs-agent status --service {service}`"),
             _ => "see `lvs-agent status`".to_owned(),
         }
@@ -88,7 +105,9 @@ impl Problem for ServiceProblem {
 
     fn since_unix_ms(&self) -> Option<u64> {
         match self {
-            Self::ServerDown { since_unix_ms, .. } => Some(*since_unix_ms).filter(|since| *since > 0),
+            Self::ServerDown { since_unix_ms, .. } => {
+                Some(*since_unix_ms).filter(|since| *since > 0)
+            }
             _ => None,
         }
     }
@@ -123,7 +142,8 @@ impl PoolProblems {
                 self.services.push(problem);
             } else {
                 // A count has no grace period, so it leaves out services that are starting.
-                self.more_services += usize::from(matches!(problem, ServiceProblem::NoHealthyServer { .. }));
+                self.more_services +=
+                    usize::from(matches!(problem, ServiceProblem::NoHealthyServer { .. }));
             }
         }
         let limit = if is_requested { self.servers.len() + NAMED } else { NAMED };
@@ -134,8 +154,13 @@ impl PoolProblems {
                 continue;
             }
             if self.servers.len() < limit {
-                let (target, votes) = (target.clone(), current_down_reason(reason, &ballots(target)));
-                self.servers.push(ServiceProblem::ServerDown { target, votes, since_unix_ms: reason.since_unix_ms });
+                let (target, votes) =
+                    (target.clone(), current_down_reason(reason, &ballots(target)));
+                self.servers.push(ServiceProblem::ServerDown {
+                    target,
+                    votes,
+                    since_unix_ms: reason.since_unix_ms,
+                });
             } else {
                 self.more_servers += 1;
             }
@@ -143,29 +168,53 @@ impl PoolProblems {
     }
 
     /// The problems of services, and those of single servers.
-    pub(super) fn finish(mut self, state: &ClusterState) -> (Vec<ServiceProblem>, Vec<ServiceProblem>) {
-        self.services.extend((self.more_services > 0).then_some(ServiceProblem::MoreServicesDown(self.more_services)));
-        let short = state.without_quorum.iter().filter_map(|name| state.rules.services.get(name)).take(NAMED);
+    pub(super) fn finish(
+        mut self,
+        state: &ClusterState,
+    ) -> (Vec<ServiceProblem>, Vec<ServiceProblem>) {
+        self.services.extend(
+            (self.more_services > 0)
+                .then_some(ServiceProblem::MoreServicesDown(self.more_services)),
+        );
+        let short = state
+            .without_quorum
+            .iter()
+            .filter_map(|name| state.rules.services.get(name))
+            .take(NAMED);
         self.services.extend(short.filter_map(|service| {
-            Some(ServiceProblem::BelowQuorum { service: service.name.clone(), shortfall: state.quorum_text(service)? })
+            Some(ServiceProblem::BelowQuorum {
+                service: service.name.clone(),
+                shortfall: state.quorum_text(service)?,
+            })
         }));
         let more = state.without_quorum.len().saturating_sub(NAMED);
         self.services.extend((more > 0).then_some(ServiceProblem::MoreBelowQuorum(more)));
-        self.servers.extend((self.more_servers > 0).then_some(ServiceProblem::MoreServersDown(self.more_servers)));
+        self.servers.extend(
+            (self.more_servers > 0).then_some(ServiceProblem::MoreServersDown(self.more_servers)),
+        );
         (self.services, self.servers)
     }
 }
 
-fn pool_problem(input: &StatusInput<'_>, service: &Service, decisions: &[Decision]) -> Option<ServiceProblem> {
+fn pool_problem(
+    input: &StatusInput<'_>,
+    service: &Service,
+    decisions: &[Decision],
+) -> Option<ServiceProblem> {
     let is_dead = |decision: &&Decision| {
-        let is_down = matches!(input.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
-        let is_unreachable = || input.own.get(&decision.target).is_some_and(|own| own.state == HealthState::Down);
+        let is_down =
+            matches!(input.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
+        let is_unreachable =
+            || input.own.get(&decision.target).is_some_and(|own| own.state == HealthState::Down);
         matches!(decision.presence, Presence::FailOpen { .. }) && (is_down || is_unreachable())
     };
-    let takes_new = decisions.iter().filter(|decision| decision.presence.weight().is_some_and(|weight| weight.0 > 0));
+    let takes_new = decisions
+        .iter()
+        .filter(|decision| decision.presence.weight().is_some_and(|weight| weight.0 > 0));
     let (dead, healthy): (Vec<&Decision>, Vec<&Decision>) = takes_new.partition(is_dead);
-    let is_waiting =
-        |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)));
+    let is_waiting = |decision: &Decision| {
+        matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)))
+    };
     let name = service.name.clone();
     let outcome = match (healthy.is_empty(), dead.is_empty()) {
         (false, true) => return None,
@@ -174,7 +223,9 @@ fn pool_problem(input: &StatusInput<'_>, service: &Service, decisions: &[Decisio
             return Some(ServiceProblem::DeadServersKept { service: name, servers });
         }
         (true, false) => Outcome::DeadServer,
-        (true, true) if decisions.iter().any(is_waiting) => return Some(ServiceProblem::Starting(name)),
+        (true, true) if decisions.iter().any(is_waiting) => {
+            return Some(ServiceProblem::Starting(name));
+        }
         (true, true) if service.when_down.sorry_server.is_some() => Outcome::SorryServer,
         (true, true) => Outcome::EmptyPool,
     };

@@ -1,8 +1,8 @@
 //! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
+use crate::status::{StatusInput, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
 use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
-use crate::status::{StatusInput, warnings::warnings};
 use std::time::Duration;
 
 /// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
@@ -12,7 +12,9 @@ const GRACE: Duration = Duration::from_secs(3);
 pub(super) enum VipProblem {
     #[error("VIP group {group} has no active director: {why}")]
     Unheld { group: VipName, why: String },
-    #[error("VIP group {group} has been active on {holder} in fallback mode (without quorum) for {seconds} s")]
+    #[error(
+        "VIP group {group} has been active on {holder} in fallback mode (without quorum) for {seconds} s"
+    )]
     Fallback { group: VipName, holder: NodeName, seconds: u64 },
     #[error("VIP group {group} is active on more than one node: {}", names(holders))]
     SeveralHolders { group: VipName, holders: Vec<NodeName> },
@@ -51,7 +53,9 @@ impl Problem for VipProblem {
     fn severity(&self) -> Severity {
         match self {
             Self::Unheld { .. } | Self::SeveralHolders { .. } => Severity::Critical,
-            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::Degraded { .. } => Severity::Warning,
+            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::Degraded { .. } => {
+                Severity::Warning
+            }
         }
     }
 
@@ -61,10 +65,16 @@ impl Problem for VipProblem {
 
     fn fix(&self) -> String {
         match self {
-            Self::Unheld { .. } | Self::Degraded { .. } => format!("see `lvs-agent explain {}`", self.group()),
+            Self::Unheld { .. } | Self::Degraded { .. } => {
+                format!("see `lvs-agent explain {}`", self.group())
+            }
             Self::Fallback { .. } => "restore a majority of the voters".to_owned(),
-            Self::SeveralHolders { .. } => "check that these directors can reach each other".to_owned(),
-            Self::NotInPlace { missing, .. } => format!("run `lvs-agent verify --node {}`", missing.node),
+            Self::SeveralHolders { .. } => {
+                "check that these directors can reach each other".to_owned()
+            }
+            Self::NotInPlace { missing, .. } => {
+                format!("run `lvs-agent verify --node {}`", missing.node)
+            }
         }
     }
 
@@ -87,7 +97,12 @@ impl Problem for VipProblem {
 
 pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipProblem> {
     let is_withdrawn = |node: &NodeName| {
-        input.view.nodes.get(node).and_then(|peer| peer.info.as_ref()).is_some_and(|facts| facts.withdrawn)
+        input
+            .view
+            .nodes
+            .get(node)
+            .and_then(|peer| peer.info.as_ref())
+            .is_some_and(|facts| facts.withdrawn)
     };
     let mut problems = Vec::new();
     for vip in vips {
@@ -95,15 +110,27 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
         problems.extend(match vip.holders.as_slice() {
             // Without a reason, a VRRP router outside the cluster has the group.
             [] => vip.why_unheld.clone().map(|why| VipProblem::Unheld { group: group(), why }),
-            [holder] if vip.mode == VipMode::Fallback => {
-                Some(VipProblem::Fallback { group: group(), holder: holder.clone(), seconds: vip.held_ms.unwrap_or(0) / 1000 })
-            }
+            [holder] if vip.mode == VipMode::Fallback => Some(VipProblem::Fallback {
+                group: group(),
+                holder: holder.clone(),
+                seconds: vip.held_ms.unwrap_or(0) / 1000,
+            }),
             [_] => None,
-            [_, ..] => Some(VipProblem::SeveralHolders { group: group(), holders: vip.holders.clone() }),
+            [_, ..] => {
+                Some(VipProblem::SeveralHolders { group: group(), holders: vip.holders.clone() })
+            }
         });
         let missing = vip.missing.iter().filter(|missing| !is_withdrawn(&missing.node));
-        problems.extend(missing.map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }));
-        problems.extend(vip.less_fit.iter().map(|director| VipProblem::Degraded { group: group(), director: director.clone() }));
+        problems.extend(
+            missing
+                .map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }),
+        );
+        problems.extend(
+            vip.less_fit.iter().map(|director| VipProblem::Degraded {
+                group: group(),
+                director: director.clone(),
+            }),
+        );
     }
     problems
 }
@@ -146,10 +173,16 @@ pub(super) fn rule_problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<
             {
                 ("interface_missing", Subject::Vip(vip.clone()))
             }
-            Warning::VipIsAHostsAddress { vip, .. } => ("vip_is_host_address", Subject::Vip(vip.clone())),
-            Warning::NodesLackModule { service, .. } => ("kernel_module_missing", Subject::Service(service.clone())),
+            Warning::VipIsAHostsAddress { vip, .. } => {
+                ("vip_is_host_address", Subject::Vip(vip.clone()))
+            }
+            Warning::NodesLackModule { service, .. } => {
+                ("kernel_module_missing", Subject::Service(service.clone()))
+            }
             Warning::DirectorsLackSysctl { .. } => ("ipvs_sysctl_missing", Subject::Cluster),
-            Warning::DirectorsLackSyncInterface { .. } => ("sync_interface_missing", Subject::Cluster),
+            Warning::DirectorsLackSyncInterface { .. } => {
+                ("sync_interface_missing", Subject::Cluster)
+            }
             // The rest may be intended, such as a director that is still to join, or shows up as
             // another condition or in the votes.
             _ => return None,

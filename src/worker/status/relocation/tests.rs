@@ -9,7 +9,11 @@ const DIRECTORS: [&str; 4] = ["d1", "d2", "d3", "d4"];
 
 /// A group that prefers d1, then d2. `others` could take it from `holder`.
 fn placement(holder: &str, others: &[(&str, bool)]) -> Placement {
-    let preference = Preference { prefer: vec![name("d1"), name("d2")], preempt_after: Some(DELAY), ..Preference::default() };
+    let preference = Preference {
+        prefer: vec![name("d1"), name("d2")],
+        preempt_after: Some(DELAY),
+        ..Preference::default()
+    };
     let others = others.iter().map(|(node, is_moved_off)| (name(node), *is_moved_off)).collect();
     Placement { group: name("web"), preference, holder: name(holder), others }
 }
@@ -29,7 +33,11 @@ fn group_goes_to_best_director_unless_moved_by_hand() {
     assert_eq!(goes_to("d2", &[("d3", false)]), None, "d3 is less preferred");
     assert_eq!(goes_to("d4", &[("d3", false)]), None, "neither is preferred");
     assert_eq!(goes_to("d1", &[("d2", false)]), None);
-    assert_eq!(goes_to("d3", &[("d1", true), ("d2", false)]), None, "an administrator wants it on d3");
+    assert_eq!(
+        goes_to("d3", &[("d1", true), ("d2", false)]),
+        None,
+        "an administrator wants it on d3"
+    );
     assert_eq!(goes_to("d3", &[("d2", false), ("d4", true)]).as_deref(), Some("d2"));
 }
 
@@ -39,7 +47,11 @@ fn move_is_due_after_uninterrupted_delay() {
     let mut awaited = PendingMoves::default();
     assert_eq!((awaited.step(wanted(), at(10)), awaited.deadline()), (None, Some(at(70))));
     assert_eq!(awaited.step(wanted(), at(69)), None);
-    assert_eq!((awaited.step(vec![], at(69)), awaited.deadline()), (None, None), "d1 was unavailable");
+    assert_eq!(
+        (awaited.step(vec![], at(69)), awaited.deadline()),
+        (None, None),
+        "d1 was unavailable"
+    );
     assert_eq!(awaited.step(wanted(), at(71)), None);
     assert_eq!(awaited.step(wanted(), at(131)), Some(wanted()[0].what.clone()));
     assert_eq!(
@@ -52,8 +64,14 @@ fn move_is_due_after_uninterrupted_delay() {
 /// Groups without a preference on these holders. The `able` directors can take any of them.
 fn spread(holders: &[&str], able: &[&str]) -> Vec<Placement> {
     let placement = |(number, holder): (usize, &&str)| {
-        let others = able.iter().filter(|node| *node != holder).map(|node| (name(node), false)).collect();
-        Placement { group: name(&format!("g{number}")), preference: Preference::default(), holder: name(holder), others }
+        let others =
+            able.iter().filter(|node| *node != holder).map(|node| (name(node), false)).collect();
+        Placement {
+            group: name(&format!("g{number}")),
+            preference: Preference::default(),
+            holder: name(holder),
+            others,
+        }
     };
     holders.iter().enumerate().map(placement).collect()
 }
@@ -62,31 +80,57 @@ fn spread(holders: &[&str], able: &[&str]) -> Vec<Placement> {
 fn rebalanced(placements: &[Placement]) -> Option<String> {
     let planned = wanted_moves(placements, Rebalance { after: Some(DELAY) });
     assert!(planned.len() <= 1, "one at a time");
-    planned.first().map(|WantedMove { what: Move { group, from, to }, .. }| format!("{group}: {from} -> {to}"))
+    planned
+        .first()
+        .map(|WantedMove { what: Move { group, from, to }, .. }| format!("{group}: {from} -> {to}"))
 }
 
 #[test]
 fn rebalancing_needs_a_difference_of_two() {
     let rebalanced_from = |holders: &[&str], able: &[&str]| rebalanced(&spread(holders, able));
-    assert_eq!(rebalanced_from(&["d1", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g0: d1 -> d2"));
-    assert_eq!(rebalanced_from(&["d1", "d1", "d2"], &["d1", "d2"]), None, "a difference of one stays");
-    assert_eq!(rebalanced_from(&["d1", "d2", "d2", "d2", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g1: d2 -> d3"));
+    assert_eq!(
+        rebalanced_from(&["d1", "d1"], &["d1", "d2", "d3"]).as_deref(),
+        Some("g0: d1 -> d2")
+    );
+    assert_eq!(
+        rebalanced_from(&["d1", "d1", "d2"], &["d1", "d2"]),
+        None,
+        "a difference of one stays"
+    );
+    assert_eq!(
+        rebalanced_from(&["d1", "d2", "d2", "d2", "d1"], &["d1", "d2", "d3"]).as_deref(),
+        Some("g1: d2 -> d3")
+    );
     assert_eq!(rebalanced_from(&["d1", "d1"], &["d1"]), None);
     assert_eq!(wanted_moves(&spread(&["d1", "d1"], &["d2"]), Rebalance::default()), []);
     let mut placements = spread(&["d1", "d1", "d1"], &["d1", "d2"]);
-    placements[0].preference = Preference { prefer: vec![name("d1")], preempt_after: Some(DELAY), ..Preference::default() };
+    placements[0].preference = Preference {
+        prefer: vec![name("d1")],
+        preempt_after: Some(DELAY),
+        ..Preference::default()
+    };
     placements[1].preference.prefer = vec![name("d1")];
-    assert_eq!(rebalanced(&placements).as_deref(), Some("g2: d1 -> d2"), "the others are on their preferred director");
+    assert_eq!(
+        rebalanced(&placements).as_deref(),
+        Some("g2: d1 -> d2"),
+        "the others are on their preferred director"
+    );
     placements[0].others.insert(name("d2"), true);
     assert_eq!(rebalanced(&placements), None, "an administrator moved a group off d2");
     let mut placements = spread(&["d1", "d1", "d1"], &["d1", "d2", "d3"]);
     placements[0].others.insert(name("d3"), true);
-    assert_eq!(rebalanced(&placements).as_deref(), Some("g1: d1 -> d2"), "an administrator moved g0 from d3 to d1");
+    assert_eq!(
+        rebalanced(&placements).as_deref(),
+        Some("g1: d1 -> d2"),
+        "an administrator moved g0 from d3 to d1"
+    );
 }
 
 #[test]
 fn rebalancing_delay_restarts_on_any_move() {
-    let wanted = |holders: &[&str]| wanted_moves(&spread(holders, &["d1", "d2"]), Rebalance { after: Some(DELAY) });
+    let wanted = |holders: &[&str]| {
+        wanted_moves(&spread(holders, &["d1", "d2"]), Rebalance { after: Some(DELAY) })
+    };
     let mut awaited = PendingMoves::default();
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d1"]), at(0)), None);
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d2"]), at(59)), None);

@@ -2,19 +2,32 @@
 
 use super::*;
 use lvs_api::status::Health;
-use lvs_model::{Floor, Scope, Weight};
 use lvs_dataplane::reconcile::OutReason;
+use lvs_model::{Floor, Scope, Weight};
 
 impl World {
     /// The warnings and critical conditions, as `severity code subject`.
     fn alarms(&self) -> Vec<String> {
-        let conditions = self.status().conditions.into_iter().filter(|condition| condition.severity > Severity::Info);
-        conditions.map(|condition| format!("{} {} {}", condition.severity, condition.code, condition.subject)).collect()
+        let conditions = self
+            .status()
+            .conditions
+            .into_iter()
+            .filter(|condition| condition.severity > Severity::Info);
+        conditions
+            .map(|condition| {
+                format!("{} {} {}", condition.severity, condition.code, condition.subject)
+            })
+            .collect()
     }
 
     /// Pretends that the current conditions were first seen `ms` ago.
     fn lasts(&mut self, ms: u64) {
-        self.start_times = self.status().conditions.iter().map(|condition| (condition.key(), NOW_MS - ms)).collect();
+        self.start_times = self
+            .status()
+            .conditions
+            .iter()
+            .map(|condition| (condition.key(), NOW_MS - ms))
+            .collect();
     }
 }
 
@@ -38,9 +51,19 @@ fn dead_pool_is_critical_with_and_without_a_floor() {
         let mut world = World::healthy();
         service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(floor));
         ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
-        assert_eq!(world.alarms(), ["critical service_down http", "warning server_down http/r1", "warning server_down http/r2"]);
+        assert_eq!(
+            world.alarms(),
+            [
+                "critical service_down http",
+                "warning server_down http/r1",
+                "warning server_down http/r2"
+            ]
+        );
         let status = world.status();
-        assert_eq!((status.health, status.problems.len(), status.counts.servers_in), (Health::Critical, 1, floor as usize));
+        assert_eq!(
+            (status.health, status.problems.len(), status.counts.servers_in),
+            (Health::Critical, 1, floor as usize)
+        );
     }
 }
 
@@ -55,14 +78,18 @@ fn dead_server_kept_beside_a_healthy_one_is_critical() {
 #[test]
 fn pool_without_weight_is_critical() {
     let mut world = World::healthy();
-    ["r1", "r2"].into_iter().for_each(|server| server_of(&mut world.state.rules, server).weight = Weight(0));
+    ["r1", "r2"]
+        .into_iter()
+        .for_each(|server| server_of(&mut world.state.rules, server).weight = Weight(0));
     assert_eq!(world.alarms(), ["critical service_down http"]);
 }
 
 #[test]
 fn path_fault_is_critical_only_on_the_holder() {
     let mut world = World::healthy();
-    ["r1", "r2"].into_iter().for_each(|server| world.set_decision(server, Presence::Out(OutReason::PathFault(String::new()))));
+    ["r1", "r2"].into_iter().for_each(|server| {
+        world.set_decision(server, Presence::Out(OutReason::PathFault(String::new())))
+    });
     assert_eq!(world.alarms(), ["critical service_down http"]);
     world.node("d1").holding.clear();
     world.holds("d2", 2, 5_000);

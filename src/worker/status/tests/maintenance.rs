@@ -1,10 +1,10 @@
 //! Tests of the status and warnings for drained and disabled servers.
 
 use super::*;
-use lvs_api::status::Rotation;
-use lvs_model::{Halt, MaintenanceChange, Scheduler, ServerSelector, Weight};
-use lvs_dataplane::reconcile::OutReason;
 use crate::status::maintenance::consequences;
+use lvs_api::status::Rotation;
+use lvs_dataplane::reconcile::OutReason;
+use lvs_model::{Halt, MaintenanceChange, Scheduler, ServerSelector, Weight};
 
 /// Applies a maintenance change and returns its warnings.
 fn apply(world: &mut World, of: &str, change: MaintenanceChange) -> Vec<String> {
@@ -22,7 +22,10 @@ fn drained_server_is_out_with_a_note() {
     let status = world.status();
     let r1 = &status.services[0].servers[0];
     let maintenance = r1.maintenance.clone().unwrap();
-    assert_eq!((r1.state, maintenance.state, maintenance.since_unix_s, maintenance.connections), (Rotation::Out, Some(Halt::Drained), Some(5), None));
+    assert_eq!(
+        (r1.state, maintenance.state, maintenance.since_unix_s, maintenance.connections),
+        (Rotation::Out, Some(Halt::Drained), Some(5), None)
+    );
     assert_eq!(status.notes, ["http/r1 is drained: restore with `lvs-agent enable SERVER`"]);
     assert_eq!(status.problems, [""; 0]);
 }

@@ -1,14 +1,21 @@
 //! Tests of expiring server certificates and missing NAT return paths.
 
 use super::*;
-use lvs_model::{CheckKind, ForwardMethod, verdict::{Cause, CertificateExpiry}};
+use lvs_model::{
+    CheckKind, ForwardMethod,
+    verdict::{Cause, CertificateExpiry},
+};
 use std::time::Duration;
 
 #[test]
 fn expiring_server_certificate_is_a_problem() {
     let mut world = World::healthy();
-    let mut check = lvs_model::check::http::HttpCheck::from(lvs_model::check::http::HttpRequest::get("/"));
-    check.tls = Some(lvs_model::check::tls::TlsCheck { expiry: Some(Duration::from_secs(86_400)), ..Default::default() });
+    let mut check =
+        lvs_model::check::http::HttpCheck::from(lvs_model::check::http::HttpRequest::get("/"));
+    check.tls = Some(lvs_model::check::tls::TlsCheck {
+        expiry: Some(Duration::from_secs(86_400)),
+        ..Default::default()
+    });
     service(&mut world.state.rules).check.as_mut().unwrap().kind = CheckKind::Http(check);
     world.reports("d1", Sight::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
@@ -30,9 +37,11 @@ fn missing_return_path_counts_only_on_the_holder() {
     server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
     world.reports("d1", Sight::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
-    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = Cause::NoReturnPath.into();
+    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason =
+        Cause::NoReturnPath.into();
     let problems = world.problems();
-    let begins = "service http: responses from r1 to other networks do not return through the director: ";
+    let begins =
+        "service http: responses from r1 to other networks do not return through the director: ";
     assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");
     world.node("d1").holding.clear();
     world.holds("d2", 2, 5_000);

@@ -1,9 +1,11 @@
 //! Tests of the status of services, their servers and votes.
 
 use super::*;
-use lvs_api::status::{LocalView, ObservationStatus, Rotation, PoolCounts, VerdictStatus, VoteStatus};
-use lvs_model::{Floor, PoolQuorum, Weight, WhenDown};
+use lvs_api::status::{
+    LocalView, ObservationStatus, PoolCounts, Rotation, VerdictStatus, VoteStatus,
+};
 use lvs_dataplane::reconcile::OutReason;
+use lvs_model::{Floor, PoolQuorum, Weight, WhenDown};
 
 #[test]
 fn votes_show_each_observers_result_and_age() {
@@ -44,7 +46,8 @@ fn unable_observer_is_replaced_but_late_one_is_not() {
     world.reports("d2", Sight::Unable, 7_500);
     world.reports("r2", Sight::Late, 7_500);
     let votes = world.server("r1").votes;
-    let shown: Vec<_> = votes.iter().map(|vote| (vote.observer.as_str(), vote.state, vote.replaced)).collect();
+    let shown: Vec<_> =
+        votes.iter().map(|vote| (vote.observer.as_str(), vote.state, vote.replaced)).collect();
     let (up, unable) = (ObservationStatus::Up, ObservationStatus::Unable);
     assert_eq!(shown, [("d1", up, false), ("d2", unable, true), ("r2", unable, false)]);
 }
@@ -52,7 +55,10 @@ fn unable_observer_is_replaced_but_late_one_is_not() {
 #[test]
 fn own_vote_has_details_that_the_bitmap_lacks() {
     let mut world = World::healthy();
-    let (r1, numbering) = (target("http", "r1"), std::sync::Arc::new(verdict::TargetIndex::from_rules(&world.state.rules)));
+    let (r1, numbering) = (
+        target("http", "r1"),
+        std::sync::Arc::new(verdict::TargetIndex::from_rules(&world.state.rules)),
+    );
     let service = &world.state.rules.services[&r1.service];
     let fingerprint = verdict::fingerprint_or_zero(service, &service.servers[&r1.server]);
     for node in ["d1", "d2"] {
@@ -61,9 +67,19 @@ fn own_vote_has_details_that_the_bitmap_lacks() {
         view.target_index = Some(numbering.clone());
     }
     let reason = "200 in 1 ms".to_owned();
-    world.own.insert(r1, Observation { state: Sight::Up, reason: reason.into(), weight: None, since_unix_ms: 7_500, fingerprint });
+    world.own.insert(
+        r1,
+        Observation {
+            state: Sight::Up,
+            reason: reason.into(),
+            weight: None,
+            since_unix_ms: 7_500,
+            fingerprint,
+        },
+    );
     let votes = world.server("r1").votes;
-    let votes: Vec<_> = votes.iter().map(|vote| (vote.state, vote.reason.as_str(), vote.age_ms)).collect();
+    let votes: Vec<_> =
+        votes.iter().map(|vote| (vote.state, vote.reason.as_str(), vote.age_ms)).collect();
     let up = ObservationStatus::Up;
     let unknown = (ObservationStatus::Unknown, "no probe finished yet", None);
     assert_eq!(votes, [(up, "200 in 1 ms", Some(2_500)), (up, "passed", None), unknown]);
@@ -80,10 +96,16 @@ fn status_shows_the_committed_verdict() {
     );
     world.state.verdicts.clear();
     let r1 = world.server("r1");
-    assert_eq!((r1.verdict, r1.state, r1.why.as_str()), (VerdictStatus::Undecided, Rotation::Out, "waiting for its first verdict"));
+    assert_eq!(
+        (r1.verdict, r1.state, r1.why.as_str()),
+        (VerdictStatus::Undecided, Rotation::Out, "waiting for its first verdict")
+    );
     service(&mut world.state.rules).check = None;
     let r1 = world.server("r1");
-    assert_eq!((r1.verdict, r1.state, r1.votes), (VerdictStatus::Unchecked, Rotation::In, Vec::new()));
+    assert_eq!(
+        (r1.verdict, r1.state, r1.votes),
+        (VerdictStatus::Unchecked, Rotation::In, Vec::new())
+    );
 }
 
 #[test]
@@ -101,13 +123,27 @@ fn local_decisions_override_derived_ones() {
     world.set_decision("r1", Presence::Out(OutReason::NotHolder));
     world.set_decision("r2", Presence::In { weight: Weight(1) });
     world.set_verdict("r2", Verdict::Down);
-    for (server, verdict, state) in [("r1", VerdictStatus::Up, Rotation::Out), ("r2", VerdictStatus::Down, Rotation::In)] {
+    for (server, verdict, state) in
+        [("r1", VerdictStatus::Up, Rotation::Out), ("r2", VerdictStatus::Down, Rotation::In)]
+    {
         let status = world.server(server);
-        assert_eq!((status.verdict, status.state, status.why.as_str()), (verdict, state, "as decided"));
+        assert_eq!(
+            (status.verdict, status.state, status.why.as_str()),
+            (verdict, state, "as decided")
+        );
     }
-    let result = Observation { state: Sight::Down, reason: "refused".into(), weight: None, since_unix_ms: 0, fingerprint: 0 };
+    let result = Observation {
+        state: Sight::Down,
+        reason: "refused".into(),
+        weight: None,
+        since_unix_ms: 0,
+        fingerprint: 0,
+    };
     world.own.insert(target("http", "r1"), result);
-    assert_eq!(world.server("r1").local, Some(LocalView { state: ObservationStatus::Down, reason: "refused".to_owned() }));
+    assert_eq!(
+        world.server("r1").local,
+        Some(LocalView { state: ObservationStatus::Down, reason: "refused".to_owned() })
+    );
     assert_eq!(world.server("r2").local, None);
 }
 
@@ -116,14 +152,21 @@ fn non_forwarding_nodes_show_the_sorry_server() {
     let mut world = World::healthy();
     let sorry_server = Some(server_of(&mut world.state.rules, "r1").clone());
     let quorum = Some(PoolQuorum { weight: 2, hysteresis: 0 });
-    service(&mut world.state.rules).when_down = WhenDown { quorum, sorry_server, ..WhenDown::default() };
+    service(&mut world.state.rules).when_down =
+        WhenDown { quorum, sorry_server, ..WhenDown::default() };
     assert_eq!(world.server("r1").state, Rotation::In);
     world.set_verdict("r2", Verdict::Down);
     let (r1, r2) = (world.server("r1"), world.server("r2"));
     assert_eq!((r1.state, r1.verdict), (Rotation::Out, VerdictStatus::Up));
     let why = "its service has lost its quorum: its servers that take traffic have weight 1 of 2 together, and its quorum is 2";
     let answers = "; the sorry server 192.0.2.21 answers";
-    assert_eq!([r1.why, r2.why], [format!("{why}{answers}"), format!("no current result; at the last verdict: 2 of 3{answers}")]);
+    assert_eq!(
+        [r1.why, r2.why],
+        [
+            format!("{why}{answers}"),
+            format!("no current result; at the last verdict: 2 of 3{answers}")
+        ]
+    );
 }
 
 #[test]
@@ -131,17 +174,29 @@ fn non_forwarding_nodes_show_the_floor() {
     let mut world = World::healthy();
     ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
     let chosen = "; each director chooses which of the failed servers stay";
-    let shown = ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
+    let shown =
+        ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
     let kept = format!(
         "no current result; at the last verdict: 2 of 3; kept in, or too few servers of this pool would remain (`floor`){chosen}"
     );
-    assert_eq!(shown, [(Rotation::In, kept), (Rotation::Out, format!("no current result; at the last verdict: 2 of 3{chosen}"))]);
-    assert_eq!(world.status().conditions[0].message, "service http has no healthy server; `floor` keeps a failed one in rotation");
+    assert_eq!(
+        shown,
+        [
+            (Rotation::In, kept),
+            (Rotation::Out, format!("no current result; at the last verdict: 2 of 3{chosen}"))
+        ]
+    );
+    assert_eq!(
+        world.status().conditions[0].message,
+        "service http has no healthy server; `floor` keeps a failed one in rotation"
+    );
 }
 
 #[test]
 fn empty_pool_is_a_problem() {
-    let empty = ["service http has no healthy server, and none in rotation: see `lvs-agent status --service http`"];
+    let empty = [
+        "service http has no healthy server, and none in rotation: see `lvs-agent status --service http`",
+    ];
     let mut world = World::healthy();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(0));
     world.set_verdict("r1", Verdict::Down);
@@ -150,7 +205,9 @@ fn empty_pool_is_a_problem() {
     assert_eq!(world.problems(), empty);
     world.set_verdict("r1", Verdict::Up);
     assert_eq!(world.problems(), [""; 0]);
-    ["r1", "r2"].into_iter().for_each(|server| world.set_decision(server, Presence::Out(OutReason::NotHolder)));
+    ["r1", "r2"]
+        .into_iter()
+        .for_each(|server| world.set_decision(server, Presence::Out(OutReason::NotHolder)));
     assert_eq!(world.problems(), empty);
     service(&mut world.state.rules).servers.clear();
     assert_eq!(world.problems(), empty);
@@ -169,9 +226,15 @@ fn large_cluster_lists_only_affected_services() {
     world.set_verdict("r1", Verdict::Down);
     let status = world.status();
     assert_eq!(status.counts, PoolCounts { services: 5002, servers: 10_004, servers_in: 10_003 });
-    assert_eq!(status.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>(), ["http"]);
+    assert_eq!(
+        status.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>(),
+        ["http"]
+    );
     let requested = world.status_of(Some(&name("s4711")));
-    assert_eq!((requested.services.len(), requested.services[0].name.as_str(), requested.counts), (1, "s4711", status.counts));
+    assert_eq!(
+        (requested.services.len(), requested.services[0].name.as_str(), requested.counts),
+        (1, "s4711", status.counts)
+    );
     // When all are out, as many as fit are listed, and `problems` stays short.
     world.set_vip_ready("r1", Err("no right".to_owned()));
     world.set_vip_ready("r2", Err("no right".to_owned()));
@@ -179,7 +242,9 @@ fn large_cluster_lists_only_affected_services() {
     assert_eq!((status.services.len(), status.counts.servers_in), (5000, 0));
     assert!(status.problems.len() < 30, "{} problems", status.problems.len());
     assert!(
-        status.problems.contains(&"4982 more services have no healthy server: see `lvs-agent status`".to_owned()),
+        status.problems.contains(
+            &"4982 more services have no healthy server: see `lvs-agent status`".to_owned()
+        ),
         "{:?}",
         status.problems
     );
@@ -188,7 +253,8 @@ fn large_cluster_lists_only_affected_services() {
 #[test]
 fn protocol_and_port_follow_the_listener() {
     use lvs_model::{Listener, PortRange, Ports, Protocol};
-    let several = Ports::new(vec![PortRange { first: 443, last: 443 }, PortRange { first: 80, last: 81 }]);
+    let several =
+        Ports::new(vec![PortRange { first: 443, last: 443 }, PortRange { first: 80, last: 81 }]);
     for (listener, protocol, port) in [
         (Listener::Ports(Protocol::Udp, Ports::one(53)), Some(Protocol::Udp), Some(53)),
         (Listener::Ports(Protocol::Tcp, several), Some(Protocol::Tcp), Some(80)),

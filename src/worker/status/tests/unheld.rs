@@ -13,7 +13,9 @@ fn unheld_vip_lists_each_directors_blocker() {
     }
     assert_eq!(
         world.problems(),
-        ["VIP group front has no active director: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"]
+        [
+            "VIP group front has no active director: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"
+        ]
     );
     world.node("d2").live = false;
     assert_eq!(world.vip().why_unheld.as_deref(), Some("d1: no interface eth9; d2: unreachable"));
@@ -23,17 +25,24 @@ fn unheld_vip_lists_each_directors_blocker() {
 fn standby_without_the_interface_is_a_problem() {
     let mut world = World::healthy();
     for (node, interface) in [("d1", "eth0"), ("d2", "eth1")] {
-        world.node(node).network = Some(NodeNetwork { interfaces: [interface.to_owned()].into(), ..NodeNetwork::default() });
+        world.node(node).network = Some(NodeNetwork {
+            interfaces: [interface.to_owned()].into(),
+            ..NodeNetwork::default()
+        });
     }
     let problems = world.problems();
-    assert!(matches!(&problems[..], [one] if one.starts_with("vip front: d2 has no eth0, it has eth1;")), "{problems:?}");
+    assert!(
+        matches!(&problems[..], [one] if one.starts_with("vip front: d2 has no eth0, it has eth1;")),
+        "{problems:?}"
+    );
 }
 
 #[test]
 fn standby_without_a_kernel_module_is_a_problem() {
     let mut world = World::healthy();
     let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
-    world.node("d2").network = Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
+    world.node("d2").network =
+        Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
     let problems = world.problems();
     let expected = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load: install the package";
     assert!(matches!(&problems[..], [one] if one.starts_with(expected)), "{problems:?}");
@@ -60,17 +69,25 @@ fn vip_equal_to_a_member_address_is_a_problem() {
     let front = world.state.rules.vips.get_mut(&name("front")).unwrap();
     front.addresses = [host(22)].into();
     let problems = world.problems();
-    assert!(matches!(&problems[..], [one] if one.starts_with("vip front: 192.0.2.22 is the address of r2,")), "{problems:?}");
+    assert!(
+        matches!(&problems[..], [one] if one.starts_with("vip front: 192.0.2.22 is the address of r2,")),
+        "{problems:?}"
+    );
 }
 
 #[test]
 fn could_hold_needs_a_reachable_unblocked_director() {
     let mut world = World::healthy();
-    let could = |world: &World| world.vip().could_hold.unwrap().iter().map(ToString::to_string).collect::<Vec<_>>();
+    let could = |world: &World| {
+        world.vip().could_hold.unwrap().iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
     assert_eq!(could(&world), [""; 0], "d1 holds it, and d2 has not reported on it yet");
     world.node("d2").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(could(&world), ["d2"]);
-    world.node("d2").hold_blockers.insert(name("front"), "the kernel is not programmed yet".to_owned());
+    world
+        .node("d2")
+        .hold_blockers
+        .insert(name("front"), "the kernel is not programmed yet".to_owned());
     assert_eq!(could(&world), [""; 0]);
     world.node("d2").hold_blockers.clear();
     world.node("d2").info.as_mut().unwrap().withdrawn = true;
@@ -88,10 +105,15 @@ fn fallback_is_a_problem_and_a_lease_outranks_it() {
     world.node("d2").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 4_000 });
     let status = world.status();
     let vip = &status.vips[0];
-    assert_eq!((vip.mode, vip.holder.clone(), vip.epoch, vip.held_ms), (VipMode::Fallback, Some(name("d2")), None, Some(6_000)));
-    let expected =
-        "VIP group front has been active on d2 in fallback mode (without quorum) for 6 s: restore a majority of the voters";
+    assert_eq!(
+        (vip.mode, vip.holder.clone(), vip.epoch, vip.held_ms),
+        (VipMode::Fallback, Some(name("d2")), None, Some(6_000))
+    );
+    let expected = "VIP group front has been active on d2 in fallback mode (without quorum) for 6 s: restore a majority of the voters";
     assert_eq!(status.problems, [expected]);
     world.holds("d1", 1, 1_000);
-    assert_eq!((world.status().vips[0].mode, world.status().vips[0].holder.clone()), (VipMode::Lease, Some(name("d1"))));
+    assert_eq!(
+        (world.status().vips[0].mode, world.status().vips[0].holder.clone()),
+        (VipMode::Lease, Some(name("d1")))
+    );
 }

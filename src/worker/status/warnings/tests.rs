@@ -1,14 +1,20 @@
 //! Tests of configuration warnings and their wording.
 
 use super::*;
-use lvs_cluster::gossip::{NodeInfo, KeyInventory};
-use lvs_model::{ConnectionSync, Lan, Mac, NodeNetwork, Roles, Scheduler, Tunnel, TunnelChecksum, state::fixture::{cluster, host, joined, name, server_of, service, web}};
+use lvs_cluster::gossip::{KeyInventory, NodeInfo};
+use lvs_model::{
+    ConnectionSync, Lan, Mac, NodeNetwork, Roles, Scheduler, Tunnel, TunnelChecksum,
+    state::fixture::{cluster, host, joined, name, server_of, service, web},
+};
 
 /// d1 and d2 with eth0, plus r1 and r2. All are reachable, and d1 holds `front`.
 pub(super) fn healthy() -> (ClusterState, ClusterView) {
     let state = cluster();
     let node = |name: &NodeName| {
-        let network = NodeNetwork { interfaces: ["eth0".to_owned(), "lo".to_owned()].into(), ..NodeNetwork::default() };
+        let network = NodeNetwork {
+            interfaces: ["eth0".to_owned(), "lo".to_owned()].into(),
+            ..NodeNetwork::default()
+        };
         (name.clone(), NodeView { live: true, network: Some(network), ..NodeView::default() })
     };
     let mut view = ClusterView { nodes: state.nodes.keys().map(node).collect() };
@@ -44,11 +50,17 @@ fn unknown_directors_in_prefer_or_only_warn() {
     let group = rules.vips.get_mut(&name("front")).unwrap();
     group.preference.prefer = vec![name("d2"), name("r1"), name("d9")];
     let todo = "; correct `prefer` or `only`, or let it join as one";
-    assert_eq!(messages(&rules, &state, &view), [format!("vip front: the cluster has no director d9, r1{todo}")]);
+    assert_eq!(
+        messages(&rules, &state, &view),
+        [format!("vip front: the cluster has no director d9, r1{todo}")]
+    );
     let group = rules.vips.get_mut(&name("front")).unwrap();
     (group.preference.prefer, group.preference.only) = (vec![], [name("d9")].into());
     let nobody = "and as it is for nobody else, nobody can hold it";
-    assert_eq!(messages(&rules, &state, &view), [format!("vip front: the cluster has no director d9, {nobody}{todo}")]);
+    assert_eq!(
+        messages(&rules, &state, &view),
+        [format!("vip front: the cluster has no director d9, {nobody}{todo}")]
+    );
 }
 
 #[test]
@@ -61,8 +73,12 @@ fn director_without_sync_interface_warns() {
         network(&mut view, node).off_network = true;
     }
     let found = messages(&rules, &state, &view);
-    assert!(found.len() == 1 && found[0].starts_with("[ipvs.sync] does nothing on d2: "), "{found:?}");
-    rules.ipvs.sync = Some(ConnectionSync { interface: Some("eth0".to_owned()), ..ConnectionSync::default() });
+    assert!(
+        found.len() == 1 && found[0].starts_with("[ipvs.sync] does nothing on d2: "),
+        "{found:?}"
+    );
+    rules.ipvs.sync =
+        Some(ConnectionSync { interface: Some("eth0".to_owned()), ..ConnectionSync::default() });
     assert_eq!(messages(&rules, &state, &view), [""; 0]);
 }
 
@@ -73,7 +89,10 @@ fn server_without_member_warns_unless_agentless() {
     server_of(&mut rules, "r2").address = host(99);
     let found = messages(&rules, &state, &view);
     assert_eq!(found.len(), 1);
-    assert!(found[0].starts_with("server http/r2: no member of the cluster is at 192.0.2.99, so"), "{found:?}");
+    assert!(
+        found[0].starts_with("server http/r2: no member of the cluster is at 192.0.2.99, so"),
+        "{found:?}"
+    );
     server_of(&mut rules, "r2").agentless = true;
     assert_eq!(messages(&rules, &state, &view), [""; 0]);
 }
@@ -86,7 +105,10 @@ fn server_on_node_without_the_role_warns() {
     server_of(&mut rules, "r2").address = host(23);
     let found = messages(&rules, &state, &view);
     assert!(found[0].contains("w1 is no real server (witness)"), "{found:?}");
-    assert!(found[0].ends_with("`lvs-agent node set-roles w1 --roles witness,real-server`"), "{found:?}");
+    assert!(
+        found[0].ends_with("`lvs-agent node set-roles w1 --roles witness,real-server`"),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -110,7 +132,10 @@ fn unknown_director_state_causes_no_warning() {
     let (state, mut view) = healthy();
     network(&mut view, "d1").more = true;
     let found = warnings(&on("eth9"), &state, &view);
-    assert!(matches!(&found[..], [Warning::SomeDirectorsLackInterface { directors, .. }] if directors.len() == 1), "{found:?}");
+    assert!(
+        matches!(&found[..], [Warning::SomeDirectorsLackInterface { directors, .. }] if directors.len() == 1),
+        "{found:?}"
+    );
     for node in ["d1", "d2"] {
         view.nodes.get_mut(&name(node)).unwrap().network = None;
     }
@@ -122,11 +147,18 @@ fn interface_missing_on_one_director_warns() {
     let (state, mut view) = healthy();
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
     let found = messages(&on("eth1"), &state, &view);
-    assert!(found[0].starts_with("vip front: d2 has no eth1, it has eth0; it cannot be taken over there;"), "{found:?}");
+    assert!(
+        found[0]
+            .starts_with("vip front: d2 has no eth1, it has eth0; it cannot be taken over there;"),
+        "{found:?}"
+    );
     network(&mut view, "d1").interfaces.remove("eth1");
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
     let found = messages(&on("eth1"), &state, &view);
-    assert!(found[0].contains("d1 has no eth1, it has eth0; d1 holds it now and gives it up;"), "{found:?}");
+    assert!(
+        found[0].contains("d1 has no eth1, it has eth0; d1 holds it now and gives it up;"),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -138,7 +170,10 @@ fn interface_mapping_overrides_the_cluster_file() {
     assert_eq!(messages(&on("eth9"), &state, &view), [""; 0]);
     network(&mut view, "d2").called = [("eth0".to_owned(), "ens3".to_owned())].into();
     let found = messages(&on("eth0"), &state, &view);
-    assert!(found[0].contains("d2 has no ens3 (as its agent.toml says), it has eth0;"), "{found:?}");
+    assert!(
+        found[0].contains("d2 has no ens3 (as its agent.toml says), it has eth0;"),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -169,7 +204,10 @@ fn long_lists_are_cut() {
     for number in 1..=20 {
         let node = format!("d{number:02}");
         state.apply(&joined(&node, number, Role::Director)).unwrap();
-        let network = Some(NodeNetwork { interfaces: (0..20).map(|n| format!("eth{n:02}")).collect(), ..NodeNetwork::default() });
+        let network = Some(NodeNetwork {
+            interfaces: (0..20).map(|n| format!("eth{n:02}")).collect(),
+            ..NodeNetwork::default()
+        });
         view.nodes.insert(name(&node), NodeView { live: true, network, ..NodeView::default() });
     }
     let found = messages(&RuleSet { services: Default::default(), ..on("eth9") }, &state, &view);
@@ -184,13 +222,16 @@ fn vip_outside_the_interface_networks_warns() {
         networks: networks.iter().map(|text| text.parse().unwrap()).collect(),
     };
     let mut found = |networks| {
-        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans = [("eth0".to_owned(), lan(networks))].into();
+        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans =
+            [("eth0".to_owned(), lan(networks))].into();
         messages(&web(), &state, &view)
     };
     assert_eq!(found(&["192.0.2.0/24"]), [""; 0]);
     let outside = found(&["10.0.0.0/24", "10.1.0.0/24"]);
     assert!(
-        outside[0].starts_with("vip front: 192.0.2.100 is on eth0, which on d1 is in 10.0.0.0/24, 10.1.0.0/24: "),
+        outside[0].starts_with(
+            "vip front: 192.0.2.100 is on eth0, which on d1 is in 10.0.0.0/24, 10.1.0.0/24: "
+        ),
         "{outside:?}"
     );
     assert!(found(&["2001:db8::/64"])[0].contains("is in no IPv4 network"));
@@ -198,12 +239,14 @@ fn vip_outside_the_interface_networks_warns() {
     let vip: IpAddr = "2001:db8::100".parse().unwrap();
     rules.vips.get_mut(&name("front")).unwrap().addresses = [vip].into();
     let mut found = |networks| {
-        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans = [("eth0".to_owned(), lan(networks))].into();
+        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans =
+            [("eth0".to_owned(), lan(networks))].into();
         messages(&rules, &state, &view)
     };
     assert_eq!(found(&["192.0.2.0/24", "2001:db8::/64"]), [""; 0]);
     assert!(
-        found(&["192.0.2.0/24", "2001:db8:1::/64"])[0].contains("2001:db8::100 is on eth0, which on d1 is in 2001:db8:1::/64: ")
+        found(&["192.0.2.0/24", "2001:db8:1::/64"])[0]
+            .contains("2001:db8::100 is on eth0, which on d1 is in 2001:db8:1::/64: ")
     );
     assert!(found(&["192.0.2.0/24"])[0].contains("is in no IPv6 network"));
 }
@@ -212,7 +255,8 @@ fn vip_outside_the_interface_networks_warns() {
 fn missing_kernel_module_warns_once() {
     let (state, mut view) = healthy();
     for node in ["d1", "d2", "r1"] {
-        network(&mut view, node).missing_modules = ["ip_vs_mh".to_owned(), "ipip".to_owned()].into();
+        network(&mut view, node).missing_modules =
+            ["ip_vs_mh".to_owned(), "ipip".to_owned()].into();
     }
     assert_eq!(messages(&web(), &state, &view), [""; 0], "no service needs them");
     let mut rules = web();
@@ -221,15 +265,26 @@ fn missing_kernel_module_warns_once() {
     let found = messages(&rules, &state, &view);
     assert_eq!(found.len(), 2);
     assert!(
-        found[0].starts_with("service http: it needs the kernel module ip_vs_mh, which d1, d2 cannot load; install"),
+        found[0].starts_with(
+            "service http: it needs the kernel module ip_vs_mh, which d1, d2 cannot load; install"
+        ),
         "{found:?}"
     );
-    assert!(found[1].starts_with("service http: it needs the kernel module ipip, which r1 cannot load; install"), "{found:?}");
+    assert!(
+        found[1].starts_with(
+            "service http: it needs the kernel module ipip, which r1 cannot load; install"
+        ),
+        "{found:?}"
+    );
     // GUE needs the same device, and also the fou module.
-    server_of(&mut rules, "r1").forward = ForwardMethod::Tun(Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None });
+    server_of(&mut rules, "r1").forward =
+        ForwardMethod::Tun(Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None });
     network(&mut view, "r1").missing_modules = ["fou", "ip_gre", "ipip"].map(str::to_owned).into();
     let found = messages(&rules, &state, &view);
-    let named: Vec<_> = found.iter().filter_map(|line| line.split("kernel module ").nth(1)?.split(',').next()).collect();
+    let named: Vec<_> = found
+        .iter()
+        .filter_map(|line| line.split("kernel module ").nth(1)?.split(',').next())
+        .collect();
     assert_eq!(named, ["fou", "ip_vs_mh", "ipip"]);
 }
 
@@ -239,7 +294,11 @@ fn observers_without_scripts_warn() {
     let mut rules = web();
     let kind = CheckKind::script(name("up"), Vec::new(), false);
     service(&mut rules).check.as_mut().unwrap().kind = kind;
-    assert_eq!(messages(&rules, &state, &view), [""; 0], "agents are assumed to run scripts by default");
+    assert_eq!(
+        messages(&rules, &state, &view),
+        [""; 0],
+        "agents are assumed to run scripts by default"
+    );
     let lacks = |view: &mut ClusterView, node: &str| {
         let facts = NodeInfo {
             roles: Roles::new([Role::Witness]).unwrap(),
@@ -257,7 +316,11 @@ fn observers_without_scripts_warn() {
     };
     lacks(&mut view, "d2");
     let found = warnings(&rules, &state, &view);
-    let of = |decided| Warning::ObserversLackScripts { service: name("http"), nodes: vec![name("d2")], decided };
+    let of = |decided| Warning::ObserversLackScripts {
+        service: name("http"),
+        nodes: vec![name("d2")],
+        decided,
+    };
     assert_eq!(found, [of(true)], "d1 and another real server can");
     state.apply(&joined("w1", 23, Role::Witness)).unwrap();
     view.nodes.entry(name("w1")).or_default().live = true;
@@ -266,10 +329,17 @@ fn observers_without_scripts_warn() {
         lacks(&mut view, node);
     }
     let found = messages(&rules, &state, &view);
-    assert!(found[0].contains("the other observers decide without") && found.len() == 1, "d1 alone can: {found:?}");
+    assert!(
+        found[0].contains("the other observers decide without") && found.len() == 1,
+        "d1 alone can: {found:?}"
+    );
     lacks(&mut view, "d1");
     let found = messages(&rules, &state, &view);
-    assert!(found[0].starts_with("service http: no observer of some server can run its script") && found.len() == 1, "{found:?}");
+    assert!(
+        found[0].starts_with("service http: no observer of some server can run its script")
+            && found.len() == 1,
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -279,8 +349,11 @@ fn missing_probe_source_interface_warns() {
     service(&mut rules).check.as_mut().unwrap().source.interface = Some("eth1".to_owned());
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
     let found = warnings(&rules, &state, &view);
-    let expected =
-        Warning::ObserversLackInterface { service: name("http"), interface: "eth1".to_owned(), nodes: vec![name("d2")] };
+    let expected = Warning::ObserversLackInterface {
+        service: name("http"),
+        interface: "eth1".to_owned(),
+        nodes: vec![name("d2")],
+    };
     assert_eq!(found, [expected]);
     network(&mut view, "d2").more = true;
     assert!(warnings(&rules, &state, &view).is_empty(), "its interface list may be truncated");
@@ -306,11 +379,13 @@ fn missing_probe_source_address_warns_unless_replaced() {
     assert_eq!(lacking(&rules, &state, &view), ["an IPv6 address: [r2]"], "d2 may have one on lo");
     state.apply(&joined("w1", 23, Role::Witness)).unwrap();
     let witness = NodeNetwork { addresses: [v6(23)].into(), ..NodeNetwork::default() };
-    view.nodes.insert(name("w1"), NodeView { live: true, network: Some(witness), ..NodeView::default() });
+    view.nodes
+        .insert(name("w1"), NodeView { live: true, network: Some(witness), ..NodeView::default() });
     assert_eq!(lacking(&rules, &state, &view), [""; 0], "w1 replaces r2");
 
     let inner = |last: u8| IpAddr::from([10, 1, 0, last]);
-    service(&mut rules).check.as_mut().unwrap().source.bind = Some(ProbeAddress { address: inner(0), prefix: 24 });
+    service(&mut rules).check.as_mut().unwrap().source.bind =
+        Some(ProbeAddress { address: inner(0), prefix: 24 });
     for (node, last) in [("d2", 12), ("r1", 21), ("r2", 22)] {
         let known = network(&mut view, node);
         (known.addresses, known.more_addresses) = ([inner(last)].into(), false);
@@ -322,30 +397,42 @@ fn missing_probe_source_address_warns_unless_replaced() {
 fn missing_ipvs_sysctl_warns_once() {
     let (state, mut view) = healthy();
     let mut rules = web();
-    rules.ipvs.all =
-        [("conntrack", "1"), ("est_nice", "5"), ("tcp_timeout", "900")].map(|(k, v)| (k.to_owned(), v.to_owned())).into();
+    rules.ipvs.all = [("conntrack", "1"), ("est_nice", "5"), ("tcp_timeout", "900")]
+        .map(|(k, v)| (k.to_owned(), v.to_owned()))
+        .into();
     assert_eq!(messages(&rules, &state, &view), [""; 0], "no director has reported its sysctls");
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).ipvs_sysctls = ["conntrack".to_owned()].into();
     }
     let named = "ipvs: the kernel of d1, d2 has no sysctl net.ipv4.vs.est_nice and does without it";
-    assert_eq!(messages(&rules, &state, &view), [format!("{named}; correct the name, or use a newer kernel there")]);
+    assert_eq!(
+        messages(&rules, &state, &view),
+        [format!("{named}; correct the name, or use a newer kernel there")]
+    );
     rules.ipvs.all = [("contrack".to_owned(), "1".to_owned())].into();
     let found = messages(&rules, &state, &view);
-    assert!(found.len() == 1 && found[0].contains("correct the name (did you mean `conntrack`?), or "), "{found:?}");
+    assert!(
+        found.len() == 1 && found[0].contains("correct the name (did you mean `conntrack`?), or "),
+        "{found:?}"
+    );
 }
 
 #[test]
 fn ipvs_settings_for_unknown_director_warn() {
     let (state, view) = healthy();
     let mut rules = web();
-    rules.ipvs.nodes = ["d2", "d22", "r1"].map(|node| (name(node), [("conntrack".to_owned(), "1".to_owned())].into())).into();
+    rules.ipvs.nodes = ["d2", "d22", "r1"]
+        .map(|node| (name(node), [("conntrack".to_owned(), "1".to_owned())].into()))
+        .into();
     let none = |node: &str, meant: &str| {
         format!(
             "ipvs: the cluster has no director {node}, so that [ipvs.node.{node}] does nothing; correct the name{meant}, or let it join as one"
         )
     };
-    assert_eq!(messages(&rules, &state, &view), [none("d22", " (did you mean `d2`?)"), none("r1", " (did you mean `d1`?)")]);
+    assert_eq!(
+        messages(&rules, &state, &view),
+        [none("d22", " (did you mean `d2`?)"), none("r1", " (did you mean `d1`?)")]
+    );
 }
 
 #[test]
@@ -357,11 +444,16 @@ fn small_tunnel_mtu_warns() {
     }
     assert_eq!(messages(&rules, &state, &view), [""; 0], "direct routing adds nothing");
     for service in rules.services.values_mut() {
-        service.servers.values_mut().for_each(|server| server.forward = ForwardMethod::Tun(Tunnel::Ipip));
+        service
+            .servers
+            .values_mut()
+            .for_each(|server| server.forward = ForwardMethod::Tun(Tunnel::Ipip));
     }
     let found = warnings(&rules, &state, &view);
     let describe = |warning: &Warning| match warning {
-        Warning::TunnelIsNarrow { node, mtu, directors_mtu, .. } => format!("{node} {mtu} {directors_mtu}"),
+        Warning::TunnelIsNarrow { node, mtu, directors_mtu, .. } => {
+            format!("{node} {mtu} {directors_mtu}")
+        }
         other => other.to_string(),
     };
     assert_eq!(found.iter().map(describe).collect::<Vec<_>>(), ["r2 1400 1500"]);

@@ -1,9 +1,12 @@
 //! Counts the open connections in this machine's IPVS.
 
-use lvs_base::{clock::{BootClock, Clock}, tasks::blocking};
+use crate::verify::open::{OpenConnections, OpenCount};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::blocking,
+};
 use lvs_dataplane::kernel::{DataPlaneError, io::connections};
 use lvs_model::VipName;
-use crate::verify::open::{OpenConnections, OpenCount};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Kernels before 6.13 take a minute to list 100,000 connections, newer ones 0.1 s. A count is not
@@ -19,7 +22,9 @@ pub enum CountError {
 }
 
 /// Counts on another thread. Fails if the table cannot be read in time.
-pub async fn open_connections(mut count: OpenCount) -> Result<BTreeMap<VipName, OpenConnections>, CountError> {
+pub async fn open_connections(
+    mut count: OpenCount,
+) -> Result<BTreeMap<VipName, OpenConnections>, CountError> {
     let scan = move || {
         let until = BootClock.now() + TIMEOUT;
         connections(|connection| {

@@ -1,11 +1,15 @@
 //! Sends real servers a SYN or echo request for a VIP, as IPVS would forward it, and captures the
 //! replies. This also works on the VIP's holder, whose kernel drops packets from the VIP.
 
-use lvs_vip::guard::arp_probe;
-use lvs_health::path_probe::{ReplySocket, io::route::{RouteError, LocalLinks, ProbeRoute, source, address_towards}, packets::Segment};
-use lvs_dataplane::kernel::io::address::InstalledAddress;
-use lvs_model::{ForwardMethod, Mac};
 use crate::verify::paths::{Path, PathResult};
+use lvs_dataplane::kernel::io::address::InstalledAddress;
+use lvs_health::path_probe::{
+    ReplySocket,
+    io::route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
+    packets::Segment,
+};
+use lvs_model::{ForwardMethod, Mac};
+use lvs_vip::guard::arp_probe;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -21,9 +25,16 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Probes each path. `addresses` are this machine's; `vips` are never used as a source. Fails if
 /// replies cannot be captured.
-pub async fn probe_paths(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet<IpAddr>) -> io::Result<Vec<PathResult>> {
-    let own: Vec<InstalledAddress> =
-        addresses.iter().filter(|own| !vips.contains(&own.address) && own.interface != "lo").cloned().collect();
+pub async fn probe_paths(
+    paths: &[Path],
+    addresses: &[InstalledAddress],
+    vips: &BTreeSet<IpAddr>,
+) -> io::Result<Vec<PathResult>> {
+    let own: Vec<InstalledAddress> = addresses
+        .iter()
+        .filter(|own| !vips.contains(&own.address) && own.interface != "lo")
+        .cloned()
+        .collect();
     let neighbours = neighbours(paths, &own).await;
     let mut own = LocalLinks::new(own);
     let base = rand::random::<u32>();
@@ -34,7 +45,8 @@ pub async fn probe_paths(paths: &[Path], addresses: &[InstalledAddress], vips: &
             results[at] = PathResult::Accepted; // this director is the server, so IPVS delivers locally
             continue;
         }
-        match route(path, &mut own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0))) {
+        match route(path, &mut own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0)))
+        {
             Ok(route) => drop(routes.insert(at, route)),
             Err(why) => results[at] = why,
         }
@@ -53,7 +65,13 @@ pub async fn probe_paths(paths: &[Path], addresses: &[InstalledAddress], vips: &
     Ok(results)
 }
 
-async fn exchange(socket: &ReplySocket, routes: &BTreeMap<usize, ProbeRoute>, base: u32, results: &mut [PathResult], is_long: bool) -> io::Result<()> {
+async fn exchange(
+    socket: &ReplySocket,
+    routes: &BTreeMap<usize, ProbeRoute>,
+    base: u32,
+    results: &mut [PathResult],
+    is_long: bool,
+) -> io::Result<()> {
     let mut waiting: BTreeSet<usize> = routes.keys().copied().collect();
     for _ in 0..ATTEMPTS {
         for at in &waiting {
@@ -67,7 +85,8 @@ async fn exchange(socket: &ReplySocket, routes: &BTreeMap<usize, ProbeRoute>, ba
             let reply = reply?;
             let at = usize::try_from(reply.sequence.wrapping_sub(base)).unwrap_or(usize::MAX);
             if waiting.remove(&at) {
-                results[at] = if reply.is_open { PathResult::Accepted } else { PathResult::Refused };
+                results[at] =
+                    if reply.is_open { PathResult::Accepted } else { PathResult::Refused };
                 routes[&at].reset(socket);
             }
         }
@@ -81,29 +100,43 @@ async fn exchange(socket: &ReplySocket, routes: &BTreeMap<usize, ProbeRoute>, ba
 /// Resolves the MACs of servers that are reached without a tunnel, or that may be dead.
 async fn neighbours(paths: &[Path], own: &[InstalledAddress]) -> BTreeMap<IpAddr, Mac> {
     let mut by_interface = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
-    for path in paths.iter().filter(|path| path.is_down || !matches!(path.method, ForwardMethod::Tun(_))) {
-        let Some(interface) = address_towards(own, path.server).map(|own| own.interface.as_str()) else { continue };
+    for path in
+        paths.iter().filter(|path| path.is_down || !matches!(path.method, ForwardMethod::Tun(_)))
+    {
+        let Some(interface) = address_towards(own, path.server).map(|own| own.interface.as_str())
+        else {
+            continue;
+        };
         by_interface.entry(interface).or_default().insert(path.server);
     }
     let mut found = BTreeMap::new();
     for (interface, servers) in by_interface {
         let answers = arp_probe::resolve_owners(interface, &servers).await.unwrap_or_default();
-        found.extend(answers.into_iter().filter_map(|(server, macs)| Some((server, *macs.first()?))));
+        found.extend(
+            answers.into_iter().filter_map(|(server, macs)| Some((server, *macs.first()?))),
+        );
     }
     found
 }
 
-fn route(path: &Path, own: &mut LocalLinks, neighbours: &BTreeMap<IpAddr, Mac>, sequence: u32) -> Result<ProbeRoute, PathResult> {
+fn route(
+    path: &Path,
+    own: &mut LocalLinks,
+    neighbours: &BTreeMap<IpAddr, Mac>,
+    sequence: u32,
+) -> Result<ProbeRoute, PathResult> {
     if path.is_down && !neighbours.contains_key(&path.server) {
         return Err(PathResult::NoNeighbour); // the machine may be off, or behind a router
     }
     let vip = path.to.address();
     // If the VIP is on another network than the server, the reply is routed like those to clients.
-    let from = source(own.addresses(), path.method, vip, vip)
-        .ok_or_else(|| PathResult::NotSent(format!("no local address of the same family as {vip}")))?;
+    let from = source(own.addresses(), path.method, vip, vip).ok_or_else(|| {
+        PathResult::NotSent(format!("no local address of the same family as {vip}"))
+    })?;
     let segment = Segment { from, to: path.to, sequence, is_reset: false };
-    ProbeRoute::new(path.server, path.method, segment, own, neighbours.get(&path.server).copied()).map_err(|error| match error {
-        RouteError::NoNeighbour => PathResult::NoNeighbour,
-        RouteError::NoSource | RouteError::System(_) => PathResult::NotSent(error.to_string()),
-    })
+    ProbeRoute::new(path.server, path.method, segment, own, neighbours.get(&path.server).copied())
+        .map_err(|error| match error {
+            RouteError::NoNeighbour => PathResult::NoNeighbour,
+            RouteError::NoSource | RouteError::System(_) => PathResult::NotSent(error.to_string()),
+        })
 }

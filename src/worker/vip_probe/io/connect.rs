@@ -1,6 +1,6 @@
 //! Tests that a TCP or SCTP connection works, without sending any data.
 
-use lvs_model::{ProbeSource, Protocol, ProbeObstacle, Symptom};
+use lvs_model::{ProbeObstacle, ProbeSource, Protocol, Symptom};
 use socket2::{Domain, SockRef, Socket, Type};
 use std::{
     io::{self, ErrorKind},
@@ -24,24 +24,32 @@ pub type Attempted = Result<Result<(), Symptom>, ProbeObstacle>;
 
 /// Connects, and unless `is_handshake_only` waits until the server has acknowledged a FIN. That
 /// catches a director that forwards only a connection's first packet.
-pub async fn connect(address: SocketAddr, protocol: Protocol, source: &ProbeSource, is_handshake_only: bool) -> Attempted {
+pub async fn connect(
+    address: SocketAddr,
+    protocol: Protocol,
+    source: &ProbeSource,
+    is_handshake_only: bool,
+) -> Attempted {
     let is_tcp = protocol == Protocol::Tcp;
     // Opening an SCTP socket would load the module, which administrators may have left out on purpose.
     if !is_tcp && !Path::new("/proc/net/sctp").exists() {
         return Err(ProbeObstacle::Local);
     }
-    let socket = open(address, is_tcp, source, is_tcp && is_handshake_only).map_err(|_| ProbeObstacle::Local)?;
+    let socket = open(address, is_tcp, source, is_tcp && is_handshake_only)
+        .map_err(|_| ProbeObstacle::Local)?;
     let deadline = Instant::now() + TIMEOUT;
     let stream = match timeout_at(deadline, socket.connect(address)).await {
         Ok(Ok(stream)) => stream,
         Err(_) => return Ok(Err(Symptom::Silent)),
         Ok(Err(error)) => {
             return match error.kind() {
-                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => Ok(Err(Symptom::Refused)),
-                // An ICMPv6 "administratively prohibited" becomes EACCES.
-                ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::PermissionDenied => {
-                    Ok(Err(Symptom::Unreachable))
+                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => {
+                    Ok(Err(Symptom::Refused))
                 }
+                // An ICMPv6 "administratively prohibited" becomes EACCES.
+                ErrorKind::HostUnreachable
+                | ErrorKind::NetworkUnreachable
+                | ErrorKind::PermissionDenied => Ok(Err(Symptom::Unreachable)),
                 _ => Err(ProbeObstacle::Local),
             };
         }
@@ -54,9 +62,18 @@ pub async fn connect(address: SocketAddr, protocol: Protocol, source: &ProbeSour
     Ok(Err(Symptom::Stalled))
 }
 
-fn open(address: SocketAddr, is_tcp: bool, source: &ProbeSource, withholds_ack: bool) -> io::Result<TcpSocket> {
+fn open(
+    address: SocketAddr,
+    is_tcp: bool,
+    source: &ProbeSource,
+    withholds_ack: bool,
+) -> io::Result<TcpSocket> {
     let protocol = if is_tcp { socket2::Protocol::TCP } else { socket2::Protocol::SCTP };
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(protocol))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM.nonblocking().cloexec(),
+        Some(protocol),
+    )?;
     if let Some(interface) = &source.interface {
         socket.bind_device(Some(interface.as_bytes()))?;
     }

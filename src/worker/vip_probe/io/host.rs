@@ -1,7 +1,13 @@
 //! Keeps this machine ready for probes: knows its addresses, and keeps the IPVS bypass in place.
 
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_dataplane::kernel::{Family, io::{address::{Addresses, InstalledAddress, LOOPBACK}, probe_bypass}};
+use lvs_dataplane::kernel::{
+    Family,
+    io::{
+        address::{Addresses, InstalledAddress, LOOPBACK},
+        probe_bypass,
+    },
+};
 use lvs_model::state::RuleSet;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,7 +51,12 @@ impl Host {
     }
 
     /// Gets ready to probe these families. Also restores a bypass that `nft flush ruleset` removed.
-    pub async fn prepare(&mut self, rules: &RuleSet, is_director: bool, families: &BTreeSet<Family>) {
+    pub async fn prepare(
+        &mut self,
+        rules: &RuleSet,
+        is_director: bool,
+        families: &BTreeSet<Family>,
+    ) {
         let now = Instant::now();
         if !families.is_empty() && self.listed_at.is_none_or(|at| now >= at + ADDRESS_CACHE_TTL) {
             self.list_addresses(rules).await;
@@ -65,7 +76,10 @@ impl Host {
                     self.origin.bypassed.remove(&family);
                     has_failed = true;
                     if !self.is_failing {
-                        tracing::warn!(error = with_sources(&error), "cannot probe services through their VIPs");
+                        tracing::warn!(
+                            error = with_sources(&error),
+                            "cannot probe services through their VIPs"
+                        );
                     }
                 }
             }
@@ -75,21 +89,27 @@ impl Host {
     }
 
     pub async fn remove_bypasses(&mut self, is_due: impl Fn(Instant) -> bool) {
-        let due: Vec<Family> = self.needed_at.extract_if(.., |_, at| is_due(*at)).map(|(family, _)| family).collect();
+        let due: Vec<Family> =
+            self.needed_at.extract_if(.., |_, at| is_due(*at)).map(|(family, _)| family).collect();
         for family in due {
             self.origin.bypassed.remove(&family);
             // A table that stays behind affects only packets with the probes' mark.
             if let Err(error) = blocking(move || probe_bypass::set(family, false)).await {
-                tracing::debug!(error = with_sources(&error), "cannot remove the nftables table for VIP probes");
+                tracing::debug!(
+                    error = with_sources(&error),
+                    "cannot remove the nftables table for VIP probes"
+                );
             }
         }
     }
 
     async fn list_addresses(&mut self, rules: &RuleSet) {
         let Ok(mut addresses) = async { Addresses::open()?.list().await }.await else { return };
-        let vips: BTreeSet<&IpAddr> = rules.vips.values().flat_map(|group| &group.addresses).collect();
+        let vips: BTreeSet<&IpAddr> =
+            rules.vips.values().flat_map(|group| &group.addresses).collect();
         addresses.retain(|own| {
-            let is_link_local = matches!(own.address, IpAddr::V6(address) if address.is_unicast_link_local());
+            let is_link_local =
+                matches!(own.address, IpAddr::V6(address) if address.is_unicast_link_local());
             own.interface != LOOPBACK && !is_link_local && !vips.contains(&own.address)
         });
         (self.origin.addresses, self.listed_at) = (Arc::new(addresses), Some(Instant::now()));

@@ -4,12 +4,20 @@ use super::{
     connect::{Attempted, connect},
     host::Origin,
 };
-use lvs_base::clock::{BootClock, Clock, unix_ms};
-use lvs_health::{hysteresis::ProbeOutcome, ScriptRunner};
-use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
-use lvs_model::{Check, ProbeSource, Protocol, RealServer, Layer, ProbeFailure, ProbeObstacle, Symptom, verdict::check_address};
-use crate::vip_probe::{diagnosis::{Attempt, Conclusion, Control, Diagnosis, End, TICK}, plan::{Endpoint, target}, route::Route, tracker::Job};
+use crate::vip_probe::{
+    diagnosis::{Attempt, Conclusion, Control, Diagnosis, End, TICK},
+    plan::{Endpoint, target},
+    route::Route,
+    tracker::Job,
+};
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
+use lvs_health::{ScriptRunner, hysteresis::ProbeOutcome};
+use lvs_model::{
+    Check, Layer, ProbeFailure, ProbeObstacle, ProbeSource, Protocol, RealServer, Symptom,
+    verdict::check_address,
+};
 use std::{
     net::{IpAddr, SocketAddr, UdpSocket},
     time::Duration,
@@ -26,7 +34,12 @@ const MAX_REASON_CHARS: usize = 160;
 
 /// Runs a job. `slots` bounds concurrent diagnoses, and `suspect` is called with a likely failure
 /// before it is confirmed. Returns `None` if the attempt failed and no diagnosis was due.
-pub async fn run(job: &Job, origin: &Origin, slots: &Semaphore, suspect: impl Fn(ProbeFailure)) -> Option<Conclusion> {
+pub async fn run(
+    job: &Job,
+    origin: &Origin,
+    slots: &Semaphore,
+    suspect: impl Fn(ProbeFailure),
+) -> Option<Conclusion> {
     let probe = Probe::new(job, origin);
     let concluded = async { probe?.run(slots, suspect).await }.await;
     concluded.unwrap_or_else(|obstacle| Some(Conclusion::Unable(obstacle)))
@@ -53,9 +66,16 @@ impl<'a> Probe<'a> {
         Ok(Self { job, endpoint, route, source, started: Instant::now(), since_unix_ms })
     }
 
-    async fn run(&self, slots: &Semaphore, suspect: impl Fn(ProbeFailure)) -> Result<Option<Conclusion>, ProbeObstacle> {
-        let attempt = |attempt: Attempt, control: Option<Control>| async move { (attempt, self.attempt(attempt, control).await) };
-        let routine = if self.endpoint.check().is_some() { Attempt::Check } else { Attempt::Connect };
+    async fn run(
+        &self,
+        slots: &Semaphore,
+        suspect: impl Fn(ProbeFailure),
+    ) -> Result<Option<Conclusion>, ProbeObstacle> {
+        let attempt = |attempt: Attempt, control: Option<Control>| async move {
+            (attempt, self.attempt(attempt, control).await)
+        };
+        let routine =
+            if self.endpoint.check().is_some() { Attempt::Check } else { Attempt::Connect };
         let mut attempts: FuturesUnordered<_> = [attempt(routine, None)].into_iter().collect();
         let mut first = timeout(OVERDUE, attempts.next()).await.ok().flatten();
         let slot = slots.try_acquire().ok().filter(|_| self.job.diagnoses);
@@ -114,7 +134,8 @@ impl<'a> Probe<'a> {
     }
 
     fn failure(&self, symptom: Symptom, layer: Option<Layer>) -> ProbeFailure {
-        let (Endpoint { address, protocol, .. }, Route { source, caveat, .. }) = (self.endpoint, &self.route);
+        let (Endpoint { address, protocol, .. }, Route { source, caveat, .. }) =
+            (self.endpoint, &self.route);
         ProbeFailure {
             address: *address,
             protocol: *protocol,
@@ -134,7 +155,8 @@ impl<'a> Probe<'a> {
             return Ok(self.control(control).await.unwrap_or(Err(Symptom::Unreachable)));
         }
         if let Some(check) = self.endpoint.check().filter(|_| attempt == Attempt::Check) {
-            let source = ProbeSource { proxy_protocol: check.source.proxy_protocol, ..self.source.clone() };
+            let source =
+                ProbeSource { proxy_protocol: check.source.proxy_protocol, ..self.source.clone() };
             let check = Check { source, ..check.clone() };
             let result = self.check(self.server(0), address, &check).await;
             // This node may lack the check's password file.
@@ -148,27 +170,45 @@ impl<'a> Probe<'a> {
     async fn control(&self, control: Control) -> Attempted {
         let (Control::Check(index) | Control::Connect(index)) = control;
         let (service, server) = (&self.endpoint.service, self.server(index));
-        let own = self.endpoint.check().or_else(|| service.checks_of(server).find(|check| check.kind.uses_network()));
+        let own = self
+            .endpoint
+            .check()
+            .or_else(|| service.checks_of(server).find(|check| check.kind.uses_network()));
         match own.filter(|_| matches!(control, Control::Check(_))) {
             Some(check) => self.check(server, check_address(service, server, check), check).await,
             None => {
-                let address = SocketAddr::new(server.address, server.port.unwrap_or(self.endpoint.address.port()));
+                let address = SocketAddr::new(
+                    server.address,
+                    server.port.unwrap_or(self.endpoint.address.port()),
+                );
                 let source = own.map(|check| check.source.clone()).unwrap_or_default();
-                connect(address, self.endpoint.protocol, &source, self.endpoint.is_handshake_only()).await
+                connect(address, self.endpoint.protocol, &source, self.endpoint.is_handshake_only())
+                    .await
             }
         }
     }
 
     fn server(&self, index: usize) -> &RealServer {
-        self.endpoint.sample().nth(index).expect("indices come from the sample, which is never empty")
+        self.endpoint
+            .sample()
+            .nth(index)
+            .expect("indices come from the sample, which is never empty")
     }
 
     async fn check(&self, server: &RealServer, address: SocketAddr, check: &Check) -> Attempted {
         // Scripts never run here, and only they and file checks use the target.
-        let result = lvs_health::io::probe(&ScriptRunner::off(), &target(&self.endpoint.service, server), address, check).await;
+        let result = lvs_health::io::probe(
+            &ScriptRunner::off(),
+            &target(&self.endpoint.service, server),
+            address,
+            check,
+        )
+        .await;
         match result.outcome {
             ProbeOutcome::Passed => Ok(Ok(())),
-            ProbeOutcome::Failed => Ok(Err(Symptom::Check(result.reason.to_string().chars().take(MAX_REASON_CHARS).collect()))),
+            ProbeOutcome::Failed => Ok(Err(Symptom::Check(
+                result.reason.to_string().chars().take(MAX_REASON_CHARS).collect(),
+            ))),
             ProbeOutcome::Skipped | ProbeOutcome::Unable => Err(ProbeObstacle::Local),
         }
     }

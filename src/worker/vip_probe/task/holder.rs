@@ -1,11 +1,26 @@
 //! A director's reaction to failing probes: it gathers evidence, and gives the VIP up.
 
 use super::inputs::{CachedRosters, ProbeInputs};
-use lvs_base::{debounce::debounce_interval, clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
+use crate::vip_probe::{
+    clients::{ClientWatch, Filter, SAMPLE},
+    outcome::{Doubt, Outcome, Outcomes},
+    roster::Rosters,
+    suspicion::{Situation, Suspicions},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    debounce::debounce_interval,
+    tasks::{blocking, sleep_until_some},
+};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{kernel::{DataPlaneError, io::connections, Connection}, reconcile::ReconcileReport};
-use lvs_model::{Listener, Service, ServiceName, VipName, HolderEvidence, Layer, WorkingShare, state::ClusterState};
-use crate::vip_probe::{clients::{ClientWatch, Filter, SAMPLE}, outcome::{Doubt, Outcome, Outcomes}, roster::Rosters, suspicion::{Situation, Suspicions}};
+use lvs_dataplane::{
+    kernel::{Connection, DataPlaneError, io::connections},
+    reconcile::ReconcileReport,
+};
+use lvs_model::{
+    HolderEvidence, Layer, Listener, Service, ServiceName, VipName, WorkingShare,
+    state::ClusterState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -35,7 +50,11 @@ struct Director {
 }
 
 /// Runs until `shutdown`. Idle on nodes that are not directors.
-pub async fn run_holder(mut inputs: ProbeInputs, reconciled: watch::Receiver<ReconcileReport>, shutdown: CancellationToken) {
+pub async fn run_holder(
+    mut inputs: ProbeInputs,
+    reconciled: watch::Receiver<ReconcileReport>,
+    shutdown: CancellationToken,
+) {
     let mut director = Director::default();
     loop {
         let (state, view) = inputs.latest();
@@ -46,7 +65,9 @@ pub async fn run_holder(mut inputs: ProbeInputs, reconciled: watch::Receiver<Rec
             publish(&inputs, BTreeMap::new(), &director.suspicions, &state, &view);
         }
         let now = Instant::now();
-        let due = director.sample_due().or_else(|| director.suspicions.groups().next().map(|_| now + SLOW));
+        let due = director
+            .sample_due()
+            .or_else(|| director.suspicions.groups().next().map(|_| now + SLOW));
         // Cancel-safe: a change that is not taken stays, and the instants are fixed.
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -71,54 +92,91 @@ impl Director {
         }
         let outcomes = Outcomes::new(state, view, &rosters);
         self.passed.extend(outcomes.passing_shapes());
-        let tenure = |vip: &VipName| outcomes.holder(vip).filter(|holder| *holder.node == inputs.me).map(|holder| holder.tenure);
+        let tenure = |vip: &VipName| {
+            outcomes
+                .holder(vip)
+                .filter(|holder| *holder.node == inputs.me)
+                .map(|holder| holder.tenure)
+        };
         let suspects = outcomes.suspect_services().into_iter();
-        let suspects: BTreeMap<_, _> =
-            suspects.filter_map(|service| Some(((service.name.clone(), tenure(&service.vip)?), service))).collect();
-        self.watches = suspects.keys().map(|key| (key.clone(), self.watches.remove(key).unwrap_or_default())).collect();
-        let has_passed = |service: &Service| rosters.find(service).is_some_and(|(_, _, shape)| self.passed.contains(&shape));
+        let suspects: BTreeMap<_, _> = suspects
+            .filter_map(|service| Some(((service.name.clone(), tenure(&service.vip)?), service)))
+            .collect();
+        self.watches = suspects
+            .keys()
+            .map(|key| (key.clone(), self.watches.remove(key).unwrap_or_default()))
+            .collect();
+        let has_passed = |service: &Service| {
+            rosters.find(service).is_some_and(|(_, _, shape)| self.passed.contains(&shape))
+        };
         if self.sample_due().is_some_and(|due| due <= Instant::now()) {
             let sample = blocking(sample).await;
             self.sampled_at = Some(Instant::now());
             for (key, watch) in &mut self.watches {
-                if let Some(filter) = filter(state, &outcomes, suspects[key], has_passed(suspects[key])) {
+                if let Some(filter) =
+                    filter(state, &outcomes, suspects[key], has_passed(suspects[key]))
+                {
                     watch.observe(&filter, &sample);
                 }
             }
         }
-        let (mut evidence, mut failing) = (BTreeMap::new(), BTreeMap::<&VipName, (ServiceName, WorkingShare)>::new());
+        let (mut evidence, mut failing) =
+            (BTreeMap::new(), BTreeMap::<&VipName, (ServiceName, WorkingShare)>::new());
         for (key, service) in &suspects {
             let Some((clients, probes_arrive)) = self.watches[key].result() else { continue };
             let report = reconciled.borrow();
-            let mut weights = report.decisions.for_service(&service.name).iter().filter_map(|decision| decision.presence.weight());
+            let mut weights = report
+                .decisions
+                .for_service(&service.name)
+                .iter()
+                .filter_map(|decision| decision.presence.weight());
             let is_pool_empty = weights.all(|weight| weight.0 == 0);
-            let found = HolderEvidence { clients, probes_arrive, passed_before: has_passed(service), is_pool_empty };
+            let found = HolderEvidence {
+                clients,
+                probes_arrive,
+                passed_before: has_passed(service),
+                is_pool_empty,
+            };
             evidence.insert(service.name.clone(), found);
             if let Outcome::Failing(trouble) = outcomes.with_evidence(service, Some(found))
                 && trouble.failure.layer != Some(Layer::Servers)
             {
-                failing.entry(&service.vip).or_insert_with(|| (service.name.clone(), trouble.working));
+                failing
+                    .entry(&service.vip)
+                    .or_insert_with(|| (service.name.clone(), trouble.working));
             }
         }
         let mut situations: BTreeMap<VipName, Situation> = BTreeMap::new();
         for (vip, service) in self.suspicions.groups() {
-            let service = state.rules.services.get(service).filter(|service| service.vip == *vip && !service.no_vip_probe);
+            let service = state
+                .rules
+                .services
+                .get(service)
+                .filter(|service| service.vip == *vip && !service.no_vip_probe);
             let situation = match service.map(|service| outcomes.of(service)) {
                 None => Situation::Cleared,
                 // Gossip may briefly show two holders, or none.
                 Some(_) if !view.holds(&inputs.me, vip) => {
-                    let holder = outcomes.holder(vip).and_then(|holder| view.nodes.get(holder.node));
+                    let holder =
+                        outcomes.holder(vip).and_then(|holder| view.nodes.get(holder.node));
                     Situation::Standby {
-                        holder_fails: holder.is_some_and(|holder| holder.vip_probes.suspicions.contains_key(vip)),
+                        holder_fails: holder
+                            .is_some_and(|holder| holder.vip_probes.suspicions.contains_key(vip)),
                     }
                 }
-                Some(Outcome::Passing(_) | Outcome::Doubtful(_, Doubt::ClientsServed | Doubt::Disputed)) => Situation::Cleared,
+                Some(
+                    Outcome::Passing(_)
+                    | Outcome::Doubtful(_, Doubt::ClientsServed | Doubt::Disputed),
+                ) => Situation::Cleared,
                 Some(_) => Situation::Holding,
             };
             situations.insert(vip.clone(), situation);
         }
-        situations
-            .extend(failing.into_iter().map(|(vip, (service, working))| (vip.clone(), Situation::Failing(service, working))));
+        situations.extend(
+            failing.into_iter().map(|(vip, (service, working))| {
+                (vip.clone(), Situation::Failing(service, working))
+            }),
+        );
         for (vip, situation) in situations {
             self.suspicions.step(&vip, situation, BootClock.now());
         }
@@ -147,12 +205,21 @@ fn publish(
     });
 }
 
-fn filter(state: &ClusterState, outcomes: &Outcomes<'_>, service: &Service, has_passed: bool) -> Option<Filter> {
+fn filter(
+    state: &ClusterState,
+    outcomes: &Outcomes<'_>,
+    service: &Service,
+    has_passed: bool,
+) -> Option<Filter> {
     let failure = outcomes.failures(service).next()?;
     // The table does not show marks, so other ports can be credited to a service only if it is
     // the group's one service without a list of ports.
     let any_port_but = (service.listener.first_port().is_none() && !has_passed).then(|| {
-        let others = state.rules.services.values().filter(|other| other.vip == service.vip && other.name != service.name);
+        let others = state
+            .rules
+            .services
+            .values()
+            .filter(|other| other.vip == service.vip && other.name != service.name);
         let mut taken = BTreeSet::new();
         for other in others {
             match &other.listener {
@@ -163,7 +230,12 @@ fn filter(state: &ClusterState, outcomes: &Outcomes<'_>, service: &Service, has_
         Some(taken)
     });
     let probers = outcomes.failures(service).map(|failure| failure.source).collect();
-    Some(Filter { address: failure.address, protocol: failure.protocol, probers, any_port_but: any_port_but.flatten() })
+    Some(Filter {
+        address: failure.address,
+        protocol: failure.protocol,
+        probers,
+        any_port_but: any_port_but.flatten(),
+    })
 }
 
 /// Ends the reading of the connection table.

@@ -1,8 +1,8 @@
 //! The channels that both tasks use.
 
+use crate::vip_probe::roster::Rosters;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, VipProbeReport, state::ClusterState};
-use crate::vip_probe::roster::Rosters;
 use std::sync::Arc;
 use tokio::{
     sync::watch,
@@ -44,6 +44,9 @@ pub(super) struct CachedRosters(Option<(u64, Arc<Rosters>)>);
 impl CachedRosters {
     pub fn of(&mut self, state: &ClusterState) -> Arc<Rosters> {
         self.0.take_if(|(revision, _)| *revision != state.revision);
-        self.0.get_or_insert_with(|| (state.revision, Arc::new(Rosters::of(&state.rules)))).1.clone()
+        self.0
+            .get_or_insert_with(|| (state.revision, Arc::new(Rosters::of(&state.rules))))
+            .1
+            .clone()
     }
 }

@@ -1,9 +1,16 @@
 //! Probes all of this node's services once, for `verify`.
 
+use crate::vip_probe::{
+    diagnosis::Conclusion,
+    io::{host::Origin, probe},
+    plan::{ProbeMode, endpoints},
+    probers::{duties, may_probe},
+    roster::shape,
+    tracker::{Job, Key},
+};
+use futures_util::{StreamExt, stream};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, ServiceName, state::ClusterState};
-use crate::vip_probe::{diagnosis::Conclusion, io::{host::Origin, probe}, plan::{ProbeMode, endpoints}, probers::{duties, may_probe}, roster::shape, tracker::{Job, Key}};
-use futures_util::{StreamExt, stream};
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex},
@@ -54,7 +61,11 @@ impl Default for VipProber {
 
 impl VipProber {
     pub(super) fn take_requests(&self) -> mpsc::Receiver<Request> {
-        self.requests.lock().ok().and_then(|mut requests| requests.take()).expect("a member has one prober task")
+        self.requests
+            .lock()
+            .ok()
+            .and_then(|mut requests| requests.take())
+            .expect("a member has one prober task")
     }
 
     /// Probes every service that this node is a prober of. Takes 7 s at most.
@@ -67,16 +78,28 @@ impl VipProber {
 }
 
 /// The jobs, each with the group's holder.
-pub(super) fn jobs(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Vec<(NodeName, Job)> {
+pub(super) fn jobs(
+    me: &NodeName,
+    state: &ClusterState,
+    view: &ClusterView,
+) -> Vec<(NodeName, Job)> {
     let (duties, mut jobs) = (duties(me, state, view), Vec::new());
     for service in state.rules.services.values() {
         let may_probe = || state.nodes.get(me).is_some_and(|node| may_probe(state, node, service));
         let Some(duty) = duties.get(&service.vip).filter(|_| may_probe()) else { continue };
         for endpoint in endpoints(state, view, service, ProbeMode::OnDemand).unwrap_or_default() {
-            let (key, endpoint) = (Key::of(&endpoint, shape(&state.rules, service)), Arc::new(endpoint));
+            let (key, endpoint) =
+                (Key::of(&endpoint, shape(&state.rules, service)), Arc::new(endpoint));
             // As if it had been failing for long: there is no time to wait for health checks.
-            let job =
-                Job { key, serial: 0, endpoint, diagnoses: true, is_confirmed: false, age: Duration::MAX, passed_before: false };
+            let job = Job {
+                key,
+                serial: 0,
+                endpoint,
+                diagnoses: true,
+                is_confirmed: false,
+                age: Duration::MAX,
+                passed_before: false,
+            };
             jobs.push((duty.holder.clone(), job));
         }
     }
@@ -92,9 +115,11 @@ pub(super) async fn run(jobs: Vec<(NodeName, Job)>, origin: Origin) -> Vec<Probe
     };
     let mut results: Vec<Probed> = jobs.iter().map(unfinished).collect();
     let (origin, slots) = (&origin, &Semaphore::new(DIAGNOSES));
-    let probes = stream::iter(jobs.into_iter().enumerate())
-        .map(|(index, (_, job))| async move { (index, probe::run(&job, origin, slots, drop).await) });
-    let finished: Vec<_> = probes.buffer_unordered(MAX_CONCURRENT).take_until(sleep(DEADLINE)).collect().await;
+    let probes = stream::iter(jobs.into_iter().enumerate()).map(|(index, (_, job))| async move {
+        (index, probe::run(&job, origin, slots, drop).await)
+    });
+    let finished: Vec<_> =
+        probes.buffer_unordered(MAX_CONCURRENT).take_until(sleep(DEADLINE)).collect().await;
     for (index, conclusion) in finished {
         results[index].conclusion = conclusion;
     }

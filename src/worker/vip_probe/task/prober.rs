@@ -4,10 +4,18 @@ use super::{
     inputs::{CachedRosters, ProbeInputs},
     on_demand::{self, Request, VipProber},
 };
-use lvs_base::{clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
+use crate::vip_probe::{
+    diagnosis::Conclusion,
+    io::{host::Host, probe},
+    probers::{Duties, duties},
+    tracker::{Key, Plan, Tracker},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::{blocking, sleep_until_some},
+};
 use lvs_dataplane::kernel::Family;
-use lvs_model::{NodeName, VipName, ProbeFailure, VipProbeReport, state::ClusterState};
-use crate::vip_probe::{diagnosis::Conclusion, io::{host::Host, probe}, probers::{Duties, duties}, tracker::{Key, Plan, Tracker}};
+use lvs_model::{NodeName, ProbeFailure, VipName, VipProbeReport, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -100,10 +108,18 @@ pub async fn run_prober(inputs: ProbeInputs, handle: VipProber, shutdown: Cancel
 
 impl Prober {
     async fn replan(&mut self) {
-        let ((state, view), me, started) = (self.inputs.latest(), self.inputs.me.clone(), Instant::now());
-        let duties = if state.rules.services.is_empty() { Duties::new() } else { duties(&me, &state, &view) };
+        let ((state, view), me, started) =
+            (self.inputs.latest(), self.inputs.me.clone(), Instant::now());
+        let duties = if state.rules.services.is_empty() {
+            Duties::new()
+        } else {
+            duties(&me, &state, &view)
+        };
         let places = view.nodes.iter().filter(|_| !duties.is_empty()).flat_map(|(node, peer)| {
-            peer.in_place.iter().filter(|(_, place)| place.is_err()).map(move |(vip, _)| (node.clone(), vip.clone()))
+            peer.in_place
+                .iter()
+                .filter(|(_, place)| place.is_err())
+                .map(move |(vip, _)| (node.clone(), vip.clone()))
         });
         let places: Vec<_> = places.collect();
         let is_current = self.basis.as_ref().is_some_and(|(old_duties, old_state, old_places)| {
@@ -112,9 +128,16 @@ impl Prober {
         if !is_current {
             self.basis = Some((duties.clone(), state.clone(), places));
             // Real servers rarely probe, and need not hold rosters.
-            let rosters = if duties.is_empty() && !state.is_director(&me) { Arc::default() } else { self.rosters.of(&state) };
-            let (me, view, is_large) =
-                (me.clone(), view.clone(), !duties.is_empty() && state.rules.targets().nth(1000).is_some());
+            let rosters = if duties.is_empty() && !state.is_director(&me) {
+                Arc::default()
+            } else {
+                self.rosters.of(&state)
+            };
+            let (me, view, is_large) = (
+                me.clone(),
+                view.clone(),
+                !duties.is_empty() && state.rules.targets().nth(1000).is_some(),
+            );
             let plan = move || Plan::of(&me, &state, &view, duties, rosters);
             self.tracker.replan(if is_large { blocking(plan).await } else { plan() });
             self.running.retain(|serial, (key, job)| {
@@ -126,11 +149,16 @@ impl Prober {
             });
             self.publish();
         }
-        self.tracker.alarms(view.others(&me).flat_map(|(_, peer)| peer.vip_probes.failures.keys().cloned()).collect());
+        self.tracker.alarms(
+            view.others(&me)
+                .flat_map(|(_, peer)| peer.vip_probes.failures.keys().cloned())
+                .collect(),
+        );
         self.replan_at = Instant::now() + REPLAN.max(started.elapsed() * 20);
         if !is_current {
             let previous = std::mem::take(&mut self.families);
-            self.families = self.tracker.addresses().map(|address| Family::of(&address.ip())).collect();
+            self.families =
+                self.tracker.addresses().map(|address| Family::of(&address.ip())).collect();
             if self.families != previous || self.host.is_idle() {
                 self.prepare(&BTreeSet::new()).await;
             }
@@ -140,17 +168,21 @@ impl Prober {
     /// Gets the machine ready for the planned probes, and for `more` families.
     async fn prepare(&mut self, more: &BTreeSet<Family>) {
         let state = self.inputs.state.borrow().clone();
-        self.host.prepare(&state.rules, state.is_director(&self.inputs.me), &(&self.families | more)).await;
+        self.host
+            .prepare(&state.rules, state.is_director(&self.inputs.me), &(&self.families | more))
+            .await;
         self.upkeep_at = Instant::now() + UPKEEP;
     }
 
     fn start_job(&mut self) {
         self.last_job = Instant::now();
         let Some(job) = self.tracker.next(BootClock.now()) else { return };
-        let (origin, slots, suspicions) = (self.host.origin.clone(), self.slots.clone(), self.suspicions.clone());
+        let (origin, slots, suspicions) =
+            (self.host.origin.clone(), self.slots.clone(), self.suspicions.clone());
         let (key, serial) = (job.key.clone(), job.serial);
         let handle = self.jobs.spawn(async move {
-            let suspect = |failure| drop(suspicions.try_send((job.key.clone(), job.serial, failure)));
+            let suspect =
+                |failure| drop(suspicions.try_send((job.key.clone(), job.serial, failure)));
             let conclusion = probe::run(&job, &origin, &slots, suspect).await;
             (job.key, job.serial, conclusion)
         });
@@ -174,17 +206,23 @@ impl Prober {
         self.publish_at = None;
         let VipProbeReport { groups, failures, obstacles, .. } = self.tracker.report();
         self.inputs.report.send_if_modified(|report| {
-            let changed = (&report.groups, &report.failures, &report.obstacles) != (&groups, &failures, &obstacles);
+            let changed = (&report.groups, &report.failures, &report.obstacles)
+                != (&groups, &failures, &obstacles);
             (report.groups, report.failures, report.obstacles) = (groups, failures, obstacles);
             changed
         });
     }
 
     async fn round(&mut self, request: Request) -> impl Future<Output = ()> + use<> {
-        let (me, state, view) = (self.inputs.me.clone(), self.inputs.state.borrow().clone(), self.inputs.view.borrow().clone());
+        let (me, state, view) = (
+            self.inputs.me.clone(),
+            self.inputs.state.borrow().clone(),
+            self.inputs.view.borrow().clone(),
+        );
         let mut jobs = blocking(move || on_demand::jobs(&me, &state, &view)).await;
         jobs.iter_mut().for_each(|(_, job)| job.passed_before = self.tracker.has_passed(&job.key));
-        self.prepare(&jobs.iter().map(|(_, job)| Family::of(&job.endpoint.address.ip())).collect()).await;
+        self.prepare(&jobs.iter().map(|(_, job)| Family::of(&job.endpoint.address.ip())).collect())
+            .await;
         let origin = self.host.origin.clone();
         async move { drop(request.send(on_demand::run(jobs, origin).await)) }
     }

@@ -1,8 +1,11 @@
 //! Scheduling of probes, and the report.
 
 use super::*;
-use lvs_model::{Holding, Service, Layer, state::fixture::name};
-use crate::vip_probe::{fixture::{START, failure, healthy, node}, probers::duties};
+use crate::vip_probe::{
+    fixture::{START, failure, healthy, node},
+    probers::duties,
+};
+use lvs_model::{Holding, Layer, Service, state::fixture::name};
 
 fn plan(state: &ClusterState, view: &ClusterView) -> Plan {
     let me = name("d2");
@@ -13,7 +16,11 @@ fn plan(state: &ClusterState, view: &ClusterView) -> Plan {
 fn tracker(copies: usize) -> Tracker {
     let (mut state, view) = healthy();
     for n in 0..copies {
-        let copy = Service { name: name(&format!("s{n}")), check: None, ..Service::clone(&state.rules.services[&name("http")]) };
+        let copy = Service {
+            name: name(&format!("s{n}")),
+            check: None,
+            ..Service::clone(&state.rules.services[&name("http")])
+        };
         state.rules.services.insert(copy.name.clone(), copy.into());
     }
     let mut tracker = Tracker::default();
@@ -55,7 +62,9 @@ fn new_holder_discards_results_but_not_history() {
     let mut tracker = tracker(0);
     probe(&mut tracker, 0, Conclusion::Passed);
     let job = tracker.next(START).unwrap();
-    node(&mut view, "d1").holding.insert(name("front"), Holding::Held { epoch: 9, since_unix_ms: 0 });
+    node(&mut view, "d1")
+        .holding
+        .insert(name("front"), Holding::Held { epoch: 9, since_unix_ms: 0 });
     tracker.replan(plan(&state, &view));
     assert!(!tracker.finish(&job.key, job.serial, Some(failed()), START));
     assert_eq!(tracker.report().groups[&name("front")].passing, "");
@@ -86,5 +95,8 @@ fn only_passes_after_the_fault_count_as_working() {
 fn another_probers_failure_jumps_the_queue() {
     let mut tracker = tracker(9);
     tracker.alarms([name("s7")].into());
-    assert_eq!([(); 2].map(|()| tracker.next(START).unwrap().key.service.to_string()), ["s7", "http"]);
+    assert_eq!(
+        [(); 2].map(|()| tracker.next(START).unwrap().key.service.to_string()),
+        ["s7", "http"]
+    );
 }

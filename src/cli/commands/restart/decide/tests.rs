@@ -1,7 +1,10 @@
 //! Tests of restart safety, version compatibility and readiness.
 
 use super::*;
-use lvs_api::{Formats, status::{MissingVip, sample}};
+use lvs_api::{
+    Formats,
+    status::{MissingVip, sample},
+};
 
 /// A healthy cluster as seen by d1, which holds the VIP. d2 could take over.
 fn healthy() -> Status {
@@ -29,7 +32,10 @@ fn waits(status: &Status, watched: Duration) -> Vec<String> {
 #[test]
 fn restart_is_safe_when_healthy_or_outside_a_cluster() {
     assert_eq!(restart_safety(&healthy(), Duration::ZERO), RestartSafety::Safe);
-    assert_eq!(restart_safety(&Status::not_in_cluster("d9".parse().unwrap()), Duration::ZERO), RestartSafety::Safe);
+    assert_eq!(
+        restart_safety(&Status::not_in_cluster("d9".parse().unwrap()), Duration::ZERO),
+        RestartSafety::Safe
+    );
 }
 
 #[test]
@@ -40,7 +46,8 @@ fn restart_waits_indefinitely_for_quorum() {
     node_mut(&mut status, "r3").reachable = false;
     assert_eq!(waits(&status, SETTLE_TIME), ["quorum without d1 (unreachable: r1, r3)"]);
     // Restarting a non-voter costs no vote.
-    status.cluster.as_mut().unwrap().voters = ["d2", "r1", "r2"].map(|name| name.parse().unwrap()).to_vec();
+    status.cluster.as_mut().unwrap().voters =
+        ["d2", "r1", "r2"].map(|name| name.parse().unwrap()).to_vec();
     assert_eq!(waits(&status, SETTLE_TIME), [""; 0]);
 }
 
@@ -48,8 +55,12 @@ fn restart_waits_indefinitely_for_quorum() {
 fn new_cluster_waits_for_its_third_voter() {
     for voters in [&["d1"][..], &["d1", "d2"]] {
         let mut status = healthy();
-        status.cluster.as_mut().unwrap().voters = voters.iter().map(|name| name.parse().unwrap()).collect();
-        assert_eq!(waits(&status, SETTLE_TIME), ["a third voter: the cluster has no quorum without d1 yet"]);
+        status.cluster.as_mut().unwrap().voters =
+            voters.iter().map(|name| name.parse().unwrap()).collect();
+        assert_eq!(
+            waits(&status, SETTLE_TIME),
+            ["a third voter: the cluster has no quorum without d1 yet"]
+        );
     }
 }
 
@@ -58,7 +69,9 @@ fn only_voter_may_restart_only_when_alone() {
     let mut status = healthy();
     status.cluster.as_mut().unwrap().voters = vec!["d1".parse().unwrap()];
     status.nodes.truncate(2);
-    assert!(matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("only voter")));
+    assert!(
+        matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("only voter"))
+    );
     status.vips.clear();
     status.nodes.truncate(1);
     assert_eq!(restart_safety(&status, Duration::ZERO), RestartSafety::Safe);
@@ -71,9 +84,15 @@ fn active_director_needs_a_successor() {
     let waited = waits(&status, SETTLE_TIME);
     assert_eq!(waited, ["another director that can take VIP group web: d2 is not ready"]);
     node_mut(&mut status, "d2").withdrawn = true;
-    assert_eq!(waits(&status, SETTLE_TIME), ["another director that can take VIP group web: d2 is withdrawn"]);
+    assert_eq!(
+        waits(&status, SETTLE_TIME),
+        ["another director that can take VIP group web: d2 is withdrawn"]
+    );
     node_mut(&mut status, "d2").reachable = false;
-    assert_eq!(waits(&status, SETTLE_TIME), ["another director that can take VIP group web: d2 is unreachable"]);
+    assert_eq!(
+        waits(&status, SETTLE_TIME),
+        ["another director that can take VIP group web: d2 is unreachable"]
+    );
     // A director without VIPs needs no successor.
     status.vips[0].holder = None;
     assert_eq!(waits(&status, SETTLE_TIME), [""; 0]);
@@ -81,7 +100,9 @@ fn active_director_needs_a_successor() {
     alone.nodes.retain(|node| node.name.as_str() != "d2");
     let voters = ["d1", "r1", "r2"].map(|name| name.parse().unwrap());
     alone.cluster.as_mut().unwrap().voters = voters.to_vec();
-    assert!(matches!(restart_safety(&alone, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("no other director")));
+    assert!(
+        matches!(restart_safety(&alone, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("no other director"))
+    );
 }
 
 #[test]
@@ -98,7 +119,8 @@ fn wait_for_other_restarts_is_bounded() {
     let mut status = healthy();
     node_mut(&mut status, "r2").reachable = false;
     node_mut(&mut status, "r3").revision = 0;
-    let expected = ["r2, which is unreachable", "r3, which does not have the current configuration yet"];
+    let expected =
+        ["r2, which is unreachable", "r3, which does not have the current configuration yet"];
     assert_eq!(waits(&status, Duration::ZERO), expected);
     assert_eq!(waits(&status, SETTLE_TIME), [""; 0]);
     let mut status = healthy();
@@ -107,7 +129,10 @@ fn wait_for_other_restarts_is_bounded() {
     assert_eq!(waits(&status, Duration::ZERO), ["d2, which cannot take VIP group web now"]);
     status.vips[0].could_hold = Some(vec!["d1".parse().unwrap(), "d2".parse().unwrap()]);
     status.vips[0].less_fit = sample::status().vips[0].less_fit.clone();
-    assert_eq!(waits(&status, Duration::ZERO), ["d2, which is degraded for VIP group web: reaches 1 of 3 servers of http"]);
+    assert_eq!(
+        waits(&status, Duration::ZERO),
+        ["d2, which is degraded for VIP group web: reaches 1 of 3 servers of http"]
+    );
     assert_eq!(waits(&status, SETTLE_TIME), [""; 0]);
     node_mut(&mut status, "d2").withdrawn = true;
     assert_eq!(waits(&status, Duration::ZERO), [""; 0], "a withdrawn node is not waited for");
@@ -118,23 +143,49 @@ fn incompatible_versions_are_refused() {
     let (this, status) = (Version::current(), healthy());
     assert_eq!(check_compatible(&this, &this, &status), Ok(()));
     let formats = Formats::current();
-    let other = |formats| Version { version: "0.0.9".to_owned(), formats, pid: Some(7), ..Version::current() };
+    let other = |formats| Version {
+        version: "0.0.9".to_owned(),
+        formats,
+        pid: Some(7),
+        ..Version::current()
+    };
     let incompatible = other(Some(Formats { peers: formats.peers + 1, ..formats.clone() }));
     let reason = check_compatible(&this, &incompatible, &status).unwrap_err();
-    for phrase in [build_info::version(), "0.0.9", "connections between nodes", "Stop the agents on all nodes", "--force"] {
+    for phrase in [
+        build_info::version(),
+        "0.0.9",
+        "connections between nodes",
+        "Stop the agents on all nodes",
+        "--force",
+    ] {
         assert!(reason.contains(phrase), "{phrase} is not in {reason}");
     }
-    assert!(check_compatible(&this, &other(None), &status).unwrap_err().contains("does not report its protocol versions"));
+    assert!(
+        check_compatible(&this, &other(None), &status)
+            .unwrap_err()
+            .contains("does not report its protocol versions")
+    );
     let mut alone = healthy();
     alone.nodes.truncate(1);
-    assert_eq!(check_compatible(&this, &incompatible, &alone), Ok(()), "a single node has no peers");
+    assert_eq!(
+        check_compatible(&this, &incompatible, &alone),
+        Ok(()),
+        "a single node has no peers"
+    );
     let at = |level| Version::running_at(Some(lvs_model::Level(level)));
     assert_eq!(check_compatible(&this, &at(this.max_level.0), &status), Ok(()));
-    assert!(check_compatible(&this, &at(this.max_level.0 + 1), &alone).unwrap_err().contains("the upgrade was finished"));
+    assert!(
+        check_compatible(&this, &at(this.max_level.0 + 1), &alone)
+            .unwrap_err()
+            .contains("the upgrade was finished")
+    );
     // The guard channel is local to one node.
     let channel = other(Some(Formats { guard_channel: formats.guard_channel + 1, ..formats }));
     assert_eq!(check_compatible(&this, &channel, &status), Ok(()));
-    assert!(check_guard_channel(&this, &channel).is_err() && check_guard_channel(&this, &other(None)).is_err());
+    assert!(
+        check_guard_channel(&this, &channel).is_err()
+            && check_guard_channel(&this, &other(None)).is_err()
+    );
     assert_eq!(check_guard_channel(&this, &this), Ok(()));
 }
 
@@ -147,7 +198,10 @@ fn node_is_ready_once_it_has_caught_up() {
         change(&mut now);
         not_ready(&before, &now, Duration::ZERO).unwrap_or_default()
     };
-    assert!(lacks(&|now| *now = Status::not_in_cluster("d1".parse().unwrap())).contains("has not started"));
+    assert!(
+        lacks(&|now| *now = Status::not_in_cluster("d1".parse().unwrap()))
+            .contains("has not started")
+    );
     assert!(lacks(&|now| now.nodes.clear()).contains("member list"));
     assert!(lacks(&|now| now.cluster.as_mut().unwrap().quorum = false).contains("no quorum"));
     assert!(lacks(&|now| node_mut(now, "d1").revision = 0).contains("revision 0, not yet 7"));
@@ -158,7 +212,10 @@ fn node_is_ready_once_it_has_caught_up() {
     };
     assert_eq!(lacks(&given_away), "", "another director holds it, and this one could");
     let missing = || MissingVip { node: "d1".parse().unwrap(), why: "not yet".to_owned() };
-    assert!(lacks(&|now| now.vips[0].missing.push(missing())).contains("not configured on it yet: not yet"));
+    assert!(
+        lacks(&|now| now.vips[0].missing.push(missing()))
+            .contains("not configured on it yet: not yet")
+    );
     assert_eq!(lacks(&|now| node_mut(now, "r2").reachable = false), "it cannot reach r2 yet");
     let mut gone = healthy();
     node_mut(&mut gone, "r2").reachable = false;
@@ -170,5 +227,9 @@ fn node_is_ready_once_it_has_caught_up() {
     node_mut(&mut degraded, "d1").revision = 0;
     degraded.cluster.as_mut().unwrap().quorum = false;
     assert_eq!(not_ready(&degraded, &degraded, Duration::ZERO), None);
-    assert_eq!(not_ready(&Status::not_in_cluster("d1".parse().unwrap()), &healthy(), Duration::ZERO), None, "it was not a member");
+    assert_eq!(
+        not_ready(&Status::not_in_cluster("d1".parse().unwrap()), &healthy(), Duration::ZERO),
+        None,
+        "it was not a member"
+    );
 }

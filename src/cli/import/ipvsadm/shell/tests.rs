@@ -12,35 +12,63 @@ fn try_read(text: &str) -> Result<Vec<Command>, Stop> {
 }
 
 fn read(text: &str) -> Vec<String> {
-    try_read(text).unwrap().into_iter().map(|command| format!("{}: {}", command.line, command.words.join("|"))).collect()
+    try_read(text)
+        .unwrap()
+        .into_iter()
+        .map(|command| format!("{}: {}", command.line, command.words.join("|")))
+        .collect()
 }
 
 #[test]
 fn branches_follow_the_blocks() {
     let script = "a; b && c\nfunction do_stop {\n d\n}\ncase $1\nin\n(start|go) if e; then f; fi;;\n lb2) g\n ;;\nesac\nh";
-    let branches: Vec<_> =
-        try_read(script).unwrap().iter().map(|command| format!("{} {:?}", command.words[0], command.branch)).collect();
+    let branches: Vec<_> = try_read(script)
+        .unwrap()
+        .iter()
+        .map(|command| format!("{} {:?}", command.words[0], command.branch))
+        .collect();
     assert_eq!(
         branches,
-        ["a Always", "b Always", "c Maybe", "d Action(\"do_stop\")", "e Maybe", "f Maybe", "g Arm(\"lb2\")", "h Always"]
+        [
+            "a Always",
+            "b Always",
+            "c Maybe",
+            "d Action(\"do_stop\")",
+            "e Maybe",
+            "f Maybe",
+            "g Arm(\"lb2\")",
+            "h Always"
+        ]
     );
 }
 
 #[test]
 fn variable_that_depends_on_a_branch_is_unknown() {
-    assert_eq!(read("if a; then W=1; b $W; else W=2; b $W; fi; b $W"), ["1: a", "1: b|1", "1: b|2", "1: b|$W"]);
+    assert_eq!(
+        read("if a; then W=1; b $W; else W=2; b $W; fi; b $W"),
+        ["1: a", "1: b|1", "1: b|2", "1: b|$W"]
+    );
 }
 
 #[test]
 fn quotes_comments_and_redirections_are_removed() {
     let script = "# it's a comment\r\n\nipvsadm -A -t '10.0.0.1:80' \\\n  -s \"rr\" # wlc\nif [ -x a ]; then sudo -n ipvsadm -C 2>&1 >/dev/null; fi\nA=1 b &\n";
-    assert_eq!(read(script), ["3: ipvsadm|-A|-t|10.0.0.1:80|-s|rr", "5: [|-x|a|]", "5: ipvsadm|-C", "6: b"]);
+    assert_eq!(
+        read(script),
+        ["3: ipvsadm|-A|-t|10.0.0.1:80|-s|rr", "5: [|-x|a|]", "5: ipvsadm|-C", "6: b"]
+    );
 }
 
 #[test]
 fn assigned_variables_are_expanded() {
     let script = "VIP=10.0.0.1 HOW='-g -w 1'\nexport IPVS=$(which ipvsadm)\n$IPVS -a -t ${VIP}:80 -r \"$RIP:80\" $HOW \"$HOW\" '$VIP'\nVIP=`ip a`\na $VIP ${X:-a b} $1 $# b\n";
-    assert_eq!(read(script), ["3: ipvsadm|-a|-t|10.0.0.1:80|-r|$RIP:80|-g|-w|1|-g -w 1|$VIP", "5: a|$VIP|${X:-a b}|$1|$#|b"]);
+    assert_eq!(
+        read(script),
+        [
+            "3: ipvsadm|-a|-t|10.0.0.1:80|-r|$RIP:80|-g|-w|1|-g -w 1|$VIP",
+            "5: a|$VIP|${X:-a b}|$1|$#|b"
+        ]
+    );
     assert_eq!(read("R=1\nfor R in 2 3; do a $R; done"), ["2: for|R|in|2|3", "2: a|$R"]);
 }
 

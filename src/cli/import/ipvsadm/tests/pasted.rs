@@ -34,11 +34,20 @@ fn every_form_gives_the_same_table() {
         prefixed_rules("$ sudo ipvsadm "),
         format!("ipvsadm {SERVICE}\nipvsadm {FIRST}\nops@edge2:~$ sudo /sbin/ipvsadm {SECOND}\n"),
         LISTING.to_owned(),
-        format!("{}edge2:~ # ipvsadm -nL\n{LISTING}edge2:~ # ", prefixed_rules("edge2:~ # ipvsadm ")),
+        format!(
+            "{}edge2:~ # ipvsadm -nL\n{LISTING}edge2:~ # ",
+            prefixed_rules("edge2:~ # ipvsadm ")
+        ),
         format!("ipvsadm -A -u 198.51.100.5:53\nipvsadm -C\n{commands}"),
-        format!("{commands}ipvsadm {}\nipvsadm -d -t 198.51.100.5:443 -r 198.51.100.33\n", FIRST.replace("31", "33")),
+        format!(
+            "{commands}ipvsadm {}\nipvsadm -d -t 198.51.100.5:443 -r 198.51.100.33\n",
+            FIRST.replace("31", "33")
+        ),
         format!("#!/bin/sh\nipvsadm --restore <<END\n{rules}END\necho done\n"),
-        format!("V=198.51.100.5\ncat <<-END | ipvsadm -R\n{}\tEND\n", prefixed_rules("\t").replace("198.51.100.5", "$V")),
+        format!(
+            "V=198.51.100.5\ncat <<-END | ipvsadm -R\n{}\tEND\n",
+            prefixed_rules("\t").replace("198.51.100.5", "$V")
+        ),
         format!("$ ipvsadm-restore << 'END'\n{}> END\n", prefixed_rules("> ")),
         format!("echo \"\n{rules}\" | ipvsadm -R\n"),
         format!("printf -- \"{}\" | ipvsadm -R\n", rules.replace('\n', "\\n")),
@@ -46,17 +55,24 @@ fn every_form_gives_the_same_table() {
         format!(
             "case $1 in\nrestart) ipvsadm -C\n{commands};;\nstart)\n{commands};;\nstop) ipvsadm -C;;\n*) ipvsadm -nL\nesac\n"
         ),
-        format!("start() {{\n{commands}}}\nstop()\n{{\nipvsadm {}\n}}\n$1\n", FIRST.replace("-a", "-e")),
+        format!(
+            "start() {{\n{commands}}}\nstop()\n{{\nipvsadm {}\n}}\n$1\n",
+            FIRST.replace("-a", "-e")
+        ),
         format!("shop() {{\n{commands}}}\nipvsadm -C\nshop\n"),
         format!("[ -x /sbin/ipvsadm -a -f $RULES ]\ncurl -s -u ops:word localhost\n{commands}"),
         format!("case $1 in\nup)\n{commands};;\ndown) ipvsadm -C;;\nesac\n"),
-        format!("iptables -t nat -A INPUT -s 10.0.0.0/8\ncp -a -f a b\nss -a -t\n{commands}[ -n \"$1\" ] && ipvsadm -C\n"),
+        format!(
+            "iptables -t nat -A INPUT -s 10.0.0.0/8\ncp -a -f a b\nss -a -t\n{commands}[ -n \"$1\" ] && ipvsadm -C\n"
+        ),
     ];
     let encoded = [
         [b"# \xb8\xba\xd4\xd8 caf\xe9\n", rules.as_bytes()].concat(),
         format!("\u{feff}{rules}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
-    for text in texts.map(String::into_bytes).into_iter().chain(encoded).map(|bytes| decode(bytes).content) {
+    for text in
+        texts.map(String::into_bytes).into_iter().chain(encoded).map(|bytes| decode(bytes).content)
+    {
         assert_eq!(parse("t", &text).map(|read| read.table), Ok(table(&rules)), "{text}");
     }
 }
@@ -73,21 +89,45 @@ fn lost_rule_is_one_error() {
             "! it's edge2\nvirtual_server 198.51.100.5 443 {\n}\n".to_owned(),
             "this is keepalived.conf; use the output of `ipvsadm -Sn`",
         ),
-        ("virtual=198.51.100.5:443\n\treal=198.51.100.31:443 gate\n".to_owned(), "this is ldirectord.cf"),
+        (
+            "virtual=198.51.100.5:443\n\treal=198.51.100.31:443 gate\n".to_owned(),
+            "this is ldirectord.cf",
+        ),
         ("[[vip]]\nname = \"a\"\n".to_owned(), "this is already a cluster file"),
-        (after(&SECOND.replacen('-', "\u{2013}", 1)), "t:3: this line contains an en dash (U+2013)"),
-        (after(&format!("ipvsadm {}", SECOND.replace('-', "\u{2212}"))), "t:3: this line contains a typographic dash (U+2212)"),
-        (after(&format!("\u{200b}ipvsadm {SECOND}")), "t:3: this line contains a zero-width space (U+200B)"),
+        (
+            after(&SECOND.replacen('-', "\u{2013}", 1)),
+            "t:3: this line contains an en dash (U+2013)",
+        ),
+        (
+            after(&format!("ipvsadm {}", SECOND.replace('-', "\u{2212}"))),
+            "t:3: this line contains a typographic dash (U+2212)",
+        ),
+        (
+            after(&format!("\u{200b}ipvsadm {SECOND}")),
+            "t:3: this line contains a zero-width space (U+200B)",
+        ),
         (after(&SECOND[1..]), "t:3: cannot parse the rule after `a`"),
         (after(&format!("ssh edge2 'ipvsadm {SECOND}'")), "t:3: cannot parse the rule after `ssh`"),
         (after(&format!("$LB {SECOND}")), "t:3: cannot parse the rule after `$LB`"),
         (after(&format!("OUT=$(ipvsadm {SECOND})")), "t:3: cannot parse the rule after `OUT="),
-        (after(&format!("cat >rules <<END\n{SECOND}\nEND")), "t:4: cannot parse the rule after `<<END`"),
-        (after("ipvsadm -R </etc/more.rules"), "t:3: this command reads its rules from another file"),
+        (
+            after(&format!("cat >rules <<END\n{SECOND}\nEND")),
+            "t:4: cannot parse the rule after `<<END`",
+        ),
+        (
+            after("ipvsadm -R </etc/more.rules"),
+            "t:3: this command reads its rules from another file",
+        ),
         (after(&SECOND.replacen("-a", "-A", 1)), "t:3: -A adds a service and takes no -r"),
-        (after(&format!("case $1 in reload) ipvsadm {SECOND};; esac")), "t:3: this rule under `reload` differs"),
+        (
+            after(&format!("case $1 in reload) ipvsadm {SECOND};; esac")),
+            "t:3: this rule under `reload` differs",
+        ),
         (prefixed_rules("").replace("wrr", "w/r"), "t:1: `w/r` is not a valid scheduler name"),
-        (format!("{LISTING}  -> 198.51.100.33:443  Rou"), "t:7: this line of a listing is incomplete"),
+        (
+            format!("{LISTING}  -> 198.51.100.33:443  Rou"),
+            "t:7: this line of a listing is incomplete",
+        ),
         (LISTING.replace("Scheduler Flags", "Conns InPkts"), "t:2: this listing has no schedulers"),
         ("TCP  C6336405:01BB wrr\n".to_owned(), "t:1: this is /proc/net/ip_vs"),
         ("if a; then\n".repeat(200), "nested too deeply"),
@@ -125,8 +165,11 @@ fn live_table_gets_a_warning() {
 #[test]
 fn script_names_the_interface() {
     let interface = |command: &str, given: Option<&str>| {
-        let read = parse("t", &format!("V=198.51.100.5\n{command}\n{}", prefixed_rules("ipvsadm "))).unwrap();
-        let origin = ImportOptions { interface: given.map(str::to_owned), vips: [].into(), group_size: 64 };
+        let read =
+            parse("t", &format!("V=198.51.100.5\n{command}\n{}", prefixed_rules("ipvsadm ")))
+                .unwrap();
+        let origin =
+            ImportOptions { interface: given.map(str::to_owned), vips: [].into(), group_size: 64 };
         rules(&read, &origin).unwrap().vips.into_values().next().unwrap().interface
     };
     assert_eq!(interface("/sbin/ifconfig bond0:1 $V netmask 255.255.255.255 up", None), "bond0");

@@ -3,10 +3,20 @@
 mod attacks;
 
 use super::*;
-use crate::gossip::wire::{Message, craft::{digest, syn}};
-use lvs_transport::{datagram::{HEADER_BYTES, Kind}, node_key::NodeKey, bulk_message::BulkInbox};
-use lvs_model::{KeyId, NodeId, Secret, state::security::{KeyRing, PeerKeys}};
+use crate::gossip::wire::{
+    Message,
+    craft::{digest, syn},
+};
 use chitchat::ChitchatId;
+use lvs_model::{
+    KeyId, NodeId, Secret,
+    state::security::{KeyRing, PeerKeys},
+};
+use lvs_transport::{
+    bulk_message::BulkInbox,
+    datagram::{HEADER_BYTES, Kind},
+    node_key::NodeKey,
+};
 use proptest::prelude::*;
 use tokio::net::UdpSocket;
 
@@ -18,7 +28,11 @@ struct Node {
 }
 
 fn validation(id: u64, addr: SocketAddr, cluster: &str) -> Validator {
-    Validator::new(ChitchatId::new(format!("n{id}"), 1, addr), cluster.to_owned(), Duration::from_secs(300))
+    Validator::new(
+        ChitchatId::new(format!("n{id}"), 1, addr),
+        cluster.to_owned(),
+        Duration::from_secs(300),
+    )
 }
 
 fn peer_keys(nodes: [&Node; 3]) -> PeerKeys {
@@ -37,7 +51,8 @@ fn nodes(clusters: [&str; 3]) -> [Node; 3] {
         let key = Arc::new(NodeKey::generate());
         let addr = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let seal = DatagramCipher::new(Kind::Gossip, cluster, NodeId(id), 1, key.clone());
-        let transport = GossipTransport::new(seal, validation(id, addr, cluster), Duration::from_millis(20));
+        let transport =
+            GossipTransport::new(seal, validation(id, addr, cluster), Duration::from_millis(20));
         Node { id: NodeId(id), addr, key, transport }
     });
     let keys = [(KeyId(1), Secret::new([7; 32]))].into();
@@ -55,22 +70,39 @@ async fn only_valid_member_messages_are_delivered() {
     let bare = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     bare.send_to(b"", here.addr).await.unwrap();
     bare.send_to(&[7; HEADER_BYTES + 100], here.addr).await.unwrap();
-    non_member.transport.open(non_member.addr).await.unwrap().send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
+    non_member
+        .transport
+        .open(non_member.addr)
+        .await
+        .unwrap()
+        .send(here.addr, ChitchatMessage::BadCluster)
+        .await
+        .unwrap();
     sender.send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
     // The sender must also receive, so that it gets the notice and retransmits.
     let serve = tokio::spawn(async move { sender.recv().await.map(|(from, _)| from) });
     assert_eq!(receiver.recv().await.unwrap(), (there.addr, ChitchatMessage::BadCluster));
     let rejected = here.transport.cipher.rejections();
-    assert_eq!((rejected.count(Rejected::Length), rejected.count(Rejected::Magic), rejected.count(Rejected::Cluster)), (1, 1, 1));
+    assert_eq!(
+        (
+            rejected.count(Rejected::Length),
+            rejected.count(Rejected::Magic),
+            rejected.count(Rejected::Cluster)
+        ),
+        (1, 1, 1)
+    );
     // An invalid message from a member does not affect the next one.
     let junk = there.transport.cipher.seal(here.addr, b"no gossip").unwrap();
     receiver.send(there.addr, ChitchatMessage::BadCluster).await.unwrap();
     assert_eq!(serve.await.unwrap().unwrap(), here.addr);
     let bare = UdpSocket::bind(there.addr).await.unwrap();
     bare.send_to(&junk, here.addr).await.unwrap();
-    bare.send_to(&there.transport.cipher.seal(here.addr, &message(&ChitchatMessage::BadCluster)).unwrap(), here.addr)
-        .await
-        .unwrap();
+    bare.send_to(
+        &there.transport.cipher.seal(here.addr, &message(&ChitchatMessage::BadCluster)).unwrap(),
+        here.addr,
+    )
+    .await
+    .unwrap();
     assert_eq!(receiver.recv().await.unwrap().0, there.addr);
     assert_eq!(here.transport.losses().invalid.load(Ordering::Relaxed), 1);
 }
@@ -85,7 +117,11 @@ fn message(message: &ChitchatMessage) -> Vec<u8> {
 async fn unreachable_address_is_not_an_error() {
     let [here, ..] = nodes(["blue"; 3]);
     let far: SocketAddr = "192.0.2.1:7400".parse().unwrap();
-    let ring = KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([7; 32]))].into(), ..KeyRing::default() };
+    let ring = KeyRing {
+        primary: Some(KeyId(1)),
+        keys: [(KeyId(1), Secret::new([7; 32]))].into(),
+        ..KeyRing::default()
+    };
     here.transport.cipher.update(&ring, &[(NodeId(9), (far, here.key.public()))].into());
     let mut socket = here.transport.open("127.0.0.1:0".parse().unwrap()).await.unwrap();
     // A loopback socket cannot send to another network.
@@ -98,7 +134,9 @@ async fn unreachable_address_is_not_an_error() {
 
 /// A SYN with `mentions` unknown incarnations, about 40 bytes each.
 fn long_syn(mentions: u64) -> ChitchatMessage {
-    let ids: Vec<ChitchatId> = (0..mentions).map(|start| ChitchatId::new("x", start, ([127, 0, 0, 1], 1).into())).collect();
+    let ids: Vec<ChitchatId> = (0..mentions)
+        .map(|start| ChitchatId::new("x", start, ([127, 0, 0, 1], 1).into()))
+        .collect();
     let digest = digest(&ids.iter().map(|id| (id, 5, 0, 3)).collect::<Vec<_>>());
     Message::read(&syn("blue", &digest)).unwrap().write().unwrap()
 }
@@ -116,9 +154,11 @@ async fn long_messages_use_parts_then_bulk_queue() {
     }
     let slot = BulkInbox::default();
     let (queues, _out) = BulkQueues::new(&slot);
-    let mut receiver = here.transport.clone().with_bulk_queues(1, queues).open(here.addr).await.unwrap();
+    let mut receiver =
+        here.transport.clone().with_bulk_queues(1, queues).open(here.addr).await.unwrap();
     let (queues, mut out) = BulkQueues::new(&BulkInbox::default());
-    let mut sender = there.transport.clone().with_bulk_queues(1, queues).open(there.addr).await.unwrap();
+    let mut sender =
+        there.transport.clone().with_bulk_queues(1, queues).open(there.addr).await.unwrap();
     // Exchange sessions.
     sender.send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
     let serve = tokio::spawn(async move { (sender.recv().await.unwrap(), sender) });
@@ -135,7 +175,9 @@ async fn long_messages_use_parts_then_bulk_queue() {
     assert_eq!((bulk_message.member, bulk_message.session), (here.id, 1));
     assert!(bulk_message.body.len() > parts::MAX_MESSAGE_BYTES);
     // Bulk messages are validated like datagrams: non-members, old sessions and junk are dropped.
-    let sent = |member, session, body: &[u8]| slot.push(BulkMessage { member, session, body: body.to_vec() }).unwrap();
+    let sent = |member, session, body: &[u8]| {
+        slot.push(BulkMessage { member, session, body: body.to_vec() }).unwrap()
+    };
     sent(NodeId(9), 1, &bulk_message.body);
     sent(there.id, 0, &bulk_message.body);
     let quiet = tokio::time::timeout(Duration::from_millis(50), receiver.recv()).await;

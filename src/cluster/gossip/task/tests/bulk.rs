@@ -1,19 +1,24 @@
 //! An in-memory bulk transport, and a test of large node states.
 
 use super::*;
-use lvs_transport::bulk_message::{BulkMessage, BulkInbox};
+use lvs_transport::bulk_message::{BulkInbox, BulkMessage};
 
 static SLOTS: Mutex<BTreeMap<SocketAddr, BulkInbox>> = Mutex::new(BTreeMap::new());
 
 /// Creates a node's bulk queues and forwards their messages to the other test nodes.
-pub fn bulk_queues(GossipSettings { id, listen, .. }: &GossipSettings, peer_keys: &PeerKeys) -> BulkQueues {
+pub fn bulk_queues(
+    GossipSettings { id, listen, .. }: &GossipSettings,
+    peer_keys: &PeerKeys,
+) -> BulkQueues {
     let slot = BulkInbox::default();
     let (bulk_queues, mut sent) = BulkQueues::new(&slot);
     SLOTS.lock().unwrap().insert(*listen, slot);
     let (me, members) = (*id, peer_keys.members.clone());
     tokio::spawn(async move {
         while let Some(message) = sent.recv().await {
-            let to = members.get(&message.member).and_then(|(addr, _)| SLOTS.lock().unwrap().get(addr).cloned());
+            let to = members
+                .get(&message.member)
+                .and_then(|(addr, _)| SLOTS.lock().unwrap().get(addr).cloned());
             let _ = to.map(|slot| slot.push(BulkMessage { member: me, ..message }));
         }
     });
@@ -27,8 +32,9 @@ async fn large_state_arrives_atomically() {
     const TARGETS: usize = 1000;
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];
-    let start =
-        |(name, addr): (&str, SocketAddr)| Node::start(settings(name, "blue", addr, 1, INTERVAL), &addrs, peer_keys(&members));
+    let start = |(name, addr): (&str, SocketAddr)| {
+        Node::start(settings(name, "blue", addr, 1, INTERVAL), &addrs, peer_keys(&members))
+    };
     let (a, mut b) = (start(members[0]), start(members[1]));
     b.wait_for("a", live("a b")).await;
     let mut random = StdRng::seed_from_u64(7);
@@ -36,9 +42,12 @@ async fn large_state_arrives_atomically() {
         a.update_state(|state| {
             for server in 0..TARGETS {
                 // Random text, to defeat compression.
-                let reason: String = (0..100).map(|_| char::from(random.random_range(b' '..=b'~'))).collect();
-                state.observations
-                    .insert(target(&format!("r{server}")), Observation { reason: reason.into(), ..observation(HealthState::Down, round) });
+                let reason: String =
+                    (0..100).map(|_| char::from(random.random_range(b' '..=b'~'))).collect();
+                state.observations.insert(
+                    target(&format!("r{server}")),
+                    Observation { reason: reason.into(), ..observation(HealthState::Down, round) },
+                );
             }
             state.revision = round;
         });

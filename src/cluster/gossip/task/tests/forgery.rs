@@ -1,8 +1,8 @@
 //! Tests in which a member sends one node false claims about another.
 
 use super::*;
-use lvs_base::clock::{BootClock, Clock};
 use crate::gossip::wire::craft::{ack, digest, node, set, syn};
+use lvs_base::clock::{BootClock, Clock};
 use lvs_transport::datagram::{MAX_DATAGRAM_BYTES, Opened};
 
 struct Scene {
@@ -36,7 +36,9 @@ impl Scene {
         self.socket.send_to(&self.seal.seal(self.to, body).unwrap(), self.to).await.unwrap();
         let mut buffer = [0; MAX_DATAGRAM_BYTES];
         while let Ok(got) = timeout(INTERVAL, self.socket.recv_from(&mut buffer)).await {
-            if let Ok(Opened::Reply(again)) = self.seal.open(self.to, &mut buffer[..got.unwrap().0], BootClock.now()) {
+            if let Ok(Opened::Reply(again)) =
+                self.seal.open(self.to, &mut buffer[..got.unwrap().0], BootClock.now())
+            {
                 self.socket.send_to(&again, self.to).await.unwrap();
             }
         }
@@ -45,9 +47,14 @@ impl Scene {
     /// Asserts that b's next state reaches `a` and that b stays live.
     async fn assert_state_arrives(&mut self, next: u64) {
         self.b.update_state(|word| word.revision = next);
-        self.a.wait_for("b's next state", |view| live("a b")(view) && revision(view, "b") == Some(next)).await;
+        self.a
+            .wait_for("b's next state", |view| {
+                live("a b")(view) && revision(view, "b") == Some(next)
+            })
+            .await;
         // Wait longer than the failure detector needs.
-        let silent = timeout(INTERVAL * 20, self.a.view.wait_for(|view| !live("a b")(view))).await.is_ok();
+        let silent =
+            timeout(INTERVAL * 20, self.a.view.wait_for(|view| !live("a b")(view))).await.is_ok();
         assert!(!silent, "b became unreachable again");
         assert!(!self.a.task.is_finished() && !self.b.task.is_finished());
     }
@@ -67,7 +74,13 @@ async fn forged_higher_versions_are_overridden() {
     let mut scene = Scene::new().await;
     let target = scene.target.clone();
     for (round, version) in (2..).zip([50_u64, 60_000, 100_000]) {
-        scene.send_forged(&ack(&[node(&target, 0, 0), set("facts", "{}", version), set("junk", "1", version + 1)])).await;
+        scene
+            .send_forged(&ack(&[
+                node(&target, 0, 0),
+                set("facts", "{}", version),
+                set("junk", "1", version + 1),
+            ]))
+            .await;
         scene.assert_state_arrives(round).await;
     }
 }
@@ -81,7 +94,9 @@ async fn forged_equal_versions_are_detected() {
     // Many datagrams, so that some arrive before b's own change.
     for round in 2..8 {
         scene.b.update_state(|word| word.revision = round);
-        let body = ack(&std::iter::once(node(&target, 0, 0)).chain(forged.clone().take(2 * round as usize)).collect::<Vec<_>>());
+        let body = ack(&std::iter::once(node(&target, 0, 0))
+            .chain(forged.clone().take(2 * round as usize))
+            .collect::<Vec<_>>());
         scene.socket.send_to(&scene.seal.seal(scene.to, &body).unwrap(), scene.to).await.unwrap();
     }
     scene.assert_state_arrives(99).await;

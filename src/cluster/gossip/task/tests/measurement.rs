@@ -13,7 +13,8 @@ async fn change_propagation_time() {
 
 async fn measure(interval: Duration) {
     let addrs: Vec<SocketAddr> = (0..5).map(|_| free_addr()).collect();
-    let members: Vec<_> = ["n0", "n1", "n2", "n3", "n4"].into_iter().zip(addrs.iter().copied()).collect();
+    let members: Vec<_> =
+        ["n0", "n1", "n2", "n3", "n4"].into_iter().zip(addrs.iter().copied()).collect();
     let start = |(name, addr): &(&str, SocketAddr)| {
         Node::start(settings(name, "blue", *addr, 1, interval), &addrs[..1], peer_keys(&members))
     };

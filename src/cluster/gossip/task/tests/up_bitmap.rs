@@ -2,7 +2,10 @@
 
 use super::*;
 use lvs_base::clock::BootInstant;
-use lvs_model::{state::fixture, verdict::{UpBitmap, TargetIndex, fingerprint_or_zero}};
+use lvs_model::{
+    state::fixture,
+    verdict::{TargetIndex, UpBitmap, fingerprint_or_zero},
+};
 
 #[tokio::test]
 async fn bitmap_is_decoded_once_the_index_is_known() {
@@ -18,11 +21,19 @@ async fn bitmap_is_decoded_once_the_index_is_known() {
     b.update_state(|word| word.up_bitmap = found_up);
     let name: NodeName = "b".parse().unwrap();
     let read = |view: &ClusterView| {
-        let found = view.observer_reports().get(&name).and_then(|report| report.observation(&r1, fingerprint));
+        let found = view
+            .observer_reports()
+            .get(&name)
+            .and_then(|report| report.observation(&r1, fingerprint));
         found.map(|found| found.state)
     };
-    a.wait_for("b's bits", |view| view.nodes.get(&name).is_some_and(|node| node.up_bitmap.count() == 1)).await;
+    a.wait_for("b's bits", |view| {
+        view.nodes.get(&name).is_some_and(|node| node.up_bitmap.count() == 1)
+    })
+    .await;
     assert_eq!(read(&a.view.borrow()), None);
-    a.numberings.send_modify(|numberings| numberings.record(1, numbering, BootInstant::from_boot(Duration::ZERO)));
+    a.numberings.send_modify(|numberings| {
+        numberings.record(1, numbering, BootInstant::from_boot(Duration::ZERO))
+    });
     a.wait_for("which server b finds up", |view| read(view) == Some(HealthState::Up)).await;
 }

@@ -3,11 +3,11 @@
 
 use super::super::*;
 use crate::gossip::wire::craft::{ack, digest, node, set, syn, syn_ack};
-use lvs_model::PublicKey;
 use chitchat::{
     ChitchatConfig, FailureDetectorConfig, Serializable, spawn_chitchat,
     transport::{Socket, Transport},
 };
+use lvs_model::PublicKey;
 use std::sync::Mutex;
 use tokio::sync::mpsc;
 
@@ -68,10 +68,14 @@ async fn largest_digest_fits_and_cannot_grow() {
     let now = BootInstant::from_boot(Duration::from_secs(9));
     let sender = |number: usize, session| Sender { node: NodeId(number as u64), session, now };
     let me = id(0, 1);
-    let mut validator = Validator::new(me.clone(), "0123456789abcdef".to_owned(), Duration::from_secs(300));
+    let mut validator =
+        Validator::new(me.clone(), "0123456789abcdef".to_owned(), Duration::from_secs(300));
     let mut peer_keys = PeerKeys::default();
     for number in 0..MAX_MEMBERS {
-        peer_keys.members.insert(NodeId(number as u64), (id(number, 1).gossip_advertise_addr, PublicKey([1; 32])));
+        peer_keys.members.insert(
+            NodeId(number as u64),
+            (id(number, 1).gossip_advertise_addr, PublicKey([1; 32])),
+        );
         peer_keys.names.insert(id(number, 1).node_id.parse().unwrap(), NodeId(number as u64));
     }
     validator.update(&peer_keys);
@@ -79,15 +83,19 @@ async fn largest_digest_fits_and_cannot_grow() {
     let (to_victim, heard) = mpsc::channel(1);
     let (sent, mut from_victim) = mpsc::channel(64);
     let entries = (0..40).map(|key| (format!("obs/web/r{key}"), "x".repeat(1500))).collect();
-    let victim = spawn_chitchat(config(&me), entries, &ChannelTransport(Mutex::new(Some((heard, sent))))).await.unwrap();
+    let victim =
+        spawn_chitchat(config(&me), entries, &ChannelTransport(Mutex::new(Some((heard, sent)))))
+            .await
+            .unwrap();
 
     // One member mentions all others, then each announces its next incarnation.
     let first: Vec<ChitchatId> = (1..MAX_MEMBERS).map(|number| id(number, 1)).collect();
-    let asked = syn("0123456789abcdef", &digest(&first.iter().map(|id| (id, 5, 0, 0)).collect::<Vec<_>>()));
+    let asked =
+        syn("0123456789abcdef", &digest(&first.iter().map(|id| (id, 5, 0, 0)).collect::<Vec<_>>()));
     let mut bodies = vec![(sender(1, 1), asked)];
-    bodies.extend(
-        (1..MAX_MEMBERS).map(|number| (sender(number, 2), syn("0123456789abcdef", &digest(&[(&id(number, 2), 5, 0, 0)])))),
-    );
+    bodies.extend((1..MAX_MEMBERS).map(|number| {
+        (sender(number, 2), syn("0123456789abcdef", &digest(&[(&id(number, 2), 5, 0, 0)])))
+    }));
     let longest_of = |bytes: &[u8]| assert!(bytes.len() <= LONGEST, "{} bytes", bytes.len());
     let mut last = Vec::new();
     for (by, body) in bodies {
@@ -129,7 +137,8 @@ async fn largest_digest_fits_and_cannot_grow() {
     peer_keys.names.retain(|_, id| [0, 2].contains(&id.0));
     peer_keys.members.retain(|id, _| [0, 2].contains(&id.0));
     validator.update(&peer_keys);
-    let admitted = (3..50).take_while(|start| third(&mut validator, 2, *start, now).is_empty()).count();
+    let admitted =
+        (3..50).take_while(|start| third(&mut validator, 2, *start, now).is_empty()).count();
     assert_eq!(admitted, 1);
     let later = now + Duration::from_secs(301);
     assert_eq!(third(&mut validator, 2, 60, later), BTreeSet::new());

@@ -1,7 +1,10 @@
 //! Tests of admission and its error messages.
 
 use super::*;
-use lvs_model::{NodeRecord, PublicKey, TokenId, state::{SecurityChange, SecurityRefusal, security::Token}};
+use lvs_model::{
+    NodeRecord, PublicKey, TokenId,
+    state::{SecurityChange, SecurityRefusal, security::Token},
+};
 
 fn refusal(error: JoinError) -> JoinRefusal {
     match error {
@@ -36,13 +39,20 @@ impl Cluster {
     async fn make_token(&self, id: TokenId, key: PublicKey, uses_left: u32, lives_s: u64) {
         let now = lvs_base::clock::Clock::unix_now(&lvs_base::clock::BootClock).as_secs();
         let (roles, made_by, authority) = (real_server(), "n1".parse().unwrap(), self.authority());
-        let token = Token { key, roles, uses_left, expires_unix_s: now + lives_s, made_by, authority };
+        let token =
+            Token { key, roles, uses_left, expires_unix_s: now + lives_s, made_by, authority };
         let change = Command::Security(SecurityChange::TokenMade { id, token, at_unix_s: now });
         self.node().propose(change, TIMEOUT).await.unwrap();
     }
 
     fn record(&self, name: &str) -> Option<NodeRecord> {
-        self.node().published().borrow().state.nodes.get(&name.parse::<NodeName>().unwrap()).cloned()
+        self.node()
+            .published()
+            .borrow()
+            .state
+            .nodes
+            .get(&name.parse::<NodeName>().unwrap())
+            .cloned()
     }
 }
 
@@ -81,7 +91,10 @@ async fn tokens_are_limited_by_role_uses_and_time() {
     assert!(!node.dir.path().join(FILE).exists(), "a refused node has no log");
 
     let joined = cluster.join_with(server(&node, Some(&token))).await.unwrap();
-    assert_eq!(cluster.record("r1").map(|record| (record.id, record.roles)), Some((joined.node_id, real_server())));
+    assert_eq!(
+        cluster.record("r1").map(|record| (record.id, record.roles)),
+        Some((joined.node_id, real_server()))
+    );
     let second = Member::new("r2");
     let refused = security(cluster.join_with(server(&second, Some(&token))).await.unwrap_err());
     assert_eq!(refused, SecurityRefusal::NoSuchToken(token.id()), "it is used up");
@@ -95,13 +108,28 @@ async fn token_expiry_uses_the_leaders_clock() {
     let old = cluster.token(1, 3600).await;
     for maker in [now + 30 * 86_400, now - 30 * 86_400] {
         let secret = JoinToken::generate(cluster.authority());
-        let (roles, made_by, authority) = (real_server(), "n2".parse().unwrap(), cluster.authority());
-        let token = Token { key: secret.public(), roles, uses_left: 1, expires_unix_s: maker + 3600, made_by, authority };
-        let made = Command::Security(SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: maker });
+        let (roles, made_by, authority) =
+            (real_server(), "n2".parse().unwrap(), cluster.authority());
+        let token = Token {
+            key: secret.public(),
+            roles,
+            uses_left: 1,
+            expires_unix_s: maker + 3600,
+            made_by,
+            authority,
+        };
+        let made = Command::Security(SecurityChange::TokenMade {
+            id: secret.id(),
+            token,
+            at_unix_s: maker,
+        });
         cluster.members[1].node().propose(made, TIMEOUT).await.unwrap();
         let tokens = cluster.node().published().borrow().state.security.tokens.clone();
         let lasts = tokens[&secret.id()].expires_unix_s;
-        assert!((now + 3600..now + 3600 + 2 * TIMEOUT.as_secs()).contains(&lasts), "{lasts} is not in an hour from {now}");
+        assert!(
+            (now + 3600..now + 3600 + 2 * TIMEOUT.as_secs()).contains(&lasts),
+            "{lasts} is not in an hour from {now}"
+        );
         assert!(tokens.contains_key(&old.id()), "other tokens are kept");
     }
     cluster.stop().await;
@@ -113,9 +141,13 @@ async fn other_clusters_token_fails_the_handshake() {
     let node = Member::new("r1");
     let error = cluster.join_with(server(&node, Some(&other.token))).await.unwrap_err();
     assert!(matches!(error, JoinError::Untrusted { with_token: true, .. }), "{error}");
-    assert!(error.to_string().contains("is not in the cluster that issued the join token"), "{error}");
+    assert!(
+        error.to_string().contains("is not in the cluster that issued the join token"),
+        "{error}"
+    );
     let theirs = &other.members[0];
-    let refused = refusal(cluster.join_with(theirs.settings(Some(&cluster.token))).await.unwrap_err());
+    let refused =
+        refusal(cluster.join_with(theirs.settings(Some(&cluster.token))).await.unwrap_err());
     assert!(matches!(refused, JoinRefusal::OtherCluster { .. }), "{refused}");
     let error = cluster.join_with(theirs.settings(None)).await.unwrap_err();
     assert!(matches!(error, JoinError::Untrusted { with_token: false, .. }), "{error}");
@@ -138,13 +170,22 @@ async fn failed_join_reports_the_reason() {
     let seeds = [cluster.members[1].addr];
     let wan = JoinSettings { timing: Some(TimingProfile::Wan), ..newcomer.settings(token) };
     let refused = refusal(join(&seeds, wan).await.unwrap_err());
-    assert_eq!(refused, JoinRefusal::Timing { cluster: TimingProfile::Lan, asked: TimingProfile::Wan });
+    assert_eq!(
+        refused,
+        JoinRefusal::Timing { cluster: TimingProfile::Lan, asked: TimingProfile::Wan }
+    );
     let namesake = JoinSettings { name: "n1".parse().unwrap(), ..newcomer.settings(token) };
     let refused = refusal(join(&seeds, namesake).await.unwrap_err());
-    assert_eq!(refused, JoinRefusal::NameTaken { name: "n1".parse().unwrap(), addr: cluster.members[0].addr });
+    assert_eq!(
+        refused,
+        JoinRefusal::NameTaken { name: "n1".parse().unwrap(), addr: cluster.members[0].addr }
+    );
     let neighbour = JoinSettings { addr: cluster.members[0].addr, ..newcomer.settings(token) };
     let refused = refusal(join(&seeds, neighbour).await.unwrap_err());
-    assert!(matches!(refused, JoinRefusal::Refused(CommandRefusal::AddressTaken { .. })), "{refused}");
+    assert!(
+        matches!(refused, JoinRefusal::Refused(CommandRefusal::AddressTaken { .. })),
+        "{refused}"
+    );
 
     let twice = init(cluster.members[0].init_settings()).await;
     assert!(twice.unwrap_err().to_string().contains("this node is n1 of cluster"));
@@ -179,9 +220,15 @@ async fn returning_node_keeps_its_id_without_token() {
     assert!(matches!(refused, JoinRefusal::NameTaken { .. }), "{refused}");
     cluster.mark_unreachable(&name).await;
 
-    let more = JoinSettings { roles: Roles::new(Role::ALL).unwrap(), ..cluster.members[2].settings(None) };
+    let more =
+        JoinSettings { roles: Roles::new(Role::ALL).unwrap(), ..cluster.members[2].settings(None) };
     let refused = refusal(cluster.join_with(more).await.unwrap_err());
-    assert!(refused.to_string().contains("lvs-agent node set-roles n3 --roles director,real-server,witness"), "{refused}");
+    assert!(
+        refused
+            .to_string()
+            .contains("lvs-agent node set-roles n3 --roles director,real-server,witness"),
+        "{refused}"
+    );
     let identity = cluster.join_with(cluster.members[2].settings(None)).await.unwrap();
     assert_eq!(identity.node_id, before.node_id);
     let live = cluster.live.clone();
@@ -202,7 +249,10 @@ async fn join_resumes_after_certificate_failure() {
     let mut cluster = Cluster::with_nodes(1).await;
     let live = cluster.live.clone();
     let key = std::fs::read_dir(cluster.members[0].dir.path()).unwrap();
-    let key = key.map(|entry| entry.unwrap().path()).find(|path| path.to_string_lossy().contains("/ca-")).unwrap();
+    let key = key
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.to_string_lossy().contains("/ca-"))
+        .unwrap();
     let hidden = cluster.members[0].dir.path().join("hidden");
     std::fs::rename(&key, &hidden).unwrap();
     let mut node = Member::new("r1");

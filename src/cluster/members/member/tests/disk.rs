@@ -13,12 +13,21 @@ async fn damaged_log_prevents_start_of_that_node_only() {
     for damaged in [&bytes[..bytes.len() / 2], &[], b"rubbish"] {
         std::fs::write(&file, damaged).unwrap();
         let error = cluster.members[2].try_start(&live).await.unwrap_err();
-        assert!(matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Damaged { .. }))), "{error}");
+        assert!(
+            matches!(
+                error,
+                MemberStartError::Raft(RaftStartError::Store(StoreError::Damaged { .. }))
+            ),
+            "{error}"
+        );
         assert!(error.to_string().contains("lvs-agent join SEED"), "{error}");
     }
     std::fs::remove_file(&file).unwrap();
     let error = cluster.members[2].try_start(&live).await.unwrap_err();
-    assert!(matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Missing { .. }))), "{error}");
+    assert!(
+        matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Missing { .. }))),
+        "{error}"
+    );
     cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
 
     // Follow the advice in the error message.
@@ -38,7 +47,9 @@ impl<'a> SmallDisk<'a> {
     /// Returns `None` without permission to mount.
     fn over(dir: &'a Path) -> Option<Self> {
         let flags = rustix::mount::MountFlags::empty();
-        rustix::mount::mount("tmpfs", dir, "tmpfs", flags, Some(c"size=8m")).ok().map(|()| Self(dir))
+        rustix::mount::mount("tmpfs", dir, "tmpfs", flags, Some(c"size=8m"))
+            .ok()
+            .map(|()| Self(dir))
     }
 }
 
@@ -64,9 +75,14 @@ async fn full_disk_stops_node_until_space_is_freed() {
     let _ = std::fs::write(&filler, vec![1; 16 << 20]);
     let long: Vec<_> = (0..3000_u32)
         .map(|n| lvs_model::state::VerdictChange {
-            target: lvs_model::state::Target { service: "s".parse().unwrap(), server: format!("r{n}").parse().unwrap() },
+            target: lvs_model::state::Target {
+                service: "s".parse().unwrap(),
+                server: format!("r{n}").parse().unwrap(),
+            },
             to: lvs_model::state::Verdict::Up,
-            why: data_encoding::HEXLOWER.encode(&[rand::random::<[u8; 32]>(), rand::random()].concat()).into(),
+            why: data_encoding::HEXLOWER
+                .encode(&[rand::random::<[u8; 32]>(), rand::random()].concat())
+                .into(),
         })
         .collect();
     let fault = {
@@ -99,10 +115,14 @@ async fn full_disk_stops_node_until_space_is_freed() {
 async fn panicking_task_is_a_fault_but_shutdown_is_not() {
     let cluster = Cluster::with_nodes(2).await;
     let [hit, stopped] = [0, 1].map(|member| cluster.members[member].node().clone());
-    hit.tasks().spawn::<()>("raft duties", &CancellationToken::new(), async { panic!("no such member") });
+    hit.tasks()
+        .spawn::<()>("raft duties", &CancellationToken::new(), async { panic!("no such member") });
     let fault = timeout(TIMEOUT, hit.failed()).await.unwrap();
     assert!(matches!(fault, RaftFault::Task(_)), "{fault:?}");
-    assert_eq!(fault.to_string(), "the task `raft duties` ended by itself: it panicked: no such member");
+    assert_eq!(
+        fault.to_string(),
+        "the task `raft duties` ended by itself: it panicked: no such member"
+    );
     cluster.stop().await;
     assert_eq!(stopped.tasks().fault(), None);
 }

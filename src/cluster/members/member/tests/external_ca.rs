@@ -4,11 +4,11 @@ use super::{
     non_members::{call, hello_refusal, vote_for},
     *,
 };
-use lvs_model::{Fingerprint, state::SecurityChange};
 use crate::rpc::{CallError, HelloRefusal};
+use lvs_model::{Fingerprint, state::SecurityChange};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose,
 };
 
 /// An organisation's CA.
@@ -41,12 +41,19 @@ impl Pki {
         params.distinguished_name.push(DnType::OrganizationalUnitName, "lvs-director");
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let leaf = params.signed_by(&key, &self.issuer).unwrap();
-        let presented = TlsIdentity { chain: vec![leaf.der().to_vec()], key: Zeroizing::new(key.serialize_der()) };
+        let presented = TlsIdentity {
+            chain: vec![leaf.der().to_vec()],
+            key: Zeroizing::new(key.serialize_der()),
+        };
         let trust = Trust::Authorities(vec![self.certificate.clone()]);
-        Member { external: Some(Credentials::new(Some(presented), trust).unwrap()), ..Member::new(name) }
+        Member {
+            external: Some(Credentials::new(Some(presented), trust).unwrap()),
+            ..Member::new(name)
+        }
     }
 
     /// Builds a cluster of `count` nodes.
@@ -55,7 +62,11 @@ impl Pki {
         let live = watch::channel(BTreeSet::new()).0;
         assert!(init(founder.init_settings()).await.unwrap().token.is_none());
         founder.try_start(&live).await.unwrap();
-        let mut cluster = Cluster { members: vec![founder], token: JoinToken::generate(Fingerprint([0; 32])), live };
+        let mut cluster = Cluster {
+            members: vec![founder],
+            token: JoinToken::generate(Fingerprint([0; 32])),
+            live,
+        };
         for n in 2..=count {
             self.add_member(&mut cluster, &format!("n{n}")).await;
         }
@@ -88,26 +99,48 @@ async fn removed_node_is_barred_until_allowed() {
         let heard = call(&with_unknown_id, member.addr, &vote_for(far.0)).await;
         assert!(matches!(heard, Err(CallError::Failed { .. })), "{} accepted it", member.name);
     }
-    cluster.members[0].node().propose(Command::NodeRemoved(removed.name.clone()), TIMEOUT).await.unwrap();
+    cluster.members[0]
+        .node()
+        .propose(Command::NodeRemoved(removed.name.clone()), TIMEOUT)
+        .await
+        .unwrap();
     for member in cluster.running() {
         let mut state = member.node().state();
         timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 3)).await.unwrap().unwrap();
     }
     let mut view = removed.node().view();
-    let refusal = timeout(TIMEOUT, view.wait_for(|view| view.refused.is_some())).await.unwrap().unwrap().refused.clone();
-    assert!(refusal.as_ref().is_some_and(|refusal| refusal.contains("`lvs-agent node allow n4`")), "{refusal:?}");
+    let refusal = timeout(TIMEOUT, view.wait_for(|view| view.refused.is_some()))
+        .await
+        .unwrap()
+        .unwrap()
+        .refused
+        .clone();
+    assert!(
+        refusal.as_ref().is_some_and(|refusal| refusal.contains("`lvs-agent node allow n4`")),
+        "{refusal:?}"
+    );
     removed.crash().await;
 
     let known = HelloRefusal::Removed { id, barred: Some(removed.name.clone()) };
     assert_eq!(hello_refusal(call(&removed.peers_as(id), addr, &vote_for(id.0)).await), known);
     let barred = HelloRefusal::Barred { name: removed.name.clone() };
-    assert_eq!(hello_refusal(call(&with_unknown_id, addr, &vote_for(far.0)).await), barred, "on the same connection");
+    assert_eq!(
+        hello_refusal(call(&with_unknown_id, addr, &vote_for(far.0)).await),
+        barred,
+        "on the same connection"
+    );
     assert_eq!(hello_refusal(call(&removed.peers_as(far), addr, &vote_for(far.0)).await), barred);
 
     // Simulate `leave` and `join`: a new key with the same certificate.
     std::fs::remove_dir_all(removed.dir.path()).unwrap();
     let refused = cluster.join_with(removed.settings(None)).await.unwrap_err();
-    assert!(matches!(&refused, JoinError::Refused { refusal: JoinRefusal::Refused(CommandRefusal::Barred(_)), .. }), "{refused}");
+    assert!(
+        matches!(
+            &refused,
+            JoinError::Refused { refusal: JoinRefusal::Refused(CommandRefusal::Barred(_)), .. }
+        ),
+        "{refused}"
+    );
     let allowed = Command::Security(SecurityChange::NodeAllowed(removed.name.clone()));
     cluster.members[0].node().propose(allowed, TIMEOUT).await.unwrap();
     let identity = cluster.join_with(removed.settings(None)).await.unwrap();
@@ -127,7 +160,9 @@ async fn non_member_certificate_is_rejected_with_any_id() {
     let far = NodeId(1_000_000_000);
     let identity = NodeIdentity::load(cluster.members[0].dir.path()).unwrap().unwrap();
     identity.save(non_member.dir.path()).unwrap();
-    let refused = hello_refusal(call(&non_member.peers_as(far), cluster.members[0].addr, &vote_for(far.0)).await);
+    let refused = hello_refusal(
+        call(&non_member.peers_as(far), cluster.members[0].addr, &vote_for(far.0)).await,
+    );
     assert_eq!(refused, HelloRefusal::Unknown { name: non_member.name.clone() });
     cluster.stop().await;
 }

@@ -12,9 +12,12 @@ async fn voters_are_added_one_at_a_time_with_spacing() {
         let notes = member.recorder.0.lock().unwrap();
         // The guard learns this node's own proposals before they commit, so they are at least the
         // spacing apart.
-        let own: Vec<_> = notes.iter().filter(|(_, membership)| membership.id.leader == NodeId(1)).collect();
+        let own: Vec<_> =
+            notes.iter().filter(|(_, membership)| membership.id.leader == NodeId(1)).collect();
         for pair in own.windows(2) {
-            let [(before_at, before), (after_at, after)] = pair else { unreachable!("windows of two") };
+            let [(before_at, before), (after_at, after)] = pair else {
+                unreachable!("windows of two")
+            };
             let (old, new) = (before.voters.last().unwrap(), after.voters.last().unwrap());
             assert!(after.id > before.id);
             // A follower may see only the last of several, and others may have led between terms.
@@ -50,7 +53,12 @@ async fn wiped_node_gets_new_id_and_votes_again() {
     for member in cluster.running() {
         let mut view = member.node().view();
         let clean = timeout(TIMEOUT, view.wait_for(|view| view.learners.is_empty())).await;
-        assert!(clean.is_ok(), "{}: the old ID is still there: {:?}", member.name, member.node().view().borrow().clone());
+        assert!(
+            clean.is_ok(),
+            "{}: the old ID is still there: {:?}",
+            member.name,
+            member.node().view().borrow().clone()
+        );
     }
     cluster.stop().await;
 }
@@ -72,10 +80,16 @@ async fn only_director_cannot_leave_others_behind() {
     let cluster = Cluster::with_nodes(1).await;
     let server = Member::new("r1");
     let roles = Roles::new([Role::RealServer]).unwrap();
-    cluster.join_with(JoinSettings { roles, ..server.settings(Some(&cluster.token)) }).await.unwrap();
+    cluster
+        .join_with(JoinSettings { roles, ..server.settings(Some(&cluster.token)) })
+        .await
+        .unwrap();
     let director = cluster.members[0].node();
     let refused = director.leave(TIMEOUT).await.unwrap_err();
-    assert!(matches!(&refused, ProposeError::Refused(CommandRefusal::OnlyDirector(name)) if name.as_str() == "n1"), "{refused}");
+    assert!(
+        matches!(&refused, ProposeError::Refused(CommandRefusal::OnlyDirector(name)) if name.as_str() == "n1"),
+        "{refused}"
+    );
     assert!(!director.is_leaving(), "a later removal must be logged");
     director.propose(apply(0, 1), TIMEOUT).await.unwrap();
     director.propose(Command::NodeLeft("r1".parse().unwrap()), TIMEOUT).await.unwrap();

@@ -1,9 +1,16 @@
 //! Tests of requests from non-members, former members and impostors.
 
 use super::*;
-use lvs_transport::{authority, certificate::Certificate, node_key::NodeKey};
-use crate::{members::{FetchAuthorityKey, CertifyRequest, SignedJoin, request::CertifyRefusal}, rpc::{Rpc, BootstrapPeer, CallError, Directory, GreetingPurpose, HelloRefusal}, raft::{Proposed, message::{Propose, RaftRequest, GetVoters}}};
+use crate::{
+    members::{CertifyRequest, FetchAuthorityKey, SignedJoin, request::CertifyRefusal},
+    raft::{
+        Proposed,
+        message::{GetVoters, Propose, RaftRequest},
+    },
+    rpc::{BootstrapPeer, CallError, Directory, GreetingPurpose, HelloRefusal, Rpc},
+};
 use lvs_model::state::VerdictChange;
+use lvs_transport::{authority, certificate::Certificate, node_key::NodeKey};
 use openraft::raft::VoteRequest;
 
 impl Member {
@@ -11,7 +18,11 @@ impl Member {
     pub(super) fn peers_as(&self, id: NodeId) -> Peers {
         let identity = NodeIdentity::load(self.dir.path()).unwrap().unwrap();
         let (_, published) = watch::channel(PublishedState::default());
-        Peers::for_member(id, Directory::new(&identity.cluster_id, published, &[] as &[BootstrapPeer]), self.credentials())
+        Peers::for_member(
+            id,
+            Directory::new(&identity.cluster_id, published, &[] as &[BootstrapPeer]),
+            self.credentials(),
+        )
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -23,7 +34,11 @@ pub(super) fn vote_for(id: u64) -> RaftRequest {
     RaftRequest::PreVote(VoteRequest::new(crate::raft::types::Vote::new(1000, id), None))
 }
 
-pub(super) async fn call<Q: Rpc>(peers: &Peers, addr: SocketAddr, request: &Q) -> Result<Q::Response, CallError> {
+pub(super) async fn call<Q: Rpc>(
+    peers: &Peers,
+    addr: SocketAddr,
+    request: &Q,
+) -> Result<Q::Response, CallError> {
     peers.call(None, addr, request, TIMEOUT).await
 }
 
@@ -40,7 +55,10 @@ async fn with_real_server() -> (Cluster, Member) {
     let cluster = Cluster::with_nodes(1).await;
     let mut server = Member::new("r1");
     let roles = Roles::new([Role::RealServer]).unwrap();
-    cluster.join_with(JoinSettings { roles, ..server.settings(Some(&cluster.token)) }).await.unwrap();
+    cluster
+        .join_with(JoinSettings { roles, ..server.settings(Some(&cluster.token)) })
+        .await
+        .unwrap();
     server.try_start(&cluster.live).await.unwrap();
     (cluster, server)
 }
@@ -50,13 +68,21 @@ async fn anonymous_client_may_only_join_and_certify() {
     let cluster = Cluster::with_nodes(1).await;
     let addr = cluster.members[0].addr;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
-    let peers = Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted.clone())).unwrap());
+    let peers =
+        Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted.clone())).unwrap());
     let key = FetchAuthorityKey(lvs_transport::fingerprint::fingerprint(&trusted[0]));
     assert_eq!(hello_refusal(call(&peers, addr, &vote_for(1)).await), HelloRefusal::NoCertificate);
-    assert_eq!(hello_refusal(call(&peers, addr, &Propose(packed(&apply(0, 1)))).await), HelloRefusal::NoCertificate);
+    assert_eq!(
+        hello_refusal(call(&peers, addr, &Propose(packed(&apply(0, 1)))).await),
+        HelloRefusal::NoCertificate
+    );
     assert_eq!(hello_refusal(call(&peers, addr, &GetVoters).await), HelloRefusal::NoCertificate);
     assert_eq!(hello_refusal(call(&peers, addr, &key).await), HelloRefusal::NoCertificate);
-    let nonsense = SignedJoin { request: vec![1, 2, 3], by_node: lvs_transport::node_key::Signature(vec![0; 64]), by_token: None };
+    let nonsense = SignedJoin {
+        request: vec![1, 2, 3],
+        by_node: lvs_transport::node_key::Signature(vec![0; 64]),
+        by_token: None,
+    };
     let response = call(&peers, addr, &nonsense).await.unwrap();
     assert!(matches!(response, Err(JoinRefusal::Unreadable(_))));
     let csr = authority::request(&NodeKey::generate());
@@ -70,7 +96,11 @@ async fn repeated_refusals_are_rate_limited() {
     let cluster = Cluster::with_nodes(1).await;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
     let peers = Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted)).unwrap());
-    let nonsense = SignedJoin { request: Vec::new(), by_node: lvs_transport::node_key::Signature(Vec::new()), by_token: None };
+    let nonsense = SignedJoin {
+        request: Vec::new(),
+        by_node: lvs_transport::node_key::Signature(Vec::new()),
+        by_token: None,
+    };
     let mut responses = Vec::new();
     for _ in 0..12 {
         match call(&peers, cluster.members[0].addr, &nonsense).await {
@@ -79,7 +109,10 @@ async fn repeated_refusals_are_rate_limited() {
         }
     }
     assert!(matches!(responses[0], JoinRefusal::Unreadable(_)));
-    assert!(matches!(responses.last(), Some(JoinRefusal::TooOften { wait_s: 1..=3 })), "{responses:?}");
+    assert!(
+        matches!(responses.last(), Some(JoinRefusal::TooOften { wait_s: 1..=3 })),
+        "{responses:?}"
+    );
     cluster.stop().await;
 }
 
@@ -91,8 +124,14 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
     let refused = hello_refusal(call(&server.peers_as(NodeId(1)), addr, &vote_for(1)).await);
     assert!(matches!(refused, HelloRefusal::IdentityMismatch { says: NodeId(1), .. }), "{refused}");
     let peers = server.peers_as(id);
-    assert!(matches!(call(&peers, addr, &vote_for(1)).await, Err(CallError::Failed { .. })), "a vote request in another's name");
-    assert!(matches!(call(&peers, addr, &vote_for(id.0)).await, Err(CallError::Failed { .. })), "it does not vote");
+    assert!(
+        matches!(call(&peers, addr, &vote_for(1)).await, Err(CallError::Failed { .. })),
+        "a vote request in another's name"
+    );
+    assert!(
+        matches!(call(&peers, addr, &vote_for(id.0)).await, Err(CallError::Failed { .. })),
+        "it does not vote"
+    );
     assert!(call(&peers, addr, &GetVoters).await.is_ok(), "any member may ask for the voters");
 
     let verdicts = Command::Verdicts(Vec::<VerdictChange>::new());
@@ -101,7 +140,10 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
         assert!(matches!(response, Ok(Proposed::Forbidden(_))));
     }
     let issuing = cluster.members[0].node().state().borrow().security.authorities.issuing.unwrap();
-    assert!(matches!(call(&peers, addr, &FetchAuthorityKey(issuing)).await, Err(CallError::Failed { .. })));
+    assert!(matches!(
+        call(&peers, addr, &FetchAuthorityKey(issuing)).await,
+        Err(CallError::Failed { .. })
+    ));
 
     let error = server.node().propose(apply(0, 1), TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("run this on a director (n1)"), "{error}");
@@ -129,7 +171,11 @@ async fn removed_node_is_rejected_at_its_next_request() {
     let peers = server.peers_as(id);
     assert!(call(&peers, addr, &GetVoters).await.is_ok());
     let running = server.member().clone();
-    cluster.members[0].node().propose(Command::NodeLeft("r1".parse().unwrap()), TIMEOUT).await.unwrap();
+    cluster.members[0]
+        .node()
+        .propose(Command::NodeLeft("r1".parse().unwrap()), TIMEOUT)
+        .await
+        .unwrap();
     assert_eq!(
         hello_refusal(call(&peers, addr, &vote_for(id.0)).await),
         HelloRefusal::Removed { id, barred: None },
@@ -144,7 +190,12 @@ async fn removed_node_is_rejected_at_its_next_request() {
     let error = running.request_certificate(csr, &[]).await.unwrap_err();
     assert!(error.to_string().contains("no member of this cluster has this node's key"), "{error}");
     let mut view = running.raft().view();
-    let refusal = timeout(TIMEOUT, view.wait_for(|view| view.refused.is_some())).await.unwrap().unwrap().refused.clone();
+    let refusal = timeout(TIMEOUT, view.wait_for(|view| view.refused.is_some()))
+        .await
+        .unwrap()
+        .unwrap()
+        .refused
+        .clone();
     assert!(refusal.unwrap().contains("was removed from the cluster: run `lvs-agent leave`"));
     drop(running);
     server.crash().await;
@@ -163,15 +214,25 @@ async fn directors_sign_certificates_and_share_ca_key() {
     let cluster = Cluster::with_nodes(2).await;
     let second = &cluster.members[1];
     let mut state = second.node().state();
-    let state = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 2)).await.unwrap().unwrap().clone();
+    let state = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 2))
+        .await
+        .unwrap()
+        .unwrap()
+        .clone();
     let issuing = state.security.authorities.issuing.unwrap();
-    assert!(files::authority(second.dir.path(), &files::trusted(second.dir.path()).unwrap()[0]).unwrap().is_none());
+    assert!(
+        files::authority(second.dir.path(), &files::trusted(second.dir.path()).unwrap()[0])
+            .unwrap()
+            .is_none()
+    );
     let key = second.member().fetch_authority(issuing).await.unwrap();
     let ca = files::trusted(second.dir.path()).unwrap().remove(0);
-    files::save_authority(second.dir.path(), &authority::Authority::from_parts(&ca, &key).unwrap()).unwrap();
+    files::save_authority(second.dir.path(), &authority::Authority::from_parts(&ca, &key).unwrap())
+        .unwrap();
     for member in &cluster.members {
         let key = files::node_key(member.dir.path()).unwrap();
-        let chain = member.member().request_certificate(authority::request(&key), &[]).await.unwrap();
+        let chain =
+            member.member().request_certificate(authority::request(&key), &[]).await.unwrap();
         let certificate = Certificate::parse(&chain[0]).unwrap();
         assert_eq!((certificate.key, chain.last()), (Some(key.public()), Some(&ca)));
     }

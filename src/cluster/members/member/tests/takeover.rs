@@ -4,7 +4,13 @@ use super::{
     non_members::{call, vote_for},
     *,
 };
-use crate::{rpc::CallError, raft::{message::{RaftResponse, RaftRequest}, types::{TypeConfig, Vote}}};
+use crate::{
+    raft::{
+        message::{RaftRequest, RaftResponse},
+        types::{TypeConfig, Vote},
+    },
+    rpc::CallError,
+};
 use openraft::{
     async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, VoteRequest},
@@ -25,7 +31,8 @@ impl Cluster {
 
 fn heartbeat(of: u64) -> RaftRequest {
     let vote = Vote::new_committed(HIGH_TERM, of);
-    let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let request =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     RaftRequest::Append { request, is_backed: true }
 }
 
@@ -150,7 +157,10 @@ async fn new_node_accepts_leader_reported_as_voter() {
     let seen = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 4)).await;
     seen.expect("the newcomer has the state").unwrap();
     let is_vouched_for = newcomer.node().is_reported_voter(NodeId(2));
-    assert!(is_vouched_for || second.view().borrow().term > term, "it accepted a leader that it could not verify");
+    assert!(
+        is_vouched_for || second.view().borrow().term > term,
+        "it accepted a leader that it could not verify"
+    );
     drop(second);
     cluster.members.push(newcomer);
     cluster.stop().await;

@@ -1,10 +1,22 @@
 //! Tests of CA trust when joining, returning, and after missing a CA rotation.
 
 use super::*;
+use crate::{
+    members::{CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued},
+    rpc::{
+        Method, RpcRequest, RpcResponse,
+        hello::{Accepted, Hello, MAX_HELLO_BYTES},
+        message::MAX_FRAME_BYTES,
+        stream,
+    },
+};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_transport::{authority::{self, Authority, NodeSubject}, frame::{read_frame, write_frame}, node_key::NodeKey};
-use crate::{members::{CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued}, rpc::{RpcResponse, RpcRequest, Method, hello::{Hello, MAX_HELLO_BYTES, Accepted}, message::MAX_FRAME_BYTES, stream}};
 use lvs_model::{NodeRecord, state::SecurityChange};
+use lvs_transport::{
+    authority::{self, Authority, NodeSubject},
+    frame::{read_frame, write_frame},
+    node_key::NodeKey,
+};
 
 fn real_servers() -> Roles {
     Roles::new([Role::RealServer]).unwrap()
@@ -40,7 +52,10 @@ impl Cluster {
         let before = node.published().borrow().applied;
         for member in self.running() {
             let mut published = member.node().published();
-            timeout(TIMEOUT, published.wait_for(|now| now.applied >= before)).await.unwrap().unwrap();
+            timeout(TIMEOUT, published.wait_for(|now| now.applied >= before))
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
@@ -58,7 +73,10 @@ impl Cluster {
         for member in self.running() {
             member.renew().await;
         }
-        self.commit(SecurityChange::AuthorityDropped(lvs_transport::fingerprint::fingerprint(&old))).await;
+        self.commit(SecurityChange::AuthorityDropped(lvs_transport::fingerprint::fingerprint(
+            &old,
+        )))
+        .await;
         self.running().for_each(|member| member.set_trusted(std::slice::from_ref(&der)));
         (old, new)
     }
@@ -77,15 +95,25 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
     cluster.members[3].try_start(&live).await.unwrap();
     let node = cluster.members[3].member().clone();
     let mut view = node.raft().view();
-    let told = timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_some())).await.unwrap().unwrap().clone();
+    let told = timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_some()))
+        .await
+        .unwrap()
+        .unwrap()
+        .clone();
     assert_eq!(told.refused, None, "no member can reach it: {told:?}");
 
     let dir = cluster.members[3].dir.path();
     let before = NodeIdentity::load(dir).unwrap().unwrap();
     let token = JoinToken::generate(new.fingerprint());
     let seeds = [cluster.members[0].addr];
-    let error = node.rejoin(&seeds, &JoinToken::generate(lvs_transport::fingerprint::fingerprint(&old))).await.unwrap_err();
-    assert!(matches!(error, RejoinError::AllFailed(_)), "a token for the old CA is useless: {error}");
+    let error = node
+        .rejoin(&seeds, &JoinToken::generate(lvs_transport::fingerprint::fingerprint(&old)))
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(error, RejoinError::AllFailed(_)),
+        "a token for the old CA is useless: {error}"
+    );
     let other = Cluster::with_nodes(1).await;
     let error = node.rejoin(&[other.members[0].addr], &other.token).await.unwrap_err();
     assert!(error.to_string().contains("lvs-agent leave --force"), "{error}");
@@ -113,15 +141,24 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
 }
 
 /// Starts a fake seed with these credentials and this request handler.
-async fn seed(credentials: Credentials, handler: impl Fn(RpcRequest) -> RpcResponse + Send + Sync + 'static) -> SocketAddr {
+async fn seed(
+    credentials: Credentials,
+    handler: impl Fn(RpcRequest) -> RpcResponse + Send + Sync + 'static,
+) -> SocketAddr {
     let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let addr = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = stream::accept(&listener).await {
-            let Ok((mut stream, _)) = stream::accept_tls(stream, &credentials).await else { continue };
-            let Ok(Some(_)) = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await else { continue };
+            let Ok((mut stream, _)) = stream::accept_tls(stream, &credentials).await else {
+                continue;
+            };
+            let Ok(Some(_)) = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await else {
+                continue;
+            };
             write_frame(&mut stream, &Accepted::Accepted, MAX_HELLO_BYTES).await.unwrap();
-            while let Ok(Some(request)) = read_frame::<RpcRequest>(&mut stream, MAX_FRAME_BYTES).await {
+            while let Ok(Some(request)) =
+                read_frame::<RpcRequest>(&mut stream, MAX_FRAME_BYTES).await
+            {
                 write_frame(&mut stream, &handler(request), MAX_FRAME_BYTES).await.unwrap();
             }
         }
@@ -137,31 +174,58 @@ async fn joining_node_rejects_forged_ca_from_member() {
     let identity = cluster.join_with(settings).await.unwrap();
     // The attacker has a member's certificate, so the token's pin matches. It claims to be a
     // director and that a second CA is trusted.
-    let (ours, theirs) = (files::trusted(server.dir.path()).unwrap().remove(0), Authority::generate("lies", BootClock.unix_now()));
+    let (ours, theirs) = (
+        files::trusted(server.dir.path()).unwrap().remove(0),
+        Authority::generate("lies", BootClock.unix_now()),
+    );
     let addr = Arc::new(std::sync::OnceLock::new());
     let known = addr.clone();
     let handler = move |request: RpcRequest| match request.method {
         Method::Join => {
-            let asked = request.decode::<SignedJoin>().ok().unwrap().verify().unwrap().request().clone();
-            let record = |name: NodeName, id, addr, key| NodeRecord { name, id, addr, key, roles: roles(), zone: None };
-            let attacker = record("r1".parse().unwrap(), identity.node_id, *known.get().unwrap(), NodeKey::generate().public());
+            let asked =
+                request.decode::<SignedJoin>().ok().unwrap().verify().unwrap().request().clone();
+            let record = |name: NodeName, id, addr, key| NodeRecord {
+                name,
+                id,
+                addr,
+                key,
+                roles: roles(),
+                zone: None,
+            };
+            let attacker = record(
+                "r1".parse().unwrap(),
+                identity.node_id,
+                *known.get().unwrap(),
+                NodeKey::generate().public(),
+            );
             let nodes = vec![attacker, record(asked.name, NodeId(9), asked.addr, asked.key)];
             let authorities = vec![ours.clone(), theirs.certificate().to_vec()];
             let (cluster_id, timing) = ("lies".to_owned(), TimingProfile::Lan);
-            RpcResponse::encode::<SignedJoin>(&Ok(JoinAccepted { cluster_id, id: NodeId(9), timing, nodes, authorities }))
+            RpcResponse::encode::<SignedJoin>(&Ok(JoinAccepted {
+                cluster_id,
+                id: NodeId(9),
+                timing,
+                nodes,
+                authorities,
+            }))
         }
         Method::Certify => {
             let CertifyRequest { csr } = request.decode().ok().unwrap();
             let (name, roles) = ("n9".parse().unwrap(), roles());
-            let subject = NodeSubject { cluster_id: "lies", name: &name, id: NodeId(9), roles: &roles };
+            let subject =
+                NodeSubject { cluster_id: "lies", name: &name, id: NodeId(9), roles: &roles };
             let leaf = theirs.sign_node(&csr, &subject, BootClock.unix_now()).unwrap();
-            RpcResponse::encode::<CertifyRequest>(&Ok(vec![leaf.der, theirs.certificate().to_vec()]))
+            RpcResponse::encode::<CertifyRequest>(&Ok(vec![
+                leaf.der,
+                theirs.certificate().to_vec(),
+            ]))
         }
         _ => RpcResponse::Failed("no".to_owned()),
     };
     addr.set(seed(server.credentials(), handler).await).unwrap();
     let newcomer = Member::new("n9");
-    let error = join(&[*addr.get().unwrap()], newcomer.settings(Some(&cluster.token))).await.unwrap_err();
+    let error =
+        join(&[*addr.get().unwrap()], newcomer.settings(Some(&cluster.token))).await.unwrap_err();
     assert!(matches!(error, JoinError::NoCertificate { .. }), "{error}");
     assert!(error.to_string().contains("create a new token"), "{error}");
     assert_eq!(NodeIdentity::load(newcomer.dir.path()).unwrap(), None);
@@ -174,7 +238,8 @@ async fn only_director_returns_with_its_key_files() {
     let mut cluster = Cluster::with_nodes(1).await;
     for name in ["r1", "r2"] {
         let mut server = Member::new(name);
-        let settings = JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
+        let settings =
+            JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
         cluster.join_with(settings).await.unwrap();
         server.try_start(&cluster.live).await.unwrap();
         cluster.members.push(server);
@@ -189,7 +254,9 @@ async fn only_director_returns_with_its_key_files() {
     let dir = cluster.members[0].dir.path().to_owned();
     for entry in std::fs::read_dir(&dir).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let kept = name == "node.key" || name == "trusted.crt" || (name.starts_with("ca-") && name.ends_with(".key"));
+        let kept = name == "node.key"
+            || name == "trusted.crt"
+            || (name.starts_with("ca-") && name.ends_with(".key"));
         if !kept {
             std::fs::remove_file(dir.join(name)).unwrap();
         }
@@ -206,7 +273,8 @@ async fn only_director_returns_with_its_key_files() {
 
 #[test]
 fn certificate_from_wrong_clock_is_rejected() {
-    let (ca, key, now) = (Authority::generate("c", BootClock.unix_now()), NodeKey::generate(), BootClock.unix_now());
+    let (ca, key, now) =
+        (Authority::generate("c", BootClock.unix_now()), NodeKey::generate(), BootClock.unix_now());
     let verify_at = |made_at: Duration| {
         let (name, roles) = ("n1".parse().unwrap(), roles());
         let subject = NodeSubject { cluster_id: "c", name: &name, id: NodeId(1), roles: &roles };
@@ -223,8 +291,18 @@ fn certificate_from_wrong_clock_is_rejected() {
     let leaf = |key: &NodeKey| {
         let (name, roles) = ("n1".parse().unwrap(), roles());
         let subject = NodeSubject { cluster_id: "c", name: &name, id: NodeId(1), roles: &roles };
-        vec![ca.sign_node(&authority::request(key), &subject, now).unwrap().der, ca.certificate().to_vec()]
+        vec![
+            ca.sign_node(&authority::request(key), &subject, now).unwrap().der,
+            ca.certificate().to_vec(),
+        ]
     };
-    assert!(verify_issued(&leaf(&key), other.public(), &[ca.certificate().to_vec()]).is_err(), "another key");
-    assert!(verify_issued(&leaf(&key), key.public(), &other_ca).unwrap_err().contains("not signed by a trusted CA"));
+    assert!(
+        verify_issued(&leaf(&key), other.public(), &[ca.certificate().to_vec()]).is_err(),
+        "another key"
+    );
+    assert!(
+        verify_issued(&leaf(&key), key.public(), &other_ca)
+            .unwrap_err()
+            .contains("not signed by a trusted CA")
+    );
 }

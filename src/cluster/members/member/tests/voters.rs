@@ -6,7 +6,9 @@ use lvs_model::state::Command;
 /// Waits for a leader and returns its index. On a busy machine it can change at any time.
 async fn leader(cluster: &Cluster) -> usize {
     let mut view = cluster.running().next().expect("somebody runs").node().view();
-    let led = timeout(TIMEOUT, view.wait_for(|view| view.quorum && view.leader.is_some())).await.expect("somebody leads");
+    let led = timeout(TIMEOUT, view.wait_for(|view| view.quorum && view.leader.is_some()))
+        .await
+        .expect("somebody leads");
     let id = led.expect("it runs").leader.expect("just seen");
     usize::try_from(id.0).unwrap() - 1
 }
@@ -15,7 +17,11 @@ async fn leader(cluster: &Cluster) -> usize {
 async fn wait_for_new_leader(cluster: &Cluster, former: NodeId) {
     for member in cluster.running() {
         let mut view = member.node().view();
-        let other = timeout(TIMEOUT, view.wait_for(|view| view.quorum && view.leader.is_some_and(|id| id != former))).await;
+        let other = timeout(
+            TIMEOUT,
+            view.wait_for(|view| view.quorum && view.leader.is_some_and(|id| id != former)),
+        )
+        .await;
         assert!(other.is_ok(), "{}: {:?}", member.name, member.node().view().borrow().clone());
     }
 }
@@ -27,7 +33,9 @@ async fn leaving_follower_learns_of_its_demotion() {
     // Followers can only learn it from the leader.
     for _ in 0..3 {
         let leader = leader(&cluster).await;
-        let leaver = (0..5).find(|n| *n != leader && cluster.members[*n].node.is_some()).expect("one follows");
+        let leaver = (0..5)
+            .find(|n| *n != leader && cluster.members[*n].node.is_some())
+            .expect("one follows");
         let left = cluster.members[leaver].node().leave(TIMEOUT / 2).await;
         assert!(left.is_ok(), "n{}: {left:?}", leaver + 1);
         cluster.members[leaver].stop().await;
@@ -35,9 +43,15 @@ async fn leaving_follower_learns_of_its_demotion() {
         let gone = NodeId(leaver as u64 + 1);
         for member in cluster.running() {
             let mut view = member.node().view();
-            let clean = view.wait_for(|view| !view.voters.contains(&gone) && !view.learners.contains(&gone));
+            let clean = view
+                .wait_for(|view| !view.voters.contains(&gone) && !view.learners.contains(&gone));
             let clean = timeout(TIMEOUT, clean).await.is_ok();
-            assert!(clean, "{}: {gone} is still there: {:?}", member.name, member.node().view().borrow().clone());
+            assert!(
+                clean,
+                "{}: {gone} is still there: {:?}",
+                member.name,
+                member.node().view().borrow().clone()
+            );
         }
     }
     cluster.stop().await;
@@ -50,7 +64,11 @@ async fn demoted_leader_hands_over_first() {
     let leader = leader(&cluster).await;
     let name = cluster.members[leader].name.clone();
     let roles = Roles::new([Role::RealServer]).unwrap();
-    cluster.members[leader].node().propose(Command::NodeRoles { name, roles }, TIMEOUT).await.unwrap();
+    cluster.members[leader]
+        .node()
+        .propose(Command::NodeRoles { name, roles }, TIMEOUT)
+        .await
+        .unwrap();
     let voters: Vec<u64> = (1..=4).filter(|id| *id != leader as u64 + 1).collect();
     cluster.wait_for_voters(&voters).await;
     wait_for_new_leader(&cluster, NodeId(leader as u64 + 1)).await;

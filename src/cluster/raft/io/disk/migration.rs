@@ -5,12 +5,24 @@
 //! one of the two formats, so the next start either converts again or finds the work done.
 
 use super::{
-    Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged, entry_key, store_error,
-    open_database, seal_entry, seal_snapshot,
+    Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged,
+    entry_key, open_database, seal_entry, seal_snapshot, store_error,
+};
+use crate::raft::{
+    format3::{self, OldCommand, OldState},
+    io::store_error::StoreError,
+    message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES},
+    packed_command::PackedCommand,
+    record,
+    types::Entry,
+    wire::{Wire, WireLogId, WireMembership, WirePayload},
 };
 use lvs_base::io::durable::{ignore_not_found, sync_parent};
-use lvs_model::{codec::{self, CodecError}, packed, state::{ClusterState, Command, CommandRefusal}};
-use crate::raft::{format3::{self, OldCommand, OldState}, io::store_error::StoreError, message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES}, packed_command::PackedCommand, record, types::Entry, wire::{Wire, WireLogId, WireMembership, WirePayload}};
+use lvs_model::{
+    codec::{self, CodecError},
+    packed,
+    state::{ClusterState, Command, CommandRefusal},
+};
 use redb::{ReadableDatabase, ReadableTable};
 use serde::Deserialize;
 use std::{
@@ -41,7 +53,9 @@ enum OldPayload {
 /// The log is damaged, belongs to another node or cannot be converted, or the disk fails.
 pub fn open(path: &Path, owner: &LogOwner) -> Result<(Disk, Contents), StoreError> {
     match Disk::open(path, owner) {
-        Err(StoreError::Format { found: format3::FORMAT, .. }) => migrate(path, owner).and_then(|()| Disk::open(path, owner)),
+        Err(StoreError::Format { found: format3::FORMAT, .. }) => {
+            migrate(path, owner).and_then(|()| Disk::open(path, owner))
+        }
         opened => opened,
     }
 }
@@ -50,7 +64,8 @@ fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
     // Kept open, so that its lock excludes other processes.
     let old = Disk { database: open_database(path)?, path: path.to_owned(), owner: owner.clone() };
     let changes = catch_unwind(AssertUnwindSafe(|| convert(&old, owner)));
-    let changes = changes.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
+    let changes =
+        changes.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
 
     let io = |source| StoreError::Io { path: path.to_owned(), doing: "convert", source };
     let [kept, unfinished] = MIGRATION_FILES.map(|name| path.with_file_name(name));
@@ -91,7 +106,8 @@ fn convert(old: &Disk, owner: &LogOwner) -> Result<Vec<DiskChange>, StoreError> 
     if let Some(snapshot) = old.value::<StoredSnapshot>(&small, "snapshot", MAX_SNAPSHOT_BYTES)? {
         snapshot_end = snapshot.meta.last_log_id.map(|id| id.index);
         let sealed;
-        (state, sealed) = convert_snapshot(snapshot).map_err(|error| unconvertible(format!("its snapshot: {error}")))?;
+        (state, sealed) = convert_snapshot(snapshot)
+            .map_err(|error| unconvertible(format!("its snapshot: {error}")))?;
         changes.push(DiskChange::Snapshot(sealed));
     }
 
@@ -99,9 +115,11 @@ fn convert(old: &Disk, owner: &LogOwner) -> Result<Vec<DiskChange>, StoreError> 
     for row in log.iter().map_err(|e| failed(e.into()))? {
         let (index, sealed) = row.map_err(|e| failed(e.into()))?;
         let index = index.value();
-        let (id, payload) = record::open(&entry_key(index), sealed.value(), MAX_ENTRY_BYTES).map_err(|e| old.corrupt_record(e))?;
+        let (id, payload) = record::open(&entry_key(index), sealed.value(), MAX_ENTRY_BYTES)
+            .map_err(|e| old.corrupt_record(e))?;
         let state = (Some(index) > snapshot_end).then_some(&mut state);
-        let sealed = convert_entry(id, payload, state).map_err(|why| unconvertible(format!("entry {index}: {why}")))?;
+        let sealed = convert_entry(id, payload, state)
+            .map_err(|why| unconvertible(format!("entry {index}: {why}")))?;
         changes.push(DiskChange::Append { index, sealed });
     }
     Ok(changes)
@@ -116,15 +134,20 @@ fn convert_snapshot(old: StoredSnapshot) -> Result<(ClusterState, Vec<u8>), Code
 }
 
 /// The entry's new record. `state` is the state before the entry, unless the snapshot covers it.
-fn convert_entry(id: WireLogId, payload: OldPayload, state: Option<&mut ClusterState>) -> Result<Vec<u8>, String> {
+fn convert_entry(
+    id: WireLogId,
+    payload: OldPayload,
+    state: Option<&mut ClusterState>,
+) -> Result<Vec<u8>, String> {
     let payload = match payload {
         OldPayload::Blank => WirePayload::Blank,
         OldPayload::Membership(membership) => WirePayload::Membership(membership),
         OldPayload::Command(command) => {
             let command = Command::from(*command);
             // Format 3 did not have these two limits. Dropping the entry would lose a member.
-            if let Some(Err(refusal @ (CommandRefusal::Full(_) | CommandRefusal::OtherFamily { .. }))) =
-                state.map(|state| state.apply(&command))
+            if let Some(Err(
+                refusal @ (CommandRefusal::Full(_) | CommandRefusal::OtherFamily { .. }),
+            )) = state.map(|state| state.apply(&command))
             {
                 return Err(format!("this version refuses \"{command}\": {refusal}"));
             }
@@ -137,18 +160,26 @@ fn convert_entry(id: WireLogId, payload: OldPayload, state: Option<&mut ClusterS
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Role, state::{Joining, fixture}};
     use crate::raft::types::{LogId, Vote};
+    use lvs_model::{
+        Role,
+        state::{Joining, fixture},
+    };
 
     #[test]
     fn entry_rejected_by_this_version_stops_conversion() {
         let joining = fixture::joining("r9", 29, Role::RealServer);
         let convert = |addr: &str| {
-            let command = OldCommand::NodeJoined(Joining { addr: addr.parse().unwrap(), ..joining.clone() });
+            let command =
+                OldCommand::NodeJoined(Joining { addr: addr.parse().unwrap(), ..joining.clone() });
             let id = LogId::new(Vote::new(1, 1).leader_id, 9).to_wire();
             convert_entry(id, OldPayload::Command(command.into()), Some(&mut fixture::cluster()))
         };
         assert!(convert("10.0.0.29:7400").is_ok());
-        assert!(convert("[2001:db8::29]:7400").unwrap_err().starts_with("this version refuses \"node r9 joined\""));
+        assert!(
+            convert("[2001:db8::29]:7400")
+                .unwrap_err()
+                .starts_with("this version refuses \"node r9 joined\"")
+        );
     }
 }

@@ -1,8 +1,11 @@
 //! Tests of round trips and corruption detection on real files.
 
 use super::*;
+use crate::raft::{
+    packed_command::PackedCommand,
+    types::{SnapshotMeta, TypeConfig},
+};
 use lvs_base::io::scratch::Scratch;
-use crate::raft::{packed_command::PackedCommand, types::{SnapshotMeta, TypeConfig}};
 use lvs_model::state::Command;
 use openraft::{
     EntryPayload,
@@ -30,7 +33,10 @@ fn append(entry: Entry) -> DiskChange {
 
 fn entry(index: u64) -> Entry {
     let change = Command::NodeLeft(format!("node-{index}").parse().unwrap());
-    Entry { payload: EntryPayload::Normal(PackedCommand::pack(&change).unwrap()), ..blank_ent::<TypeConfig>(1, 1, index) }
+    Entry {
+        payload: EntryPayload::Normal(PackedCommand::pack(&change).unwrap()),
+        ..blank_ent::<TypeConfig>(1, 1, index)
+    }
 }
 
 /// A log of 40 entries, written in several commits.
@@ -39,7 +45,8 @@ fn written(scratch: &Scratch) -> PathBuf {
     Disk::create(&path, &stamp()).unwrap();
     let (disk, _) = Disk::open(&path, &stamp()).unwrap();
     for first in (0..40).step_by(8) {
-        let changes: Vec<DiskChange> = (first..first + 8).map(|index| append(entry(index))).collect();
+        let changes: Vec<DiskChange> =
+            (first..first + 8).map(|index| append(entry(index))).collect();
         disk.write(&changes).unwrap();
     }
     disk.write(&[DiskChange::Vote(Vote::new(3, 1)), DiskChange::Committed(Some(id(30)))]).unwrap();
@@ -53,11 +60,20 @@ fn written_data_round_trips() {
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
     assert_eq!(contents.entries.keys().copied().collect::<Vec<_>>(), (0..40).collect::<Vec<_>>());
     assert!(contents.entries.iter().all(|(index, (found, _))| *found == entry(*index)));
-    assert_eq!((contents.vote, contents.committed, contents.purged), (Some(Vote::new(3, 1)), Some(id(30)), None));
+    assert_eq!(
+        (contents.vote, contents.committed, contents.purged),
+        (Some(Vote::new(3, 1)), Some(id(30)), None)
+    );
 
-    let snapshot = StoredSnapshot { meta: SnapshotMeta { last_log_id: Some(id(9)), ..Default::default() }, data: vec![7; 1000] };
-    let changes =
-        [DiskChange::TruncateFrom(35), DiskChange::Snapshot(seal_snapshot(&snapshot).unwrap()), DiskChange::Purge(id(9))];
+    let snapshot = StoredSnapshot {
+        meta: SnapshotMeta { last_log_id: Some(id(9)), ..Default::default() },
+        data: vec![7; 1000],
+    };
+    let changes = [
+        DiskChange::TruncateFrom(35),
+        DiskChange::Snapshot(seal_snapshot(&snapshot).unwrap()),
+        DiskChange::Purge(id(9)),
+    ];
     disk.write(&changes).unwrap();
     drop(disk);
     let (_, contents) = Disk::open(&path, &stamp()).unwrap();
@@ -72,7 +88,10 @@ fn missing_foreign_or_locked_log_is_reported() {
     let error = Disk::open(&path, &stamp()).unwrap_err();
     assert!(matches!(error, StoreError::Missing { .. }));
     let text = error.to_string();
-    assert!(text.contains("raft.redb is missing") && text.contains("lvs-agent join SEED"), "{text}");
+    assert!(
+        text.contains("raft.redb is missing") && text.contains("lvs-agent join SEED"),
+        "{text}"
+    );
 
     Disk::create(&path, &stamp()).unwrap();
     assert!(matches!(Disk::create(&path, &stamp()), Err(StoreError::Exists { .. })));
@@ -114,8 +133,15 @@ fn bit_flip_is_detected_or_harmless() {
         };
         // The byte was in a free page, where redb leaves old page versions.
         assert_eq!(contents.entries.len(), 40, "byte {at}: entries were lost undetected");
-        assert!(contents.entries.iter().all(|(index, (found, _))| *found == entry(*index)), "byte {at}");
-        assert_eq!((contents.vote, contents.committed), (Some(Vote::new(3, 1)), Some(id(30))), "byte {at}");
+        assert!(
+            contents.entries.iter().all(|(index, (found, _))| *found == entry(*index)),
+            "byte {at}"
+        );
+        assert_eq!(
+            (contents.vote, contents.committed),
+            (Some(Vote::new(3, 1)), Some(id(30))),
+            "byte {at}"
+        );
     }
     assert!(found > 5, "only {found} detected: the test corrupts the wrong bytes");
 }
@@ -171,7 +197,12 @@ fn inconsistent_contents_are_rejected() {
     assert!(error.to_string().contains("entry 40 is missing"), "{error}");
 
     let contents = |committed, purged| Contents { committed, purged, ..Contents::default() };
-    assert!(contents(Some(id(3)), None).verify().unwrap_err().contains("it ends before its commit index"));
+    assert!(
+        contents(Some(id(3)), None)
+            .verify()
+            .unwrap_err()
+            .contains("it ends before its commit index")
+    );
     assert!(contents(None, Some(id(3))).verify().unwrap_err().contains("no snapshot covers them"));
 }
 
@@ -184,7 +215,11 @@ struct FullDisk {
 
 impl FullDisk {
     fn check_space(&self) -> io::Result<()> {
-        if self.full.load(Ordering::Relaxed) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if self.full.load(Ordering::Relaxed) {
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -221,15 +256,22 @@ fn full_disk_is_reported_and_loses_nothing() {
     let full = Arc::new(AtomicBool::new(false));
     let file = fs::OpenOptions::new().read(true).write(true).open(&path).unwrap();
     let file = FileBackend::new(file).unwrap();
-    let database = Database::builder().create_with_backend(FullDisk { file, full: full.clone() }).unwrap();
+    let database =
+        Database::builder().create_with_backend(FullDisk { file, full: full.clone() }).unwrap();
     let disk = Disk { database, path: path.clone(), owner: LogOwner::new("c", 1) };
     disk.write(&[append(entry(40))]).unwrap();
     full.store(true, Ordering::Relaxed);
     let error = disk.write(&[append(entry(41))]).unwrap_err();
-    assert!(matches!(&error, StoreError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull), "{error}");
+    assert!(
+        matches!(&error, StoreError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull),
+        "{error}"
+    );
     assert!(error.to_string().contains("the disk is full"), "{error}");
     full.store(false, Ordering::Relaxed);
-    assert!(disk.write(&[append(entry(41))]).is_err(), "the file must be reopened after a failed write");
+    assert!(
+        disk.write(&[append(entry(41))]).is_err(),
+        "the file must be reopened after a failed write"
+    );
     drop(disk);
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
     assert!(contents.entries.len() >= 41, "{} entries", contents.entries.len());

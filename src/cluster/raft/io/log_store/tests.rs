@@ -1,9 +1,13 @@
 //! Tests of the log store: openraft's own suite, the ordering with the guard, and durability.
 
 use super::*;
+use crate::raft::{
+    io::state_machine::StateMachine,
+    membership_observer::{MembershipObserverError, NoGuard},
+    packed_command::PackedCommand,
+};
 use lvs_base::io::scratch::Scratch;
-use crate::raft::{io::state_machine::StateMachine, membership_observer::{MembershipObserverError, NoGuard}, packed_command::PackedCommand};
-use lvs_model::{state::Command, LeaseMembership};
+use lvs_model::{LeaseMembership, state::Command};
 use openraft::{
     StorageError,
     storage::{RaftSnapshotBuilder, RaftStateMachine},
@@ -20,7 +24,10 @@ fn stamp() -> LogOwner {
     LogOwner::new("0123456789abcdef", 1)
 }
 
-async fn open(scratch: &Scratch, membership_observer: Arc<dyn MembershipObserver>) -> (LogStore, Option<StoredSnapshot>) {
+async fn open(
+    scratch: &Scratch,
+    membership_observer: Arc<dyn MembershipObserver>,
+) -> (LogStore, Option<StoredSnapshot>) {
     LogStore::open(scratch.path(), &stamp(), membership_observer).await.unwrap()
 }
 
@@ -37,7 +44,10 @@ fn voters(ids: &[u64]) -> Vec<BTreeSet<u64>> {
     vec![ids.iter().copied().collect()]
 }
 
-async fn append(log: &mut LogStore, entries: impl IntoIterator<Item = Entry> + Send) -> io::Result<()> {
+async fn append(
+    log: &mut LogStore,
+    entries: impl IntoIterator<Item = Entry> + Send,
+) -> io::Result<()> {
     let (sender, flushed) = TypeConfig::oneshot();
     let entries: Vec<Entry> = entries.into_iter().collect();
     log.append(entries, IOFlushed::signal(sender)).await?;
@@ -70,7 +80,12 @@ struct FakeGuard {
 
 impl FakeGuard {
     fn new(scratch: &Scratch) -> Arc<Self> {
-        Arc::new(Self { path: scratch.path().join(FILE), reported: Mutex::default(), hangs: false, fails: Mutex::new(false) })
+        Arc::new(Self {
+            path: scratch.path().join(FILE),
+            reported: Mutex::default(),
+            hangs: false,
+            fails: Mutex::new(false),
+        })
     }
 
     fn take_reported(&self) -> Vec<(u64, Vec<BTreeSet<u64>>)> {
@@ -88,7 +103,8 @@ impl MembershipObserver for FakeGuard {
             std::future::pending::<()>().await;
         }
         assert!(self.path.exists());
-        let sets = membership.voters.iter().map(|set| set.iter().map(|id| id.0).collect()).collect();
+        let sets =
+            membership.voters.iter().map(|set| set.iter().map(|id| id.0).collect()).collect();
         self.reported.lock().unwrap().push((membership.id.index, sets));
         Ok(())
     }
@@ -101,7 +117,12 @@ async fn guard_gets_each_membership_before_it_is_stored() {
     let mut log = fresh(&scratch, guard.clone()).await;
     assert_eq!(guard.take_reported(), [(0, vec![])], "an empty log has no voters");
 
-    append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1])), blank_ent::<TypeConfig>(1, 1, 1)]).await.unwrap();
+    append(
+        &mut log,
+        [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1])), blank_ent::<TypeConfig>(1, 1, 1)],
+    )
+    .await
+    .unwrap();
     assert_eq!(guard.take_reported(), [(0, voters(&[1]))]);
     append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.unwrap();
     assert_eq!(guard.take_reported(), [], "the membership is unchanged");
@@ -113,7 +134,11 @@ async fn guard_gets_each_membership_before_it_is_stored() {
 
     log.close().await.unwrap();
     let (log, _) = open(&scratch, guard.clone()).await;
-    assert_eq!(guard.take_reported(), [(3, voters(&[1, 2]))], "the membership is reported at startup");
+    assert_eq!(
+        guard.take_reported(),
+        [(3, voters(&[1, 2]))],
+        "the membership is reported at startup"
+    );
 
     let membership = openraft::Membership::new_with_defaults(voters(&[1, 2, 3, 4]), []);
     let meta = crate::raft::types::SnapshotMeta {
@@ -132,10 +157,15 @@ async fn guard_failure_stops_storage() {
     let mut log = fresh(&scratch, guard.clone()).await;
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1]))]).await.unwrap();
     *guard.fails.lock().unwrap() = true;
-    let error = append(&mut log, [membership_ent::<TypeConfig>(1, 1, 1, voters(&[1, 2]))]).await.unwrap_err();
+    let error = append(&mut log, [membership_ent::<TypeConfig>(1, 1, 1, voters(&[1, 2]))])
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("the guard failed"), "{error}");
     *guard.fails.lock().unwrap() = false;
-    assert!(append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(), "later writes fail too");
+    assert!(
+        append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(),
+        "later writes fail too"
+    );
     assert!(matches!(log.failure().borrow().as_deref(), Some(StoreError::GuardUnavailable { .. })));
     let _ = log.close().await;
     let (mut log, _) = open(&scratch, guard).await;
@@ -149,7 +179,8 @@ async fn guard_timeout_stops_the_log() {
     let path = scratch.path().join(FILE);
     Disk::create(&path, &stamp()).unwrap();
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
-    let started = LogStore::start(disk, contents, path, Arc::new(hangs), Duration::from_millis(50)).await;
+    let started =
+        LogStore::start(disk, contents, path, Arc::new(hangs), Duration::from_millis(50)).await;
     let Err(error) = started else { panic!("the log opened") };
     assert!(error.to_string().contains("did not respond"), "{error}");
 }
@@ -196,9 +227,15 @@ async fn follower_batches_fit_a_frame() {
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
     let big = |index| {
         let why = incompressible(APPEND_BYTES * 4 / 5);
-        let target = lvs_model::state::Target { service: "s".parse().unwrap(), server: "r".parse().unwrap() };
-        let change =
-            Command::Verdicts(vec![lvs_model::state::VerdictChange { target, to: lvs_model::state::Verdict::Up, why: why.into() }]);
+        let target = lvs_model::state::Target {
+            service: "s".parse().unwrap(),
+            server: "r".parse().unwrap(),
+        };
+        let change = Command::Verdicts(vec![lvs_model::state::VerdictChange {
+            target,
+            to: lvs_model::state::Verdict::Up,
+            why: why.into(),
+        }]);
         Entry {
             payload: openraft::EntryPayload::Normal(PackedCommand::pack(&change).unwrap()),
             ..blank_ent::<TypeConfig>(1, 1, index)
@@ -225,8 +262,10 @@ async fn snapshot_and_later_entries_are_restored() {
         keeps_id: false,
         token: None,
     });
-    let entry =
-        Entry { payload: openraft::EntryPayload::Normal(PackedCommand::pack(&join).unwrap()), ..blank_ent::<TypeConfig>(1, 1, 5) };
+    let entry = Entry {
+        payload: openraft::EntryPayload::Normal(PackedCommand::pack(&join).unwrap()),
+        ..blank_ent::<TypeConfig>(1, 1, 5)
+    };
     machine.apply(futures_util::stream::iter([Ok((entry, None))])).await.unwrap();
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     log.purge(id(5)).await.unwrap();

@@ -3,8 +3,8 @@
 mod history;
 
 use super::*;
-use lvs_model::Roles;
 use crate::raft::voters::explain::reasons;
+use lvs_model::Roles;
 
 /// A situation. `d1 d2 r3@b` lists nodes by role letter, ID and optional zone.
 struct Case {
@@ -48,7 +48,9 @@ fn address(id: u64) -> SocketAddr {
 }
 
 fn node(spec: &str) -> NodeRecord {
-    let (spec, zone) = spec.split_once('@').map_or((spec, None), |(spec, zone)| (spec, Some(zone.parse().unwrap())));
+    let (spec, zone) = spec
+        .split_once('@')
+        .map_or((spec, None), |(spec, zone)| (spec, Some(zone.parse().unwrap())));
     let (role, id) = spec.split_at(1);
     let role = match role {
         "d" => Role::Director,
@@ -67,13 +69,23 @@ fn node(spec: &str) -> NodeRecord {
 }
 
 fn with_input<T>(case: &Case, at: impl FnOnce(&MembershipInput) -> T) -> T {
-    let nodes: BTreeMap<NodeName, NodeRecord> = case.nodes.split_whitespace().map(node).map(|n| (n.name.clone(), n)).collect();
-    let is_live = |n: &&NodeRecord| !case.dead.contains(&n.id.0) && !case.unreachable.contains(&n.id.0);
-    let named = |ids: &[u64]| nodes.values().filter(|n| ids.contains(&n.id.0)).map(|n| n.name.clone()).collect::<BTreeSet<_>>();
+    let nodes: BTreeMap<NodeName, NodeRecord> =
+        case.nodes.split_whitespace().map(node).map(|n| (n.name.clone(), n)).collect();
+    let is_live =
+        |n: &&NodeRecord| !case.dead.contains(&n.id.0) && !case.unreachable.contains(&n.id.0);
+    let named = |ids: &[u64]| {
+        nodes
+            .values()
+            .filter(|n| ids.contains(&n.id.0))
+            .map(|n| n.name.clone())
+            .collect::<BTreeSet<_>>()
+    };
     let live = nodes.values().filter(is_live).map(|n| n.name.clone()).collect();
     let dead = named(case.dead).into_iter().map(|name| (name, Duration::from_secs(120)));
-    let unreachable = named(case.unreachable).into_iter().map(|name| (name, Duration::from_secs(20)));
-    let ids: BTreeSet<NodeId> = case.voters.iter().copied().flatten().chain(case.learners).copied().map(NodeId).collect();
+    let unreachable =
+        named(case.unreachable).into_iter().map(|name| (name, Duration::from_secs(20)));
+    let ids: BTreeSet<NodeId> =
+        case.voters.iter().copied().flatten().chain(case.learners).copied().map(NodeId).collect();
     let members = RaftMembers {
         voters: case.voters.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect(),
         addresses: ids.iter().map(|id| (*id, address(id.0))).collect(),
@@ -86,7 +98,11 @@ fn with_input<T>(case: &Case, at: impl FnOnce(&MembershipInput) -> T) -> T {
         on_probation: &named(case.on_probation),
         caught_up: &ids.iter().copied().filter(|id| !case.behind.contains(&id.0)).collect(),
         acking: &ids.iter().copied().filter(|id| !case.not_acking.contains(&id.0)).collect(),
-        has_membership: &ids.iter().copied().filter(|id| !case.uninformed.contains(&id.0)).collect(),
+        has_membership: &ids
+            .iter()
+            .copied()
+            .filter(|id| !case.uninformed.contains(&id.0))
+            .collect(),
         members: &members,
         settled: case.ready,
         own_term_committed: case.ready,
@@ -116,22 +132,47 @@ fn remove(id: u64) -> Option<MembershipChange> {
 fn new_member_becomes_learner_at_once() {
     let add = |spec| Some(MembershipChange::AddLearner(node(spec)));
     assert_eq!(step(&Case { nodes: "d1 d2 r3", quiet_ms: SPACING_MS - 1, ..STABLE }), add("d2"));
-    assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2], quiet_ms: SPACING_MS - 1, ..STABLE }), add("r3"));
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 r3", learners: &[2], quiet_ms: SPACING_MS - 1, ..STABLE }),
+        add("r3")
+    );
     assert_eq!(step(&Case { nodes: "d1 d2", learners: &[2], ..STABLE }), None);
 }
 
 #[test]
 fn voters_grow_from_one_to_three_to_five() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
-    assert_eq!(step(&Case { nodes: "d1 d2", learners: &[2], ..STABLE }), None, "two voters tolerate less than one");
-    assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2, 3], ..STABLE }), promote(2));
-    assert_eq!(step(&Case { nodes: "d1 d2 r3", voters: &[&[1, 2]], learners: &[3], ..STABLE }), promote(3));
-    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4", voters: three, learners: &[4], ..STABLE }), None);
-    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4 r5", voters: three, learners: &[4, 5], ..STABLE }), None, "two directors");
-    assert_eq!(step(&Case { nodes: "d1 d2 w3 r4 r5", voters: three, learners: &[4, 5], ..STABLE }), promote(4));
-    assert_eq!(step(&Case { nodes: "d1 d2 w3 r4 r5", voters: &[&[1, 2, 3, 4]], learners: &[5], ..STABLE }), promote(5));
     assert_eq!(
-        step(&Case { nodes: "d1 d2 w3 r4 r5 r6 r7", voters: &[&[1, 2, 3, 4, 5]], learners: &[6, 7], ..STABLE }),
+        step(&Case { nodes: "d1 d2", learners: &[2], ..STABLE }),
+        None,
+        "two voters tolerate less than one"
+    );
+    assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2, 3], ..STABLE }), promote(2));
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 r3", voters: &[&[1, 2]], learners: &[3], ..STABLE }),
+        promote(3)
+    );
+    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4", voters: three, learners: &[4], ..STABLE }), None);
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 r3 r4 r5", voters: three, learners: &[4, 5], ..STABLE }),
+        None,
+        "two directors"
+    );
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 w3 r4 r5", voters: three, learners: &[4, 5], ..STABLE }),
+        promote(4)
+    );
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 w3 r4 r5", voters: &[&[1, 2, 3, 4]], learners: &[5], ..STABLE }),
+        promote(5)
+    );
+    assert_eq!(
+        step(&Case {
+            nodes: "d1 d2 w3 r4 r5 r6 r7",
+            voters: &[&[1, 2, 3, 4, 5]],
+            learners: &[6, 7],
+            ..STABLE
+        }),
         None,
         "five are enough"
     );
@@ -142,29 +183,58 @@ fn live_caught_up_directors_are_promoted_first() {
     let three = Case { nodes: "d1 r2 r3 d4", learners: &[2, 3, 4], ..STABLE };
     assert_eq!(step(&three), promote(4));
     assert_eq!(step(&Case { dead: &[4], ..three }), promote(2));
-    assert_eq!(step(&Case { dead: &[4], behind: &[2], ..three }), None, "one candidate alone would make it even");
-    assert_eq!(step(&Case { dead: &[4], voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(3));
-    assert_eq!(step(&Case { dead: &[3, 4], voters: &[&[1, 2]], learners: &[3, 4], ..three }), None, "they may come back");
+    assert_eq!(
+        step(&Case { dead: &[4], behind: &[2], ..three }),
+        None,
+        "one candidate alone would make it even"
+    );
+    assert_eq!(
+        step(&Case { dead: &[4], voters: &[&[1, 2]], learners: &[3, 4], ..three }),
+        promote(3)
+    );
+    assert_eq!(
+        step(&Case { dead: &[3, 4], voters: &[&[1, 2]], learners: &[3, 4], ..three }),
+        None,
+        "they may come back"
+    );
 }
 
 #[test]
 fn voter_changes_respect_spacing() {
     let three = Case { nodes: "d1 d2 r3", learners: &[2, 3], ..STABLE };
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..three }), None);
-    assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, nodes: "d1 d2", voters: &[&[1, 2, 3]], learners: &[], ..STABLE }), None);
+    assert_eq!(
+        step(&Case {
+            quiet_ms: SPACING_MS - 1,
+            nodes: "d1 d2",
+            voters: &[&[1, 2, 3]],
+            learners: &[],
+            ..STABLE
+        }),
+        None
+    );
 }
 
 #[test]
 fn no_change_before_own_term_commit() {
     assert_eq!(step(&Case { nodes: "d1 d2 r3", ready: false, ..STABLE }), None);
-    assert_eq!(step(&Case { nodes: "d1 d2 r3", voters: &[&[1], &[1, 2]], ready: false, ..STABLE }), None);
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 r3", voters: &[&[1], &[1, 2]], ready: false, ..STABLE }),
+        None
+    );
 }
 
 #[test]
 fn joint_configuration_is_completed_at_once() {
     let joint: &[&[u64]] = &[&[1], &[1, 2]];
     assert_eq!(
-        step(&Case { nodes: "d1 d2 r3", voters: joint, learners: &[3], quiet_ms: SPACING_MS - 1, ..STABLE }),
+        step(&Case {
+            nodes: "d1 d2 r3",
+            voters: joint,
+            learners: &[3],
+            quiet_ms: SPACING_MS - 1,
+            ..STABLE
+        }),
         Some(MembershipChange::Complete)
     );
 }
@@ -173,8 +243,16 @@ fn joint_configuration_is_completed_at_once() {
 fn departed_voter_is_removed_given_a_majority() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
     assert_eq!(step(&Case { nodes: "d1 d2", voters: three, ..STABLE }), remove(3));
-    assert_eq!(step(&Case { nodes: "d1 d2", voters: three, unreachable: &[2], ..STABLE }), None, "one of two is no majority");
-    assert_eq!(step(&Case { nodes: "d2 r3", voters: three, ..STABLE }), remove(1), "the leader itself may leave");
+    assert_eq!(
+        step(&Case { nodes: "d1 d2", voters: three, unreachable: &[2], ..STABLE }),
+        None,
+        "one of two is no majority"
+    );
+    assert_eq!(
+        step(&Case { nodes: "d2 r3", voters: three, ..STABLE }),
+        remove(1),
+        "the leader itself may leave"
+    );
 }
 
 #[test]
@@ -185,9 +263,17 @@ fn departed_node_stays_learner_until_informed() {
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..left }), None);
     assert_eq!(step(&Case { quiet_ms: SPACING_MS, ..left }), gone);
     assert_eq!(step(&Case { quiet_ms: 4999, uninformed: &[3], ..left }), None);
-    assert_eq!(step(&Case { quiet_ms: 5000, uninformed: &[3], ..left }), gone, "it may be switched off");
+    assert_eq!(
+        step(&Case { quiet_ms: 5000, uninformed: &[3], ..left }),
+        gone,
+        "it may be switched off"
+    );
     let new_leader = Case { quiet_ms: 1, settled_ms: Some(5000), ..left };
-    assert_eq!(step(&Case { uninformed: &[3], ..new_leader }), gone, "leader changes do not restart the timer");
+    assert_eq!(
+        step(&Case { uninformed: &[3], ..new_leader }),
+        gone,
+        "leader changes do not restart the timer"
+    );
 }
 
 #[test]
@@ -196,18 +282,37 @@ fn last_voter_leaves_after_a_promotion() {
     assert_eq!(step(&Case { nodes: "d2", voters: &[&[1, 2]], ..STABLE }), remove(1));
     assert_eq!(step(&Case { nodes: "", ..STABLE }), None, "no member is left");
     let without_gossip = Case { nodes: "d2", voters: &[&[1, 2]], unreachable: &[2], ..STABLE };
-    assert_eq!(step(&without_gossip), remove(1), "a departed leader uses Raft acknowledgements instead of gossip");
+    assert_eq!(
+        step(&without_gossip),
+        remove(1),
+        "a departed leader uses Raft acknowledgements instead of gossip"
+    );
     assert_eq!(step(&Case { not_acking: &[2], ..without_gossip }), None);
-    assert_eq!(step(&Case { nodes: "d2", learners: &[2], unreachable: &[2], ..STABLE }), promote(2));
+    assert_eq!(
+        step(&Case { nodes: "d2", learners: &[2], unreachable: &[2], ..STABLE }),
+        promote(2)
+    );
 }
 
 #[test]
 fn departing_voters_count_until_removed() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
     assert_eq!(step(&Case { nodes: "d1", voters: three, ..STABLE }), remove(2));
-    assert_eq!(step(&Case { nodes: "d1", voters: three, not_acking: &[3], ..STABLE }), remove(3), "the unresponsive one goes first");
-    assert_eq!(step(&Case { nodes: "d1", voters: three, not_acking: &[2, 3], ..STABLE }), None, "one of three is no majority");
-    assert_eq!(step(&Case { nodes: "d3", voters: three, unreachable: &[3], ..STABLE }), remove(2), "the leader goes last");
+    assert_eq!(
+        step(&Case { nodes: "d1", voters: three, not_acking: &[3], ..STABLE }),
+        remove(3),
+        "the unresponsive one goes first"
+    );
+    assert_eq!(
+        step(&Case { nodes: "d1", voters: three, not_acking: &[2, 3], ..STABLE }),
+        None,
+        "one of three is no majority"
+    );
+    assert_eq!(
+        step(&Case { nodes: "d3", voters: three, unreachable: &[3], ..STABLE }),
+        remove(2),
+        "the leader goes last"
+    );
     assert_eq!(step(&Case { nodes: "d4 d5", voters: &[&[1, 2, 3, 4, 5]], ..STABLE }), remove(2));
 }
 
@@ -215,7 +320,10 @@ fn departing_voters_count_until_removed() {
 fn wiped_node_replaces_its_old_id() {
     // d3 was wiped and rejoined as ID 4. Its name does not matter here.
     let wiped = Case { nodes: "d1 d2 d4", voters: &[&[1, 2, 3]], ..STABLE };
-    assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..wiped }), Some(MembershipChange::AddLearner(node("d4"))));
+    assert_eq!(
+        step(&Case { quiet_ms: SPACING_MS - 1, ..wiped }),
+        Some(MembershipChange::AddLearner(node("d4")))
+    );
     assert_eq!(step(&Case { learners: &[4], ..wiped }), remove(3));
     assert_eq!(step(&Case { voters: &[&[1, 2]], learners: &[4], ..wiped }), promote(4));
 }
@@ -223,10 +331,18 @@ fn wiped_node_replaces_its_old_id() {
 #[test]
 fn surplus_voter_is_demoted() {
     assert_eq!(step(&Case { nodes: "d1 d2", voters: &[&[1, 2]], ..STABLE }), demote(2));
-    assert_eq!(step(&Case { nodes: "d1 r2 d3 d4", voters: &[&[1, 2, 3, 4]], ..STABLE }), demote(2), "directors stay");
+    assert_eq!(
+        step(&Case { nodes: "d1 r2 d3 d4", voters: &[&[1, 2, 3, 4]], ..STABLE }),
+        demote(2),
+        "directors stay"
+    );
     let four = Case { nodes: "d1 d2 r3 d4", voters: &[&[1, 2, 3, 4]], ..STABLE };
     assert_eq!(step(&Case { dead: &[4], ..four }), demote(4), "the dead go first");
-    assert_eq!(step(&Case { nodes: "d1 d2 d3 d4", unreachable: &[2], ..four }), demote(2), "then the unreachable");
+    assert_eq!(
+        step(&Case { nodes: "d1 d2 d3 d4", unreachable: &[2], ..four }),
+        demote(2),
+        "then the unreachable"
+    );
     let lost = Case { nodes: "d1 d2", voters: &[&[1, 2]], dead: &[2], ..STABLE };
     assert_eq!(step(&lost), None, "one of two cannot commit a demotion");
 }
@@ -241,25 +357,39 @@ fn dead_voter_is_replaced_but_not_before_timeout() {
     assert_eq!(step(&Case { behind: &[4], ..dead }), None);
     assert_eq!(step(&Case { unreachable: &[4], ..dead }), None);
     assert_eq!(step(&Case { unreachable: &[3], ..dead }), None, "one of three is no majority");
-    let five = Case { nodes: "d1 d2 w3 r4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..dead };
+    let five =
+        Case { nodes: "d1 d2 w3 r4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..dead };
     assert_eq!(step(&five), demote(2), "demote first, so that five never become six");
     assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], ..five }), promote(6));
-    assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], on_probation: &[6], ..five }), promote(6));
+    assert_eq!(
+        step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], on_probation: &[6], ..five }),
+        promote(6)
+    );
 }
 
 #[test]
 fn five_shrink_to_three_if_more_tolerant() {
     let five = Case { nodes: "d1 d2 d3 d4 d5", voters: &[&[1, 2, 3, 4, 5]], ..STABLE };
-    assert_eq!(step(&Case { dead: &[5], ..five }), None, "both tolerate one more failure, and this one may return");
+    assert_eq!(
+        step(&Case { dead: &[5], ..five }),
+        None,
+        "both tolerate one more failure, and this one may return"
+    );
     assert_eq!(step(&Case { dead: &[4, 5], ..five }), demote(5));
-    assert_eq!(step(&Case { dead: &[4, 5], voters: &[&[1, 2, 3, 4]], learners: &[5], ..five }), demote(4));
+    assert_eq!(
+        step(&Case { dead: &[4, 5], voters: &[&[1, 2, 3, 4]], learners: &[5], ..five }),
+        demote(4)
+    );
     assert_eq!(step(&Case { dead: &[4], unreachable: &[5], ..five }), None);
     let three = Case { voters: &[&[1, 2, 3]], learners: &[4, 5], ..five };
     assert_eq!(step(&Case { dead: &[3, 4, 5], ..three }), None, "never below three");
     assert_eq!(step(&Case { dead: &[4], ..three }), None, "one alone would make it even");
     assert_eq!(step(&three), promote(4));
     assert_eq!(step(&Case { on_probation: &[5], ..three }), None, "it is on probation");
-    assert_eq!(step(&Case { on_probation: &[2, 3], voters: &[&[1]], learners: &[2, 3, 4, 5], ..three }), promote(4));
+    assert_eq!(
+        step(&Case { on_probation: &[2, 3], voters: &[&[1]], learners: &[2, 3, 4, 5], ..three }),
+        promote(4)
+    );
 }
 
 #[test]
@@ -268,13 +398,24 @@ fn director_displaces_real_server_when_stable() {
     assert_eq!(step(&four), promote(4));
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..four }), demote(3));
     assert_eq!(step(&Case { voters: &[&[1, 2, 4]], learners: &[3], ..four }), None, "once");
-    assert_eq!(step(&Case { quiet_ms: SPACING_MS, on_probation: &[4], ..four }), promote(4), "the second director does not wait");
+    assert_eq!(
+        step(&Case { quiet_ms: SPACING_MS, on_probation: &[4], ..four }),
+        promote(4),
+        "the second director does not wait"
+    );
     let third = Case { nodes: "d1 d2 r3 d4", ..four };
     assert_eq!(step(&third), promote(4));
     assert_eq!(step(&Case { quiet_ms: STABLE_MS - 1, ..third }), None);
     assert_eq!(step(&Case { on_probation: &[4], ..third }), None);
-    assert_eq!(step(&Case { unreachable: &[2], ..third }), None, "wait until the unreachable voter returns or dies");
-    assert_eq!(step(&Case { nodes: "d1 r2 r3 d4 r5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }), promote(4));
+    assert_eq!(
+        step(&Case { unreachable: &[2], ..third }),
+        None,
+        "wait until the unreachable voter returns or dies"
+    );
+    assert_eq!(
+        step(&Case { nodes: "d1 r2 r3 d4 r5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }),
+        promote(4)
+    );
 }
 
 #[test]
@@ -285,28 +426,62 @@ fn witness_displaces_real_server_but_not_director() {
     assert_eq!(step(&Case { voters: &[&[1, 2, 4]], learners: &[3], ..four }), None, "once");
     assert_eq!(step(&Case { nodes: "d1 w2 w3 d4", ..four }), promote(4));
     assert_eq!(step(&Case { nodes: "d1 d2 d3 w4", ..four }), None);
-    assert_eq!(step(&Case { nodes: "d1 r2 r3 w4 d5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }), promote(5));
+    assert_eq!(
+        step(&Case { nodes: "d1 r2 r3 w4 d5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }),
+        promote(5)
+    );
 }
 
 #[test]
 fn voters_are_spread_over_zones() {
     let three = Case { nodes: "d1@a d2@a r3@a r4@b", learners: &[2, 3, 4], ..STABLE };
     assert_eq!(step(&three), promote(2));
-    assert_eq!(step(&Case { voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4), "one zone must not have all voters");
-    assert_eq!(step(&Case { nodes: "d1@a d2@b r3@a r4@c", voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4));
-    assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), demote(3), "even if it already has them");
+    assert_eq!(
+        step(&Case { voters: &[&[1, 2]], learners: &[3, 4], ..three }),
+        promote(4),
+        "one zone must not have all voters"
+    );
+    assert_eq!(
+        step(&Case {
+            nodes: "d1@a d2@b r3@a r4@c",
+            voters: &[&[1, 2]],
+            learners: &[3, 4],
+            ..three
+        }),
+        promote(4)
+    );
+    assert_eq!(
+        step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }),
+        demote(3),
+        "even if it already has them"
+    );
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..three }), demote(3));
-    let spread = Case { nodes: "d1@a r2@b r3@c r4@a r5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..STABLE };
+    let spread = Case {
+        nodes: "d1@a r2@b r3@c r4@a r5@a",
+        voters: &[&[1, 2, 3]],
+        learners: &[4, 5],
+        ..STABLE
+    };
     assert_eq!(step(&spread), None, "five would depend on zone a");
-    assert_eq!(step(&Case { nodes: "a majority of directors takes priority", ..spread }), promote(4), "the directors' majority goes first");
-    assert_eq!(step(&Case { nodes: "five would not depend on one zone", ..spread }), promote(4), "so would they not");
+    assert_eq!(
+        step(&Case { nodes: "a majority of directors takes priority", ..spread }),
+        promote(4),
+        "the directors' majority goes first"
+    );
+    assert_eq!(
+        step(&Case { nodes: "five would not depend on one zone", ..spread }),
+        promote(4),
+        "so would they not"
+    );
     let loose = Case { nodes: "d1 r2 r3 d4 d5", ..spread };
     assert_eq!(step(&loose), promote(4), "a node without a zone is its own zone");
 }
 
 #[test]
 fn new_real_servers_do_not_change_voters() {
-    let specs: Vec<String> = (1..=50).map(|n| format!("{}{n}@z{}", if n % 10 == 1 { 'd' } else { 'r' }, n % 3)).collect();
+    let specs: Vec<String> = (1..=50)
+        .map(|n| format!("{}{n}@z{}", if n % 10 == 1 { 'd' } else { 'r' }, n % 3))
+        .collect();
     let ids: Vec<u64> = (1..=50).collect();
     let case = |count: usize, voters: &[u64]| Case {
         nodes: Box::leak(specs[..count].join(" ").into_boxed_str()),
@@ -343,28 +518,64 @@ fn new_real_servers_do_not_change_voters() {
 #[test]
 fn voter_reasons_are_explained() {
     let reason = |case: &Case, id: u64| {
-        with_input(case, |input| reasons(input)[&input.nodes.values().find(|node| node.id == NodeId(id)).unwrap().name].clone())
+        with_input(case, |input| {
+            reasons(input)[&input.nodes.values().find(|node| node.id == NodeId(id)).unwrap().name]
+                .clone()
+        })
     };
-    let six = Case { nodes: "d1 d2 r3 w4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..STABLE };
+    let six =
+        Case { nodes: "d1 d2 r3 w4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..STABLE };
     assert_eq!(reason(&six, 1), "votes: director");
     assert_eq!(reason(&six, 3), "votes: real server, there are not enough directors");
     assert_eq!(reason(&six, 4), "votes: witness, there are not enough directors");
-    assert_eq!(reason(&six, 6), "does not vote: five others do, and one more would not tolerate more failures");
-    assert_eq!(reason(&Case { unreachable: &[2], ..six }, 2), "votes: unreachable for 20 s, will be replaced in 40 s");
+    assert_eq!(
+        reason(&six, 6),
+        "does not vote: five others do, and one more would not tolerate more failures"
+    );
+    assert_eq!(
+        reason(&Case { unreachable: &[2], ..six }, 2),
+        "votes: unreachable for 20 s, will be replaced in 40 s"
+    );
     assert_eq!(reason(&Case { unreachable: &[2, 6], ..six }, 2), "votes: unreachable for 20 s");
-    assert_eq!(reason(&Case { unreachable: &[2], dead: &[3, 6], ..six }, 2), "votes: unreachable for 20 s, will lose its vote in 40 s");
-    assert_eq!(reason(&Case { dead: &[2], ..six }, 2), "votes: unreachable for 2 min, is being replaced");
+    assert_eq!(
+        reason(&Case { unreachable: &[2], dead: &[3, 6], ..six }, 2),
+        "votes: unreachable for 20 s, will lose its vote in 40 s"
+    );
+    assert_eq!(
+        reason(&Case { dead: &[2], ..six }, 2),
+        "votes: unreachable for 2 min, is being replaced"
+    );
     assert_eq!(reason(&Case { dead: &[2], ..six }, 6), "does not vote yet: about to be promoted");
-    assert_eq!(reason(&Case { dead: &[2, 6], ..six }, 2), "votes: unreachable for 2 min, and no replacement is available");
+    assert_eq!(
+        reason(&Case { dead: &[2, 6], ..six }, 2),
+        "votes: unreachable for 2 min, and no replacement is available"
+    );
     assert_eq!(reason(&Case { dead: &[6], ..six }, 6), "does not vote: unreachable for 2 min");
-    assert_eq!(reason(&Case { behind: &[6], ..six }, 6), "does not vote: its log is not up to date yet");
-    assert_eq!(reason(&Case { learners: &[], ..six }, 6), "does not vote: its log is not up to date yet");
-    let zones = Case { nodes: "d1@a d2@a r3@b d4@a d5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..STABLE };
+    assert_eq!(
+        reason(&Case { behind: &[6], ..six }, 6),
+        "does not vote: its log is not up to date yet"
+    );
+    assert_eq!(
+        reason(&Case { learners: &[], ..six }, 6),
+        "does not vote: its log is not up to date yet"
+    );
+    let zones = Case {
+        nodes: "d1@a d2@a r3@b d4@a d5@a",
+        voters: &[&[1, 2, 3]],
+        learners: &[4, 5],
+        ..STABLE
+    };
     assert_eq!(reason(&zones, 3), "votes: real server, zone b has no other voter");
     let idle = Case { nodes: "d1 d2 r3 d4", voters: &[&[1, 2, 3]], learners: &[4], ..STABLE };
     assert_eq!(reason(&idle, 3), "votes: real server, until d4 replaces it");
     assert_eq!(reason(&idle, 4), "does not vote yet: about to be promoted");
-    let back = Case { nodes: "d1 d2 d3 d4 d5", voters: &[&[1, 2, 3]], learners: &[4, 5], on_probation: &[4], ..STABLE };
+    let back = Case {
+        nodes: "d1 d2 d3 d4 d5",
+        voters: &[&[1, 2, 3]],
+        learners: &[4, 5],
+        on_probation: &[4],
+        ..STABLE
+    };
     assert_eq!(reason(&back, 4), "does not vote: three others do, and it only recently came back");
 }
 
@@ -372,7 +583,8 @@ fn voter_reasons_are_explained() {
 fn address_change_is_applied() {
     let mut moved = node("d2");
     moved.addr = address(9);
-    let nodes = BTreeMap::from([(node("d1").name, node("d1")), (moved.name.clone(), moved.clone())]);
+    let nodes =
+        BTreeMap::from([(node("d1").name, node("d1")), (moved.name.clone(), moved.clone())]);
     let members = RaftMembers {
         voters: vec![BTreeSet::from([NodeId(1)])],
         addresses: BTreeMap::from([(NodeId(1), address(1)), (NodeId(2), address(2))]),

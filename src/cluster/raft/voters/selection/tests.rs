@@ -5,7 +5,8 @@ use proptest::prelude::*;
 
 /// True if the directors and witnesses among `voters` form a majority.
 fn can_lose_all_servers(voters: &[&VoterCandidate<'_>]) -> bool {
-    voters.iter().filter(|voter| voter.precedence > Precedence::RealServer).count() * 2 > voters.len()
+    voters.iter().filter(|voter| voter.precedence > Precedence::RealServer).count() * 2
+        > voters.len()
 }
 
 proptest! {

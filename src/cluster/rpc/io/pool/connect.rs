@@ -1,9 +1,15 @@
 //! Establishes a connection: TLS, verification of the peer's identity, and the hello.
 
 use super::{CallError, LocalSide, Peers, PoolKey, broken};
-use lvs_transport::{certificate::{Certificate, Subject}, frame::{read_frame, write_frame}};
+use crate::rpc::{
+    hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
+    io::stream::{self, ConnectError, OpenConnection, Stream},
+};
 use lvs_model::{Level, NodeId};
-use crate::rpc::{hello::{Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION, Accepted}, io::stream::{self, ConnectError, OpenConnection, Stream}};
+use lvs_transport::{
+    certificate::{Certificate, Subject},
+    frame::{read_frame, write_frame},
+};
 use std::net::SocketAddr;
 
 impl Peers {
@@ -29,8 +35,10 @@ impl Peers {
     pub(super) async fn connect(&self, key: PoolKey) -> Result<OpenConnection, CallError> {
         let level = self.level();
         let mut connected = self.connect_at(key, level).await;
-        if let Err(CallError::Refused { refusal: HelloRefusal::WrongVersion { theirs }, .. }) = connected
-            && let Some(higher) = Level::from_format(theirs, PROTOCOL_VERSION).filter(|theirs| *theirs > level)
+        if let Err(CallError::Refused { refusal: HelloRefusal::WrongVersion { theirs }, .. }) =
+            connected
+            && let Some(higher) =
+                Level::from_format(theirs, PROTOCOL_VERSION).filter(|theirs| *theirs > level)
         {
             connected = self.connect_at(key, higher).await;
         }
@@ -40,7 +48,11 @@ impl Peers {
         })
     }
 
-    async fn connect_at(&self, (to, addr): PoolKey, level: Level) -> Result<OpenConnection, CallError> {
+    async fn connect_at(
+        &self,
+        (to, addr): PoolKey,
+        level: Level,
+    ) -> Result<OpenConnection, CallError> {
         let credentials = self.inner.credentials.as_ref().ok_or(CallError::Closed { addr })?;
         let own = match &self.inner.local {
             LocalSide::NonMember => None,
@@ -61,16 +73,25 @@ impl Peers {
 
     /// Checks that the server is the intended node. A trusted certificate is not enough: a real
     /// server must not pass for the leader.
-    fn check_server(&self, to: Option<NodeId>, addr: SocketAddr, certificate: &Certificate) -> Result<(), CallError> {
+    fn check_server(
+        &self,
+        to: Option<NodeId>,
+        addr: SocketAddr,
+        certificate: &Certificate,
+    ) -> Result<(), CallError> {
         let wrong_node = |found: String| {
             let error = CallError::WrongNode { addr, found };
             self.log_refusal(addr, &error.reason());
             Err(error)
         };
-        let Subject::Node { name, id, .. } = &certificate.subject else { return wrong_node("not a node".to_owned()) };
+        let Subject::Node { name, id, .. } = &certificate.subject else {
+            return wrong_node("not a node".to_owned());
+        };
         let (expected_name, cluster_id) = match &self.inner.local {
             LocalSide::NonMember => (None, None),
-            LocalSide::Member { directory, .. } => (to.and_then(|to| directory.name_of(to)), Some(directory.cluster_id())),
+            LocalSide::Member { directory, .. } => {
+                (to.and_then(|to| directory.name_of(to)), Some(directory.cluster_id()))
+            }
         };
         let is_intended = match (to, id) {
             (Some(to), Some(id)) => to == *id,
@@ -79,14 +100,23 @@ impl Peers {
             (Some(_), None) => expected_name.is_none_or(|expected| expected == *name),
             (None, _) => true,
         };
-        let is_ours = cluster_id.zip(certificate.cluster_id.as_deref()).is_none_or(|(ours, theirs)| ours == theirs);
+        let is_ours = cluster_id
+            .zip(certificate.cluster_id.as_deref())
+            .is_none_or(|(ours, theirs)| ours == theirs);
         if is_intended && is_ours { Ok(()) } else { wrong_node(name.to_string()) }
     }
 
-    async fn send_hello(&self, (to, addr): PoolKey, level: Level, stream: &mut Stream) -> Result<(), CallError> {
+    async fn send_hello(
+        &self,
+        (to, addr): PoolKey,
+        level: Level,
+        stream: &mut Stream,
+    ) -> Result<(), CallError> {
         let (cluster_id, from) = match &self.inner.local {
             LocalSide::NonMember => (None, None),
-            LocalSide::Member { me, directory } => (Some(directory.cluster_id().to_owned()), Some(*me)),
+            LocalSide::Member { me, directory } => {
+                (Some(directory.cluster_id().to_owned()), Some(*me))
+            }
         };
         let hello = Hello { version: level.format(PROTOCOL_VERSION), cluster_id, from, to };
         write_frame(stream, &hello, MAX_HELLO_BYTES).await.map_err(|error| broken(addr, error))?;

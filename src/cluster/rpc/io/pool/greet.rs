@@ -2,9 +2,9 @@
 //! certificate.
 
 use super::{CallError, Peers, PooledConnection, decode_response, exchange};
-use lvs_transport::certificate::Certificate;
-use lvs_model::NodeId;
 use crate::rpc::message::{Rpc, RpcRequest};
+use lvs_model::NodeId;
+use lvs_transport::certificate::Certificate;
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, timeout};
 
@@ -21,7 +21,12 @@ pub enum GreetingPurpose {
 
 impl Peers {
     /// Connects to the node at `addr` and exchanges hellos.
-    pub async fn greet(&self, to: NodeId, addr: SocketAddr, greeting: GreetingPurpose) -> Result<(), CallError> {
+    pub async fn greet(
+        &self,
+        to: NodeId,
+        addr: SocketAddr,
+        greeting: GreetingPurpose,
+    ) -> Result<(), CallError> {
         let key = (Some(to), addr);
         let has_good = |kept: &Vec<PooledConnection>| kept.iter().any(PooledConnection::is_usable);
         if greeting == GreetingPurpose::Warm && self.idle().get(&key).is_some_and(has_good) {
@@ -31,7 +36,9 @@ impl Peers {
         // Replace the older connections, because the peer has few slots.
         let kept = PooledConnection { stream: connected.stream, since: Instant::now() };
         match greeting {
-            GreetingPurpose::Warm | GreetingPurpose::Reconnect => drop(self.idle().insert(key, vec![kept])),
+            GreetingPurpose::Warm | GreetingPurpose::Reconnect => {
+                drop(self.idle().insert(key, vec![kept]))
+            }
             GreetingPurpose::HelloOnly => {}
         }
         Ok(())
@@ -55,8 +62,14 @@ impl Peers {
     }
 
     /// Returns the verified certificate of the node at `addr`.
-    pub async fn certificate_at(&self, addr: SocketAddr, within: Duration) -> Result<Certificate, CallError> {
-        let connected = timeout(within, self.connect((None, addr))).await.unwrap_or(Err(CallError::Timeout { addr, within }));
+    pub async fn certificate_at(
+        &self,
+        addr: SocketAddr,
+        within: Duration,
+    ) -> Result<Certificate, CallError> {
+        let connected = timeout(within, self.connect((None, addr)))
+            .await
+            .unwrap_or(Err(CallError::Timeout { addr, within }));
         Ok(connected?.certificate)
     }
 
@@ -68,13 +81,16 @@ impl Peers {
         rpc: &Q,
         within: Duration,
     ) -> Result<(Q::Response, Certificate), CallError> {
-        let request = RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
+        let request =
+            RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
         let exchanged = async {
             let mut connected = self.connect((id, addr)).await?;
-            let reply = self.check_reply(addr, exchange(&mut connected.stream, addr, &request).await?)?;
+            let reply =
+                self.check_reply(addr, exchange(&mut connected.stream, addr, &request).await?)?;
             Ok((reply, connected.certificate))
         };
-        let (reply, certificate) = timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }))?;
+        let (reply, certificate) =
+            timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }))?;
         Ok((decode_response::<Q>(addr, reply)?, certificate))
     }
 }

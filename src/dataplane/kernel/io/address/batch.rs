@@ -21,7 +21,8 @@ impl Addresses {
             let was_present = self.refresh_for(interface, address, lease).await?;
             Ok((!was_present).then_some((interface, address)))
         });
-        let results: Vec<_> = futures_util::stream::iter(refreshes).buffer_unordered(MAX_IN_FLIGHT).collect().await;
+        let results: Vec<_> =
+            futures_util::stream::iter(refreshes).buffer_unordered(MAX_IN_FLIGHT).collect().await;
         let (mut missing, mut failed) = (Vec::new(), Ok(()));
         for result in results {
             match result {
@@ -38,9 +39,14 @@ impl Addresses {
     }
 
     /// Removes the addresses concurrently. Tries all of them and returns the first error.
-    pub async fn remove_all(&self, places: impl IntoIterator<Item = (&str, IpAddr)>) -> Result<(), AddressError> {
-        let removals = places.into_iter().map(|(interface, address)| self.remove(interface, address));
-        let results: Vec<_> = futures_util::stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect().await;
+    pub async fn remove_all(
+        &self,
+        places: impl IntoIterator<Item = (&str, IpAddr)>,
+    ) -> Result<(), AddressError> {
+        let removals =
+            places.into_iter().map(|(interface, address)| self.remove(interface, address));
+        let results: Vec<_> =
+            futures_util::stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect().await;
         results.into_iter().collect()
     }
 }

@@ -65,7 +65,9 @@ impl Addresses {
     pub async fn vrf_tables(&self) -> Result<BTreeMap<String, u32>, AddressError> {
         let mut tables = BTreeMap::new();
         if Path::new("/sys/module/vrf").exists() {
-            for interface in self.list().await?.into_iter().map(|found| found.interface).collect::<BTreeSet<_>>() {
+            for interface in
+                self.list().await?.into_iter().map(|found| found.interface).collect::<BTreeSet<_>>()
+            {
                 tables.extend(self.vrf_of(&interface).await.map(|vrf| (interface, vrf.table)));
             }
         }
@@ -73,24 +75,39 @@ impl Addresses {
     }
 
     /// The networks that IPVS looks up in a VRF. `None`: the rules around them are incomplete.
-    pub async fn vrf_networks(&self, family: Family) -> Result<Option<BTreeSet<VrfNetwork>>, AddressError> {
+    pub async fn vrf_networks(
+        &self,
+        family: Family,
+    ) -> Result<Option<BTreeSet<VrfNetwork>>, AddressError> {
         let rules = self.vrf_rules(family).await?;
         let networks: BTreeSet<VrfNetwork> = rules.iter().filter_map(network_of).collect();
         Ok((rules.is_empty() || rules.len() == networks.len() + 2).then_some(networks))
     }
 
     /// Makes these the only such networks. Rules that are right stay in place.
-    pub async fn set_vrf_networks(&self, family: Family, networks: &BTreeSet<VrfNetwork>) -> Result<(), AddressError> {
-        let is_stale = |rule: &RuleMessage| network_of(rule).map_or(networks.is_empty(), |found| !networks.contains(&found));
-        let mut stale: Vec<RuleMessage> = self.vrf_rules(family).await?.into_iter().filter(is_stale).collect();
+    pub async fn set_vrf_networks(
+        &self,
+        family: Family,
+        networks: &BTreeSet<VrfNetwork>,
+    ) -> Result<(), AddressError> {
+        let is_stale = |rule: &RuleMessage| {
+            network_of(rule).map_or(networks.is_empty(), |found| !networks.contains(&found))
+        };
+        let mut stale: Vec<RuleMessage> =
+            self.vrf_rules(family).await?.into_iter().filter(is_stale).collect();
         // Remove the lookups first: the skip rule must stay for as long as any exists.
         stale.sort_by_key(|rule| rule.header.action != RuleAction::ToTable);
         for rule in stale {
-            self.request(RouteNetlinkMessage::DelRule(rule), 0).await.map_err(AddressError::ChangeRoute)?;
+            self.request(RouteNetlinkMessage::DelRule(rule), 0)
+                .await
+                .map_err(AddressError::ChangeRoute)?;
         }
         for rule in rules(family, networks) {
-            match self.request(RouteNetlinkMessage::NewRule(rule), NLM_F_CREATE | NLM_F_EXCL).await {
-                Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(AddressError::ChangeRoute(error)),
+            match self.request(RouteNetlinkMessage::NewRule(rule), NLM_F_CREATE | NLM_F_EXCL).await
+            {
+                Err(error) if error.raw_os_error() != Some(libc::EEXIST) => {
+                    return Err(AddressError::ChangeRoute(error));
+                }
                 Ok(_) | Err(_) => {}
             }
         }
@@ -100,10 +117,14 @@ impl Addresses {
     async fn vrf_rules(&self, family: Family) -> Result<Vec<RuleMessage>, AddressError> {
         let mut all = RuleMessage::default();
         all.header.family = address_family(family);
-        let listed = self.request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP).await.map_err(AddressError::Routes)?;
+        let listed = self
+            .request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Routes)?;
         let is_ours = |rule: &RuleMessage| {
             rule.attributes.contains(&RuleAttribute::Protocol(RouteProtocol::from(PROTOCOL)))
-                && (SKIP..=END).any(|priority| rule.attributes.contains(&RuleAttribute::Priority(priority)))
+                && (SKIP..=END)
+                    .any(|priority| rule.attributes.contains(&RuleAttribute::Priority(priority)))
         };
         let rules = listed.into_iter().filter_map(|message| match message {
             RouteNetlinkMessage::NewRule(rule) => Some(rule),
@@ -115,7 +136,8 @@ impl Addresses {
 
 fn table_of(info: &LinkInfo) -> Option<u32> {
     let LinkInfo::PortData(InfoPortData::VrfPort(port)) = info else { return None };
-    port.iter().find_map(|info| if let InfoVrf::TableId(table) = info { Some(*table) } else { None })
+    port.iter()
+        .find_map(|info| if let InfoVrf::TableId(table) = info { Some(*table) } else { None })
 }
 
 fn address_family(family: Family) -> AddressFamily {
@@ -128,17 +150,24 @@ fn rules(family: Family, networks: &BTreeSet<VrfNetwork>) -> Vec<RuleMessage> {
     }
     let rule = |priority, action, length, attributes: &[RuleAttribute]| {
         let mut rule = RuleMessage::default();
-        (rule.header.family, rule.header.action, rule.header.dst_len) = (address_family(family), action, length);
-        rule.attributes = vec![RuleAttribute::Priority(priority), RuleAttribute::Protocol(RouteProtocol::from(PROTOCOL))];
+        (rule.header.family, rule.header.action, rule.header.dst_len) =
+            (address_family(family), action, length);
+        rule.attributes = vec![
+            RuleAttribute::Priority(priority),
+            RuleAttribute::Protocol(RouteProtocol::from(PROTOCOL)),
+        ];
         rule.attributes.extend_from_slice(attributes);
         rule
     };
     let local = || RuleAttribute::Iifname(LOOPBACK.to_owned());
     let ports = RuleAttribute::DestinationPortRange(RulePortRange { start: 1, end: u16::MAX - 1 });
-    let around =
-        [rule(END, RuleAction::Nop, 0, &[]), rule(SKIP, RuleAction::Goto, 0, &[local(), ports, RuleAttribute::Goto(END)])];
+    let around = [
+        rule(END, RuleAction::Nop, 0, &[]),
+        rule(SKIP, RuleAction::Goto, 0, &[local(), ports, RuleAttribute::Goto(END)]),
+    ];
     let look_up = |VrfNetwork { network, table }: &VrfNetwork| {
-        let attributes = [local(), RuleAttribute::Destination(network.address), RuleAttribute::Table(*table)];
+        let attributes =
+            [local(), RuleAttribute::Destination(network.address), RuleAttribute::Table(*table)];
         rule(LOOK_UP, RuleAction::ToTable, network.length, &attributes)
     };
     around.into_iter().chain(networks.iter().map(look_up)).collect()
@@ -148,7 +177,9 @@ fn network_of(rule: &RuleMessage) -> Option<VrfNetwork> {
     let (mut network, mut table) = (None, None);
     for attribute in &rule.attributes {
         match attribute {
-            RuleAttribute::Destination(address) => network = IpPrefix::new(*address, rule.header.dst_len),
+            RuleAttribute::Destination(address) => {
+                network = IpPrefix::new(*address, rule.header.dst_len)
+            }
             RuleAttribute::Table(number) => table = Some(*number),
             _ => {}
         }

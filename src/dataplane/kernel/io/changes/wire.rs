@@ -40,7 +40,8 @@ const IFF_LOWER_UP: u32 = 0x1_0000;
 
 /// A request for all interfaces ([`RTM_GETLINK`]) or all addresses ([`RTM_GETADDR`]).
 pub(super) fn list(kind: u16) -> Vec<u8> {
-    let mut payload = vec![0; if kind == RTM_GETLINK { LINK_HEADER_BYTES } else { ADDRESS_HEADER_BYTES }];
+    let mut payload =
+        vec![0; if kind == RTM_GETLINK { LINK_HEADER_BYTES } else { ADDRESS_HEADER_BYTES }];
     if kind == RTM_GETLINK {
         payload.extend(8_u16.to_ne_bytes());
         payload.extend(IFLA_EXT_MASK.to_ne_bytes());
@@ -67,8 +68,11 @@ pub(super) fn change(frame: &Frame<'_>) -> Result<Option<Change>, DataPlaneError
 const SHORT: DataPlaneError = DataPlaneError::Malformed("truncated link or address message");
 
 fn link(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError> {
-    let (family, index, flags) =
-        (payload.first().ok_or(SHORT)?, u32_at(payload, 4).ok_or(SHORT)?, u32_at(payload, 8).ok_or(SHORT)?);
+    let (family, index, flags) = (
+        payload.first().ok_or(SHORT)?,
+        u32_at(payload, 4).ok_or(SHORT)?,
+        u32_at(payload, 8).ok_or(SHORT)?,
+    );
     // Bridges report their ports with the same messages (family AF_BRIDGE). A port that leaves a
     // bridge still exists.
     if *family != 0 {
@@ -92,7 +96,13 @@ fn link(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError> {
         }
     }
     let name = name.ok_or(DataPlaneError::Malformed("an interface without a name"))?;
-    Ok(Some(Change::Link { index, name, alt_names: other_names, state: state(flags), has_arp: flags & IFF_NOARP == 0 }))
+    Ok(Some(Change::Link {
+        index,
+        name,
+        alt_names: other_names,
+        state: state(flags),
+        has_arp: flags & IFF_NOARP == 0,
+    }))
 }
 
 /// `IFF_RUNNING` means that the RFC 2863 operational state is up or unknown.
@@ -158,17 +168,28 @@ mod tests {
 
     #[test]
     fn link_is_up_only_with_all_three_flags() {
-        let properties = attributes(&[(IFLA_ALT_IFNAME, b"uplink\0"), (IFLA_ALT_IFNAME, b"enp3s0f1\0")]);
+        let properties =
+            attributes(&[(IFLA_ALT_IFNAME, b"uplink\0"), (IFLA_ALT_IFNAME, b"enp3s0f1\0")]);
         for (flags, state) in [
             (IFF_UP | IFF_RUNNING | IFF_LOWER_UP, LinkState::Up),
             (IFF_UP | IFF_LOWER_UP, LinkState::NotOperational),
             (IFF_UP, LinkState::NoCarrier),
             (IFF_LOWER_UP | IFF_RUNNING | IFF_NOARP, LinkState::SetDown),
         ] {
-            let bytes = link_payload(0, flags, &[(IFLA_IFNAME, b"eth1\0"), (IFLA_PROP_LIST | 0x8000, &properties)]);
+            let bytes = link_payload(
+                0,
+                flags,
+                &[(IFLA_IFNAME, b"eth1\0"), (IFLA_PROP_LIST | 0x8000, &properties)],
+            );
             let names = ["uplink", "enp3s0f1"].map(str::to_owned).into();
             let has_arp = flags & IFF_NOARP == 0;
-            let expected = Change::Link { index: 7, name: "eth1".to_owned(), alt_names: names, state, has_arp };
+            let expected = Change::Link {
+                index: 7,
+                name: "eth1".to_owned(),
+                alt_names: names,
+                state,
+                has_arp,
+            };
             assert_eq!(read(RTM_NEWLINK, &bytes).unwrap(), Some(expected));
         }
     }
@@ -177,18 +198,27 @@ mod tests {
     fn bridge_port_removal_is_ignored() {
         let name: &[(u16, &[u8])] = &[(IFLA_IFNAME, b"eth1\0")];
         assert_eq!(read(RTM_DELLINK, &link_payload(7, IFF_UP, name)).unwrap(), None);
-        assert_eq!(read(RTM_DELLINK, &link_payload(0, IFF_UP, name)).unwrap(), Some(Change::LinkGone { index: 7 }));
+        assert_eq!(
+            read(RTM_DELLINK, &link_payload(0, IFF_UP, name)).unwrap(),
+            Some(Change::LinkGone { index: 7 })
+        );
     }
 
     #[test]
     fn local_address_is_preferred_over_peer() {
         let header = |prefix| [&[2, prefix, 0, 0][..], &3_u32.to_ne_bytes()].concat();
-        let both = [header(24), attributes(&[(IFA_ADDRESS, &[10, 0, 0, 1]), (IFA_LOCAL, &[10, 0, 0, 2])])].concat();
-        let expected =
-            |address: &str, prefix, gone| Some(Change::Address { index: 3, address: address.parse().unwrap(), prefix, gone });
+        let both =
+            [header(24), attributes(&[(IFA_ADDRESS, &[10, 0, 0, 1]), (IFA_LOCAL, &[10, 0, 0, 2])])]
+                .concat();
+        let expected = |address: &str, prefix, gone| {
+            Some(Change::Address { index: 3, address: address.parse().unwrap(), prefix, gone })
+        };
         assert_eq!(read(RTM_NEWADDR, &both).unwrap(), expected("10.0.0.2", 24, false));
         let v6 = [header(64), attributes(&[(IFA_ADDRESS, &[0x20; 16])])].concat();
-        assert_eq!(read(RTM_DELADDR, &v6).unwrap(), expected("2020:2020:2020:2020:2020:2020:2020:2020", 64, true));
+        assert_eq!(
+            read(RTM_DELADDR, &v6).unwrap(),
+            expected("2020:2020:2020:2020:2020:2020:2020:2020", 64, true)
+        );
     }
 
     #[test]

@@ -4,8 +4,15 @@ use super::{
     renewal::{RenewalError, Renewer},
     wire::{self, Lease},
 };
-use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}, repeats::LogThrottle};
-use crate::kernel::{fence::{Closed, Families, FenceChange, FenceState, Packets}, io::nft::{Batch, NftError, Socket}};
+use crate::kernel::{
+    fence::{Closed, Families, FenceChange, FenceState, Packets},
+    io::nft::{Batch, NftError, Socket},
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    errors::with_sources,
+    repeats::LogThrottle,
+};
 use std::{error::Error, net::IpAddr, time::Duration};
 
 /// Retry interval after the kernel has refused. Each attempt may trigger a module search.
@@ -43,7 +50,13 @@ struct Failure {
 impl Fence {
     /// Opens the fence for a VIP under a lease that ends at `until`. The kernel will have expired
     /// the address by `guarded_until`. Takes effect at the next [`Fence::sync`].
-    pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets) {
+    pub fn open(
+        &mut self,
+        vip: IpAddr,
+        until: BootInstant,
+        guarded_until: BootInstant,
+        packets: Packets,
+    ) {
         self.in_use = true;
         self.state.open(vip, until, guarded_until, packets, BootClock.now());
     }
@@ -71,7 +84,10 @@ impl Fence {
 
     /// The reason why renewals use transactions instead of packets, in one line.
     pub fn fallback(&self) -> Option<&str> {
-        self.fallback.as_ref().filter(|_| !self.state.is_empty()).map(|fallback| fallback.reason.as_str())
+        self.fallback
+            .as_ref()
+            .filter(|_| !self.state.is_empty())
+            .map(|fallback| fallback.reason.as_str())
     }
 
     /// Brings the kernel up to date and rebuilds missing tables. A failure is logged, and leaves
@@ -198,9 +214,14 @@ impl Fence {
     }
 
     fn set_fallback(&mut self, cause: Option<RenewalError>) {
-        let fallback = cause.map(|error| Failure { reason: with_sources(&error), retry_at: BootClock.now() + RETRY_INTERVAL });
+        let fallback = cause.map(|error| Failure {
+            reason: with_sources(&error),
+            retry_at: BootClock.now() + RETRY_INTERVAL,
+        });
         match (&self.fallback, &fallback) {
-            (None, Some(Failure { reason, .. })) => tracing::warn!(error = reason, "renewing the fence by nftables transactions"),
+            (None, Some(Failure { reason, .. })) => {
+                tracing::warn!(error = reason, "renewing the fence by nftables transactions")
+            }
             (Some(_), None) => tracing::info!("renewing the fence by packets again"),
             (None, None) | (Some(_), Some(_)) => (),
         }
@@ -213,7 +234,11 @@ impl Fence {
         self.state.mark_lost();
         let removed = remove_all(|make| self.commit(make)).is_ok();
         if self.failure.as_ref().is_none_or(|failure| failure.reason != reason) {
-            tracing::warn!(error = reason, removed, "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds");
+            tracing::warn!(
+                error = reason,
+                removed,
+                "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds"
+            );
         }
         self.failure = Some(Failure { reason, retry_at: now + RETRY_INTERVAL });
     }
@@ -239,13 +264,16 @@ fn is_transient(error: &NftError) -> bool {
 /// Removes the tables left by a previous guard. Call it after removing that guard's VIPs. If it
 /// fails, the set elements expire on their own.
 pub fn remove_stale_fence() {
-    if let Err(error) = Socket::open().and_then(|mut socket| remove_all(|make| socket.commit(make))) {
+    if let Err(error) = Socket::open().and_then(|mut socket| remove_all(|make| socket.commit(make)))
+    {
         tracing::debug!(error = %with_sources(&error), "cannot remove the nftables fence");
     }
 }
 
 /// Removes all tables, or only the IPv4 ones if the kernel has no IPv6 support.
-fn remove_all(mut commit: impl FnMut(Box<dyn FnOnce(u32) -> Batch>) -> Result<(), NftError>) -> Result<(), NftError> {
+fn remove_all(
+    mut commit: impl FnMut(Box<dyn FnOnce(u32) -> Batch>) -> Result<(), NftError>,
+) -> Result<(), NftError> {
     let remove = |families| Box::new(move |first| wire::remove(families, first));
     commit(remove(Families::Both)).or_else(|_| commit(remove(Families::V4)))
 }

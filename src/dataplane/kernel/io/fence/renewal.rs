@@ -9,8 +9,14 @@ use super::{
     tables::{LOOPBACK_INDEX, MARK, Protocol, RENEWED, TICKETS, Table, tables},
     wire,
 };
+use crate::kernel::{
+    fence::{Layout, TICK, TICKET_LIFETIME, Timeouts},
+    io::{
+        nft::{self, NftError, batch::GET_ELEMENTS},
+        packet::{ETH_P_ARP, PacketSocket, link_address},
+    },
+};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use crate::kernel::{fence::{Layout, TICK, TICKET_LIFETIME, Timeouts}, io::{nft::{self, NftError, batch::GET_ELEMENTS}, packet::{ETH_P_ARP, PacketSocket, link_address}}};
 use socket2::{Domain, Socket, Type};
 use std::{
     io,
@@ -54,18 +60,32 @@ impl Renewer {
         Ok(Self {
             queries: nft::Socket::open()?,
             arp: arp.map_err(|error| RenewalError::Send(Protocol::Arp, error))?,
-            ipv4: raw_socket(Domain::IPV4).map_err(|error| RenewalError::Send(Protocol::Ipv4, error))?,
+            ipv4: raw_socket(Domain::IPV4)
+                .map_err(|error| RenewalError::Send(Protocol::Ipv4, error))?,
             ipv6: None,
             last_ticket: rand::random(),
         })
     }
 
     /// Keeps all tables open for as much as possible of a lease that ends at `until`.
-    pub fn renew(&mut self, layout: Layout, secret: u64, until: BootInstant) -> Result<(), RenewalError> {
-        tables(layout.families).iter().try_for_each(|table| self.renew_table(*table, layout.timeouts, secret, until))
+    pub fn renew(
+        &mut self,
+        layout: Layout,
+        secret: u64,
+        until: BootInstant,
+    ) -> Result<(), RenewalError> {
+        tables(layout.families)
+            .iter()
+            .try_for_each(|table| self.renew_table(*table, layout.timeouts, secret, until))
     }
 
-    fn renew_table(&mut self, table: Table, timeouts: Timeouts, secret: u64, until: BootInstant) -> Result<(), RenewalError> {
+    fn renew_table(
+        &mut self,
+        table: Table,
+        timeouts: Timeouts,
+        secret: u64,
+        until: BootInstant,
+    ) -> Result<(), RenewalError> {
         let deadline = table.stops.deadline(until);
         for _ in 0..ATTEMPTS {
             let Some(ticket) = self.request_ticket(table, secret)? else { continue };
@@ -76,7 +96,10 @@ impl Renewer {
             }
             // Without a step, an earlier renewal must at least not outlast this lease.
             let is_confirmed = |remaining: Option<Duration>| match remaining {
-                Some(remaining) => now + remaining <= deadline && BootClock.now() + remaining + TICK >= now + step.unwrap_or_default(),
+                Some(remaining) => {
+                    now + remaining <= deadline
+                        && BootClock.now() + remaining + TICK >= now + step.unwrap_or_default()
+                }
                 None => step.is_none(),
             };
             if self.poll(table, RENEWED, &table.ether_type(), is_confirmed)? {
@@ -87,11 +110,17 @@ impl Renewer {
     }
 
     /// Returns a ticket that the kernel has issued by now.
-    pub fn request_ticket(&mut self, table: Table, secret: u64) -> Result<Option<u16>, RenewalError> {
+    pub fn request_ticket(
+        &mut self,
+        table: Table,
+        secret: u64,
+    ) -> Result<Option<u16>, RenewalError> {
         self.last_ticket = self.last_ticket.wrapping_add(1);
         let ticket = self.last_ticket;
         self.send(table, &table.renewal_packet(secret, ticket, Duration::ZERO))?;
-        Ok(self.poll(table, TICKETS, &table.ticket_key(ticket), |remaining| remaining.is_some())?.then_some(ticket))
+        Ok(self
+            .poll(table, TICKETS, &table.ticket_key(ticket), |remaining| remaining.is_some())?
+            .then_some(ticket))
     }
 
     /// Whether `accepts` the remaining time of an element. An IP packet passes its hook within
@@ -103,9 +132,12 @@ impl Renewer {
         key: &[u8],
         accepts: impl Fn(Option<Duration>) -> bool,
     ) -> Result<bool, NftError> {
-        let (query, give_up) = (wire::element_query(table, set, key), BootClock.now() + TICKET_LIFETIME);
+        let (query, give_up) =
+            (wire::element_query(table, set, key), BootClock.now() + TICKET_LIFETIME);
         loop {
-            if accepts(self.queries.get(GET_ELEMENTS, table.family(), &query)?.and_then(wire::expiration)) {
+            if accepts(
+                self.queries.get(GET_ELEMENTS, table.family(), &query)?.and_then(wire::expiration),
+            ) {
                 return Ok(true);
             }
             if table.protocol != Protocol::Arp || BootClock.now() >= give_up {
@@ -136,7 +168,8 @@ impl Renewer {
             Some(socket) => socket,
             None => self.ipv6.insert(raw_socket(Domain::IPV6)?),
         };
-        send_ip(socket, Ipv6Addr::LOCALHOST.into(), packet).or_else(|_| send_ip(socket, ALL_NODES_ON_INTERFACE.into(), packet))
+        send_ip(socket, Ipv6Addr::LOCALHOST.into(), packet)
+            .or_else(|_| send_ip(socket, ALL_NODES_ON_INTERFACE.into(), packet))
     }
 }
 

@@ -101,7 +101,9 @@ impl Table {
     pub const fn ticket_field(self) -> Field {
         match self.protocol {
             Protocol::Arp => Field { header: NETWORK_HEADER, offset: 24, length: 4, kind: 7 },
-            Protocol::Ipv4 | Protocol::Ipv6 => Field { header: TRANSPORT_HEADER, offset: 0, length: 2, kind: 13 },
+            Protocol::Ipv4 | Protocol::Ipv6 => {
+                Field { header: TRANSPORT_HEADER, offset: 0, length: 2, kind: 13 }
+            }
         }
     }
 
@@ -129,7 +131,8 @@ impl Table {
 
     /// An ARP packet or IP payload that renews the table. A zero `timeout` requests the ticket.
     pub fn renewal_packet(self, secret: u64, ticket: u16, timeout: Duration) -> Vec<u8> {
-        let mut packet = if self.protocol == Protocol::Arp { ARP_HEADER.to_vec() } else { Vec::new() };
+        let mut packet =
+            if self.protocol == Protocol::Arp { ARP_HEADER.to_vec() } else { Vec::new() };
         packet.resize(self.ticket_field().offset as usize, 0);
         packet.extend(self.ticket_key(ticket));
         packet.resize(self.timeout_offset() as usize, 0);

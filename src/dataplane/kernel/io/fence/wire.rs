@@ -31,10 +31,25 @@
 //! advertisements for the VIP, and solicitations from it (RFC 4861 §7.2.3).
 
 use super::tables::{
-    ARMED, CLOSED, Field, GUARDED, LOOPBACK_INDEX, MARK, ND, Protocol, RENEWED, TICKETS, Table, tables, timeout_bytes,
+    ARMED, CLOSED, Field, GUARDED, LOOPBACK_INDEX, MARK, ND, Protocol, RENEWED, TICKETS, Table,
+    tables, timeout_bytes,
+};
+use crate::kernel::{
+    fence::{
+        Element, Elements, Families, FenceChange, Layout, Stops, TICK, TICKET_LIFETIME, Timeouts,
+    },
+    io::{
+        ipvs::frame::{Attributes, attributes_of},
+        nft::{
+            batch::{
+                Batch, DELETE_ELEMENTS, DROP, LIST_ELEM, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE,
+                NEW_SET, chain, expression, in_table, load, lookup, number, octets, rule, verdict,
+            },
+            register::{equals, icmp, meta},
+        },
+    },
 };
 use lvs_base::clock::BootInstant;
-use crate::kernel::{fence::{Element, Elements, Families, FenceChange, Layout, Stops, TICK, TICKET_LIFETIME, Timeouts}, io::{ipvs::frame::{Attributes, attributes_of}, nft::{batch::{Batch, DELETE_ELEMENTS, DROP, LIST_ELEM, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict}, register::{equals, icmp, meta}}}};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::time::Duration;
 
@@ -80,7 +95,13 @@ pub struct Lease {
 ///
 /// New tables stop claims until their first renewal, but let packets pass under `lease`: rebuilding
 /// the fence must not drop a client's packet.
-pub fn change(change: &FenceChange, layout: Layout, secret: u64, lease: Lease, first: u32) -> Batch {
+pub fn change(
+    change: &FenceChange,
+    layout: Layout,
+    secret: u64,
+    lease: Lease,
+    first: u32,
+) -> Batch {
     let mut batch = Batch::begin(first);
     for &table in tables(layout.families) {
         let mut writer = Writer { batch: &mut batch, table };
@@ -114,7 +135,10 @@ pub fn renew(layout: Layout, lease: Lease, first: u32) -> Batch {
     let mut batch = Batch::begin(first);
     for &table in tables(layout.families) {
         let mut writer = Writer { batch: &mut batch, table };
-        for (set, timeout) in [(RENEWED, table.stops.deadline(lease.until) - lease.now), (ARMED, layout.timeouts.armed())] {
+        for (set, timeout) in [
+            (RENEWED, table.stops.deadline(lease.until) - lease.now),
+            (ARMED, layout.timeouts.armed()),
+        ] {
             // Before Linux 6.12 an existing element would keep its timeout.
             writer.message(DELETE_ELEMENTS, 0, &in_table(table.name).put_text(2, set));
             writer.start_timer(set, timeout);
@@ -137,7 +161,12 @@ pub fn element_query(table: Table, set: &str, key: &[u8]) -> Attributes {
 
 /// The remaining time of the element in a response (`NFTA_SET_ELEM_EXPIRATION`).
 pub fn expiration(response: &[u8]) -> Option<Duration> {
-    let find = |bytes, wanted| attributes_of(bytes).map_while(Result::ok).find(|(kind, _)| *kind == wanted).map(|found| found.1);
+    let find = |bytes, wanted| {
+        attributes_of(bytes)
+            .map_while(Result::ok)
+            .find(|(kind, _)| *kind == wanted)
+            .map(|found| found.1)
+    };
     let millis = find(find(find(response, 3)?, LIST_ELEM)?, 5)?;
     Some(Duration::from_millis(u64::from_be_bytes(millis.try_into().ok()?)))
 }
@@ -154,7 +183,11 @@ impl Writer<'_> {
     }
 
     fn rule(&mut self, chain: &str, parts: &[&[Attributes]]) {
-        self.message(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, &rule(self.table.name, chain, &parts.concat()));
+        self.message(
+            NEW_RULE,
+            NLM_F_CREATE | NLM_F_APPEND,
+            &rule(self.table.name, chain, &parts.concat()),
+        );
     }
 
     fn flush_chain(&mut self, chain: &str) {
@@ -172,15 +205,25 @@ impl Writer<'_> {
             (_, Stops::Packets) => ((LOCAL_IN, RAW_PRIORITY), LOCAL_OUT),
         };
         self.message(NEW_CHAIN, NLM_F_CREATE, &chain(name, FENCE, "filter", hook, priority));
-        self.message(NEW_CHAIN, NLM_F_CREATE, &chain(name, CONTROL, "filter", control_hook, FIRST_PRIORITY));
+        self.message(
+            NEW_CHAIN,
+            NLM_F_CREATE,
+            &chain(name, CONTROL, "filter", control_hook, FIRST_PRIORITY),
+        );
         self.message(NEW_CHAIN, NLM_F_CREATE, &in_table(name).put_text(3, RENEW));
         for set in [GUARDED, CLOSED] {
             self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, 0, [vip.kind, vip.length]));
         }
         let ticket = table.ticket_field();
-        for (set, key) in [(RENEWED, ETHER_TYPE), (ARMED, ETHER_TYPE), (TICKETS, [ticket.kind, ticket.length])] {
+        for (set, key) in
+            [(RENEWED, ETHER_TYPE), (ARMED, ETHER_TYPE), (TICKETS, [ticket.kind, ticket.length])]
+        {
             let size = number(Attributes::default(), 1, DYNAMIC_SET_SIZE);
-            self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, DYNAMIC_SET_FLAGS, key).nest(9, &size));
+            self.message(
+                NEW_SET,
+                NLM_F_CREATE,
+                &new_set(table, set, DYNAMIC_SET_FLAGS, key).nest(9, &size),
+            );
         }
         if table == ND {
             for kind in [ADVERTISEMENT, SOLICITATION] {
@@ -195,7 +238,8 @@ impl Writer<'_> {
     fn fence_rules(&mut self, selector: &[Attributes]) {
         let vip = self.table.vip;
         let drop_if_armed = [meta(REGISTER, META_PROTOCOL), is_in(ARMED), verdict(DROP)];
-        let expired = [meta(REGISTER, META_PROTOCOL), is_not_in(RENEWED), field(vip), is_in(GUARDED)];
+        let expired =
+            [meta(REGISTER, META_PROTOCOL), is_not_in(RENEWED), field(vip), is_in(GUARDED)];
         self.rule(FENCE, &[selector, &expired, &drop_if_armed]);
         self.rule(FENCE, &[selector, &[field(vip), is_in(CLOSED)], &drop_if_armed]);
     }
@@ -203,20 +247,31 @@ impl Writer<'_> {
     fn control_rule(&mut self, secret: u64) {
         let table = self.table;
         let marked = [meta(REGISTER, META_MARK), equals(REGISTER, &MARK.to_ne_bytes())];
-        let from_loopback = [meta(REGISTER, META_IIF), equals(REGISTER, &LOOPBACK_INDEX.to_ne_bytes())];
-        let local: &[Attributes] = if table.protocol == Protocol::Arp { &from_loopback } else { &[] };
-        let has_secret =
-            [load(REGISTER, table.ticket_field().header, table.secret_offset(), 8), equals(REGISTER, &table.secret(secret))];
+        let from_loopback =
+            [meta(REGISTER, META_IIF), equals(REGISTER, &LOOPBACK_INDEX.to_ne_bytes())];
+        let local: &[Attributes] =
+            if table.protocol == Protocol::Arp { &from_loopback } else { &[] };
+        let has_secret = [
+            load(REGISTER, table.ticket_field().header, table.secret_offset(), 8),
+            equals(REGISTER, &table.secret(secret)),
+        ];
         self.rule(CONTROL, &[&marked, local, &has_secret, &[goto(RENEW)]]);
     }
 
     fn renewal_rules(&mut self, timeouts: Timeouts) {
         let (table, ticket, drop) = (self.table, self.table.ticket_field(), [verdict(DROP)]);
-        let selects =
-            |timeout| [load(REGISTER, ticket.header, table.timeout_offset(), 4), equals(REGISTER, &timeout_bytes(timeout))];
+        let selects = |timeout| {
+            [
+                load(REGISTER, ticket.header, table.timeout_offset(), 4),
+                equals(REGISTER, &timeout_bytes(timeout)),
+            ]
+        };
         let restart = |set, timeout| [meta(REGISTER, META_PROTOCOL), dynset(UPDATE, set, timeout)];
         let issue = [field(ticket), dynset(ADD, TICKETS, TICKET_LIFETIME)];
-        self.rule(RENEW, &[&selects(Duration::ZERO), &restart(ARMED, timeouts.armed()), &issue, &drop]);
+        self.rule(
+            RENEW,
+            &[&selects(Duration::ZERO), &restart(ARMED, timeouts.armed()), &issue, &drop],
+        );
         self.rule(RENEW, &[&[field(ticket), is_not_in(TICKETS)], &drop]);
         for step in timeouts.steps(table.stops) {
             self.rule(RENEW, &[&selects(step), &restart(RENEWED, step), &drop]);
@@ -227,12 +282,14 @@ impl Writer<'_> {
     fn elements(&mut self, kind: u16, Elements { guarded, closed }: &Elements) {
         let table = self.table;
         let belongs = |element: &&Element| {
-            element.vip.is_ipv6() == (table.protocol == Protocol::Ipv6) && (table.stops == Stops::Claims || element.stops_packets)
+            element.vip.is_ipv6() == (table.protocol == Protocol::Ipv6)
+                && (table.stops == Stops::Claims || element.stops_packets)
         };
         for (set, elements) in [(GUARDED, guarded), (CLOSED, closed)] {
             let elements: Vec<&Element> = elements.iter().filter(belongs).collect();
             for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
-                let list = element_list(table, set, chunk.iter().map(|one| element(&octets(one.vip))));
+                let list =
+                    element_list(table, set, chunk.iter().map(|one| element(&octets(one.vip))));
                 self.message(kind, if kind == NEW_ELEMENTS { NLM_F_CREATE } else { 0 }, &list);
             }
         }
@@ -255,8 +312,14 @@ fn new_set(table: Table, name: &str, flags: u32, [kind, length]: [u32; 2]) -> At
 }
 
 /// `NFTA_SET_ELEM_LIST_*`
-fn element_list(table: Table, set: &str, elements: impl IntoIterator<Item = Attributes>) -> Attributes {
-    let list = elements.into_iter().fold(Attributes::default(), |list, element| list.nest(LIST_ELEM, &element));
+fn element_list(
+    table: Table,
+    set: &str,
+    elements: impl IntoIterator<Item = Attributes>,
+) -> Attributes {
+    let list = elements
+        .into_iter()
+        .fold(Attributes::default(), |list, element| list.nest(LIST_ELEM, &element));
     in_table(table.name).put_text(2, set).nest(3, &list)
 }
 
@@ -286,7 +349,10 @@ fn dynset(operation: u32, set: &str, timeout: Duration) -> Attributes {
 /// `NFTA_IMMEDIATE_*` with `NFTA_VERDICT_*`: code, chain.
 fn goto(chain: &str) -> Attributes {
     let verdict = Attributes::default().put(1, &GOTO.to_be_bytes()).put_text(2, chain);
-    expression("immediate", &number(Attributes::default(), 1, 0).nest(2, &Attributes::default().nest(2, &verdict)))
+    expression(
+        "immediate",
+        &number(Attributes::default(), 1, 0).nest(2, &Attributes::default().nest(2, &verdict)),
+    )
 }
 
 /// Rounds down, so that a timeout never exceeds the lease.
@@ -301,14 +367,20 @@ mod tests {
     use std::net::Ipv4Addr;
 
     fn lease(remaining_ms: u64) -> Lease {
-        Lease { until: BootInstant::from_boot(Duration::from_millis(remaining_ms)), now: BootInstant::default() }
+        Lease {
+            until: BootInstant::from_boot(Duration::from_millis(remaining_ms)),
+            now: BootInstant::default(),
+        }
     }
 
     /// The families of the messages that add elements to `set`.
     fn filled(batch: &Batch, set: &str) -> Vec<u8> {
         let name = [set.as_bytes(), &[0]].concat();
-        let names_set = |payload: &[u8]| attributes_of(&payload[4..]).any(|attribute| attribute.unwrap() == (2, &name[..]));
-        let added = frames(&batch.bytes).map(Result::unwrap).filter(|frame| frame.kind == NEW_ELEMENTS);
+        let names_set = |payload: &[u8]| {
+            attributes_of(&payload[4..]).any(|attribute| attribute.unwrap() == (2, &name[..]))
+        };
+        let added =
+            frames(&batch.bytes).map(Result::unwrap).filter(|frame| frame.kind == NEW_ELEMENTS);
         added.filter(|frame| names_set(frame.payload)).map(|frame| frame.payload[0]).collect()
     }
 
@@ -316,25 +388,43 @@ mod tests {
     fn new_tables_pass_packets_but_no_claims() {
         let layout = Layout { families: Families::Both, ..Layout::default() };
         let batch = change(&FenceChange::Replace(Elements::default()), layout, 1, lease(294), 0);
-        assert_eq!((filled(&batch, RENEWED), filled(&batch, ARMED)), (vec![2, 10], vec![2, 3, 10, 10]));
+        assert_eq!(
+            (filled(&batch, RENEWED), filled(&batch, ARMED)),
+            (vec![2, 10], vec![2, 3, 10, 10])
+        );
     }
 
     #[test]
     fn less_than_a_tick_renews_nothing() {
-        assert_eq!([9, 10].map(|rest| filled(&renew(Layout::default(), lease(rest), 0), RENEWED)), [vec![2], vec![2, 3]]);
+        assert_eq!(
+            [9, 10].map(|rest| filled(&renew(Layout::default(), lease(rest), 0), RENEWED)),
+            [vec![2], vec![2, 3]]
+        );
     }
 
     #[test]
     fn many_vips_are_split_into_messages() {
-        let guarded = (0..2500).map(|bits| Element { vip: Ipv4Addr::from_bits(bits).into(), stops_packets: bits < 1000 });
+        let guarded = (0..2500).map(|bits| Element {
+            vip: Ipv4Addr::from_bits(bits).into(),
+            stops_packets: bits < 1000,
+        });
         let elements = Elements { guarded: guarded.collect(), closed: Vec::new() };
-        assert_eq!(filled(&change(&FenceChange::Replace(elements), Layout::default(), 1, lease(294), 0), GUARDED), [2, 3, 3, 3]);
+        assert_eq!(
+            filled(
+                &change(&FenceChange::Replace(elements), Layout::default(), 1, lease(294), 0),
+                GUARDED
+            ),
+            [2, 3, 3, 3]
+        );
     }
 
     #[test]
     fn sequence_numbers_wrap() {
         let batch = remove(Families::V4, u32::MAX);
-        assert_eq!(frames(&batch.bytes).map(|frame| frame.unwrap().sequence).collect::<Vec<_>>(), [u32::MAX, 0, 1, 2, 3, 4]);
+        assert_eq!(
+            frames(&batch.bytes).map(|frame| frame.unwrap().sequence).collect::<Vec<_>>(),
+            [u32::MAX, 0, 1, 2, 3, 4]
+        );
         assert_eq!((batch.first, batch.last), (u32::MAX, 3));
     }
 }

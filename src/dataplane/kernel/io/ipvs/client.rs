@@ -6,8 +6,13 @@ use super::{
     tracked,
     wire::{self, Listed},
 };
+use crate::kernel::{
+    DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions,
+    StepError, StepFailure,
+    hash_order::depends_on_order,
+    io::table_size::{self, PROC_FILE},
+};
 use lvs_base::errors::with_sources;
-use crate::kernel::{DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure, hash_order::depends_on_order, io::table_size::{self, PROC_FILE}};
 use lvs_model::MODULE_PACKAGES;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,8 +60,9 @@ impl Ipvs {
     pub async fn info(&mut self) -> Result<Option<IpvsInfo>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let response = socket.request(&wire::get_info(family), wire::read_info).await?;
-        let (version, table_size) =
-            response.map_err(refused("get the IPVS version"))?.ok_or(DataPlaneError::Malformed("no version"))?;
+        let (version, table_size) = response
+            .map_err(refused("get the IPVS version"))?
+            .ok_or(DataPlaneError::Malformed("no version"))?;
         self.idle = Some((socket, family));
         Ok(Some(IpvsInfo { version, table_size }))
     }
@@ -69,7 +75,9 @@ impl Ipvs {
         };
         let Some((mut socket, family)) = connected else { return Ok(Tables::default()) };
         for _ in 0..DUMP_ATTEMPTS {
-            if let Some(tables) = read_tables(&mut socket, family, ipvs, &mut self.unordered).await? {
+            if let Some(tables) =
+                read_tables(&mut socket, family, ipvs, &mut self.unordered).await?
+            {
                 self.idle = Some((socket, family));
                 return Ok(tables);
             }
@@ -78,25 +86,36 @@ impl Ipvs {
     }
 
     /// Reads one service with its destinations, or `None` if it does not exist.
-    pub async fn read_one(&mut self, key: &ServiceKey) -> Result<Option<IpvsService>, DataPlaneError> {
+    pub async fn read_one(
+        &mut self,
+        key: &ServiceKey,
+    ) -> Result<Option<IpvsService>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
-        let service = match socket.request(&wire::get_service(family, key), wire::read_service).await? {
-            Ok(Some(Listed::Service(_, options))) => {
-                let dests = read_dests(&mut socket, family, key).await?.ok_or(DataPlaneError::KeptChanging(1))?;
-                self.unordered.extend(is_unordered(&options, &dests).then_some(*key));
-                Some(IpvsService { options, dests: dests.into_iter().collect() })
-            }
-            Ok(Some(Listed::Other) | None) | Err(KernelRefusal { errno: libc::ESRCH | libc::EAFNOSUPPORT, .. }) => None,
-            Err(refusal) => return Err(refused("read a service")(refusal)),
-        };
+        let service =
+            match socket.request(&wire::get_service(family, key), wire::read_service).await? {
+                Ok(Some(Listed::Service(_, options))) => {
+                    let dests = read_dests(&mut socket, family, key)
+                        .await?
+                        .ok_or(DataPlaneError::KeptChanging(1))?;
+                    self.unordered.extend(is_unordered(&options, &dests).then_some(*key));
+                    Some(IpvsService { options, dests: dests.into_iter().collect() })
+                }
+                Ok(Some(Listed::Other) | None)
+                | Err(KernelRefusal { errno: libc::ESRCH | libc::EAFNOSUPPORT, .. }) => None,
+                Err(refusal) => return Err(refused("read a service")(refusal)),
+            };
         self.idle = Some((socket, family));
         Ok(service)
     }
 
     /// The destinations of one service in the order of the kernel's list.
-    pub(super) async fn dests_in_order(&mut self, key: &ServiceKey) -> Result<Vec<(DestKey, Dest)>, DataPlaneError> {
+    pub(super) async fn dests_in_order(
+        &mut self,
+        key: &ServiceKey,
+    ) -> Result<Vec<(DestKey, Dest)>, DataPlaneError> {
         let (mut socket, family) = self.connect().await?;
-        let dests = read_dests(&mut socket, family, key).await?.ok_or(DataPlaneError::KeptChanging(1))?;
+        let dests =
+            read_dests(&mut socket, family, key).await?.ok_or(DataPlaneError::KeptChanging(1))?;
         self.idle = Some((socket, family));
         Ok(dests)
     }
@@ -106,13 +125,17 @@ impl Ipvs {
         let (mut socket, family) = match self.connect().await {
             Ok(connected) => connected,
             Err(error) => {
-                let fail =
-                    |step: &IpvsStep| StepFailure { step: step.clone().into(), error: StepError::Failed(with_sources(&error)) };
+                let fail = |step: &IpvsStep| StepFailure {
+                    step: step.clone().into(),
+                    error: StepError::Failed(with_sources(&error)),
+                };
                 return steps.iter().map(|step| fail(step)).collect();
             }
         };
         let mut failures = Vec::new();
-        for run in steps.chunk_by(|one, next| !tracked::is_tracked(one) && !tracked::is_tracked(next)) {
+        for run in
+            steps.chunk_by(|one, next| !tracked::is_tracked(one) && !tracked::is_tracked(next))
+        {
             if tracked::is_tracked(run[0]) {
                 failures.extend(failure(run[0], vec![tracked::change(run[0])]));
                 tokio::task::coop::consume_budget().await;
@@ -122,7 +145,10 @@ impl Ipvs {
             let counts: Vec<usize> = requests.iter().map(Vec::len).collect();
             let requests: Vec<_> = requests.into_iter().flatten().collect();
             let mut results = socket.pipeline(&requests).await.into_iter();
-            let per_step = run.iter().zip(counts).map(|(step, count)| (step, results.by_ref().take(count).collect()));
+            let per_step = run
+                .iter()
+                .zip(counts)
+                .map(|(step, count)| (step, results.by_ref().take(count).collect()));
             failures.extend(per_step.filter_map(|(step, results)| failure(step, results)));
         }
         if !failures.iter().any(|failure| matches!(failure.error, StepError::NoResponse(_))) {
@@ -150,12 +176,16 @@ impl Ipvs {
         }
         match resolve(&mut socket).await? {
             Some(family) => Ok((socket, family)),
-            None => Err(DataPlaneError::NoIpvs { modprobe: self.modprobe.clone().unwrap_or_default() }),
+            None => {
+                Err(DataPlaneError::NoIpvs { modprobe: self.modprobe.clone().unwrap_or_default() })
+            }
         }
     }
 
     /// Like `connect`, but returns `None` if IPVS is not loaded.
-    pub(super) async fn connect_if_loaded(&mut self) -> Result<Option<(Socket, u16)>, DataPlaneError> {
+    pub(super) async fn connect_if_loaded(
+        &mut self,
+    ) -> Result<Option<(Socket, u16)>, DataPlaneError> {
         if let Some(idle) = self.idle.take() {
             return Ok(Some(idle));
         }
@@ -189,7 +219,9 @@ async fn read_tables(
     let request = wire::dump_services(family);
     let dumped = socket.dump(&request, |payload| {
         match wire::read_service(payload)? {
-            Listed::Service(key, options) => drop(services.insert(key, IpvsService { options, dests: BTreeMap::new() })),
+            Listed::Service(key, options) => {
+                drop(services.insert(key, IpvsService { options, dests: BTreeMap::new() }))
+            }
             Listed::Other => {}
         }
         Ok(())
@@ -234,22 +266,32 @@ async fn read_dests(
 
 fn permission(error: DataPlaneError) -> DataPlaneError {
     match error {
-        DataPlaneError::Netlink { source, .. } if source.raw_os_error() == Some(libc::EPERM) => DataPlaneError::NotPermitted,
+        DataPlaneError::Netlink { source, .. } if source.raw_os_error() == Some(libc::EPERM) => {
+            DataPlaneError::NotPermitted
+        }
         other => other,
     }
 }
 
 pub(super) fn refused(action: &'static str) -> impl FnOnce(KernelRefusal) -> DataPlaneError {
-    move |refusal| permission(DataPlaneError::Netlink { action, source: io::Error::from_raw_os_error(refusal.errno) })
+    move |refusal| {
+        permission(DataPlaneError::Netlink {
+            action,
+            source: io::Error::from_raw_os_error(refusal.errno),
+        })
+    }
 }
 
 /// Converts a step's results to a failure. The last failed request wins.
 fn failure(step: &IpvsStep, results: Vec<RequestResult>) -> Option<StepFailure> {
-    let error = match results.into_iter().rfind(|response| !matches!(response, RequestResult::Done))? {
-        RequestResult::Done => return None,
-        RequestResult::Refused(refusal) => StepError::Refused { errno: refusal.errno, explanation: explain(step, &refusal) },
-        RequestResult::Unknown(reason) => StepError::NoResponse(reason),
-    };
+    let error =
+        match results.into_iter().rfind(|response| !matches!(response, RequestResult::Done))? {
+            RequestResult::Done => return None,
+            RequestResult::Refused(refusal) => {
+                StepError::Refused { errno: refusal.errno, explanation: explain(step, &refusal) }
+            }
+            RequestResult::Unknown(reason) => StepError::NoResponse(reason),
+        };
     Some(StepFailure { step: step.clone().into(), error })
 }
 
@@ -262,8 +304,12 @@ fn explain(step: &IpvsStep, refusal: &KernelRefusal) -> String {
         (IpvsStep::AddService(..), libc::EEXIST) => "the service already exists".to_owned(),
         (_, libc::ESRCH) => "no such service".to_owned(),
         (IpvsStep::AddDest(..), libc::EEXIST) => "the destination already exists".to_owned(),
-        (IpvsStep::EditDest(..) | IpvsStep::RemoveDest(..), libc::ENOENT) => "no such destination".to_owned(),
-        (IpvsStep::AddDest(..), libc::EINVAL) => "invalid destination: it must be a unicast address".to_owned(),
+        (IpvsStep::EditDest(..) | IpvsStep::RemoveDest(..), libc::ENOENT) => {
+            "no such destination".to_owned()
+        }
+        (IpvsStep::AddDest(..), libc::EINVAL) => {
+            "invalid destination: it must be a unicast address".to_owned()
+        }
         (_, errno) => io::Error::from_raw_os_error(errno).to_string(),
     };
     match &refusal.text {
@@ -277,7 +323,8 @@ fn explain(step: &IpvsStep, refusal: &KernelRefusal) -> String {
 fn describe_missing_module(options: &ServiceOptions, is_loaded: impl Fn(&str) -> bool) -> String {
     let engine = options.persistence_engine.as_ref().map(|engine| format!("ip_vs_pe_{engine}"));
     let wanted = [Some(format!("ip_vs_{}", options.scheduler)), engine];
-    let missing: Vec<String> = wanted.into_iter().flatten().filter(|module| !is_loaded(module)).collect();
+    let missing: Vec<String> =
+        wanted.into_iter().flatten().filter(|module| !is_loaded(module)).collect();
     if missing.is_empty() {
         return "the required kernel module has only just been loaded".to_owned();
     }
@@ -303,12 +350,15 @@ async fn modprobe(module: &str) -> String {
         return format!("none of {} exists", MODPROBE_CANDIDATES.join(", "));
     };
     let size = if module == IP_VS { table_size::modprobe_argument() } else { None };
-    let run = Command::new(path).arg(module).args(size).stdin(Stdio::null()).kill_on_drop(true).output();
+    let run =
+        Command::new(path).arg(module).args(size).stdin(Stdio::null()).kill_on_drop(true).output();
     match timeout(MODPROBE_TIMEOUT, run).await {
         Err(_) => format!("{path} timed out after {MODPROBE_TIMEOUT:?}"),
         Ok(Err(error)) => format!("{path}: {error}"),
         Ok(Ok(output)) if output.status.success() => format!("{path} succeeded without output"),
-        Ok(Ok(output)) => String::from_utf8_lossy(&output.stderr).trim().chars().take(200).collect(),
+        Ok(Ok(output)) => {
+            String::from_utf8_lossy(&output.stderr).trim().chars().take(200).collect()
+        }
     }
 }
 
@@ -321,11 +371,21 @@ mod tests {
     #[test]
     fn missing_engine_is_not_reported_as_scheduler() {
         let plain = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
-        let with_engine = ServiceOptions { persistence_engine: Some("sip".to_owned()), ..plain.clone() };
+        let with_engine =
+            ServiceOptions { persistence_engine: Some("sip".to_owned()), ..plain.clone() };
         let message = describe_missing_module(&with_engine, |module| module == "ip_vs_rr");
         assert!(message.starts_with("kernel module `ip_vs_pe_sip` could not"), "{message}");
-        assert!(message.contains("Debian: linux-image-$(uname -r)") && message.contains("RHEL: "), "{message}");
-        assert!(describe_missing_module(&plain, |_| false).starts_with("kernel module `ip_vs_rr` could not"));
-        assert!(describe_missing_module(&with_engine, |_| false).contains("`ip_vs_rr` or `ip_vs_pe_sip`"));
+        assert!(
+            message.contains("Debian: linux-image-$(uname -r)") && message.contains("RHEL: "),
+            "{message}"
+        );
+        assert!(
+            describe_missing_module(&plain, |_| false)
+                .starts_with("kernel module `ip_vs_rr` could not")
+        );
+        assert!(
+            describe_missing_module(&with_engine, |_| false)
+                .contains("`ip_vs_rr` or `ip_vs_pe_sip`")
+        );
     }
 }

@@ -27,7 +27,9 @@ const fn state(is_master: bool) -> u32 {
 impl Ipvs {
     /// Lists the running sync daemons.
     pub async fn daemons(&mut self) -> Result<Vec<SyncDaemon>, DataPlaneError> {
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(Vec::new()) };
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else {
+            return Ok(Vec::new());
+        };
         let mut daemons = Vec::new();
         let request = Request::dump(family, command::GET_DAEMON, &Attributes::default());
         let listed = |payload: &[u8]| {
@@ -41,8 +43,13 @@ impl Ipvs {
 
     /// Makes `wanted` the master or backup daemon, or stops that daemon if `None`. The kernel
     /// cannot reconfigure a running daemon, so a different one is stopped first.
-    pub async fn set_daemon(&mut self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
-        let running = self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
+    pub async fn set_daemon(
+        &mut self,
+        is_master: bool,
+        wanted: Option<&SyncDaemon>,
+    ) -> Result<(), DataPlaneError> {
+        let running =
+            self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
         if running.as_ref() == wanted {
             return Ok(());
         }
@@ -52,7 +59,10 @@ impl Ipvs {
             stopped.map_err(refused("stop a sync daemon"))?;
         }
         if let Some(daemon) = wanted {
-            socket.request(&start(family, daemon), |_| Ok(())).await?.map_err(refused("start a sync daemon"))?;
+            socket
+                .request(&start(family, daemon), |_| Ok(()))
+                .await?
+                .map_err(refused("start a sync daemon"))?;
         }
         self.put_back(socket, family);
         Ok(())
@@ -72,7 +82,11 @@ fn start(family: u16, daemon: &SyncDaemon) -> Request {
         IpAddr::V4(group) => attributes.put(daemon_attribute::GROUP, &group.octets()),
         IpAddr::V6(group) => attributes.put(daemon_attribute::GROUP6, &group.octets()),
     };
-    Request::new(family, command::NEW_DAEMON, &Attributes::default().nest(attribute::DAEMON, &attributes))
+    Request::new(
+        family,
+        command::NEW_DAEMON,
+        &Attributes::default().nest(attribute::DAEMON, &attributes),
+    )
 }
 
 /// The kernel uses only the state, but requires the other attributes to be present.
@@ -81,12 +95,18 @@ fn stop(family: u16, is_master: bool) -> Request {
         .put_u32(daemon_attribute::STATE, state(is_master))
         .put_text(daemon_attribute::INTERFACE, "")
         .put_u32(daemon_attribute::ID, 0);
-    Request::new(family, command::DEL_DAEMON, &Attributes::default().nest(attribute::DAEMON, &attributes))
+    Request::new(
+        family,
+        command::DEL_DAEMON,
+        &Attributes::default().nest(attribute::DAEMON, &attributes),
+    )
 }
 
 fn read_daemon(inner: &[u8]) -> Result<SyncDaemon, DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated sync daemon attribute");
-    let (mut state, mut interface, mut id, mut max_bytes, mut group, mut port, mut ttl) = (None, None, None, 0, None, 0, 0);
+    const INCOMPLETE: DataPlaneError =
+        DataPlaneError::Malformed("missing or truncated sync daemon attribute");
+    let (mut state, mut interface, mut id, mut max_bytes, mut group, mut port, mut ttl) =
+        (None, None, None, 0, None, 0, 0);
     for attribute in attributes_of(inner) {
         let (kind, value) = attribute?;
         match kind {
@@ -134,7 +154,14 @@ mod tests {
 
     fn backup() -> SyncDaemon {
         let group = SocketAddr::new("ff02::81".parse().unwrap(), 9000);
-        SyncDaemon { is_master: false, interface: "eth0".into(), id: 7, max_bytes: 1400, group, ttl: 3 }
+        SyncDaemon {
+            is_master: false,
+            interface: "eth0".into(),
+            id: 7,
+            max_bytes: 1400,
+            group,
+            ttl: 3,
+        }
     }
 
     #[test]
@@ -146,8 +173,21 @@ mod tests {
     #[test]
     fn parses_kernel_daemons() {
         let group = SocketAddr::from(([224, 0, 0, 81], 8848));
-        let master = SyncDaemon { is_master: true, interface: "eth0".into(), id: 7, max_bytes: 1472, group, ttl: 1 };
-        assert_eq!(read_daemon(nested(&bytes(DAEMON), attribute::DAEMON).unwrap()).unwrap(), master);
-        assert_eq!(read_daemon(nested(&bytes(START), attribute::DAEMON).unwrap()).unwrap(), backup());
+        let master = SyncDaemon {
+            is_master: true,
+            interface: "eth0".into(),
+            id: 7,
+            max_bytes: 1472,
+            group,
+            ttl: 1,
+        };
+        assert_eq!(
+            read_daemon(nested(&bytes(DAEMON), attribute::DAEMON).unwrap()).unwrap(),
+            master
+        );
+        assert_eq!(
+            read_daemon(nested(&bytes(START), attribute::DAEMON).unwrap()).unwrap(),
+            backup()
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::kernel::DataPlaneError;
 use netlink_packet_core::{
-    NLA_F_NESTED, NLA_HEADER_SIZE, NLA_TYPE_MASK, NLM_F_ACK, NLM_F_ACK_TLVS, NLM_F_CAPPED, NLM_F_REQUEST, NLMSG_ERROR,
-    NlasIterator,
+    NLA_F_NESTED, NLA_HEADER_SIZE, NLA_TYPE_MASK, NLM_F_ACK, NLM_F_ACK_TLVS, NLM_F_CAPPED,
+    NLM_F_REQUEST, NLMSG_ERROR, NlasIterator,
 };
 
 /// Size of `struct nlmsghdr`.
@@ -24,7 +24,12 @@ impl Request {
 
     /// A dump request.
     pub fn dump(family: u16, command: u8, attributes: &Attributes) -> Self {
-        Self::with_flags(family, command, NLM_F_REQUEST | netlink_packet_core::NLM_F_DUMP, attributes)
+        Self::with_flags(
+            family,
+            command,
+            NLM_F_REQUEST | netlink_packet_core::NLM_F_DUMP,
+            attributes,
+        )
     }
 
     fn with_flags(family: u16, command: u8, flags: u16, attributes: &Attributes) -> Self {
@@ -42,7 +47,11 @@ impl Request {
 
     /// The bytes to send, with the sequence number filled in.
     pub fn with_sequence(&self, sequence: u32) -> impl Iterator<Item = u8> + '_ {
-        self.0[..8].iter().copied().chain(sequence.to_ne_bytes()).chain(self.0[12..].iter().copied())
+        self.0[..8]
+            .iter()
+            .copied()
+            .chain(sequence.to_ne_bytes())
+            .chain(self.0[12..].iter().copied())
     }
 
     pub fn len(&self) -> usize {
@@ -56,7 +65,8 @@ pub struct Attributes(Vec<u8>);
 
 impl Attributes {
     pub fn put(mut self, kind: u16, value: &[u8]) -> Self {
-        let length = u16::try_from(NLA_HEADER_SIZE + value.len()).expect("our attributes are under 64 KiB");
+        let length =
+            u16::try_from(NLA_HEADER_SIZE + value.len()).expect("our attributes are under 64 KiB");
         self.0.extend(length.to_ne_bytes());
         self.0.extend(kind.to_ne_bytes());
         self.0.extend(value);
@@ -140,10 +150,14 @@ impl Frame<'_> {
     /// Parses an `NLMSG_ERROR`, where error 0 means success. Returns `None` for other messages.
     pub fn acknowledgement(&self) -> Option<Result<Result<(), KernelRefusal>, DataPlaneError>> {
         (self.kind == NLMSG_ERROR).then(|| {
-            let error = u32_at(self.payload, 0).ok_or(DataPlaneError::Malformed("an acknowledgement without an error number"))?;
+            let error = u32_at(self.payload, 0)
+                .ok_or(DataPlaneError::Malformed("an acknowledgement without an error number"))?;
             match error.cast_signed() {
                 0 => Ok(Ok(())),
-                error => Ok(Err(KernelRefusal { errno: error.saturating_neg(), text: self.extended_text() })),
+                error => Ok(Err(KernelRefusal {
+                    errno: error.saturating_neg(),
+                    text: self.extended_text(),
+                })),
             }
         })
     }
@@ -155,9 +169,13 @@ impl Frame<'_> {
             return None;
         }
         let echoed = self.payload.get(4..)?;
-        let echoed_bytes = if self.flags & NLM_F_CAPPED != 0 { HEADER_BYTES } else { u32_at(echoed, 0)? as usize };
+        let echoed_bytes =
+            if self.flags & NLM_F_CAPPED != 0 { HEADER_BYTES } else { u32_at(echoed, 0)? as usize };
         let attributes = echoed.get(echoed_bytes.next_multiple_of(4)..)?;
-        let text = attributes_of(attributes).filter_map(Result::ok).find(|(kind, _)| *kind == ERROR_ATTRIBUTE_TEXT)?.1;
+        let text = attributes_of(attributes)
+            .filter_map(Result::ok)
+            .find(|(kind, _)| *kind == ERROR_ATTRIBUTE_TEXT)?
+            .1;
         Some(text_of(text))
     }
 }

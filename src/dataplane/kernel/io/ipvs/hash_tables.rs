@@ -41,7 +41,9 @@ impl HashTables {
                     self.suspect.extend(matches!(step, IpvsStep::AddDest(..)).then_some(*key));
                 }
                 IpvsStep::EditService(key, _) => self.suspect.extend([*key]),
-                IpvsStep::RemoveDest(..) | IpvsStep::RemoveService(_) => self.last_removal = Some(Instant::now()),
+                IpvsStep::RemoveDest(..) | IpvsStep::RemoveService(_) => {
+                    self.last_removal = Some(Instant::now())
+                }
                 IpvsStep::AddService(..) => {}
             }
         }
@@ -72,12 +74,18 @@ impl HashTables {
             let properties: BTreeMap<DestKey, Dest> = listed.into_iter().collect();
             for dest in to_reinsert(&order) {
                 let current = properties[&dest];
-                steps.extend([IpvsStep::RemoveDest(*key, dest, current), IpvsStep::AddDest(*key, dest, current)]);
+                steps.extend([
+                    IpvsStep::RemoveDest(*key, dest, current),
+                    IpvsStep::AddDest(*key, dest, current),
+                ]);
             }
         }
         if !steps.is_empty() {
             failures.extend(change_keeping_connections(ipvs, &steps).await?);
-            tracing::info!(moved = steps.len() / 2, "restored the order of servers for hash schedulers");
+            tracing::info!(
+                moved = steps.len() / 2,
+                "restored the order of servers for hash schedulers"
+            );
         }
         self.suspect.clear();
         Ok(failures)
@@ -90,21 +98,36 @@ impl HashTables {
         hashed: &HashedServices,
         tables: &BTreeMap<ServiceKey, IpvsService>,
     ) -> Vec<StepFailure> {
-        let idle = hashed.iter().flat_map(|(key, weights)| weights.iter().map(|(dest, weight)| ((*key, *dest), *weight)));
+        let idle = hashed.iter().flat_map(|(key, weights)| {
+            weights.iter().map(|(dest, weight)| ((*key, *dest), *weight))
+        });
         let wanted: BTreeMap<(ServiceKey, DestKey), u32> = idle.collect();
         let mut steps = Vec::new();
-        for (&(key, dest), &weight) in wanted.iter().filter(|(at, weight)| self.remembered.get(at) != Some(weight)) {
+        for (&(key, dest), &weight) in
+            wanted.iter().filter(|(at, weight)| self.remembered.get(at) != Some(weight))
+        {
             if let Some(current) = tables.get(&key).and_then(|service| service.dests.get(&dest)) {
-                steps.extend([IpvsStep::EditDest(key, dest, Dest { weight, ..*current }), IpvsStep::EditDest(key, dest, *current)]);
+                steps.extend([
+                    IpvsStep::EditDest(key, dest, Dest { weight, ..*current }),
+                    IpvsStep::EditDest(key, dest, *current),
+                ]);
             }
         }
         self.remembered = wanted;
-        if steps.is_empty() { Vec::new() } else { ipvs.change(&steps.iter().collect::<Vec<_>>()).await }
+        if steps.is_empty() {
+            Vec::new()
+        } else {
+            ipvs.change(&steps.iter().collect::<Vec<_>>()).await
+        }
     }
 }
 
-async fn change_keeping_connections(ipvs: &mut Ipvs, steps: &[IpvsStep]) -> Result<Vec<StepFailure>, DataPlaneError> {
-    let failed = |action| move |source| DataPlaneError::File { action, path: EXPIRE_NODEST.into(), source };
+async fn change_keeping_connections(
+    ipvs: &mut Ipvs,
+    steps: &[IpvsStep],
+) -> Result<Vec<StepFailure>, DataPlaneError> {
+    let failed =
+        |action| move |source| DataPlaneError::File { action, path: EXPIRE_NODEST.into(), source };
     let former = fs::read_to_string(EXPIRE_NODEST).map_err(failed("read"))?;
     let expires = former.trim() != "0";
     if expires {

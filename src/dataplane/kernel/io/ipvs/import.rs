@@ -2,7 +2,12 @@
 //! daemon.
 
 use super::{client::Ipvs, listing::connections};
-use crate::kernel::{DataPlaneError, Forward, IpvsService, IpvsUse, ServiceKey, SyncDaemon, listing::Connection, connection_scan::ConnectionScan, sync_message::{ImportMode, Route, SyncedConnection, messages}};
+use crate::kernel::{
+    DataPlaneError, Forward, IpvsService, IpvsUse, ServiceKey, SyncDaemon,
+    connection_scan::ConnectionScan,
+    listing::Connection,
+    sync_message::{ImportMode, Route, SyncedConnection, messages},
+};
 use lvs_base::tasks::blocking;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::{
@@ -42,7 +47,11 @@ pub struct ImportResult {
 impl Ipvs {
     /// Imports the connections that this director's tables would forward in the same way.
     /// Cancellation may leave the import incomplete.
-    pub async fn import_connections(&mut self, connections: Vec<SyncedConnection>, intake: ImportMode) -> Result<ImportResult, DataPlaneError> {
+    pub async fn import_connections(
+        &mut self,
+        connections: Vec<SyncedConnection>,
+        intake: ImportMode,
+    ) -> Result<ImportResult, DataPlaneError> {
         let tables = self.read(IpvsUse::IfLoaded).await?;
         let forwarded = run_cancellable(move |_| forwarded(connections, &tables)).await;
         if forwarded.is_empty() {
@@ -73,21 +82,32 @@ impl Ipvs {
         Ok(ImportResult { known: all - missing.len(), missing: missing.len() })
     }
 
-    async fn backup_daemon(&mut self, intake: &ImportMode) -> Result<Option<SyncDaemon>, DataPlaneError> {
+    async fn backup_daemon(
+        &mut self,
+        intake: &ImportMode,
+    ) -> Result<Option<SyncDaemon>, DataPlaneError> {
         let running = self.daemons().await?.into_iter().find(|daemon| !daemon.is_master);
         // With `backup_only`, IPVS stops forwarding while a backup daemon runs.
-        let would_stop_ipvs = || fs::read_to_string(BACKUP_ONLY).is_ok_and(|value| value.trim() != "0");
+        let would_stop_ipvs =
+            || fs::read_to_string(BACKUP_ONLY).is_ok_and(|value| value.trim() != "0");
         if running.is_some() || *intake == ImportMode::Resync || would_stop_ipvs() {
             return Ok(running);
         }
-        let daemon = SyncDaemon::private(rand::random_range(1..=u8::MAX), rand::random_range(61_000..65_000));
+        let daemon = SyncDaemon::private(
+            rand::random_range(1..=u8::MAX),
+            rand::random_range(61_000..65_000),
+        );
         self.set_daemon(false, Some(&daemon)).await?;
         Ok(Some(daemon))
     }
 
     /// Stops the daemon that [`Ipvs::import_connections`] may have started, and no other.
     pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
-        if self.daemons().await?.iter().any(SyncDaemon::is_private) { self.set_daemon(false, None).await } else { Ok(()) }
+        if self.daemons().await?.iter().any(SyncDaemon::is_private) {
+            self.set_daemon(false, None).await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -105,34 +125,47 @@ async fn overwrite(
     let scan = move |cancelled: &CancellationToken| {
         let mut own = BTreeMap::new();
         list(cancelled, |listed| {
-            let entry = SyncedConnection::expiring(&listed).filter(|entry| addresses.contains(&entry.ends[1].ip()));
+            let entry = SyncedConnection::expiring(&listed)
+                .filter(|entry| addresses.contains(&entry.ends[1].ip()));
             own.extend(entry.map(|entry| (entry.key(), entry)));
         })?;
         Ok::<_, DataPlaneError>(own)
     };
     let own = run_cancellable(scan).await?;
-    let differs = |sent: &SyncedConnection| own.get(&sent.key()).is_some_and(|entry| entry.ends[2] != sent.ends[2]);
+    let differs = |sent: &SyncedConnection| {
+        own.get(&sent.key()).is_some_and(|entry| entry.ends[2] != sent.ends[2])
+    };
     let conflicts: Vec<_> = connections.iter().filter(|(sent, _)| differs(sent)).cloned().collect();
     if conflicts.iter().any(|(sent, _)| sent.is_template()) {
         let route = |entry: &SyncedConnection| {
             let [_, service, _] = entry.ends;
             // For an existing entry, all that matters is whether it is the template of a mark
             // service.
-            let is_marked = |(sent, route): &&(SyncedConnection, Route)| route.mark != 0 && sent.ends[1] == service;
+            let is_marked = |(sent, route): &&(SyncedConnection, Route)| {
+                route.mark != 0 && sent.ends[1] == service
+            };
             let marked = entry.is_template().then(|| conflicts.iter().find(is_marked)).flatten();
             marked.map_or(Route { forward: Forward::Direct, mark: 0 }, |(_, route)| *route)
         };
-        inject(daemon, &own.values().map(|entry| (entry.clone(), route(entry))).collect::<Vec<_>>()).await?;
+        inject(
+            daemon,
+            &own.values().map(|entry| (entry.clone(), route(entry))).collect::<Vec<_>>(),
+        )
+        .await?;
         sleep(EXPIRY_DELAY).await;
         return inject(daemon, connections).await;
     }
-    let active = conflicts.iter().map(|(sent, route)| (SyncedConnection { is_active: true, ..sent.clone() }, *route));
+    let active = conflicts
+        .iter()
+        .map(|(sent, route)| (SyncedConnection { is_active: true, ..sent.clone() }, *route));
     inject(daemon, &active.chain(conflicts.iter().cloned()).collect::<Vec<_>>()).await
 }
 
 /// Runs `work` on a blocking thread, to keep the single-threaded runtime responsive. The token is
 /// cancelled when the future is dropped.
-pub(super) async fn run_cancellable<T: Send + 'static>(work: impl FnOnce(&CancellationToken) -> T + Send + 'static) -> T {
+pub(super) async fn run_cancellable<T: Send + 'static>(
+    work: impl FnOnce(&CancellationToken) -> T + Send + 'static,
+) -> T {
     let cancelled = CancellationToken::new();
     let _cancel_on_drop = cancelled.clone().drop_guard();
     blocking(move || work(&cancelled)).await
@@ -140,11 +173,17 @@ pub(super) async fn run_cancellable<T: Send + 'static>(work: impl FnOnce(&Cancel
 
 /// Lists all local connections until cancelled. Listing can take minutes, and would otherwise delay
 /// the exit of the process.
-fn list(cancelled: &CancellationToken, mut take: impl FnMut(Connection)) -> Result<(), DataPlaneError> {
+fn list(
+    cancelled: &CancellationToken,
+    mut take: impl FnMut(Connection),
+) -> Result<(), DataPlaneError> {
     connections(|connection| {
         if cancelled.is_cancelled() {
             let doing = "list connections (cancelled)";
-            return Err(DataPlaneError::Netlink { action: doing, source: io::ErrorKind::Interrupted.into() });
+            return Err(DataPlaneError::Netlink {
+                action: doing,
+                source: io::ErrorKind::Interrupted.into(),
+            });
         }
         take(connection);
         Ok(())
@@ -152,7 +191,10 @@ fn list(cancelled: &CancellationToken, mut take: impl FnMut(Connection)) -> Resu
 }
 
 /// Keeps the connections that these tables would forward, with their routes.
-fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<(SyncedConnection, Route)> {
+fn forwarded(
+    connections: Vec<SyncedConnection>,
+    tables: &BTreeMap<ServiceKey, IpvsService>,
+) -> Vec<(SyncedConnection, Route)> {
     let with_route = |mut connection: SyncedConnection| {
         let (route, timeout_s) = connection.route_in(tables)?;
         if connection.is_template() {
@@ -166,7 +208,10 @@ fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, I
 
 /// Lists the local connections to these VIPs. One pass can miss entries, so it repeats until it has
 /// every connection that existed throughout. After `within` it returns what it has.
-pub async fn connections_to(vips: BTreeSet<IpAddr>, within: Duration) -> Result<Vec<SyncedConnection>, DataPlaneError> {
+pub async fn connections_to(
+    vips: BTreeSet<IpAddr>,
+    within: Duration,
+) -> Result<Vec<SyncedConnection>, DataPlaneError> {
     if vips.is_empty() {
         return Ok(Vec::new());
     }
@@ -196,27 +241,39 @@ pub async fn connections_to(vips: BTreeSet<IpAddr>, within: Duration) -> Result<
 }
 
 /// Keeps the connections that the local table lacks in any state.
-async fn not_in_table(candidates: Vec<(SyncedConnection, Route)>) -> Result<Vec<(SyncedConnection, Route)>, DataPlaneError> {
+async fn not_in_table(
+    candidates: Vec<(SyncedConnection, Route)>,
+) -> Result<Vec<(SyncedConnection, Route)>, DataPlaneError> {
     let scan = move |cancelled: &CancellationToken| {
         // Index the candidates, since the table may be far larger.
-        let mut missing: BTreeSet<_> = candidates.iter().map(|(connection, _)| connection.key()).collect();
+        let mut missing: BTreeSet<_> =
+            candidates.iter().map(|(connection, _)| connection.key()).collect();
         list(cancelled, |connection| {
             if let Some(key) = SyncedConnection::key_of_listed(&connection) {
                 missing.remove(&key);
             }
         })?;
-        Ok(candidates.into_iter().filter(|(connection, _)| missing.contains(&connection.key())).collect())
+        Ok(candidates
+            .into_iter()
+            .filter(|(connection, _)| missing.contains(&connection.key()))
+            .collect())
     };
     run_cancellable(scan).await
 }
 
-async fn inject(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) -> Result<(), DataPlaneError> {
-    send(daemon, connections).await.map_err(|source| DataPlaneError::Netlink { action: "reach the sync daemon", source })
+async fn inject(
+    daemon: &SyncDaemon,
+    connections: &[(SyncedConnection, Route)],
+) -> Result<(), DataPlaneError> {
+    send(daemon, connections)
+        .await
+        .map_err(|source| DataPlaneError::Netlink { action: "reach the sync daemon", source })
 }
 
 /// A multicast TTL of 0 keeps the datagrams on this host.
 async fn send(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) -> io::Result<()> {
-    let socket = Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec(), Some(Protocol::UDP))?;
+    let socket =
+        Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec(), Some(Protocol::UDP))?;
     socket.bind_device(Some(daemon.interface.as_bytes()))?;
     if daemon.is_private() {
         // Otherwise the kernel might choose a VIP on `lo` as the source.
@@ -270,9 +327,23 @@ mod tests {
         const SOCKET_BYTES: usize = 212_992;
         for (client, max_bytes) in [("10.0.0.9:4000", 1472), ("[2001:db8::9]:4000", 1452)] {
             let ends = [client.parse().unwrap(); 3];
-            let connection = SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 };
-            let sent_count = messages(1, max_bytes, &vec![(connection, Route { forward: Forward::Direct, mark: 0 }); BURST]);
-            assert!(sent_count.len() * DATAGRAM_BYTES < SOCKET_BYTES / 2, "{client}: {}", sent_count.len());
+            let connection = SyncedConnection {
+                protocol: Protocol::Tcp,
+                ends,
+                state: 1,
+                is_active: true,
+                expires_s: 900,
+            };
+            let sent_count = messages(
+                1,
+                max_bytes,
+                &vec![(connection, Route { forward: Forward::Direct, mark: 0 }); BURST],
+            );
+            assert!(
+                sent_count.len() * DATAGRAM_BYTES < SOCKET_BYTES / 2,
+                "{client}: {}",
+                sent_count.len()
+            );
         }
     }
 }

@@ -42,7 +42,12 @@ impl Ipvs {
         services.sort_by_key(|service| sort_key(&service.key));
         self.put_back(socket, family);
         let stands_still = fs::read_to_string(ESTIMATION).is_ok_and(|value| value.trim() == "0");
-        Ok(Some(Listing { version: info.version, table_size: info.table_size, services, counters_frozen: stands_still }))
+        Ok(Some(Listing {
+            version: info.version,
+            table_size: info.table_size,
+            services,
+            counters_frozen: stands_still,
+        }))
     }
 
     /// Lists the services with their counters but without servers. `None` if IPVS is not loaded.
@@ -57,7 +62,8 @@ impl Ipvs {
     pub async fn timeouts(&mut self) -> Result<Option<Timeouts>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let request = Request::new(family, command::GET_CONFIG, &Attributes::default());
-        let response = socket.request(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
+        let response =
+            socket.request(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
         self.put_back(socket, family);
         response.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
     }
@@ -79,7 +85,11 @@ impl Ipvs {
     }
 
     /// Sets one timeout. `attribute` is one of [`TIMEOUT_ATTRIBUTES`].
-    pub async fn set_timeout(&mut self, attribute: u16, seconds: u32) -> Result<(), DataPlaneError> {
+    pub async fn set_timeout(
+        &mut self,
+        attribute: u16,
+        seconds: u32,
+    ) -> Result<(), DataPlaneError> {
         let (mut socket, family) = self.connect().await?;
         let response = socket.request(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
         response.map_err(refused("set a timeout"))?;
@@ -88,7 +98,10 @@ impl Ipvs {
     }
 }
 
-async fn services_with_counters(socket: &mut super::socket::Socket, family: u16) -> Result<Vec<ListedService>, DataPlaneError> {
+async fn services_with_counters(
+    socket: &mut super::socket::Socket,
+    family: u16,
+) -> Result<Vec<ListedService>, DataPlaneError> {
     let mut services = Vec::new();
     // The dump is not atomic: a service that changes meanwhile is listed in either state.
     let listed = |payload: &[u8]| {
@@ -113,7 +126,9 @@ pub fn sample_connections(limit: usize) -> Result<Vec<Connection>, DataPlaneErro
 }
 
 /// Streams the connection table, which may have millions of entries.
-pub fn connections<E: From<DataPlaneError>>(mut visit: impl FnMut(Connection) -> Result<(), E>) -> Result<(), E> {
+pub fn connections<E: From<DataPlaneError>>(
+    mut visit: impl FnMut(Connection) -> Result<(), E>,
+) -> Result<(), E> {
     let path = Path::new(CONNECTIONS);
     let failed = |source| DataPlaneError::File { action: "read", path: path.to_owned(), source };
     let file = match File::open(path) {
@@ -141,7 +156,14 @@ fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<ListedDest, DataPla
             _ => {}
         }
     }
-    Ok(ListedDest { key, dest, active, inactive, persistent, counters: read_counters(inner, [10, 12])? })
+    Ok(ListedDest {
+        key,
+        dest,
+        active,
+        inactive,
+        persistent,
+        counters: read_counters(inner, [10, 12])?,
+    })
 }
 
 /// `kinds` are the attribute with 32-bit counters and the one with 64-bit counters, which newer
@@ -155,7 +177,9 @@ fn read_counters(inner: &[u8], kinds: [u16; 2]) -> Result<Counters, DataPlaneErr
         }
         for attribute in attributes_of(nest) {
             let (kind, value) = attribute?;
-            let Some(number) = u64_at(value, 0).or_else(|| u32_at(value, 0).map(u64::from)) else { continue };
+            let Some(number) = u64_at(value, 0).or_else(|| u32_at(value, 0).map(u64::from)) else {
+                continue;
+            };
             let field = match kind {
                 1 => &mut counters.connections,
                 2 => &mut counters.in_packets,

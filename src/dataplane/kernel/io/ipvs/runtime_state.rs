@@ -27,7 +27,10 @@ impl From<DataPlaneError> for Stop {
 
 impl Ipvs {
     /// Returns timeouts, sync daemons and the first matching connections.
-    pub async fn runtime_state(&mut self, wanted: WantedConnections) -> Result<IpvsState, DataPlaneError> {
+    pub async fn runtime_state(
+        &mut self,
+        wanted: WantedConnections,
+    ) -> Result<IpvsState, DataPlaneError> {
         let (timeouts, daemons) = (self.timeouts().await?, self.daemons().await?);
         let (connections, has_more) = match wanted {
             WantedConnections::None => (Vec::new(), false),

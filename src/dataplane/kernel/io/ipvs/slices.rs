@@ -52,7 +52,12 @@ mod tests {
     }
 
     fn tables(services: u32, dests: u16) -> BTreeMap<ServiceKey, IpvsService> {
-        let dest = |port| (DestKey { address: [192, 0, 2, 21].into(), port }, Dest::plain(Weight(1), ForwardMethod::Dr));
+        let dest = |port| {
+            (
+                DestKey { address: [192, 0, 2, 21].into(), port },
+                Dest::plain(Weight(1), ForwardMethod::Dr),
+            )
+        };
         let options = ServiceOptions::plain(&Scheduler::Wlc, Family::V4);
         let service = IpvsService { options, dests: (0..dests).map(dest).collect() };
         (1..=services).map(|mark| (key(mark), service.clone())).collect()
@@ -60,11 +65,18 @@ mod tests {
 
     #[test]
     fn round_covers_every_service_within_forty_checks() {
-        for (services, dests, checks) in [(1, 0, 1), (100, 4, 2), (200, 4, 4), (1000, 10, 40), (7, 1000, 7), (999, 0, 4)] {
+        for (services, dests, checks) in
+            [(1, 0, 1), (100, 4, 2), (200, 4, 4), (1000, 10, 40), (7, 1000, 7), (999, 0, 4)]
+        {
             let (tables, mut slices) = (tables(services, dests), Slices::default());
             for _ in 0..3 {
-                let round: Vec<ServiceKey> = (0..checks).flat_map(|_| slices.next(&tables)).collect();
-                assert_eq!(round, tables.keys().copied().collect::<Vec<_>>(), "{services} services of {dests} servers");
+                let round: Vec<ServiceKey> =
+                    (0..checks).flat_map(|_| slices.next(&tables)).collect();
+                assert_eq!(
+                    round,
+                    tables.keys().copied().collect::<Vec<_>>(),
+                    "{services} services of {dests} servers"
+                );
             }
         }
         assert!(Slices::default().next(&BTreeMap::new()).is_empty());
@@ -76,7 +88,8 @@ mod tests {
         let first = slices.next(&tables);
         tables.remove(first.last().unwrap());
         tables.insert(key(1000), tables[&key(1)].clone());
-        let seen: BTreeSet<ServiceKey> = first.into_iter().chain((0..4).flat_map(|_| slices.next(&tables))).collect();
+        let seen: BTreeSet<ServiceKey> =
+            first.into_iter().chain((0..4).flat_map(|_| slices.next(&tables))).collect();
         assert!(tables.keys().all(|key| seen.contains(key)));
     }
 }

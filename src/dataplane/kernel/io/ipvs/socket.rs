@@ -1,10 +1,12 @@
 //! A generic netlink socket with pipelined requests, matched acknowledgements and timeouts.
 
 use super::frame::{Frame, KernelRefusal, Request, frames};
-use lvs_base::errors::with_sources;
 use crate::kernel::DataPlaneError;
+use lvs_base::errors::with_sources;
 use netlink_packet_core::{NLM_F_DUMP_INTR, NLMSG_DONE};
-use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_GENERIC};
+use netlink_sys::{
+    AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_GENERIC,
+};
 use std::{collections::BTreeMap, io, time::Duration};
 use tokio::time::timeout;
 
@@ -60,7 +62,8 @@ impl Socket {
         socket.set_ext_ack(true).map_err(failed("enable extended acknowledgements"))?;
         // Exceeding rmem_max needs CAP_NET_ADMIN. Without it the batch size keeps us within the
         // default.
-        rustix::net::sockopt::set_socket_recv_buffer_size_force(&*socket, RECEIVE_BUFFER_BYTES).ok();
+        rustix::net::sockopt::set_socket_recv_buffer_size_force(&*socket, RECEIVE_BUFFER_BYTES)
+            .ok();
         Ok(Self { inner, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES) })
     }
 
@@ -90,7 +93,13 @@ impl Socket {
             Err(error) => Some(error),
         };
         let error_text = error_text.map_or_else(|| "lost".to_owned(), |error| with_sources(&error));
-        (0..batch.len()).map(|index| received.remove(&index).unwrap_or_else(|| RequestResult::Unknown(error_text.clone()))).collect()
+        (0..batch.len())
+            .map(|index| {
+                received
+                    .remove(&index)
+                    .unwrap_or_else(|| RequestResult::Unknown(error_text.clone()))
+            })
+            .collect()
     }
 
     /// Reads acknowledgements until the batch is complete.
@@ -104,24 +113,33 @@ impl Socket {
         while into.len() < wanted {
             // After an overflow, all surviving acknowledgements are already buffered.
             let wait = if overflowed.is_some() { Duration::ZERO } else { RESPONSE_TIMEOUT };
-            let datagram = match (self.receive(wait, "receive an acknowledgement").await, overflowed.take()) {
-                (Ok(datagram), former) => {
-                    overflowed = former;
-                    datagram
-                }
-                (Err(DataPlaneError::Netlink { source, .. }), _) if source.raw_os_error() == Some(libc::ENOBUFS) => {
-                    overflowed = Some(DataPlaneError::Netlink { action: "keep up with acknowledgements", source });
-                    continue;
-                }
-                (Err(_), Some(former)) => return Err(former),
-                (Err(error), None) => return Err(error),
-            };
+            let datagram =
+                match (self.receive(wait, "receive an acknowledgement").await, overflowed.take()) {
+                    (Ok(datagram), former) => {
+                        overflowed = former;
+                        datagram
+                    }
+                    (Err(DataPlaneError::Netlink { source, .. }), _)
+                        if source.raw_os_error() == Some(libc::ENOBUFS) =>
+                    {
+                        overflowed = Some(DataPlaneError::Netlink {
+                            action: "keep up with acknowledgements",
+                            source,
+                        });
+                        continue;
+                    }
+                    (Err(_), Some(former)) => return Err(former),
+                    (Err(error), None) => return Err(error),
+                };
             for frame in frames(datagram) {
                 let frame = frame?;
                 // Late responses to an earlier batch fall outside this batch's range.
                 let index = frame.sequence.wrapping_sub(first) as usize;
                 if let Some(response) = frame.acknowledgement().filter(|_| index < wanted) {
-                    into.insert(index, response?.map_or_else(RequestResult::Refused, |()| RequestResult::Done));
+                    into.insert(
+                        index,
+                        response?.map_or_else(RequestResult::Refused, |()| RequestResult::Done),
+                    );
                 }
             }
         }
@@ -171,7 +189,9 @@ impl Socket {
                     Some(acknowledged) => {
                         return match acknowledged? {
                             Ok(()) => Ok(status),
-                            Err(refusal) => Err(failed("read a table")(io::Error::from_raw_os_error(refusal.errno))),
+                            Err(refusal) => Err(failed("read a table")(
+                                io::Error::from_raw_os_error(refusal.errno),
+                            )),
                         };
                     }
                     None if frame.kind == NLMSG_DONE => return Ok(status),
@@ -199,7 +219,11 @@ impl Socket {
         }
     }
 
-    async fn receive(&mut self, wait: Duration, action: &'static str) -> Result<&[u8], DataPlaneError> {
+    async fn receive(
+        &mut self,
+        wait: Duration,
+        action: &'static str,
+    ) -> Result<&[u8], DataPlaneError> {
         self.buffer.clear();
         match timeout(wait, self.inner.recv(&mut self.buffer)).await {
             Ok(received) => received.map_err(failed(action))?,
@@ -220,6 +244,9 @@ fn batch_length(requests: &[Request]) -> usize {
 }
 
 /// The frames that respond to request `sequence`. Late responses to abandoned requests are skipped.
-fn frames_for(datagram: &[u8], sequence: u32) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
+fn frames_for(
+    datagram: &[u8],
+    sequence: u32,
+) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
     frames(datagram).filter(move |frame| !matches!(frame, Ok(frame) if frame.sequence != sequence))
 }

@@ -39,7 +39,8 @@ impl Summary {
         loop {
             // The kernel returns one page per read, whatever the buffer size.
             let read = (&file).take(CHUNK_BYTES as u64).read_to_string(&mut text)?;
-            let whole = if read == 0 { text.len() } else { text.rfind('\n').map_or(0, |end| end + 1) };
+            let whole =
+                if read == 0 { text.len() } else { text.rfind('\n').map_or(0, |end| end + 1) };
             text[..whole].lines().for_each(|line| add_line(line, &mut services));
             text.drain(..whole);
             if read == 0 {
@@ -65,13 +66,18 @@ impl Summary {
     }
 
     /// Recomputes the hashes of the `changed` services from `tables`.
-    pub async fn update(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>, changed: BTreeSet<ServiceKey>) {
+    pub async fn update(
+        &mut self,
+        tables: &BTreeMap<ServiceKey, IpvsService>,
+        changed: BTreeSet<ServiceKey>,
+    ) {
         for (done, key) in changed.into_iter().enumerate() {
             if done % SERVICES_PER_YIELD == SERVICES_PER_YIELD - 1 {
                 yield_now().await;
             }
             let services = keys_sharing_hash(key);
-            let hashes = services.iter().filter_map(|key| Some(hash_service(key, tables.get(key)?)));
+            let hashes =
+                services.iter().filter_map(|key| Some(hash_service(key, tables.get(key)?)));
             match hashes.reduce(u64::wrapping_add) {
                 Some(hash) => self.0.insert(services[0], hash),
                 None => self.0.remove(&services[0]),
@@ -86,14 +92,18 @@ impl Summary {
             return BTreeSet::new();
         }
         let all = self.0.keys().chain(other.0.keys());
-        all.filter(|key| self.0.get(key) != other.0.get(key)).flat_map(|key| keys_sharing_hash(*key)).collect()
+        all.filter(|key| self.0.get(key) != other.0.get(key))
+            .flat_map(|key| keys_sharing_hash(*key))
+            .collect()
     }
 }
 
 /// The services that share a hash with `key`, including `key`. The hash is stored under the first.
 fn keys_sharing_hash(key: ServiceKey) -> Vec<ServiceKey> {
     match key {
-        ServiceKey::Mark { mark, .. } => [Family::V4, Family::V6].map(|family| ServiceKey::Mark { mark, family }).to_vec(),
+        ServiceKey::Mark { mark, .. } => {
+            [Family::V4, Family::V6].map(|family| ServiceKey::Mark { mark, family }).to_vec()
+        }
         ServiceKey::Address { .. } => vec![key],
     }
 }
@@ -120,7 +130,10 @@ fn hash_fields<'a>(fields: impl Iterator<Item = &'a str>) -> u64 {
 /// Parses the first two fields of a service line.
 fn parse_key(kind: &str, listener: &str) -> Option<ServiceKey> {
     if kind == "FWM" {
-        return Some(ServiceKey::Mark { mark: u32::from_str_radix(listener, 16).ok()?, family: Family::V4 });
+        return Some(ServiceKey::Mark {
+            mark: u32::from_str_radix(listener, 16).ok()?,
+            family: Family::V4,
+        });
     }
     let protocol = Protocol::ALL.into_iter().find(|protocol| protocol_name(*protocol) == kind)?;
     let (address, port) = listener.rsplit_once(':')?;
@@ -133,15 +146,21 @@ fn parse_key(kind: &str, listener: &str) -> Option<ServiceKey> {
 fn hash_service(key: &ServiceKey, IpvsService { options, dests }: &IpvsService) -> u64 {
     let mut service_line = options.scheduler.clone();
     // The kernel omits `ops` for services with an IPv6 address.
-    if options.is_one_packet() && !matches!(key, ServiceKey::Address { address: IpAddr::V6(_), .. }) {
+    if options.is_one_packet() && !matches!(key, ServiceKey::Address { address: IpAddr::V6(_), .. })
+    {
         service_line += " ops";
     }
     if options.flags & FLAG_PERSISTENT != 0 {
         let ticks = u64::from(options.timeout_s) * ticks_per_second();
         service_line += &format!(" persistent {ticks} {:08X}", u32::from_be(options.netmask));
     }
-    let dests = dests.iter().map(|(dest, to)| format!("{} {} {}", format_endpoint(dest.address, dest.port), method(to.forward), to.weight));
-    dests.chain([service_line]).map(|line| hash_fields(line.split_ascii_whitespace())).fold(0, u64::wrapping_add)
+    let dests = dests.iter().map(|(dest, to)| {
+        format!("{} {} {}", format_endpoint(dest.address, dest.port), method(to.forward), to.weight)
+    });
+    dests
+        .chain([service_line])
+        .map(|line| hash_fields(line.split_ascii_whitespace()))
+        .fold(0, u64::wrapping_add)
 }
 
 /// `HZ`. The kernel prints timeouts in jiffies.
@@ -173,7 +192,10 @@ fn format_endpoint(address: IpAddr, port: u16) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08X}:{port:04X}", address.to_bits()),
         IpAddr::V6(address) => {
-            format!("[{}]:{port:04X}", address.segments().map(|group| format!("{group:04x}")).join(":"))
+            format!(
+                "[{}]:{port:04X}",
+                address.segments().map(|group| format!("{group:04x}")).join(":")
+            )
         }
     }
 }

@@ -38,14 +38,24 @@ pub(super) fn is_tracked(step: &IpvsStep) -> bool {
 
 /// Adds or edits a tracked destination in one call, so that no connection starts without the flag.
 pub(super) fn change(step: &IpvsStep) -> RequestResult {
-    let Some((option, bytes)) = request(step) else { return RequestResult::Unknown("not a tracked destination".to_owned()) };
+    let Some((option, bytes)) = request(step) else {
+        return RequestResult::Unknown("not a tracked destination".to_owned());
+    };
     let socket = match open() {
         Ok(socket) => socket,
         Err(error) => return RequestResult::Unknown(format!("cannot open a socket: {error}")),
     };
     let length = libc::socklen_t::try_from(bytes.len()).expect("two small structs");
     // SAFETY: the kernel reads `length` bytes, which is the length of `bytes`.
-    match unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, option, bytes.as_ptr().cast(), length) } {
+    match unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_IP,
+            option,
+            bytes.as_ptr().cast(),
+            length,
+        )
+    } {
         0 => RequestResult::Done,
         _ => {
             let errno = io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO);
@@ -58,11 +68,14 @@ pub(super) fn change(step: &IpvsStep) -> RequestResult {
 ///
 /// If the query fails they count as untracked, so a tracked one is written again.
 pub(super) fn read_flags(service: &ServiceKey, dests: &mut [(DestKey, Dest)]) {
-    if service.family() != Family::V4 || !dests.iter().any(|(_, dest)| dest.forward == Forward::Masquerade) {
+    if service.family() != Family::V4
+        || !dests.iter().any(|(_, dest)| dest.forward == Forward::Masquerade)
+    {
         return;
     }
     let Ok(entries) = list(service, dests.len()) else { return };
-    let tracked: BTreeSet<DestKey> = entries[HEADER_BYTES..].chunks_exact(ENTRY_BYTES).filter_map(tracked_key).collect();
+    let tracked: BTreeSet<DestKey> =
+        entries[HEADER_BYTES..].chunks_exact(ENTRY_BYTES).filter_map(tracked_key).collect();
     for (key, dest) in dests {
         dest.conntrack = tracked.contains(key);
     }
@@ -75,8 +88,15 @@ fn list(service: &ServiceKey, count: usize) -> io::Result<Vec<u8>> {
     let mut length = libc::socklen_t::try_from(bytes.len()).map_err(io::Error::other)?;
     let socket = open()?;
     // SAFETY: the kernel reads and writes at most `length` bytes, which is the length of `bytes`.
-    let done =
-        unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, GET_DESTS, bytes.as_mut_ptr().cast(), &raw mut length) };
+    let done = unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_IP,
+            GET_DESTS,
+            bytes.as_mut_ptr().cast(),
+            &raw mut length,
+        )
+    };
     if done == 0 { Ok(bytes) } else { Err(io::Error::last_os_error()) }
 }
 
@@ -96,15 +116,26 @@ fn request(step: &IpvsStep) -> Option<(i32, Vec<u8>)> {
     let (option, service, key, dest) = match step {
         IpvsStep::AddDest(service, key, dest) => (ADD_DEST, service, key, dest),
         IpvsStep::EditDest(service, key, dest) => (EDIT_DEST, service, key, dest),
-        IpvsStep::AddService(..) | IpvsStep::EditService(..) | IpvsStep::RemoveService(_) | IpvsStep::RemoveDest(..) => {
+        IpvsStep::AddService(..)
+        | IpvsStep::EditService(..)
+        | IpvsStep::RemoveService(_)
+        | IpvsStep::RemoveDest(..) => {
             return None;
         }
     };
-    let (IpAddr::V4(address), Family::V4, true) = (key.address, service.family(), dest.conntrack) else { return None };
+    let (IpAddr::V4(address), Family::V4, true) = (key.address, service.family(), dest.conntrack)
+    else {
+        return None;
+    };
     let mut bytes = identity(service);
     bytes.resize(SERVICE_BYTES, 0);
     bytes.extend(endpoint(address, key.port));
-    let numbers = [dest.forward.number() | CONNTRACK, dest.weight, dest.upper_threshold, dest.lower_threshold];
+    let numbers = [
+        dest.forward.number() | CONNTRACK,
+        dest.weight,
+        dest.upper_threshold,
+        dest.lower_threshold,
+    ];
     bytes.extend(numbers.into_iter().flat_map(u32::to_ne_bytes));
     Some((option, bytes))
 }
@@ -112,8 +143,12 @@ fn request(step: &IpvsStep) -> Option<(i32, Vec<u8>)> {
 /// Protocol, address, port and mark. The kernel requires a valid protocol even with a mark.
 fn identity(service: &ServiceKey) -> Vec<u8> {
     let (protocol, address, mark) = match *service {
-        ServiceKey::Address { protocol, address: IpAddr::V4(address), .. } => (protocol, address, 0),
-        ServiceKey::Address { protocol, address: IpAddr::V6(_), .. } => (protocol, Ipv4Addr::UNSPECIFIED, 0),
+        ServiceKey::Address { protocol, address: IpAddr::V4(address), .. } => {
+            (protocol, address, 0)
+        }
+        ServiceKey::Address { protocol, address: IpAddr::V6(_), .. } => {
+            (protocol, Ipv4Addr::UNSPECIFIED, 0)
+        }
         ServiceKey::Mark { mark, .. } => (Protocol::Tcp, Ipv4Addr::UNSPECIFIED, mark),
     };
     let protocol = super::wire::protocol_number(protocol).to_ne_bytes();
@@ -138,6 +173,9 @@ mod tests {
         };
         assert!(!is_tracked(&step(Family::V4, false)) && !is_tracked(&step(Family::V6, true)));
         let (option, bytes) = request(&step(Family::V4, true)).unwrap();
-        assert_eq!((option, bytes.len(), tracked_key(&bytes[SERVICE_BYTES..])), (EDIT_DEST, 68, Some(key)));
+        assert_eq!(
+            (option, bytes.len(), tracked_key(&bytes[SERVICE_BYTES..])),
+            (EDIT_DEST, 68, Some(key))
+        );
     }
 }

@@ -1,7 +1,12 @@
 //! Encodes IPVS requests and decodes responses (`include/uapi/linux/ip_vs.h`).
 
-use super::frame::{Attributes, GENERIC_HEADER_BYTES, Request, attributes_of, text_of, u16_at, u32_at};
-use crate::kernel::{DataPlaneError, Dest, DestKey, Family, Forward, IpvsStep, ServiceKey, ServiceOptions, state::{tunnel_numbers, tunnel_from_numbers}};
+use super::frame::{
+    Attributes, GENERIC_HEADER_BYTES, Request, attributes_of, text_of, u16_at, u32_at,
+};
+use crate::kernel::{
+    DataPlaneError, Dest, DestKey, Family, Forward, IpvsStep, ServiceKey, ServiceOptions,
+    state::{tunnel_from_numbers, tunnel_numbers},
+};
 use lvs_model::{Protocol, Tunnel};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -78,7 +83,11 @@ pub fn get_family() -> Request {
 
 /// Requests the ID of a generic netlink family.
 pub fn family_request(name: &str) -> Request {
-    Request::new(CONTROLLER, CONTROLLER_GET_FAMILY, &Attributes::default().put_text(CONTROLLER_FAMILY_NAME, name))
+    Request::new(
+        CONTROLLER,
+        CONTROLLER_GET_FAMILY,
+        &Attributes::default().put_text(CONTROLLER_FAMILY_NAME, name),
+    )
 }
 
 /// Requests the IPVS version and table size.
@@ -91,43 +100,69 @@ pub fn dump_services(family: u16) -> Request {
 }
 
 pub fn get_service(family: u16, service: &ServiceKey) -> Request {
-    Request::new(family, command::GET_SERVICE, &Attributes::default().nest(attribute::SERVICE, &service_key(service)))
+    Request::new(
+        family,
+        command::GET_SERVICE,
+        &Attributes::default().nest(attribute::SERVICE, &service_key(service)),
+    )
 }
 
 pub fn dump_dests(family: u16, service: &ServiceKey) -> Request {
-    Request::dump(family, command::GET_DEST, &Attributes::default().nest(attribute::SERVICE, &service_key(service)))
+    Request::dump(
+        family,
+        command::GET_DEST,
+        &Attributes::default().nest(attribute::SERVICE, &service_key(service)),
+    )
 }
 
 /// Resets the counters of one service, or of all.
 pub fn zero(family: u16, service: Option<&ServiceKey>) -> Request {
     let empty = Attributes::default();
-    let attributes = service.map_or(empty, |key| Attributes::default().nest(attribute::SERVICE, &service_key(key)));
+    let attributes = service
+        .map_or(empty, |key| Attributes::default().nest(attribute::SERVICE, &service_key(key)));
     Request::new(family, command::ZERO, &attributes)
 }
 
 /// The requests for a step, in order.
 pub fn change(family: u16, step: &IpvsStep) -> Vec<Request> {
-    let service_request =
-        |command, service: Attributes| Request::new(family, command, &Attributes::default().nest(attribute::SERVICE, &service));
+    let service_request = |command, service: Attributes| {
+        Request::new(family, command, &Attributes::default().nest(attribute::SERVICE, &service))
+    };
     let dest_request = |command, key: &ServiceKey, dest: Attributes| {
-        let attributes = Attributes::default().nest(attribute::SERVICE, &service_key(key)).nest(attribute::DEST, &dest);
+        let attributes = Attributes::default()
+            .nest(attribute::SERVICE, &service_key(key))
+            .nest(attribute::DEST, &dest);
         Request::new(family, command, &attributes)
     };
-    let edit = |key, dest, to: &Dest| dest_request(command::SET_DEST, key, dest_properties(dest_key(dest), to));
+    let edit = |key, dest, to: &Dest| {
+        dest_request(command::SET_DEST, key, dest_properties(dest_key(dest), to))
+    };
     match step {
-        IpvsStep::AddService(key, options) => vec![service_request(command::NEW_SERVICE, service_options(service_key(key), options))],
-        IpvsStep::EditService(key, options) => vec![service_request(command::SET_SERVICE, service_options(service_key(key), options))],
-        IpvsStep::RemoveService(key) => vec![service_request(command::DEL_SERVICE, service_key(key))],
-        IpvsStep::AddDest(key, dest, to) => vec![dest_request(command::NEW_DEST, key, dest_properties(dest_key(dest), to))],
+        IpvsStep::AddService(key, options) => {
+            vec![service_request(command::NEW_SERVICE, service_options(service_key(key), options))]
+        }
+        IpvsStep::EditService(key, options) => {
+            vec![service_request(command::SET_SERVICE, service_options(service_key(key), options))]
+        }
+        IpvsStep::RemoveService(key) => {
+            vec![service_request(command::DEL_SERVICE, service_key(key))]
+        }
+        IpvsStep::AddDest(key, dest, to) => {
+            vec![dest_request(command::NEW_DEST, key, dest_properties(dest_key(dest), to))]
+        }
         IpvsStep::EditDest(key, dest, to) => vec![edit(key, dest, to)],
         IpvsStep::RemoveDest(key, dest, current) => {
-            vec![edit(key, dest, &Dest { weight: 0, ..*current }), dest_request(command::DEL_DEST, key, dest_key(dest))]
+            vec![
+                edit(key, dest, &Dest { weight: 0, ..*current }),
+                dest_request(command::DEL_DEST, key, dest_key(dest)),
+            ]
         }
     }
 }
 
 fn service_key(key: &ServiceKey) -> Attributes {
-    let attributes = Attributes::default().put_u16(service_attribute::FAMILY, family_number(key.family()));
+    let attributes =
+        Attributes::default().put_u16(service_attribute::FAMILY, family_number(key.family()));
     match key {
         ServiceKey::Mark { mark, .. } => attributes.put_u32(service_attribute::FWMARK, *mark),
         ServiceKey::Address { protocol, address, port } => attributes
@@ -237,10 +272,13 @@ pub fn read_info(payload: &[u8]) -> Result<(u32, u32), DataPlaneError> {
 
 /// Parses one service from a dump or from [`get_service`].
 pub fn read_service(payload: &[u8]) -> Result<Listed, DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated service attribute");
+    const INCOMPLETE: DataPlaneError =
+        DataPlaneError::Malformed("missing or truncated service attribute");
     let service = nested(payload, attribute::SERVICE)?;
-    let (mut family, mut protocol, mut address, mut port, mut fwmark) = (None, None, None, None, None);
-    let (mut scheduler, mut flags, mut timeout_s, mut netmask, mut persistence_engine) = (None, None, None, None, None);
+    let (mut family, mut protocol, mut address, mut port, mut fwmark) =
+        (None, None, None, None, None);
+    let (mut scheduler, mut flags, mut timeout_s, mut netmask, mut persistence_engine) =
+        (None, None, None, None, None);
     for attribute in attributes_of(service) {
         let (kind, value) = attribute?;
         match kind {
@@ -259,12 +297,15 @@ pub fn read_service(payload: &[u8]) -> Result<Listed, DataPlaneError> {
     }
     let key = match (fwmark, protocol) {
         (Some(mark), _) => {
-            let family = if family.ok_or(INCOMPLETE)? == FAMILY_INET6 { Family::V6 } else { Family::V4 };
+            let family =
+                if family.ok_or(INCOMPLETE)? == FAMILY_INET6 { Family::V6 } else { Family::V4 };
             ServiceKey::Mark { mark, family }
         }
         (None, number) => {
             let number = number.ok_or(INCOMPLETE)?;
-            let Some(protocol) = Protocol::ALL.into_iter().find(|protocol| protocol_number(*protocol) == number) else {
+            let Some(protocol) =
+                Protocol::ALL.into_iter().find(|protocol| protocol_number(*protocol) == number)
+            else {
                 return Ok(Listed::Other);
             };
             let address = read_address(family.ok_or(INCOMPLETE)?, address.ok_or(INCOMPLETE)?)?;
@@ -283,10 +324,12 @@ pub fn read_service(payload: &[u8]) -> Result<Listed, DataPlaneError> {
 
 /// Parses one destination of `service`.
 pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest), DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated destination attribute");
+    const INCOMPLETE: DataPlaneError =
+        DataPlaneError::Malformed("missing or truncated destination attribute");
     // Kernels before 3.18 omit a destination's family, which is then the service's.
     let mut family = family_number(service.family());
-    let (mut address, mut port, mut forward, mut weight, mut upper, mut lower) = (None, None, None, None, None, None);
+    let (mut address, mut port, mut forward, mut weight, mut upper, mut lower) =
+        (None, None, None, None, None, None);
     let mut tunnel = (0, 0, 0);
     for attribute in attributes_of(nested(payload, attribute::DEST)?) {
         let (kind, value) = attribute?;
@@ -299,12 +342,17 @@ pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest)
             dest_attribute::LOWER_THRESHOLD => lower = u32_at(value, 0),
             dest_attribute::FAMILY => family = u16_at(value, 0).ok_or(INCOMPLETE)?,
             dest_attribute::TUNNEL_TYPE => tunnel.0 = *value.first().ok_or(INCOMPLETE)?,
-            dest_attribute::TUNNEL_PORT => tunnel.1 = u16_at(value, 0).map(u16::from_be).ok_or(INCOMPLETE)?,
+            dest_attribute::TUNNEL_PORT => {
+                tunnel.1 = u16_at(value, 0).map(u16::from_be).ok_or(INCOMPLETE)?
+            }
             dest_attribute::TUNNEL_FLAGS => tunnel.2 = u16_at(value, 0).ok_or(INCOMPLETE)?,
             _ => {}
         }
     }
-    let key = DestKey { address: read_address(family, address.ok_or(INCOMPLETE)?)?, port: port.ok_or(INCOMPLETE)? };
+    let key = DestKey {
+        address: read_address(family, address.ok_or(INCOMPLETE)?)?,
+        port: port.ok_or(INCOMPLETE)?,
+    };
     let dest = Dest {
         weight: weight.ok_or(INCOMPLETE)?,
         forward: read_forward(forward.ok_or(INCOMPLETE)?, tunnel),
@@ -334,7 +382,9 @@ pub(super) fn read_address(family: u16, bytes: &[u8]) -> Result<IpAddr, DataPlan
 
 /// Skips the generic netlink header.
 pub fn body(payload: &[u8]) -> Result<&[u8], DataPlaneError> {
-    payload.get(GENERIC_HEADER_BYTES..).ok_or(DataPlaneError::Malformed("missing generic netlink header"))
+    payload
+        .get(GENERIC_HEADER_BYTES..)
+        .ok_or(DataPlaneError::Malformed("missing generic netlink header"))
 }
 
 pub(super) fn nested(payload: &[u8], wanted: u16) -> Result<&[u8], DataPlaneError> {

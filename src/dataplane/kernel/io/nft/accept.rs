@@ -16,7 +16,10 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{ACCEPT, DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, load, lookup, in_table, number, octets, rule, verdict},
+    batch::{
+        ACCEPT, DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, in_table, load, lookup, number, octets,
+        rule, verdict,
+    },
     keys::{add_keys, address, keys},
     register::icmp,
 };
@@ -49,13 +52,18 @@ const fn family_info(family: Family) -> FamilyInfo {
         // reach it.
         Family::V4 => FamilyInfo { protocol: 2, address: [16, 4], kind: 7, control: (1, &[0]) },
         // RFC 9568 §6.1: neighbour solicitations and advertisements.
-        Family::V6 => FamilyInfo { protocol: 10, address: [24, 16], kind: 8, control: (58, &[135, 136]) },
+        Family::V6 => {
+            FamilyInfo { protocol: 10, address: [24, 16], kind: 8, control: (58, &[135, 136]) }
+        }
     }
 }
 
 /// The VIPs in the table. Empty if there is no table.
 pub fn vips(family: Family) -> Result<BTreeSet<IpAddr>, NftError> {
-    Ok(keys(family_info(family).protocol, TABLE, VIPS)?.iter().filter_map(|key| address(key)).collect())
+    Ok(keys(family_info(family).protocol, TABLE, VIPS)?
+        .iter()
+        .filter_map(|key| address(key))
+        .collect())
 }
 
 /// Replaces the VIPs in the table. An empty set removes the table.
@@ -64,23 +72,39 @@ pub fn set_vips(family: Family, vips: &BTreeSet<IpAddr>) -> Result<(), NftError>
 }
 
 fn batch(family: Family, vips: &BTreeSet<IpAddr>, first: u32) -> Batch {
-    let FamilyInfo { protocol, address: [offset, length], kind, control: (icmp_protocol, icmp_type) } = family_info(family);
+    let FamilyInfo {
+        protocol,
+        address: [offset, length],
+        kind,
+        control: (icmp_protocol, icmp_type),
+    } = family_info(family);
     let mut batch = Batch::begin(first);
     batch.remove_table(protocol, TABLE);
     if vips.is_empty() {
         return batch.end();
     }
     batch.create_table(protocol, TABLE);
-    let mut message = |kind, flags, attributes: &Attributes| batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes);
+    let mut message = |kind, flags, attributes: &Attributes| {
+        batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes)
+    };
     message(NEW_CHAIN, NLM_F_CREATE, &chain(TABLE, CHAIN, "filter", LOCAL_IN, AFTER_IPVS));
     let set = number(number(number(in_table(TABLE).put_text(2, VIPS), 3, 0), 4, kind), 5, length);
     message(NEW_SET, NLM_F_CREATE, &number(set, 10, 1));
-    let accepts = icmp_type.iter().map(|icmp_type| [icmp(REGISTER, icmp_protocol, *icmp_type), vec![verdict(ACCEPT)]].concat());
-    let drops = vec![load(REGISTER, 1, offset, length), lookup(REGISTER, VIPS, 1, false), verdict(DROP)];
+    let accepts = icmp_type.iter().map(|icmp_type| {
+        [icmp(REGISTER, icmp_protocol, *icmp_type), vec![verdict(ACCEPT)]].concat()
+    });
+    let drops =
+        vec![load(REGISTER, 1, offset, length), lookup(REGISTER, VIPS, 1, false), verdict(DROP)];
     for expressions in accepts.chain([drops]) {
         message(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, &rule(TABLE, CHAIN, &expressions));
     }
-    add_keys(&mut batch, protocol, TABLE, VIPS, &vips.iter().map(|vip| octets(*vip)).collect::<Vec<_>>());
+    add_keys(
+        &mut batch,
+        protocol,
+        TABLE,
+        VIPS,
+        &vips.iter().map(|vip| octets(*vip)).collect::<Vec<_>>(),
+    );
     batch.end()
 }
 
@@ -94,10 +118,15 @@ mod tests {
 
     #[test]
     fn batch_has_icmp_rules_and_the_vips() {
-        for (family, addresses, rules) in [(Family::V4, "10.0.0.100 10.0.0.101", 2), (Family::V6, "2001:db8::100", 3)] {
-            let vips: BTreeSet<IpAddr> = addresses.split(' ').map(|vip| vip.parse().unwrap()).collect();
+        for (family, addresses, rules) in
+            [(Family::V4, "10.0.0.100 10.0.0.101", 2), (Family::V6, "2001:db8::100", 3)]
+        {
+            let vips: BTreeSet<IpAddr> =
+                addresses.split(' ').map(|vip| vip.parse().unwrap()).collect();
             let batch = batch(family, &vips, 1);
-            let of_kind = |kind: u16| frames(&batch.bytes).map(Result::unwrap).filter(move |frame| frame.kind == kind);
+            let of_kind = |kind: u16| {
+                frames(&batch.bytes).map(Result::unwrap).filter(move |frame| frame.kind == kind)
+            };
             assert_eq!(of_kind(NEW_RULE).count(), rules);
             let mut found = Vec::new();
             of_kind(NEW_ELEMENTS).for_each(|frame| read(&frame.payload[4..], &mut found).unwrap());

@@ -108,7 +108,9 @@ pub fn chain(table: &str, name: &str, kind: &str, hook: u32, priority: i32) -> A
 
 /// `NFTA_RULE_*`: table, chain, expressions.
 pub fn rule(table: &str, chain: &str, expressions: &[Attributes]) -> Attributes {
-    let list = expressions.iter().fold(Attributes::default(), |list, expression| list.nest(LIST_ELEM, expression));
+    let list = expressions
+        .iter()
+        .fold(Attributes::default(), |list, expression| list.nest(LIST_ELEM, expression));
     in_table(table).put_text(2, chain).nest(4, &list)
 }
 

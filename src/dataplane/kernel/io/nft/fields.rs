@@ -4,7 +4,10 @@ use super::{
     batch::{expression, load, number, octets},
     keys::address,
 };
-use crate::kernel::{Family, io::ipvs::{frame::Attributes, wire::protocol_number}};
+use crate::kernel::{
+    Family,
+    io::ipvs::{frame::Attributes, wire::protocol_number},
+};
 use lvs_model::Protocol;
 
 /// `NFT_REG32_00`. A key fills consecutive registers of four bytes from here.
@@ -45,7 +48,9 @@ impl Field {
 
     /// The type number by which nft prints a key, and the key's length.
     pub fn key_type(fields: &[Field], family: Family) -> (u32, u32) {
-        fields.iter().fold((0, 0), |(kind, bytes), field| (kind << 6 | field.kind(family), bytes + field.bytes(family)))
+        fields.iter().fold((0, 0), |(kind, bytes), field| {
+            (kind << 6 | field.kind(family), bytes + field.bytes(family))
+        })
     }
 
     /// The key for values separated by commas.
@@ -55,9 +60,15 @@ impl Field {
             let value = values.next()?;
             let mut bytes = match field {
                 Field::Mark => value.parse::<u32>().ok()?.to_ne_bytes().to_vec(),
-                Field::Protocol => vec![protocol_byte(Protocol::ALL.into_iter().find(|known| known.to_string() == value)?)],
-                Field::Source | Field::Destination | Field::OriginalDestination => octets(value.parse().ok()?),
-                Field::SourcePort | Field::Port | Field::OriginalPort => value.parse::<u16>().ok()?.to_be_bytes().to_vec(),
+                Field::Protocol => vec![protocol_byte(
+                    Protocol::ALL.into_iter().find(|known| known.to_string() == value)?,
+                )],
+                Field::Source | Field::Destination | Field::OriginalDestination => {
+                    octets(value.parse().ok()?)
+                }
+                Field::SourcePort | Field::Port | Field::OriginalPort => {
+                    value.parse::<u16>().ok()?.to_be_bytes().to_vec()
+                }
             };
             bytes.resize(field.bytes(family) as usize, 0);
             key.extend(bytes);
@@ -72,9 +83,16 @@ impl Field {
             let bytes = key.split_off(..field.bytes(family) as usize)?;
             values.push(match field {
                 Field::Mark => u32::from_ne_bytes(*bytes.first_chunk()?).to_string(),
-                Field::Protocol => Protocol::ALL.into_iter().find(|known| protocol_byte(*known) == bytes[0])?.to_string(),
-                Field::Source | Field::Destination | Field::OriginalDestination => address(bytes)?.to_string(),
-                Field::SourcePort | Field::Port | Field::OriginalPort => u16::from_be_bytes(*bytes.first_chunk()?).to_string(),
+                Field::Protocol => Protocol::ALL
+                    .into_iter()
+                    .find(|known| protocol_byte(*known) == bytes[0])?
+                    .to_string(),
+                Field::Source | Field::Destination | Field::OriginalDestination => {
+                    address(bytes)?.to_string()
+                }
+                Field::SourcePort | Field::Port | Field::OriginalPort => {
+                    u16::from_be_bytes(*bytes.first_chunk()?).to_string()
+                }
             });
         }
         Some(values.join(","))
@@ -83,11 +101,18 @@ impl Field {
     /// The expression that writes the first register to this address of the packet, and corrects
     /// the checksums (`NFTA_PAYLOAD_*`).
     pub fn store(self, family: Family) -> Attributes {
-        let place = [(5, FIRST_REGISTER), (2, 1), (3, self.address_offset(family)), (4, self.bytes(family))];
+        let place = [
+            (5, FIRST_REGISTER),
+            (2, 1),
+            (3, self.address_offset(family)),
+            (4, self.bytes(family)),
+        ];
         // Only IPv4 has a header checksum; that of TCP and UDP covers the addresses in both families.
         let checksums = [(6, by_family(family, 1, 0)), (7, by_family(family, 10, 0)), (8, 1)];
-        let data =
-            place.into_iter().chain(checksums).fold(Attributes::default(), |data, (kind, value)| number(data, kind, value));
+        let data = place
+            .into_iter()
+            .chain(checksums)
+            .fold(Attributes::default(), |data, (kind, value)| number(data, kind, value));
         expression("payload", &data)
     }
 
@@ -98,7 +123,9 @@ impl Field {
 
     /// The field's length in a key, padded to whole registers.
     fn bytes(self, family: Family) -> u32 {
-        if family == Family::V6 && matches!(self, Field::Source | Field::Destination | Field::OriginalDestination) {
+        if family == Family::V6
+            && matches!(self, Field::Source | Field::Destination | Field::OriginalDestination)
+        {
             16
         } else {
             4
@@ -110,7 +137,9 @@ impl Field {
         match self {
             Field::Mark => 19,
             Field::Protocol => 12,
-            Field::Source | Field::Destination | Field::OriginalDestination => by_family(family, 7, 8),
+            Field::Source | Field::Destination | Field::OriginalDestination => {
+                by_family(family, 7, 8)
+            }
             Field::SourcePort | Field::Port | Field::OriginalPort => 13,
         }
     }
@@ -120,9 +149,11 @@ impl Field {
         let keyed = |key| number(number(Attributes::default(), 1, register), 2, key);
         let original = |key| expression("ct", &keyed(key).put(3, &[0]));
         match self {
-            Field::Mark => expression("meta", &keyed(3)),      // NFT_META_MARK
+            Field::Mark => expression("meta", &keyed(3)), // NFT_META_MARK
             Field::Protocol => expression("meta", &keyed(16)), // NFT_META_L4PROTO
-            Field::Source | Field::Destination => load(register, 1, self.address_offset(family), self.bytes(family)),
+            Field::Source | Field::Destination => {
+                load(register, 1, self.address_offset(family), self.bytes(family))
+            }
             Field::SourcePort => load(register, 2, 0, 2),
             Field::Port => load(register, 2, 2, 2),
             Field::OriginalDestination => original(by_family(family, 20, 22)), // NFT_CT_DST_IP, NFT_CT_DST_IP6

@@ -45,7 +45,9 @@ impl Firewall {
     pub fn read() -> Result<Self, NftError> {
         let mut firewall = Self::default();
         for file in ["/proc/net/ip_tables_names", "/proc/net/ip6_tables_names"] {
-            firewall.legacy_tables.extend(fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned));
+            firewall
+                .legacy_tables
+                .extend(fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned));
         }
         let (mut socket, all) = (Socket::open()?, Attributes::default());
         for (family, name) in FAMILIES {
@@ -57,12 +59,16 @@ impl Firewall {
 
     /// Returns true if no rule can set this mark.
     pub fn cannot_set(&self, mark: u32) -> bool {
-        !self.computes_marks && !self.legacy_tables.contains("mangle") && !self.marks.contains(&mark)
+        !self.computes_marks
+            && !self.legacy_tables.contains("mangle")
+            && !self.marks.contains(&mark)
     }
 
     /// `NFTA_CHAIN_*`: 1 table, 3 name, 4 hook, 5 policy.
     fn add_chain(&mut self, family: &str, chain: &[u8]) -> Result<(), DataPlaneError> {
-        if let Some(name) = chain_name(family, chain, 3).filter(|_| number(chain, &[5]) == Some(DROP) && family != "netdev") {
+        if let Some(name) = chain_name(family, chain, 3)
+            .filter(|_| number(chain, &[5]) == Some(DROP) && family != "netdev")
+        {
             match number(chain, &[4, 1]) {
                 Some(HOOK_INPUT) => drop(self.input_drops.insert(name)),
                 Some(HOOK_FORWARD) => drop(self.forward_drops.insert(name)),
@@ -80,33 +86,48 @@ impl Firewall {
         for expression in attributes_of(find(rule, &[4]).unwrap_or_default()) {
             let (_, expression) = expression?;
             let data = find(expression, &[2]).unwrap_or_default();
-            let extension = || (find(data, &[1]).map(text_of).unwrap_or_default(), find(data, &[3]).unwrap_or_default());
+            let extension = || {
+                (
+                    find(data, &[1]).map(text_of).unwrap_or_default(),
+                    find(data, &[3]).unwrap_or_default(),
+                )
+            };
             let mut loaded = Loaded::Other;
             match (find(expression, &[1]).map(text_of).unwrap_or_default().as_str(), previous) {
                 ("ct", _) if number(data, &[2]) == Some(0) => loaded = Loaded::State,
-                ("bitwise", Loaded::State) => matches_invalid |= native(data, &[4, 1]).is_some_and(|mask| mask & INVALID != 0),
+                ("bitwise", Loaded::State) => {
+                    matches_invalid |= native(data, &[4, 1]).is_some_and(|mask| mask & INVALID != 0)
+                }
                 // A set or verdict map of states. Nearly all that drop include `invalid`.
-                ("lookup", Loaded::State) => (matches_invalid, drops) = (true, number(data, &[3]) == Some(0)),
+                ("lookup", Loaded::State) => {
+                    (matches_invalid, drops) = (true, number(data, &[3]) == Some(0))
+                }
                 ("immediate", _) => {
                     drops |= number(data, &[2, 2, 1]) == Some(DROP);
                     loaded = native(data, &[2, 1]).map_or(Loaded::Other, Loaded::Constant);
                 }
                 ("reject", _) => drops = true,
                 // NFT_META_MARK with a source register.
-                ("meta", _) if number(data, &[2]) == Some(3) && find(data, &[3]).is_some() => match previous {
-                    Loaded::Constant(mark) => drop(self.marks.insert(mark)),
-                    Loaded::State | Loaded::Other => self.computes_marks = true,
-                },
+                ("meta", _) if number(data, &[2]) == Some(3) && find(data, &[3]).is_some() => {
+                    match previous {
+                        Loaded::Constant(mark) => drop(self.marks.insert(mark)),
+                        Loaded::State | Loaded::Other => self.computes_marks = true,
+                    }
+                }
                 ("match", _) => {
                     let states = match extension() {
-                        (name, info) if name == "conntrack" => u16_at(info, STATE_MASK_AT).map(u32::from),
+                        (name, info) if name == "conntrack" => {
+                            u16_at(info, STATE_MASK_AT).map(u32::from)
+                        }
                         (name, info) if name == "state" => u32_at(info, 0),
                         _ => None,
                     };
                     matches_invalid |= states.is_some_and(|states| states & INVALID != 0);
                 }
                 ("target", _) => match extension() {
-                    (name, info) if name == "MARK" && u32_at(info, 4) == Some(u32::MAX) => self.marks.extend(u32_at(info, 0)),
+                    (name, info) if name == "MARK" && u32_at(info, 4) == Some(u32::MAX) => {
+                        self.marks.extend(u32_at(info, 0))
+                    }
                     (name, _) if name.ends_with("MARK") => self.computes_marks = true,
                     (name, _) => drops |= name == "REJECT",
                 },
@@ -135,8 +156,9 @@ fn chain_name(family: &str, message: &[u8], attribute: u16) -> Option<String> {
 
 /// The value at a path of nested attributes.
 fn find<'a>(bytes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
-    path.iter()
-        .try_fold(bytes, |nest, wanted| attributes_of(nest).flatten().find(|(kind, _)| kind == wanted).map(|(_, value)| value))
+    path.iter().try_fold(bytes, |nest, wanted| {
+        attributes_of(nest).flatten().find(|(kind, _)| kind == wanted).map(|(_, value)| value)
+    })
 }
 
 /// Attributes are in network byte order.

@@ -21,7 +21,10 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict},
+    batch::{
+        DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, in_table, load, lookup, number,
+        octets, rule, verdict,
+    },
     keys::add_keys,
     register::{bitwise, equals, meta, set_meta},
 };
@@ -69,7 +72,9 @@ pub struct HandoverTable {
 impl HandoverTable {
     /// Replaces the rules in one transaction. Blocks while another transaction runs.
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
-        let used = |family: &Family| rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family);
+        let used = |family: &Family| {
+            rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family)
+        };
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
         // On error the socket is dropped, which removes the tables in whatever state they are.
         let (socket, previous) = (self.socket.take(), std::mem::take(&mut self.families));
@@ -79,7 +84,14 @@ impl HandoverTable {
         let mut socket = socket.map_or_else(Socket::open, Ok)?;
         socket.commit(|first| {
             let mut batch = Batch::begin(first);
-            previous.iter().for_each(|family| batch.put(DELETE_TABLE, NLM_F_REQUEST, family_info(*family).protocol, &in_table(TABLE)));
+            previous.iter().for_each(|family| {
+                batch.put(
+                    DELETE_TABLE,
+                    NLM_F_REQUEST,
+                    family_info(*family).protocol,
+                    &in_table(TABLE),
+                )
+            });
             families.iter().for_each(|family| add_table(&mut batch, *family, rules));
             batch.end()
         })?;
@@ -102,29 +114,64 @@ struct FamilyInfo {
 
 const fn family_info(family: Family) -> FamilyInfo {
     match family {
-        Family::V4 => FamilyInfo { protocol: 2, source: 12, address_bytes: 4, kind: 7, unknown_protocol: (1, [3, 2]) },
-        Family::V6 => FamilyInfo { protocol: 10, source: 8, address_bytes: 16, kind: 8, unknown_protocol: (58, [4, 1]) },
+        Family::V4 => FamilyInfo {
+            protocol: 2,
+            source: 12,
+            address_bytes: 4,
+            kind: 7,
+            unknown_protocol: (1, [3, 2]),
+        },
+        Family::V6 => FamilyInfo {
+            protocol: 10,
+            source: 8,
+            address_bytes: 16,
+            kind: 8,
+            unknown_protocol: (58, [4, 1]),
+        },
     }
 }
 
 fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
-    let FamilyInfo { protocol, source, address_bytes, kind, unknown_protocol } = family_info(family);
-    batch.put(NEW_TABLE, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(in_table(TABLE), 2, OWNER));
-    let keys = |vips: &BTreeSet<IpAddr>| vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect();
+    let FamilyInfo { protocol, source, address_bytes, kind, unknown_protocol } =
+        family_info(family);
+    batch.put(
+        NEW_TABLE,
+        NLM_F_REQUEST | NLM_F_CREATE,
+        protocol,
+        &number(in_table(TABLE), 2, OWNER),
+    );
+    let keys = |vips: &BTreeSet<IpAddr>| {
+        vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect()
+    };
     let (quiet, local): (Vec<Vec<u8>>, Vec<Vec<u8>>) = (keys(&rules.quiet), keys(&rules.local));
     let mut table = Table { batch, protocol, sets: 0 };
     if !quiet.is_empty() {
-        let from_vip = [load(REGISTER, NETWORK, source, address_bytes), table.set("quiet", kind, &quiet)];
-        let tcp_reset = vec![load(REGISTER, TRANSPORT, 13, 1), bitwise(REGISTER, &[4], &[0]), equals(REGISTER, &[4])];
+        let from_vip =
+            [load(REGISTER, NETWORK, source, address_bytes), table.set("quiet", kind, &quiet)];
+        let tcp_reset = vec![
+            load(REGISTER, TRANSPORT, 13, 1),
+            bitwise(REGISTER, &[4], &[0]),
+            equals(REGISTER, &[4]),
+        ];
         let sctp_abort = vec![load(REGISTER, TRANSPORT, 12, 1), equals(REGISTER, &[6])];
         let icmp = vec![load(REGISTER, TRANSPORT, 0, 2), equals(REGISTER, &unknown_protocol.1)];
-        let drops = [(6, tcp_reset), (132, sctp_abort), (unknown_protocol.0, icmp)].map(|(transport, matches)| {
-            [&[meta(REGISTER, META_PROTOCOL), equals(REGISTER, &[transport])][..], &matches, &from_vip, &[verdict(DROP)]].concat()
-        });
+        let drops = [(6, tcp_reset), (132, sctp_abort), (unknown_protocol.0, icmp)].map(
+            |(transport, matches)| {
+                [
+                    &[meta(REGISTER, META_PROTOCOL), equals(REGISTER, &[transport])][..],
+                    &matches,
+                    &from_vip,
+                    &[verdict(DROP)],
+                ]
+                .concat()
+            },
+        );
         table.chain("quiet", (OUTPUT, 0), &drops);
     }
     let servers = rules.nat_servers.iter().filter(|server| Family::of(&server.ip()) == family);
-    let servers: Vec<_> = servers.map(|at| [octets(at.ip()), at.port().to_be_bytes().to_vec(), vec![0; 2]].concat()).collect();
+    let servers: Vec<_> = servers
+        .map(|at| [octets(at.ip()), at.port().to_be_bytes().to_vec(), vec![0; 2]].concat())
+        .collect();
     if !servers.is_empty() {
         let drop = vec![
             load(REGISTER, NETWORK, source, address_bytes),
@@ -136,7 +183,8 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
         table.chain("untranslated", (FORWARD, 110), &[drop]);
     }
     if !local.is_empty() {
-        let hidden: Vec<Vec<u8>> = local.iter().map(|vip| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat()).collect();
+        let hidden: Vec<Vec<u8>> =
+            local.iter().map(|vip| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat()).collect();
         let (hide, show) = (table.set("local", kind, &local), table.set("hidden", kind, &hidden));
         let flip = |set: &Attributes| [flip(source + address_bytes, address_bytes, set.clone())];
         // IPVS schedules at priority 99 on input and at -98 on output.
@@ -159,17 +207,33 @@ impl Table<'_> {
     fn set(&mut self, name: &str, kind: u32, keys: &[Vec<u8>]) -> Attributes {
         self.sets += 1;
         let key_bytes = u32::try_from(keys[0].len()).expect("a key is at most 20 bytes");
-        let set = number(number(number(in_table(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
-        self.batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, self.protocol, &number(set, 10, self.sets));
+        let set =
+            number(number(number(in_table(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
+        self.batch.put(
+            NEW_SET,
+            NLM_F_REQUEST | NLM_F_CREATE,
+            self.protocol,
+            &number(set, 10, self.sets),
+        );
         add_keys(self.batch, self.protocol, TABLE, name, keys);
         lookup(REGISTER, name, self.sets, false)
     }
 
     fn chain(&mut self, name: &str, (hook, priority): (u32, i32), rules: &[Vec<Attributes>]) {
         let create = NLM_F_REQUEST | NLM_F_CREATE;
-        self.batch.put(NEW_CHAIN, create, self.protocol, &chain(TABLE, name, "filter", hook, priority));
+        self.batch.put(
+            NEW_CHAIN,
+            create,
+            self.protocol,
+            &chain(TABLE, name, "filter", hook, priority),
+        );
         for expressions in rules {
-            self.batch.put(NEW_RULE, create | NLM_F_APPEND, self.protocol, &rule(TABLE, name, expressions));
+            self.batch.put(
+                NEW_RULE,
+                create | NLM_F_APPEND,
+                self.protocol,
+                &rule(TABLE, name, expressions),
+            );
         }
     }
 }
@@ -177,7 +241,11 @@ impl Table<'_> {
 /// Checksums stay as they are, since the second flip undoes the first.
 fn flip(destination: u32, address_bytes: u32, is_in_set: Attributes) -> Vec<Attributes> {
     // NFTA_PAYLOAD_SREG, BASE, OFFSET, LEN
-    let write = number(number(number(number(Attributes::default(), 5, REGISTER), 2, NETWORK), 3, destination), 4, 4);
+    let write = number(
+        number(number(number(Attributes::default(), 5, REGISTER), 2, NETWORK), 3, destination),
+        4,
+        4,
+    );
     vec![
         load(REGISTER, NETWORK, destination, address_bytes),
         is_in_set,

@@ -18,7 +18,8 @@ const KEYS_PER_MESSAGE: usize = 1000;
 pub fn keys(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>, NftError> {
     let mut found = Vec::new();
     let set = in_table(table).put_text(2, set);
-    let listed = Socket::open()?.list(GET_ELEMENTS, family, &set, |message| read(message, &mut found));
+    let listed =
+        Socket::open()?.list(GET_ELEMENTS, family, &set, |message| read(message, &mut found));
     match listed {
         Err(error) if error.errno() == Some(libc::ENOENT) => Ok(Vec::new()),
         listed => listed.map(|()| found),
@@ -56,7 +57,9 @@ pub(super) fn read(message: &[u8], found: &mut Vec<Vec<u8>>) -> Result<(), DataP
 
 /// Extracts `NFTA_DATA_VALUE` from `NFTA_SET_ELEM_KEY`. Both are attribute 1.
 fn key(element: &[u8]) -> Result<Option<Vec<u8>>, DataPlaneError> {
-    let first = |bytes| attributes_of(bytes).find(|found| !matches!(found, Ok((kind, _)) if *kind != 1)).transpose();
+    let first = |bytes| {
+        attributes_of(bytes).find(|found| !matches!(found, Ok((kind, _)) if *kind != 1)).transpose()
+    };
     let Some((_, key)) = first(element)? else { return Ok(None) };
     Ok(first(key)?.map(|(_, value)| value.to_vec()))
 }

@@ -6,10 +6,10 @@ mod fields;
 mod firewall;
 pub(crate) mod handover;
 mod keys;
+pub(crate) mod mss;
 pub mod probe_bypass;
 pub(crate) mod register;
 pub(crate) mod reply;
-pub(crate) mod mss;
 mod socket;
 pub(crate) mod source_nat;
 

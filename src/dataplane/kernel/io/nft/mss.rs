@@ -16,7 +16,10 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule},
+    batch::{
+        NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, in_table, load, lookup, number, octets,
+        rule,
+    },
     keys::{add_keys, address, keys},
     register::{Operator, bitwise, compare, immediate},
 };
@@ -78,7 +81,8 @@ fn mtu(interface: &str) -> u32 {
 }
 
 fn mss_for(family: Family, mtu: u32) -> u16 {
-    let room = mtu.saturating_sub(TUNNEL_BYTES + family_info(family).header_bytes + TCP_HEADER_BYTES);
+    let room =
+        mtu.saturating_sub(TUNNEL_BYTES + family_info(family).header_bytes + TCP_HEADER_BYTES);
     u16::try_from(room.max(MIN_MSS)).unwrap_or(u16::MAX)
 }
 
@@ -97,7 +101,9 @@ fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first:
         return batch.end();
     }
     batch.create_table(protocol, table);
-    let mut message = |kind, flags, attributes: &Attributes| batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes);
+    let mut message = |kind, flags, attributes: &Attributes| {
+        batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes)
+    };
     message(NEW_CHAIN, NLM_F_CREATE, &chain(table, CHAIN, "filter", POSTROUTING, AFTER_NAT));
     let set = number(number(number(in_table(table).put_text(2, &name), 3, 0), 4, kind), 5, length);
     message(NEW_SET, NLM_F_CREATE, &number(set, 10, 1));
@@ -112,7 +118,13 @@ fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first:
         set_maxseg(),
     ];
     message(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, &rule(table, CHAIN, &expressions));
-    add_keys(&mut batch, protocol, table, &name, &vips.iter().map(|vip| octets(*vip)).collect::<Vec<_>>());
+    add_keys(
+        &mut batch,
+        protocol,
+        table,
+        &name,
+        &vips.iter().map(|vip| octets(*vip)).collect::<Vec<_>>(),
+    );
     batch.end()
 }
 

@@ -15,7 +15,7 @@
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, chain, expression, load, in_table, number, rule},
+    batch::{NEW_CHAIN, NEW_RULE, chain, expression, in_table, load, number, rule},
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
@@ -59,7 +59,12 @@ fn batch(family: Family, is_wanted: bool, first: u32) -> Batch {
         for (name, priority) in CHAINS {
             let create = NLM_F_REQUEST | NLM_F_CREATE;
             batch.put(NEW_CHAIN, create, protocol, &chain(TABLE, name, "filter", OUTPUT, priority));
-            batch.put(NEW_RULE, create | NLM_F_APPEND, protocol, &rule(TABLE, name, &invert_destination(family)));
+            batch.put(
+                NEW_RULE,
+                create | NLM_F_APPEND,
+                protocol,
+                &rule(TABLE, name, &invert_destination(family)),
+            );
         }
     }
     batch.end()
@@ -68,18 +73,29 @@ fn batch(family: Family, is_wanted: bool, first: u32) -> Batch {
 /// Checksums are left alone: the second inversion makes them right again.
 fn invert_destination(family: Family) -> [Attributes; 5] {
     let (_, offset, length) = family_info(family);
-    let numbers = |pairs: &[(u16, u32)]| pairs.iter().fold(Attributes::default(), |all, (kind, n)| number(all, *kind, *n));
+    let numbers = |pairs: &[(u16, u32)]| {
+        pairs.iter().fold(Attributes::default(), |all, (kind, n)| number(all, *kind, *n))
+    };
     let data = |bytes: &[u8]| Attributes::default().put(1, bytes);
     let (ones, length) = (data(&vec![0xff; length.into()]), u32::from(length));
     [
         // NFTA_META_DREG, _KEY
         expression("meta", &numbers(&[(1, REGISTER), (2, META_MARK)])),
         // NFTA_CMP_SREG, _OP (equal), _DATA
-        expression("cmp", &numbers(&[(1, REGISTER), (2, 0)]).nest(3, &data(&PROBE_MARK.to_ne_bytes()))),
+        expression(
+            "cmp",
+            &numbers(&[(1, REGISTER), (2, 0)]).nest(3, &data(&PROBE_MARK.to_ne_bytes())),
+        ),
         load(REGISTER, NETWORK_HEADER, offset, length),
         // NFTA_BITWISE_SREG, _DREG, _LEN, _MASK, _XOR
-        expression("bitwise", &numbers(&[(1, REGISTER), (2, REGISTER), (3, length)]).nest(4, &ones).nest(5, &ones)),
+        expression(
+            "bitwise",
+            &numbers(&[(1, REGISTER), (2, REGISTER), (3, length)]).nest(4, &ones).nest(5, &ones),
+        ),
         // NFTA_PAYLOAD_SREG, _BASE, _OFFSET, _LEN
-        expression("payload", &numbers(&[(5, REGISTER), (2, NETWORK_HEADER), (3, offset), (4, length)])),
+        expression(
+            "payload",
+            &numbers(&[(5, REGISTER), (2, NETWORK_HEADER), (3, offset), (4, length)]),
+        ),
     ]
 }

@@ -40,13 +40,23 @@ pub fn equals(register: u32, value: &[u8]) -> Attributes {
 /// Sets the register to `register & mask ^ xor`.
 pub fn bitwise(register: u32, mask: &[u8], xor: &[u8]) -> Attributes {
     let length = u32::try_from(mask.len()).expect("a register is at most 16 bytes");
-    expression("bitwise", &number(number(first(register), 2, register), 3, length).nest(4, &data(mask)).nest(5, &data(xor)))
+    expression(
+        "bitwise",
+        &number(number(first(register), 2, register), 3, length)
+            .nest(4, &data(mask))
+            .nest(5, &data(xor)),
+    )
 }
 
 /// Matches ICMP or ICMPv6 (`protocol`) messages of one type.
 pub fn icmp(register: u32, protocol: u8, kind: u8) -> Vec<Attributes> {
     const META_L4PROTO: u32 = 16;
-    vec![meta(register, META_L4PROTO), equals(register, &[protocol]), load(register, 2, 0, 1), equals(register, &[kind])]
+    vec![
+        meta(register, META_L4PROTO),
+        equals(register, &[protocol]),
+        load(register, 2, 0, 1),
+        equals(register, &[kind]),
+    ]
 }
 
 /// Most expressions have their register as attribute 1.

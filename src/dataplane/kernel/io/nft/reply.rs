@@ -8,7 +8,10 @@ use super::{
     batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, in_table, number, rule},
     keys::add_keys,
 };
-use crate::kernel::{DataPlaneError, Family, ReplyFilter, io::ipvs::frame::{Attributes, attributes_of, text_of}};
+use crate::kernel::{
+    DataPlaneError, Family, ReplyFilter,
+    io::ipvs::frame::{Attributes, attributes_of, text_of},
+};
 use lvs_model::verdict::stable_hash;
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use ruleset::{Content, Ruleset, Set};
@@ -55,7 +58,8 @@ impl Fingerprint {
 /// The fingerprint of the installed table. `None`: there is no table, or it has no rules.
 pub fn installed(family: Family) -> Result<Option<Fingerprint>, NftError> {
     let comments = list(&mut Socket::open()?, GET_RULES, family, RULE_USERDATA)?;
-    Ok((!comments.is_empty()).then(|| Fingerprint { comment: comments.concat(), rules: comments.len() }))
+    Ok((!comments.is_empty())
+        .then(|| Fingerprint { comment: comments.concat(), rules: comments.len() }))
 }
 
 /// Replaces the rules in one transaction. Sets of flows that are still needed keep their elements.
@@ -66,7 +70,9 @@ pub fn install(family: Family, filter: &ReplyFilter) -> Result<(), NftError> {
     };
     let (chains, sets) = (names(GET_CHAINS, CHAIN_NAME)?, names(GET_SETS, SET_NAME)?);
     let ruleset = Ruleset::new(family, filter);
-    socket.commit(|first| replacement(Batch::begin(first), protocol(family), &ruleset, &chains, &sets).end())
+    socket.commit(|first| {
+        replacement(Batch::begin(first), protocol(family), &ruleset, &chains, &sets).end()
+    })
 }
 
 /// Deletes the table if it exists.
@@ -87,11 +93,18 @@ const fn protocol(family: Family) -> u8 {
 }
 
 /// One attribute of each of the table's objects of a kind; empty for an object without it.
-fn list(socket: &mut Socket, kind: u16, family: Family, wanted: u16) -> Result<Vec<Vec<u8>>, NftError> {
+fn list(
+    socket: &mut Socket,
+    kind: u16,
+    family: Family,
+    wanted: u16,
+) -> Result<Vec<Vec<u8>>, NftError> {
     let mut found = Vec::new();
     let listed = socket.list(kind, protocol(family), &in_table(TABLE), |message| {
         let attributes = attributes_of(message).collect::<Result<Vec<_>, DataPlaneError>>()?;
-        let value = |kind| attributes.iter().find(|(found, _)| *found == kind).map_or(&[][..], |(_, value)| value);
+        let value = |kind| {
+            attributes.iter().find(|(found, _)| *found == kind).map_or(&[][..], |(_, value)| value)
+        };
         // The kernel lists the chains of all tables.
         if text_of(value(1)) == TABLE {
             found.push(value(wanted).to_vec());
@@ -104,11 +117,19 @@ fn list(socket: &mut Socket, kind: u16, family: Family, wanted: u16) -> Result<V
     }
 }
 
-fn replacement(mut batch: Batch, family: u8, ruleset: &Ruleset, old_chains: &[String], old_sets: &[String]) -> Batch {
+fn replacement(
+    mut batch: Batch,
+    family: u8,
+    ruleset: &Ruleset,
+    old_chains: &[String],
+    old_sets: &[String],
+) -> Batch {
     const CREATE: u16 = NLM_F_REQUEST | NLM_F_CREATE;
     batch.create_table(family, TABLE);
     batch.put(DELETE_RULES, NLM_F_REQUEST, family, &in_table(TABLE));
-    for name in old_chains.iter().filter(|name| ruleset.chains.iter().all(|chain| chain.name != **name)) {
+    for name in
+        old_chains.iter().filter(|name| ruleset.chains.iter().all(|chain| chain.name != **name))
+    {
         batch.put(DELETE_CHAIN, NLM_F_REQUEST, family, &in_table(TABLE).put_text(CHAIN_NAME, name));
     }
     for name in old_sets.iter().filter(|name| !ruleset.sets.contains_key(*name)) {
@@ -144,10 +165,12 @@ fn replacement(mut batch: Batch, family: u8, ruleset: &Ruleset, old_chains: &[St
 
 /// `NFTA_SET_*`: name, key type, key length, id, flags, size and interval of garbage collection.
 fn definition(name: &str, id: u32, set: &Set) -> Attributes {
-    let keyed = number(number(in_table(TABLE).put_text(SET_NAME, name), 4, set.key_type), 5, set.key_bytes);
+    let keyed =
+        number(number(in_table(TABLE).put_text(SET_NAME, name), 4, set.key_type), 5, set.key_bytes);
     let keyed = number(keyed, 10, id);
     match set.content {
         Content::Fixed(_) => number(keyed, 3, 0),
-        Content::Flows => number(number(keyed, 3, DYNAMIC), 12, GC_INTERVAL_MS).nest(9, &number(Attributes::default(), 1, MAX_FLOWS)),
+        Content::Flows => number(number(keyed, 3, DYNAMIC), 12, GC_INTERVAL_MS)
+            .nest(9, &number(Attributes::default(), 1, MAX_FLOWS)),
     }
 }

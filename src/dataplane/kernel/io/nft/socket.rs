@@ -81,7 +81,10 @@ impl Socket {
     pub fn commit(&mut self, make: impl FnOnce(u32) -> Batch) -> Result<(), NftError> {
         let batch = make(self.sequence);
         self.sequence = batch.last.wrapping_add(2);
-        let sent = self.inner.send(&batch.bytes, 0).map_err(|source| NftError::Socket("send a change", source))?;
+        let sent = self
+            .inner
+            .send(&batch.bytes, 0)
+            .map_err(|source| NftError::Socket("send a change", source))?;
         if sent != batch.bytes.len() {
             return Err(NftError::Socket("send a change", io::ErrorKind::WriteZero.into()));
         }
@@ -98,13 +101,24 @@ impl Socket {
         mut visit: impl FnMut(&[u8]) -> Result<(), DataPlaneError>,
     ) -> Result<(), NftError> {
         let (mut request, sequence) = (Vec::new(), self.sequence);
-        write_message(&mut request, kind, NLM_F_REQUEST | NLM_F_DUMP, sequence, (family, 0), attributes);
+        write_message(
+            &mut request,
+            kind,
+            NLM_F_REQUEST | NLM_F_DUMP,
+            sequence,
+            (family, 0),
+            attributes,
+        );
         self.sequence = sequence.wrapping_add(1);
-        self.inner.send(&request, 0).map_err(|source| NftError::Socket("request a list", source))?;
+        self.inner
+            .send(&request, 0)
+            .map_err(|source| NftError::Socket("request a list", source))?;
         let malformed = |error| NftError::NoResponse(Some(error));
         for _ in 0..MAX_RESPONSES {
             let mut part = Vec::with_capacity(DUMP_BYTES);
-            self.inner.recv(&mut part, 0).map_err(|source| NftError::Socket("read a list", source))?;
+            self.inner
+                .recv(&mut part, 0)
+                .map_err(|source| NftError::Socket("read a list", source))?;
             for frame in frames(&part) {
                 let frame = frame.map_err(malformed)?;
                 match frame.acknowledgement() {
@@ -124,17 +138,25 @@ impl Socket {
 
     /// Fetches one object and returns its attributes; `None` if it does not exist. The kernel
     /// answers within `send` and does not wait for transactions.
-    pub fn get(&mut self, kind: u16, family: u8, attributes: &Attributes) -> Result<Option<&[u8]>, NftError> {
+    pub fn get(
+        &mut self,
+        kind: u16,
+        family: u8,
+        attributes: &Attributes,
+    ) -> Result<Option<&[u8]>, NftError> {
         let mut request = Vec::new();
         write_message(&mut request, kind, NLM_F_REQUEST, self.sequence, (family, 0), attributes);
         let sequence = self.sequence;
         self.sequence = sequence.wrapping_add(1);
         self.inner.send(&request, 0).map_err(|source| NftError::Socket("send a query", source))?;
         self.buffer.clear();
-        self.inner.recv(&mut self.buffer, 0).map_err(|source| NftError::Socket("read a response", source))?;
+        self.inner
+            .recv(&mut self.buffer, 0)
+            .map_err(|source| NftError::Socket("read a response", source))?;
         let malformed = |error| NftError::NoResponse(Some(error));
         let frame = frames(&self.buffer).next().transpose().map_err(malformed)?;
-        let frame = frame.filter(|frame| frame.sequence == sequence).ok_or(NftError::NoResponse(None))?;
+        let frame =
+            frame.filter(|frame| frame.sequence == sequence).ok_or(NftError::NoResponse(None))?;
         match frame.acknowledgement().transpose().map_err(malformed)? {
             None => Ok(frame.payload.get(4..)),
             Some(Ok(())) => Err(NftError::NoResponse(None)),
@@ -159,7 +181,9 @@ impl Socket {
             }
             for frame in frames(&self.buffer) {
                 let frame = frame.map_err(|error| NftError::NoResponse(Some(error)))?;
-                if frame.sequence.wrapping_sub(batch.first) > batch.last.wrapping_sub(batch.first).wrapping_add(1) {
+                if frame.sequence.wrapping_sub(batch.first)
+                    > batch.last.wrapping_sub(batch.first).wrapping_add(1)
+                {
                     continue; // from an abandoned batch
                 }
                 match frame.acknowledgement() {

@@ -59,8 +59,16 @@ const CHAINS: [Chain; 3] = [
             (&[OriginalDestination, OriginalPort], SERVERS, Action::Accept),
             (&[Mark, Destination, Port], "plain-marks", Action::Accept),
             (&[Mark], "translated-marks", Action::Masquerade),
-            (&[OriginalDestination, Protocol, OriginalPort, Destination, Port], "plain-ports", Action::Accept),
-            (&[OriginalDestination, Protocol, OriginalPort], "translated-ports", Action::Masquerade),
+            (
+                &[OriginalDestination, Protocol, OriginalPort, Destination, Port],
+                "plain-ports",
+                Action::Accept,
+            ),
+            (
+                &[OriginalDestination, Protocol, OriginalPort],
+                "translated-ports",
+                Action::Masquerade,
+            ),
             (&[OriginalDestination, Protocol, Destination, Port], "plain-vips", Action::Accept),
             (&[Destination, Port], SERVERS, Action::Masquerade),
         ],
@@ -106,7 +114,9 @@ pub fn write(family: Family, sets: &Sets) -> Result<(), NftError> {
 
 fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
     let (protocol, layouts) = (protocol(family), layouts());
-    let id = |set: &str| (1..).zip(layouts.keys()).find(|(_, name)| **name == set).map_or(0, |(id, _)| id);
+    let id = |set: &str| {
+        (1..).zip(layouts.keys()).find(|(_, name)| **name == set).map_or(0, |(id, _)| id)
+    };
     let mut batch = Batch::begin(first);
     batch.remove_table(protocol, TABLE);
     if sets.is_empty() {
@@ -114,15 +124,27 @@ fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
     }
     batch.create_table(protocol, TABLE);
     for (name, keys) in sets {
-        batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &definition(TABLE, name, id(name), layouts[name], family));
+        batch.put(
+            NEW_SET,
+            NLM_F_REQUEST | NLM_F_CREATE,
+            protocol,
+            &definition(TABLE, name, id(name), layouts[name], family),
+        );
         add_keys(&mut batch, protocol, TABLE, name, keys);
     }
-    let is_in = |fields, set| [Field::load(fields, family), vec![lookup(FIRST_REGISTER, set, id(set), false)]].concat();
+    let is_in = |fields, set| {
+        [Field::load(fields, family), vec![lookup(FIRST_REGISTER, set, id(set), false)]].concat()
+    };
     let bare = |name| vec![expression(name, &Attributes::default())];
     for Chain { name, kind, hook, priority, rules } in CHAINS {
         let rules: Vec<_> = rules.iter().filter(|(_, set, _)| sets.contains_key(set)).collect();
         if !rules.is_empty() {
-            batch.put(NEW_CHAIN, NLM_F_REQUEST | NLM_F_CREATE, protocol, &chain(TABLE, name, kind, hook, priority));
+            batch.put(
+                NEW_CHAIN,
+                NLM_F_REQUEST | NLM_F_CREATE,
+                protocol,
+                &chain(TABLE, name, kind, hook, priority),
+            );
         }
         for &(fields, set, action) in rules {
             let then = match action {
@@ -141,18 +163,32 @@ fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernel::{ServiceKey, io::ipvs::frame::frames, settings::source_nat::{Element, tables}};
+    use crate::kernel::{
+        ServiceKey,
+        io::ipvs::frame::frames,
+        settings::source_nat::{Element, tables},
+    };
 
     #[test]
     fn every_element_round_trips_and_gets_its_rule() {
-        for (family, vip, server) in
-            [(Family::V4, "10.0.0.100", "10.0.0.21:80"), (Family::V6, "2001:db8::1", "[2001:db8::21]:80")]
-        {
+        for (family, vip, server) in [
+            (Family::V4, "10.0.0.100", "10.0.0.21:80"),
+            (Family::V6, "2001:db8::1", "[2001:db8::21]:80"),
+        ] {
             let (address, server) = (vip.parse().unwrap(), server.parse().unwrap());
-            let [port, all] = [443, 0].map(|port| ServiceKey::Address { protocol: lvs_model::Protocol::Sctp, address, port });
+            let [port, all] = [443, 0].map(|port| ServiceKey::Address {
+                protocol: lvs_model::Protocol::Sctp,
+                address,
+                port,
+            });
             let mark = ServiceKey::Mark { mark: 0x1_0002, family };
-            let mut elements = vec![Element::Server(server), Element::Translated(mark), Element::Translated(port)];
-            elements.extend([mark, port, all].into_iter().flat_map(|key| [Element::Plain(key, server), Element::OneWay(key)]));
+            let mut elements =
+                vec![Element::Server(server), Element::Translated(mark), Element::Translated(port)];
+            elements.extend(
+                [mark, port, all]
+                    .into_iter()
+                    .flat_map(|key| [Element::Plain(key, server), Element::OneWay(key)]),
+            );
             elements.extend([port, all].map(Element::Untracked));
             let value = tables(&elements).remove(0).value;
             let sets = Sets::parse(&layouts(), family, &value).unwrap();
@@ -161,7 +197,12 @@ mod tests {
             };
             assert_eq!(sets.0.iter().map(text).collect::<Vec<_>>().join(" "), value);
             let batch = batch(family, &sets, 1);
-            assert_eq!(frames(&batch.bytes).filter(|frame| frame.as_ref().unwrap().kind == NEW_RULE).count(), 12);
+            assert_eq!(
+                frames(&batch.bytes)
+                    .filter(|frame| frame.as_ref().unwrap().kind == NEW_RULE)
+                    .count(),
+                12
+            );
         }
     }
 }

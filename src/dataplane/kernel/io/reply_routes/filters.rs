@@ -3,9 +3,24 @@
 //! Rules are not decoded. The installed filter is recorded in the data directory, and counts as
 //! present while the table has its fingerprint.
 
-use crate::kernel::{io::{address::InstalledAddress, nft::{NftError, reply::{self, Fingerprint}}}, Family, FilterLimit, ReplyFilter, ReturnPathState, own_address::is_link_local};
+use crate::kernel::{
+    Family, FilterLimit, ReplyFilter, ReturnPathState,
+    io::{
+        address::InstalledAddress,
+        nft::{
+            NftError,
+            reply::{self, Fingerprint},
+        },
+    },
+    own_address::is_link_local,
+};
 use lvs_base::{errors::with_sources, io::durable};
-use std::{collections::BTreeMap, fs, path::{Path, PathBuf}, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tracing::warn;
 
 const RECORD: &str = "reply-filters.json";
@@ -26,8 +41,11 @@ impl ReplyFilters {
     pub fn open(data_dir: &Path) -> Self {
         let record = data_dir.join(RECORD);
         let content = durable::read(&record, RECORD_BYTES).ok().flatten().unwrap_or_default();
-        let filters: Vec<(Family, Arc<ReplyFilter>)> = serde_json::from_slice(&content).unwrap_or_default();
-        let written = filters.into_iter().map(|(family, filter)| (family, (Fingerprint::of(family, &filter), filter)));
+        let filters: Vec<(Family, Arc<ReplyFilter>)> =
+            serde_json::from_slice(&content).unwrap_or_default();
+        let written = filters
+            .into_iter()
+            .map(|(family, filter)| (family, (Fingerprint::of(family, &filter), filter)));
         Self { record, written: written.collect(), limit: None }
     }
 
@@ -42,11 +60,17 @@ impl ReplyFilters {
             // A failure to list must not stop IPVS from being reconciled. Installing reports it.
             let Ok(Some(found)) = reply::installed(family) else { continue };
             let known = self.written.get(&family).filter(|(fingerprint, _)| *fingerprint == found);
-            state.filters.insert(family, known.map(|(_, filter)| filter.clone()).unwrap_or_default());
+            state
+                .filters
+                .insert(family, known.map(|(_, filter)| filter.clone()).unwrap_or_default());
         }
-        state.addresses =
-            addresses.iter().map(|own| own.address).filter(|own| !own.is_loopback() && !is_link_local(*own)).collect();
-        state.tracks_connections = fs::read_to_string(CONNTRACK_COUNT).is_ok_and(|count| count.trim_end() != "0");
+        state.addresses = addresses
+            .iter()
+            .map(|own| own.address)
+            .filter(|own| !own.is_loopback() && !is_link_local(*own))
+            .collect();
+        state.tracks_connections =
+            fs::read_to_string(CONNTRACK_COUNT).is_ok_and(|count| count.trim_end() != "0");
         state
     }
 
@@ -60,7 +84,11 @@ impl ReplyFilters {
                 self.save();
             }
             Err(error) if is_permanent(error) => {
-                let limit = if filter.follows_dnat { FilterLimit::NoConntrack } else { FilterLimit::NoNftables };
+                let limit = if filter.follows_dnat {
+                    FilterLimit::NoConntrack
+                } else {
+                    FilterLimit::NoNftables
+                };
                 self.limit = Some(limit(with_sources(error)));
             }
             Err(_) => {}
@@ -82,7 +110,10 @@ impl ReplyFilters {
             self.written.iter().map(|(family, (_, filter))| (family, filter)).collect();
         let saved = match filters.is_empty() {
             true => durable::remove(&self.record),
-            false => durable::write(&self.record, &serde_json::to_vec(&filters).expect("all keys of maps are strings")),
+            false => durable::write(
+                &self.record,
+                &serde_json::to_vec(&filters).expect("all keys of maps are strings"),
+            ),
         };
         if let Err(error) = saved {
             warn!(error = with_sources(&error), "cannot record the reply filter");
@@ -93,5 +124,8 @@ impl ReplyFilters {
 /// Whether the kernel lacks a feature or forbids the change, as opposed to being busy.
 fn is_permanent(error: &NftError) -> bool {
     use libc::{EAFNOSUPPORT, EINVAL, ENOENT, EOPNOTSUPP, EPERM, EPROTONOSUPPORT};
-    matches!(error.errno(), Some(EOPNOTSUPP | EPROTONOSUPPORT | EAFNOSUPPORT | ENOENT | EINVAL | EPERM))
+    matches!(
+        error.errno(),
+        Some(EOPNOTSUPP | EPROTONOSUPPORT | EAFNOSUPPORT | ENOENT | EINVAL | EPERM)
+    )
 }

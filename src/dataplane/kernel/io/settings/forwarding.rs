@@ -9,7 +9,7 @@
 //! ignores router advertisements. Those values are therefore restored at once, so that every
 //! interface, including later ones, keeps learning routes.
 
-use super::{SettingsRecord, Settings, failed};
+use super::{Settings, SettingsRecord, failed};
 use crate::kernel::{DataPlaneError, Family, settings::forwarding::FORWARDING};
 use std::{collections::BTreeMap, fs, io};
 
@@ -29,7 +29,8 @@ impl SettingsRecord {
     /// Returns true if the agent has left all IPv6 interfaces as routers, as an older release or a
     /// crash while switching does.
     pub(super) fn has_unwanted_routers(&self) -> bool {
-        self.values.get(IPV6).is_some_and(|(former, _)| former == "0") && !self.side_effects.contains_key(IPV6)
+        self.values.get(IPV6).is_some_and(|(former, _)| former == "0")
+            && !self.side_effects.contains_key(IPV6)
     }
 }
 
@@ -45,7 +46,12 @@ impl Settings {
     }
 
     /// Turns forwarding on. `record` has the switch's former value and is saved first.
-    pub(super) fn start_forwarding(&self, family: Family, name: &str, mut record: SettingsRecord) -> Result<(), DataPlaneError> {
+    pub(super) fn start_forwarding(
+        &self,
+        family: Family,
+        name: &str,
+        mut record: SettingsRecord,
+    ) -> Result<(), DataPlaneError> {
         let is_off = self.sysctl(name)?.as_deref() == Some("0");
         let mut affected = self.affected(family)?;
         match family {
@@ -92,7 +98,9 @@ impl Settings {
                 for (name, value) in &mut affected {
                     let by_kernel = if name == ACCEPT_REDIRECTS { "0" } else { "1" };
                     // An interface that has appeared since would have inherited the default.
-                    if let Some(former) = before.get(name).or(before.get(DEFAULT_V4)).filter(|_| value == by_kernel) {
+                    if let Some(former) =
+                        before.get(name).or(before.get(DEFAULT_V4)).filter(|_| value == by_kernel)
+                    {
                         value.clone_from(former);
                     }
                 }
@@ -107,11 +115,18 @@ impl Settings {
     /// Each write of a 1 drops the advertised routes of all interfaces whose `accept_ra` is not 2
     /// (`rt6_purge_dflt_routers` in net/ipv6/route.c), so it is 2 for that moment. These values are
     /// in the record meanwhile, and the next pass restores them after a crash or an error.
-    fn switch_ipv6(&self, value: &str, affected: &Values, record: &SettingsRecord) -> Result<(), DataPlaneError> {
+    fn switch_ipv6(
+        &self,
+        value: &str,
+        affected: &Values,
+        record: &SettingsRecord,
+    ) -> Result<(), DataPlaneError> {
         let mut accepting_ra = self.per_interface("net/ipv6/conf", "accept_ra")?;
         accepting_ra.retain(|name, value| value == "1" && !name.contains("/default/"));
         let mut interim = record.clone();
-        interim.values.extend(accepting_ra.keys().map(|name| (name.clone(), ("1".to_owned(), "2".to_owned()))));
+        interim.values.extend(
+            accepting_ra.keys().map(|name| (name.clone(), ("1".to_owned(), "2".to_owned()))),
+        );
         self.save_record(&interim)?;
         accepting_ra.keys().try_for_each(|name| self.write_sysctl(name, "2"))?;
         self.write_sysctl(IPV6, value)?;
@@ -123,12 +138,15 @@ impl Settings {
     fn affected(&self, family: Family) -> Result<Values, DataPlaneError> {
         let (mut values, more) = match family {
             Family::V4 => {
-                let redirects = self.sysctl(ACCEPT_REDIRECTS)?.map(|value| (ACCEPT_REDIRECTS.to_owned(), value));
+                let redirects = self
+                    .sysctl(ACCEPT_REDIRECTS)?
+                    .map(|value| (ACCEPT_REDIRECTS.to_owned(), value));
                 (self.per_interface("net/ipv4/conf", "forwarding")?, Values::from_iter(redirects))
             }
-            Family::V6 => {
-                (self.per_interface("net/ipv6/conf", "forwarding")?, self.per_interface("net/ipv6/conf", "force_forwarding")?)
-            }
+            Family::V6 => (
+                self.per_interface("net/ipv6/conf", "forwarding")?,
+                self.per_interface("net/ipv6/conf", "force_forwarding")?,
+            ),
         };
         values.extend(more);
         Ok(values)
@@ -138,7 +156,11 @@ impl Settings {
     fn per_interface(&self, directory: &str, sysctl: &str) -> Result<Values, DataPlaneError> {
         let path = self.directory.join(directory);
         let mut values = Values::new();
-        for entry in fs::read_dir(&path).map_err(failed("list", &path))?.flatten().filter(|entry| entry.file_name() != "all") {
+        for entry in fs::read_dir(&path)
+            .map_err(failed("list", &path))?
+            .flatten()
+            .filter(|entry| entry.file_name() != "all")
+        {
             let name = format!("{directory}/{}/{sysctl}", entry.file_name().to_string_lossy());
             values.extend(self.sysctl(&name)?.map(|value| (name, value)));
         }

@@ -9,7 +9,8 @@ use serde::Deserialize;
 use std::{collections::BTreeMap, path::Path};
 
 /// Each file, and the directory below `/proc/sys` that its names are relative to.
-const FILES: [(&str, &str); 2] = [("arp-former.json", "net/ipv4/conf"), ("ipvs-former.json", "net/ipv4/vs")];
+const FILES: [(&str, &str); 2] =
+    [("arp-former.json", "net/ipv4/conf"), ("ipvs-former.json", "net/ipv4/vs")];
 const MAX_BYTES: u64 = 64 << 10;
 
 #[derive(Deserialize)]
@@ -37,14 +38,26 @@ pub(super) fn read(data_dir: &Path) -> Result<Vec<SettingsRecord>, FileIoError> 
         let Some(bytes) = durable::read(&data_dir.join(file), MAX_BYTES)? else { continue };
         let Ok(Record { version, boot, values }) = serde_json::from_slice(&bytes) else { continue };
         let convert = |(name, original): (String, i64)| {
-            Some((format!("{directory}/{name}"), (original.to_string(), value_set(&name)?.to_owned())))
+            Some((
+                format!("{directory}/{name}"),
+                (original.to_string(), value_set(&name)?.to_owned()),
+            ))
         };
-        records.push(SettingsRecord { version, boot, values: values.into_iter().filter_map(convert).collect(), ..SettingsRecord::default() });
+        records.push(SettingsRecord {
+            version,
+            boot,
+            values: values.into_iter().filter_map(convert).collect(),
+            ..SettingsRecord::default()
+        });
     }
     Ok(records)
 }
 
 /// Removes both files.
 pub(super) fn remove(data_dir: &Path) -> Result<(), FileIoError> {
-    FILES.iter().map(|(file, _)| data_dir.join(file)).filter(|path| path.exists()).try_for_each(|path| durable::remove(&path))
+    FILES
+        .iter()
+        .map(|(file, _)| data_dir.join(file))
+        .filter(|path| path.exists())
+        .try_for_each(|path| durable::remove(&path))
 }

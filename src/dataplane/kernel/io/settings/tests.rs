@@ -13,13 +13,20 @@ struct Machine {
 
 impl Machine {
     fn new(name: &str) -> Self {
-        let root = std::env::temp_dir().join(format!("lvs-agent-sysctl-{name}-{}", std::process::id()));
+        let root =
+            std::env::temp_dir().join(format!("lvs-agent-sysctl-{name}-{}", std::process::id()));
         let (directory, boot_id) = (root.join("sys"), root.join("boot_id"));
         for setting in &ARP_SILENCE {
             fs::create_dir_all(directory.join(&*setting.name).parent().unwrap()).unwrap();
         }
-        let machine =
-            Self { settings: Settings { directory, boot_id, ..Settings::open(&root, Addresses::open().unwrap()) }, root };
+        let machine = Self {
+            settings: Settings {
+                directory,
+                boot_id,
+                ..Settings::open(&root, Addresses::open().unwrap())
+            },
+            root,
+        };
         machine.boot("first");
         machine
     }
@@ -37,7 +44,10 @@ impl Machine {
     async fn values(&self, name: &str) -> (i64, Option<i64>) {
         let number = |text: &String| text.parse().unwrap();
         let former = self.settings.original_values().unwrap();
-        (number(&self.settings.current_values(&former).await.unwrap()[name]), former.get(name).map(number))
+        (
+            number(&self.settings.current_values(&former).await.unwrap()[name]),
+            former.get(name).map(number),
+        )
     }
 }
 
@@ -52,9 +62,15 @@ async fn restore_affects_only_its_setting() {
     let machine = Machine::new("comes-and-goes");
     machine.settings.set(IGNORE, "1").await.unwrap();
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
-    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((1, Some(0)), (2, Some(0))));
+    assert_eq!(
+        (machine.values(IGNORE).await, machine.values(ANNOUNCE).await),
+        ((1, Some(0)), (2, Some(0)))
+    );
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(0))));
+    assert_eq!(
+        (machine.values(IGNORE).await, machine.values(ANNOUNCE).await),
+        ((0, None), (2, Some(0)))
+    );
     machine.settings.restore(ANNOUNCE).await.unwrap();
     assert_eq!(machine.values(ANNOUNCE).await, (0, None));
     assert!(!machine.settings.record.exists());
@@ -109,22 +125,36 @@ async fn record_of_an_earlier_boot_is_ignored() {
 #[tokio::test]
 async fn set_fails_if_the_original_cannot_be_saved() {
     let machine = Machine::new("disk");
-    let settings = Settings { record: machine.root.join("no-such-directory").join(RECORD), ..machine.settings.clone() };
-    assert!(matches!(settings.set(IGNORE, "1").await, Err(DataPlaneError::File { action: "write", .. })));
+    let settings = Settings {
+        record: machine.root.join("no-such-directory").join(RECORD),
+        ..machine.settings.clone()
+    };
+    assert!(matches!(
+        settings.set(IGNORE, "1").await,
+        Err(DataPlaneError::File { action: "write", .. })
+    ));
     assert_eq!(machine.values(IGNORE).await, (0, None));
 }
 
 #[tokio::test]
 async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     let machine = Machine::new("ipvs");
-    assert!(matches!(machine.settings.set("net/ipv4/vs/conntrack", "1").await, Err(DataPlaneError::File { action: "find", .. })));
+    assert!(matches!(
+        machine.settings.set("net/ipv4/vs/conntrack", "1").await,
+        Err(DataPlaneError::File { action: "find", .. })
+    ));
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
     machine.write("net/ipv4/vs/of_a_newer_kernel", 7);
-    fs::write(machine.settings.directory.join(IPVS_SYSCTLS).join("sync_threshold"), "3\t50\n").unwrap();
+    fs::write(machine.settings.directory.join(IPVS_SYSCTLS).join("sync_threshold"), "3\t50\n")
+        .unwrap();
     let present = machine.settings.current_values(&BTreeMap::new()).await.unwrap();
-    let ipvs: Vec<_> = present.into_iter().filter(|(name, _)| name.starts_with(IPVS_SYSCTLS)).collect();
+    let ipvs: Vec<_> =
+        present.into_iter().filter(|(name, _)| name.starts_with(IPVS_SYSCTLS)).collect();
     let expected = [("of_a_newer_kernel", "7"), ("sync_threshold", "3 50")];
-    assert_eq!(ipvs, expected.map(|(name, value)| (format!("{IPVS_SYSCTLS}/{name}"), value.to_owned())));
+    assert_eq!(
+        ipvs,
+        expected.map(|(name, value)| (format!("{IPVS_SYSCTLS}/{name}"), value.to_owned()))
+    );
     machine.settings.set("net/ipv4/vs/of_a_newer_kernel", "8").await.unwrap();
     fs::remove_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap(); // the module is unloaded
     machine.settings.restore("net/ipv4/vs/of_a_newer_kernel").await.unwrap();
@@ -153,7 +183,10 @@ fn with_legacy_record(name: &str) -> Machine {
 async fn a_legacy_record_is_restored_and_removed() {
     let machine = with_legacy_record("legacy");
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(1))));
+    assert_eq!(
+        (machine.values(IGNORE).await, machine.values(ANNOUNCE).await),
+        ((0, None), (2, Some(1)))
+    );
     assert!(!machine.root.join("arp-former.json").exists());
     machine.settings.restore(ANNOUNCE).await.unwrap();
     assert_eq!(machine.values(ANNOUNCE).await, (1, None));
@@ -167,7 +200,10 @@ async fn a_crash_before_the_legacy_record_is_removed_loses_nothing() {
     machine.settings.set(IGNORE, "2").await.unwrap();
     fs::write(&path, legacy).unwrap();
     machine.settings.restore(IGNORE).await.unwrap();
-    assert_eq!((machine.values(IGNORE).await, machine.values(ANNOUNCE).await), ((0, None), (2, Some(1))));
+    assert_eq!(
+        (machine.values(IGNORE).await, machine.values(ANNOUNCE).await),
+        ((0, None), (2, Some(1)))
+    );
 }
 
 #[tokio::test]
@@ -179,15 +215,23 @@ async fn a_legacy_record_of_an_earlier_boot_is_ignored() {
 
 #[tokio::test]
 async fn every_release_keeps_its_original_sysctls() {
-    let folders = |path: PathBuf| fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
+    let folders = |path: PathBuf| {
+        fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir())
+    };
     let releases = folders(lvs_base::io::scratch::repository_root().join("cluster-tests/releases"));
     let mut checked = 0;
     for state in releases.flat_map(|release| folders(release.join("states"))) {
         let settings = Settings::open(&state.join("data"), Addresses::open().unwrap());
-        let former = Settings { boot_id: state.join("boot_id"), ..settings }.original_values().unwrap();
+        let former =
+            Settings { boot_id: state.join("boot_id"), ..settings }.original_values().unwrap();
         for line in fs::read_to_string(state.join("original-sysctls")).unwrap().lines() {
             let (name, value) = line.split_once(" = ").unwrap();
-            assert_eq!(former.get(&name.replace('.', "/")).map(String::as_str), Some(value), "{name} in {}", state.display());
+            assert_eq!(
+                former.get(&name.replace('.', "/")).map(String::as_str),
+                Some(value),
+                "{name} in {}",
+                state.display()
+            );
             checked += 1;
         }
     }

@@ -3,7 +3,7 @@
 use super::lab::{lab, run};
 use crate::kernel::io::{
     address::{Addresses, interface_index},
-    changes::{Change, LinkEvents, LinkState, Drained, list},
+    changes::{Change, Drained, LinkEvents, LinkState, list},
     secondaries::PromoteSecondaries,
 };
 use std::{fs, net::IpAddr, time::Duration};
@@ -21,11 +21,17 @@ fn drain(changes: &mut LinkEvents) -> Vec<Change> {
 
 /// Waits until the interface reaches the wanted state.
 async fn wait_for_state(changes: &mut LinkEvents, interface: u32, wanted: LinkState) {
-    let is_wanted =
-        |change: &Change| matches!(change, Change::Link { index, state, .. } if *index == interface && *state == wanted);
+    let is_wanted = |change: &Change| matches!(change, Change::Link { index, state, .. } if *index == interface && *state == wanted);
     loop {
-        tokio::time::timeout(Duration::from_secs(3), changes.readable()).await.expect("the kernel sends an event").unwrap();
-        if drain(changes).iter().rfind(|change| matches!(change, Change::Link { .. })).is_some_and(is_wanted) {
+        tokio::time::timeout(Duration::from_secs(3), changes.readable())
+            .await
+            .expect("the kernel sends an event")
+            .unwrap();
+        if drain(changes)
+            .iter()
+            .rfind(|change| matches!(change, Change::Link { .. }))
+            .is_some_and(is_wanted)
+        {
             return;
         }
     }
@@ -53,7 +59,13 @@ async fn address_and_link_changes_produce_events() {
     let listed = list().unwrap();
     let names = ["uplink".to_owned()].into();
     assert!(
-        listed.contains(&Change::Link { index, name: "one".to_owned(), alt_names: names, state: LinkState::Up, has_arp: true }),
+        listed.contains(&Change::Link {
+            index,
+            name: "one".to_owned(),
+            alt_names: names,
+            state: LinkState::Up,
+            has_arp: true
+        }),
         "{listed:?}"
     );
     run("ip link set two down");
@@ -71,14 +83,19 @@ async fn overflow_is_reported_as_lost() {
     }
     run("ip link add many type veth peer name many-peer");
     let mut changes = LinkEvents::open().unwrap();
-    let lines: String = (0..20_000).map(|n| format!("addr add 10.9.{}.{}/32 dev many\n", n / 250, n % 250 + 1)).collect();
+    let lines: String = (0..20_000)
+        .map(|n| format!("addr add 10.9.{}.{}/32 dev many\n", n / 250, n % 250 + 1))
+        .collect();
     let file = std::env::temp_dir().join(format!("lvs-agent-many-{}", std::process::id()));
     fs::write(&file, lines).unwrap();
     run(&format!("ip -batch {}", file.display()));
     fs::remove_file(file).unwrap();
     assert_eq!(changes.take(), Drained::Lost);
     let listed = list().unwrap();
-    assert!(listed.iter().filter(|change| matches!(change, Change::Address { prefix: 32, .. })).count() >= 20_000);
+    assert!(
+        listed.iter().filter(|change| matches!(change, Change::Address { prefix: 32, .. })).count()
+            >= 20_000
+    );
     run("ip link del many");
 }
 
@@ -88,7 +105,8 @@ async fn secondary_address_survives_vip_removal() {
         return;
     }
     run("ip link add three type veth peer name three-peer");
-    let (addresses, sysctl) = (Addresses::open().unwrap(), "/proc/sys/net/ipv4/conf/three/promote_secondaries");
+    let (addresses, sysctl) =
+        (Addresses::open().unwrap(), "/proc/sys/net/ipv4/conf/three/promote_secondaries");
     fs::write(sysctl, "0").unwrap();
     run("ip addr add 192.0.2.100/24 dev three");
     run("ip addr add 192.0.2.21/24 dev three");
@@ -97,7 +115,11 @@ async fn secondary_address_survives_vip_removal() {
         addresses.remove("three", vip()).await.unwrap();
     }
     let listed = addresses.list().await.unwrap();
-    let left: Vec<IpAddr> = listed.into_iter().filter(|found| found.interface == "three").map(|found| found.address).collect();
+    let left: Vec<IpAddr> = listed
+        .into_iter()
+        .filter(|found| found.interface == "three")
+        .map(|found| found.address)
+        .collect();
     assert_eq!(left, [IpAddr::from([192, 0, 2, 21])]);
     assert_eq!(fs::read_to_string(sysctl).unwrap().trim(), "0");
     run("ip link del three");

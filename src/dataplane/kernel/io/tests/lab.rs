@@ -33,7 +33,9 @@ pub fn run(command: &str) -> String {
 }
 
 pub fn sysctls() -> Vec<String> {
-    ["conf/all/arp_ignore", "conf/lo/arp_ignore", "conf/all/arp_announce", "conf/lo/arp_announce"].map(sysctl).to_vec()
+    ["conf/all/arp_ignore", "conf/lo/arp_ignore", "conf/all/arp_announce", "conf/lo/arp_announce"]
+        .map(sysctl)
+        .to_vec()
 }
 
 /// `expire_nodest_conn` and `conn_reuse_mode`, which exist once IPVS is loaded.

@@ -1,8 +1,17 @@
 //! Checks cached results against fresh computation.
 
 use super::*;
-use crate::{kernel::KernelState, reconcile::fixture::{director, down, host, http, name, own, real_server, target, up, vip_name}};
-use lvs_model::{ForwardMethod, Holding, Maintenance, MaintenanceChange, NodeName, ServerName, Weight, state::ClusterState, verdict::{HealthState, DynamicWeight}};
+use crate::{
+    kernel::KernelState,
+    reconcile::fixture::{
+        director, down, host, http, name, own, real_server, target, up, vip_name,
+    },
+};
+use lvs_model::{
+    ForwardMethod, Holding, Maintenance, MaintenanceChange, NodeName, ServerName, Weight,
+    state::ClusterState,
+    verdict::{DynamicWeight, HealthState},
+};
 use proptest::{collection::vec, prelude::*};
 use std::sync::Arc;
 
@@ -16,8 +25,9 @@ fn update_few(cache: &mut ServiceCache, inputs: &ReconcileInputs) -> Option<Vec<
 
 /// Applies change number `what` to a director's inputs. Some changes affect `server`.
 fn apply_change(inputs: &mut ReconcileInputs, what: u8, server: &str) {
-    let take_service =
-        |state: &mut ClusterState, service: &str| state.rules.services.remove(&name::<ServiceName>(service)).unwrap();
+    let take_service = |state: &mut ClusterState, service: &str| {
+        state.rules.services.remove(&name::<ServiceName>(service)).unwrap()
+    };
     let state = Arc::make_mut(&mut inputs.state);
     let observed = Arc::make_mut(&mut inputs.own);
     match what {
@@ -46,19 +56,23 @@ fn apply_change(inputs: &mut ReconcileInputs, what: u8, server: &str) {
         }
         9 => drop(state.rules.services.remove(&name::<ServiceName>("other"))),
         10 => drop(Arc::make_mut(&mut inputs.vips_ready).remove(&name::<NodeName>(server))),
-        11 => drop(Arc::make_mut(&mut inputs.vips_ready).insert(name(server), [(vip_name(), Ok(()))].into())),
-        12 => drop(inputs.ownership.insert(vip_name(), Holding::NotHeld)),
-        18 => drop(
-            Arc::make_mut(&mut inputs.weights)
-                .insert(target(server), DynamicWeight { by_own_agent: Some(Weight(5)), by_checks: None }),
+        11 => drop(
+            Arc::make_mut(&mut inputs.vips_ready)
+                .insert(name(server), [(vip_name(), Ok(()))].into()),
         ),
+        12 => drop(inputs.ownership.insert(vip_name(), Holding::NotHeld)),
+        18 => drop(Arc::make_mut(&mut inputs.weights).insert(
+            target(server),
+            DynamicWeight { by_own_agent: Some(Weight(5)), by_checks: None },
+        )),
         13 => drop(inputs.kept_whole.insert(name("http"))),
         14 => inputs.kept_whole.clear(),
         15 => inputs.address = host(21),
         16 => inputs.address = host(11),
         17 => {
             let mut service = take_service(state, "http");
-            service.servers.get_mut(&name::<ServerName>(server)).unwrap().forward = ForwardMethod::Nat;
+            service.servers.get_mut(&name::<ServerName>(server)).unwrap().forward =
+                ForwardMethod::Nat;
             state.rules.services.insert(name("http"), service);
         }
         20 => drop(inputs.in_grace.insert(target(server))),
@@ -92,7 +106,8 @@ proptest! {
 
 #[test]
 fn only_the_changed_service_is_recomputed() {
-    let (mut inputs, observed, mut cache) = (director(), KernelState::default(), ServiceCache::default());
+    let (mut inputs, observed, mut cache) =
+        (director(), KernelState::default(), ServiceCache::default());
     apply_change(&mut inputs, 8, "r1");
     let before = desired(&mut cache, &inputs, &observed);
     apply_change(&mut inputs, 8, "r1");
@@ -108,15 +123,19 @@ fn only_the_changed_service_is_recomputed() {
 
 #[test]
 fn fast_path_handles_simple_changes_only() {
-    let (mut inputs, observed, mut cache) = (director(), KernelState::default(), ServiceCache::default());
+    let (mut inputs, observed, mut cache) =
+        (director(), KernelState::default(), ServiceCache::default());
     apply_change(&mut inputs, 8, "r1");
     assert!(update_few(&mut cache, &inputs).is_none(), "the cache is empty");
     let before = desired(&mut cache, &inputs, &observed);
     apply_change(&mut inputs, 7, "r1");
     let changed = update_few(&mut cache, &inputs).unwrap();
-    let [ChangedService { key, from, to }] = &changed[..] else { panic!("{} services have changed", changed.len()) };
+    let [ChangedService { key, from, to }] = &changed[..] else {
+        panic!("{} services have changed", changed.len())
+    };
     assert_eq!((*key, from), (http(), &before.services[&http()]));
-    let weights = |service: &IpvsService| service.dests.values().map(|dest| dest.weight).collect::<Vec<_>>();
+    let weights =
+        |service: &IpvsService| service.dests.values().map(|dest| dest.weight).collect::<Vec<_>>();
     assert_eq!([weights(from), weights(to)], [[21, 22, 23], [22, 22, 23]]);
     assert!(update_few(&mut cache, &inputs).unwrap().is_empty(), "already applied");
     // A removed service, a missing verdict that needs the kernel's state, and a new node address.
@@ -129,10 +148,15 @@ fn fast_path_handles_simple_changes_only() {
 
 #[test]
 fn fast_path_is_skipped_when_settings_change() {
-    let (mut inputs, observed, mut cache) = (director(), KernelState::default(), ServiceCache::default());
+    let (mut inputs, observed, mut cache) =
+        (director(), KernelState::default(), ServiceCache::default());
     apply_change(&mut inputs, 17, "r1");
     desired(&mut cache, &inputs, &observed);
-    let http = Arc::make_mut(&mut inputs.state).rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
+    let http = Arc::make_mut(&mut inputs.state)
+        .rules
+        .services
+        .get_mut(&name::<ServiceName>("http"))
+        .unwrap();
     http.servers.get_mut(&name::<ServerName>("r1")).unwrap().forward = ForwardMethod::SourceNat;
     assert!(update_few(&mut cache, &inputs).is_none());
 }

@@ -1,8 +1,16 @@
 //! The return path that a NAT server plans, and the steps that install it.
 
 use super::*;
+use crate::{
+    kernel::{RouteStep, Step},
+    reconcile::{
+        ReconcileInputs, ServiceCache, SlowStart,
+        claims::Claims,
+        fixture::{cluster, host, name, real_server, vip, vip_name},
+        plan,
+    },
+};
 use lvs_base::clock::BootInstant;
-use crate::{kernel::{RouteStep, Step}, reconcile::{ServiceCache, ReconcileInputs, SlowStart, claims::Claims, fixture::{cluster, host, name, real_server, vip, vip_name}, plan}};
 use lvs_model::{ForwardMethod, Lan, Listener, Mac, Ports, ServiceName, VipGroup};
 
 fn tcp(port: u16) -> Listener {
@@ -13,27 +21,33 @@ fn tcp(port: u16) -> Listener {
 /// group and d2 the others.
 fn server(listeners: &[Listener]) -> ReconcileInputs {
     let mut state = cluster();
-    let mut template = (*state.rules.services.remove(&name::<ServiceName>("http")).unwrap()).clone();
+    let mut template =
+        (*state.rules.services.remove(&name::<ServiceName>("http")).unwrap()).clone();
     template.servers.values_mut().for_each(|server| server.forward = ForwardMethod::Nat);
     let (first, mut groups) = (state.rules.vips[&vip_name()].clone(), Vec::new());
     for (number, listener) in (100..).zip(listeners) {
         let group = if number == 100 { vip_name() } else { name(&format!("g{number}")) };
-        state
-            .rules
-            .vips
-            .insert(group.clone(), VipGroup { name: group.clone(), addresses: [host(number)].into(), ..first.clone() });
+        state.rules.vips.insert(
+            group.clone(),
+            VipGroup { name: group.clone(), addresses: [host(number)].into(), ..first.clone() },
+        );
         let mut service = template.clone();
-        (service.name, service.vip, service.listener) = (name(&format!("s{number}")), group.clone(), listener.clone());
+        (service.name, service.vip, service.listener) =
+            (name(&format!("s{number}")), group.clone(), listener.clone());
         state.rules.services.insert(service.name.clone(), service.into());
         groups.push(group);
     }
     let link = |number, holds: &[VipName]| DirectorLink {
-        lans: vec![Lan { mac: Mac([2, 0, 0, 0, 0, number]), networks: IpPrefix::new(host(0), 24).into_iter().collect() }],
+        lans: vec![Lan {
+            mac: Mac([2, 0, 0, 0, 0, number]),
+            networks: IpPrefix::new(host(0), 24).into_iter().collect(),
+        }],
         addresses: [host(number)].into(),
         holds: holds.iter().cloned().collect(),
         is_in_service: true,
     };
-    let directors = [(name("d1"), link(11, &groups[..1])), (name("d2"), link(12, &groups[1..]))].into();
+    let directors =
+        [(name("d1"), link(11, &groups[..1])), (name("d2"), link(12, &groups[1..]))].into();
     ReconcileInputs { state: Arc::new(state), directors, ..real_server() }
 }
 
@@ -56,7 +70,12 @@ fn filter(desired: &Desired) -> &ReplyFilter {
 }
 
 fn gateway(desired: &Desired, mark: Option<ReplyMark>) -> IpAddr {
-    desired.reply_routes.iter().find(|route| route.selector == Selector::Mark(mark.unwrap())).unwrap().gateway
+    desired
+        .reply_routes
+        .iter()
+        .find(|route| route.selector == Selector::Mark(mark.unwrap()))
+        .unwrap()
+        .gateway
 }
 
 fn next_hops(desired: &Desired) -> Vec<IpAddr> {
@@ -70,7 +89,10 @@ fn link<'a>(inputs: &'a mut ReconcileInputs, director: &str) -> &'a mut Director
 #[test]
 fn separate_ports_follow_their_vips_untracked() {
     let desired = decide(&server(&[tcp(80), tcp(81)]), &kernel());
-    let services = filter(&desired).services.iter().map(|one| (gateway(&desired, one.default), one.is_tracked));
+    let services = filter(&desired)
+        .services
+        .iter()
+        .map(|one| (gateway(&desired, one.default), one.is_tracked));
     assert_eq!(services.collect::<Vec<_>>(), [(vip(), false), (host(101), false)]);
     assert!(filter(&desired).directors.values().all(|director| director.mark.is_none()));
     assert_eq!(filter(&desired).other_senders, OtherSenders::Direct);
@@ -102,7 +124,10 @@ fn restart_without_gossip_changes_nothing() {
 fn unknown_director_keeps_other_senders_on_the_vip() {
     let mut inputs = server(&[tcp(80)]);
     inputs.directors.remove(&name::<NodeName>("d2"));
-    assert_eq!(filter(&decide(&inputs, &kernel())).other_senders, OtherSenders::DirectFrom([].into()));
+    assert_eq!(
+        filter(&decide(&inputs, &kernel())).other_senders,
+        OtherSenders::DirectFrom([].into())
+    );
 }
 
 #[test]
@@ -115,7 +140,8 @@ fn second_group_keeps_the_default() {
 #[test]
 fn groups_beyond_the_marks_are_tracked() {
     let desired = decide(&server(&(1..=70).map(tcp).collect::<Vec<_>>()), &kernel());
-    let unmarked: Vec<_> = filter(&desired).services.iter().filter(|service| service.default.is_none()).collect();
+    let unmarked: Vec<_> =
+        filter(&desired).services.iter().filter(|service| service.default.is_none()).collect();
     assert!(unmarked.len() == 9 && unmarked.iter().all(|service| service.is_tracked));
     assert_eq!(next_hops(&desired), [host(11), host(12)]);
 }
@@ -123,10 +149,23 @@ fn groups_beyond_the_marks_are_tracked() {
 #[test]
 fn all_ports_exclude_the_hosts_own() {
     let desired = decide(&server(&[Listener::Mark(0x1001), tcp(80)]), &kernel());
-    let of_tcp = filter(&desired).services.iter().filter(|service| service.endpoint.protocol == Protocol::Tcp);
-    let listed: Vec<String> = of_tcp.map(|service| format!("{} {}", service.endpoint.ports, service.is_tracked)).collect();
-    assert_eq!(listed, ["1-21 false", "23-7419 true", "80 true", "7422-32767 false", "61000-65534 false"]);
-    assert!(desired.reply_routes.iter().all(|route| route.selector != Selector::Mark(ReplyMark(0x1001))));
+    let of_tcp = filter(&desired)
+        .services
+        .iter()
+        .filter(|service| service.endpoint.protocol == Protocol::Tcp);
+    let listed: Vec<String> = of_tcp
+        .map(|service| format!("{} {}", service.endpoint.ports, service.is_tracked))
+        .collect();
+    assert_eq!(
+        listed,
+        ["1-21 false", "23-7419 true", "80 true", "7422-32767 false", "61000-65534 false"]
+    );
+    assert!(
+        desired
+            .reply_routes
+            .iter()
+            .all(|route| route.selector != Selector::Mark(ReplyMark(0x1001)))
+    );
 }
 
 #[test]
@@ -138,14 +177,20 @@ fn upgrade_removes_port_rules_last() {
     let rules: Vec<String> = fallback.reply_routes.iter().map(ToString::to_string).collect();
     assert_eq!(
         rules,
-        [Family::V4.unspecified(), host(21)].map(|from| format!("responses from sctp {from} port 9000 to {}", vip()))
+        [Family::V4.unspecified(), host(21)]
+            .map(|from| format!("responses from sctp {from} port 9000 to {}", vip()))
     );
 
     let old = installed(&fallback);
     let desired = decide(&inputs, &old);
-    assert!(desired.serves[&vip_name()].as_ref().unwrap().are_met(&old), "the server stays in meanwhile");
+    assert!(
+        desired.serves[&vip_name()].as_ref().unwrap().are_met(&old),
+        "the server stays in meanwhile"
+    );
     let steps = plan(&desired, &old, &Claims::default());
-    let [.., Step::Route(RouteStep::Add(_)), set, first, second] = &steps[..] else { panic!("{steps:?}") };
+    let [.., Step::Route(RouteStep::Add(_)), set, first, second] = &steps[..] else {
+        panic!("{steps:?}")
+    };
     assert!(matches!(set, Step::Route(RouteStep::SetFilter(..))));
     assert!(first.depends_on(set) && second.depends_on(set), "{steps:?}");
 }

@@ -1,7 +1,13 @@
 //! The settings for a director's own programs and for servers in a VRF.
 
 use super::{decide_with, with_state};
-use crate::{kernel::KernelState, reconcile::{ReconcileInputs, fixture::{director, host}}};
+use crate::{
+    kernel::KernelState,
+    reconcile::{
+        ReconcileInputs,
+        fixture::{director, host},
+    },
+};
 use lvs_model::ForwardMethod;
 
 fn on_eth0() -> KernelState {
@@ -9,7 +15,11 @@ fn on_eth0() -> KernelState {
 }
 
 fn value(inputs: &ReconcileInputs, kernel: &KernelState, name: &str) -> Option<String> {
-    decide_with(inputs, kernel).settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.to_string())
+    decide_with(inputs, kernel)
+        .settings
+        .iter()
+        .find(|setting| setting.name == name)
+        .map(|setting| setting.value.to_string())
 }
 
 #[test]

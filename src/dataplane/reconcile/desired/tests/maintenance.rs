@@ -28,14 +28,19 @@ fn drain_disable_and_weight_override_apply() {
     assert_eq!(presence(&wanted, "r2"), Presence::Out(OutReason::Disabled));
     assert_eq!(reason(&wanted, "r3"), "up, VIP ready; weight set by an administrator");
     // A director whose worker has just restarted does the same.
-    let silent = decide_with(&ReconcileInputs { vips_ready: Arc::default(), ..inputs }, &kernel_with(&[21, 22, 23]));
+    let silent = decide_with(
+        &ReconcileInputs { vips_ready: Arc::default(), ..inputs },
+        &kernel_with(&[21, 22, 23]),
+    );
     assert_eq!(weights(&silent), [(21, 0), (23, 7)]);
 }
 
 #[test]
 fn floor_and_sorry_server_ignore_drained_servers() {
     let all = ["r1", "r2", "r3"];
-    let drained = with_state(director(), |state| all.iter().for_each(|server| set_maintenance(state, server, MaintenanceChange::Drain)));
+    let drained = with_state(director(), |state| {
+        all.iter().for_each(|server| set_maintenance(state, server, MaintenanceChange::Drain))
+    });
     assert_eq!(weights(&decide(&drained)), [(21, 0), (22, 0), (23, 0)]);
     let disabled = with_state(director(), |state| {
         all_down(state);
@@ -47,14 +52,21 @@ fn floor_and_sorry_server_ignore_drained_servers() {
     let with_sorry = with_state(director(), |state| {
         when_down(state, None, Some(sorry));
         set_maintenance(state, "r1", MaintenanceChange::Drain);
-        ["r2", "r3"].iter().for_each(|server| set_maintenance(state, server, MaintenanceChange::Disable));
+        ["r2", "r3"]
+            .iter()
+            .for_each(|server| set_maintenance(state, server, MaintenanceChange::Disable));
     });
     assert_eq!(weights(&decide(&with_sorry)), [(21, 0), (99, 21)]);
 }
 
 fn some_change() -> impl Strategy<Value = Option<MaintenanceChange>> {
     use MaintenanceChange::{Disable, Drain};
-    prop::sample::select(vec![None, Some(Drain), Some(Disable), Some(MaintenanceChange::Weight(Weight(5)))])
+    prop::sample::select(vec![
+        None,
+        Some(Drain),
+        Some(Disable),
+        Some(MaintenanceChange::Weight(Weight(5))),
+    ])
 }
 
 proptest! {

@@ -39,12 +39,15 @@ fn reference_model(known: &[ServerInputs], keys: &FailureSettings) -> BTreeMap<u
             Some(MaintenanceChange::Disable) => None,
             Some(MaintenanceChange::Drain) => Some(0),
             Some(MaintenanceChange::Weight(weight)) => Some(weight.0.into()),
-            None | Some(MaintenanceChange::Enable | MaintenanceChange::ResetWeight) => Some(number.into()),
+            None | Some(MaintenanceChange::Enable | MaintenanceChange::ResetWeight) => {
+                Some(number.into())
+            }
         })
         .collect();
     let weight = |n: usize| weights[n].unwrap_or(0);
     let is_down = |n: usize| known[n].verdict == Some(Verdict::Down);
-    let is_unknown = |n: usize| known[n].verdict.is_none() || (!is_down(n) && known[n].is_ready.is_none());
+    let is_unknown =
+        |n: usize| known[n].verdict.is_none() || (!is_down(n) && known[n].is_ready.is_none());
 
     // A server that is up and ready is in. One with an unknown state stays as it is.
     let mut is_in = [0, 1, 2].map(|n| {
@@ -65,7 +68,9 @@ fn reference_model(known: &[ServerInputs], keys: &FailureSettings) -> BTreeMap<u
     // Below the quorum all servers yield to the sorry server.
     let in_traffic: u32 = (0..3).filter(|n| !is_down(*n)).map(weight).sum();
     let floor = keys.floor.unwrap_or(if keys.has_sorry_server { 0 } else { 1 });
-    let below_quorum = keys.has_sorry_server && floor == 0 && keys.quorum.is_some_and(|quorum| in_traffic < quorum);
+    let below_quorum = keys.has_sorry_server
+        && floor == 0
+        && keys.quorum.is_some_and(|quorum| in_traffic < quorum);
     if below_quorum {
         is_in = [0, 1, 2].map(|n| is_in[n] && weight(n) == 0);
         is_waited_for = [false; 3];
@@ -82,15 +87,24 @@ fn reference_model(known: &[ServerInputs], keys: &FailureSettings) -> BTreeMap<u
         }
     }
 
-    let mut wanted: BTreeMap<u8, u32> = (0..3).filter(|n| is_in[*n]).map(|n| (NUMBERS[n], weight(n))).collect();
-    if keys.has_sorry_server && is_waited_for == [false; 3] && wanted.values().all(|weight| *weight == 0) {
+    let mut wanted: BTreeMap<u8, u32> =
+        (0..3).filter(|n| is_in[*n]).map(|n| (NUMBERS[n], weight(n))).collect();
+    if keys.has_sorry_server
+        && is_waited_for == [false; 3]
+        && wanted.values().all(|weight| *weight == 0)
+    {
         wanted.insert(SORRY, 1);
     }
     wanted
 }
 
 fn sorry_server() -> RealServer {
-    RealServer { address: host(SORRY), agentless: true, weight: Weight(1), ..server(&mut cluster(), "r1").clone() }
+    RealServer {
+        address: host(SORRY),
+        agentless: true,
+        weight: Weight(1),
+        ..server(&mut cluster(), "r1").clone()
+    }
 }
 
 fn decided(known: &[ServerInputs], keys: &FailureSettings) -> Desired {
@@ -100,7 +114,9 @@ fn decided(known: &[ServerInputs], keys: &FailureSettings) -> Desired {
     };
     let unreached = known.iter().zip(SERVERS).filter(|(known, _)| !known.is_reached);
     let inputs = ReconcileInputs {
-        vips_ready: Arc::new(known.iter().zip(SERVERS).filter_map(|(known, server)| of(known, server)).collect()),
+        vips_ready: Arc::new(
+            known.iter().zip(SERVERS).filter_map(|(known, server)| of(known, server)).collect(),
+        ),
         own: Arc::new(unreached.map(|(_, server)| own(server, HealthState::Down)).collect()),
         ..director()
     };
@@ -119,13 +135,20 @@ fn decided(known: &[ServerInputs], keys: &FailureSettings) -> Desired {
             }
         }
     });
-    let in_kernel: Vec<u8> =
-        known.iter().zip(NUMBERS).filter(|(known, _)| known.is_in_kernel).map(|(_, number)| number).collect();
+    let in_kernel: Vec<u8> = known
+        .iter()
+        .zip(NUMBERS)
+        .filter(|(known, _)| known.is_in_kernel)
+        .map(|(_, number)| number)
+        .collect();
     decide_with(&inputs, &kernel_with(&in_kernel))
 }
 
 fn weights(desired: &Desired) -> BTreeMap<u8, u32> {
-    servers(desired).into_iter().zip(desired.services[&http()].dests.values().map(|dest| dest.weight)).collect()
+    servers(desired)
+        .into_iter()
+        .zip(desired.services[&http()].dests.values().map(|dest| dest.weight))
+        .collect()
 }
 
 prop_compose! {
@@ -161,8 +184,13 @@ proptest! {
 
 #[test]
 fn sorry_server_takes_over_below_quorum() {
-    let known =
-        |verdict| ServerInputs { verdict: Some(verdict), maintenance: None, is_ready: Some(true), is_reached: true, is_in_kernel: true };
+    let known = |verdict| ServerInputs {
+        verdict: Some(verdict),
+        maintenance: None,
+        is_ready: Some(true),
+        is_reached: true,
+        is_in_kernel: true,
+    };
     let keys = FailureSettings { floor: None, has_sorry_server: true, quorum: Some(45) };
     let wanted = decided(&[known(Verdict::Down), known(Verdict::Up), known(Verdict::Up)], &keys);
     assert_eq!(servers(&wanted), [22, 23], "their weights add up to 45");

@@ -6,8 +6,15 @@ use crate::reconcile::fixture::real_server;
 #[test]
 fn real_server_has_vips_and_no_services() {
     let wanted = decide(&real_server());
-    assert_eq!((wanted.lo_vips.clone(), wanted.services.len(), wanted.decisions.iter().count()), ([vip()].into(), 0, 0));
-    assert_eq!(wanted.serves, [(vip_name(), Ok(Requirements { addresses: [vip()].into(), ..Requirements::default() }))].into());
+    assert_eq!(
+        (wanted.lo_vips.clone(), wanted.services.len(), wanted.decisions.iter().count()),
+        ([vip()].into(), 0, 0)
+    );
+    assert_eq!(
+        wanted.serves,
+        [(vip_name(), Ok(Requirements { addresses: [vip()].into(), ..Requirements::default() }))]
+            .into()
+    );
     let elsewhere = decide(&ReconcileInputs { address: host(99), ..real_server() });
     assert!(elsewhere.lo_vips.is_empty() && elsewhere.serves.is_empty());
     let no_role = decide(&ReconcileInputs { roles: roles(&[Role::Witness]), ..real_server() });

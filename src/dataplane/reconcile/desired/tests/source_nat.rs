@@ -1,19 +1,39 @@
 //! The settings for source NAT and for a strict `rp_filter`.
 
 use super::{decide, decide_with, with_state};
-use crate::{kernel::{KernelState, settings::source_nat::CONNTRACK}, reconcile::{ReconcileInputs, desired::Desired, fixture::{director, host, http, name, real_server, service_key, vip_name}}};
-use lvs_model::{ForwardMethod, Listener, Ports, Protocol, Service, ServiceName, state::ClusterState};
+use crate::{
+    kernel::{KernelState, settings::source_nat::CONNTRACK},
+    reconcile::{
+        ReconcileInputs,
+        desired::Desired,
+        fixture::{director, host, http, name, real_server, service_key, vip_name},
+    },
+};
+use lvs_model::{
+    ForwardMethod, Listener, Ports, Protocol, Service, ServiceName, state::ClusterState,
+};
 use std::net::IpAddr;
 
 const REUSE: &str = "net/ipv4/vs/conn_reuse_mode";
 
 /// Adds a service whose only server is port 80 of `address`.
-fn add(state: &mut ClusterState, called: &str, listener: Listener, address: IpAddr, forward: ForwardMethod) {
-    let mut service =
-        Service { name: name(called), listener, check: None, ..(*state.rules.services[&name::<ServiceName>("http")]).clone() };
+fn add(
+    state: &mut ClusterState,
+    called: &str,
+    listener: Listener,
+    address: IpAddr,
+    forward: ForwardMethod,
+) {
+    let mut service = Service {
+        name: name(called),
+        listener,
+        check: None,
+        ..(*state.rules.services[&name::<ServiceName>("http")]).clone()
+    };
     service.servers.retain(|_, server| server.address == host(21));
     for server in service.servers.values_mut() {
-        (server.address, server.port, server.forward, server.agentless) = (address, Some(80), forward, true);
+        (server.address, server.port, server.forward, server.agentless) =
+            (address, Some(80), forward, true);
     }
     if address.is_ipv6() {
         let vip = "2001:db8::100".parse().unwrap();
@@ -40,10 +60,16 @@ fn beside_ipv6_source_nat(more: impl FnOnce(&mut ClusterState)) -> ReconcileInpu
 
 #[test]
 fn ipv4_flags_its_destinations_only() {
-    let desired = decide(&with_state(director(), |state| add(state, "snat", port(81), host(21), ForwardMethod::SourceNat)));
-    let flags = |key| desired.services[&key].dests.values().map(|dest| dest.conntrack).collect::<Vec<_>>();
+    let desired = decide(&with_state(director(), |state| {
+        add(state, "snat", port(81), host(21), ForwardMethod::SourceNat)
+    }));
+    let flags =
+        |key| desired.services[&key].dests.values().map(|dest| dest.conntrack).collect::<Vec<_>>();
     assert_eq!((flags(service_key(81)), flags(http())), (vec![true], vec![false; 3]));
-    assert_eq!((value(&desired, "source-nat/ipv4"), value(&desired, CONNTRACK)), (Some("masqueraded=192.0.2.21,80"), None));
+    assert_eq!(
+        (value(&desired, "source-nat/ipv4"), value(&desired, CONNTRACK)),
+        (Some("masqueraded=192.0.2.21,80"), None)
+    );
 }
 
 #[test]
@@ -66,16 +92,25 @@ fn ipv6_tracks_all_but_direct_routing() {
 
 #[test]
 fn a_marked_service_stays_tracked_and_is_not_rescheduled() {
-    let desired = decide(&beside_ipv6_source_nat(|state| add(state, "marked", Listener::Mark(7), host(21), ForwardMethod::Dr)));
-    assert_eq!(value(&desired, "source-nat/ipv4"), Some("one-way-marks=7 untracked-ports=192.0.2.100,tcp,80"));
+    let desired = decide(&beside_ipv6_source_nat(|state| {
+        add(state, "marked", Listener::Mark(7), host(21), ForwardMethod::Dr)
+    }));
+    assert_eq!(
+        value(&desired, "source-nat/ipv4"),
+        Some("one-way-marks=7 untracked-ports=192.0.2.100,tcp,80")
+    );
     assert_eq!(value(&desired, REUSE), None);
 }
 
 #[test]
 fn an_operators_conntrack_is_not_bypassed() {
-    let mut kernel = KernelState { settings: [(CONNTRACK.to_owned(), "1".to_owned())].into(), ..KernelState::default() };
-    let bypasses =
-        |kernel: &KernelState| value(&decide_with(&beside_ipv6_source_nat(|_| {}), kernel), "source-nat/ipv4").is_some();
+    let mut kernel = KernelState {
+        settings: [(CONNTRACK.to_owned(), "1".to_owned())].into(),
+        ..KernelState::default()
+    };
+    let bypasses = |kernel: &KernelState| {
+        value(&decide_with(&beside_ipv6_source_nat(|_| {}), kernel), "source-nat/ipv4").is_some()
+    };
     assert!(!bypasses(&kernel));
     kernel.original_settings.insert(CONNTRACK.to_owned(), "0".to_owned());
     assert!(bypasses(&kernel), "the agent turned it on itself");
@@ -84,13 +119,22 @@ fn an_operators_conntrack_is_not_bypassed() {
 #[test]
 fn only_a_strict_rp_filter_is_loosened() {
     let sysctl = |interface| format!("net/ipv4/conf/{interface}/rp_filter");
-    for (all, own, wanted) in [("0", "0", None), ("1", "0", Some("2")), ("0", "1", Some("2")), ("2", "1", None), ("1", "2", None)]
-    {
+    for (all, own, wanted) in [
+        ("0", "0", None),
+        ("1", "0", Some("2")),
+        ("0", "1", Some("2")),
+        ("2", "1", None),
+        ("1", "2", None),
+    ] {
         let kernel = KernelState {
             networks: [((host(21), 24), "eth0".to_owned())].into(),
             settings: [(sysctl("all"), all.to_owned()), (sysctl("eth0"), own.to_owned())].into(),
             ..KernelState::default()
         };
-        assert_eq!(value(&decide_with(&real_server(), &kernel), &sysctl("eth0")), wanted, "all={all} eth0={own}");
+        assert_eq!(
+            value(&decide_with(&real_server(), &kernel), &sysctl("eth0")),
+            wanted,
+            "all={all} eth0={own}"
+        );
     }
 }

@@ -44,7 +44,9 @@ async fn drift_is_found_despite_constant_changes() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, changes).await.expect("timed out waiting for the drift to be reverted");
+    tokio::time::timeout(TIMEOUT, changes)
+        .await
+        .expect("timed out waiting for the drift to be reverted");
     rig.stop().await;
 }
 
@@ -95,7 +97,11 @@ async fn burst_of_changes_is_batched() {
         rig.change_state(|state| state.revision = revision);
     }
     rig.until(|report| report.applied_revision == 999).await;
-    assert!(fake.full_reads() - before < 20, "{} full reads for one burst", fake.full_reads() - before);
+    assert!(
+        fake.full_reads() - before < 20,
+        "{} full reads for one burst",
+        fake.full_reads() - before
+    );
     rig.reads(2).await;
     rig.stop().await;
 }

@@ -1,8 +1,8 @@
 //! Rejected steps and slow reads must not block other work.
 
 use super::*;
-use lvs_model::{Listener, Ports, Scheduler, Service, state::Target};
 use crate::reconcile::fixture::{down, target, up};
+use lvs_model::{Listener, Ports, Scheduler, Service, state::Target};
 
 /// Adds a second service with its own scheduler.
 fn with_mail(scheduler: Scheduler) -> ReconcileInputs {
@@ -11,7 +11,10 @@ fn with_mail(scheduler: Scheduler) -> ReconcileInputs {
     let http = state.rules.services.values().next().unwrap();
     let listener = Listener::Ports(Protocol::Tcp, Ports::one(25));
     let mail = Service { name: name("mail"), listener, scheduler, ..Service::clone(http) };
-    let verdicts = mail.servers.keys().map(|server| (Target { service: mail.name.clone(), server: server.clone() }, up()));
+    let verdicts = mail
+        .servers
+        .keys()
+        .map(|server| (Target { service: mail.name.clone(), server: server.clone() }, up()));
     state.verdicts.extend(verdicts);
     state.rules.services.insert(mail.name.clone(), mail.into());
     inputs
@@ -47,10 +50,17 @@ async fn missing_scheduler_blocks_no_other_service() {
         kernel.services.get_mut(&http()).unwrap().dests.remove(&dest(22)).unwrap();
     });
     let report = rig.until(|report| report.drift_count > 0).await;
-    assert_eq!((pool(&fake), report.recent_drift.len()), (2, 1), "the rejected service is not drift");
+    assert_eq!(
+        (pool(&fake), report.recent_drift.len()),
+        (2, 1),
+        "the rejected service is not drift"
+    );
     fake.set_missing_scheduler(None);
     let report = rig.until(|report| report.error.is_none()).await;
-    assert_eq!((report.unprogrammed.len(), report.drift_count, fake.state().services.len()), (0, 1, 2));
+    assert_eq!(
+        (report.unprogrammed.len(), report.drift_count, fake.state().services.len()),
+        (0, 1, 2)
+    );
     rig.stop().await;
 }
 

@@ -1,8 +1,10 @@
 //! Tests of body checks, request options, HTTP/2 and gRPC.
 
 use super::serve;
-use crate::{hysteresis::ProbeOutcome::{self, Failed, Passed}, io::probe::tests::run_probe};
-use lvs_model::{CheckKind, check::{http::{HttpCheck, HttpRequest, HttpVersion}, protocol::{AppProtocol, ProtocolCheck}}};
+use crate::{
+    hysteresis::ProbeOutcome::{self, Failed, Passed},
+    io::probe::tests::run_probe,
+};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::{
     Request, Response,
@@ -11,6 +13,13 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use lvs_model::{
+    CheckKind,
+    check::{
+        http::{HttpCheck, HttpRequest, HttpVersion},
+        protocol::{AppProtocol, ProtocolCheck},
+    },
+};
 use std::{
     convert::Infallible,
     io::{Read, repeat},
@@ -32,8 +41,14 @@ async fn body_patterns_and_checksums() {
     // `printf 'all is up\n' | md5sum`, and sha256sum.
     for (request, expected) in [
         (HttpRequest { body: text("^all .* up$"), ..page.clone() }, (Passed, "200")),
-        (HttpRequest { body: text("^is up"), ..page.clone() }, (Failed, "body does not match \"^is up\"")),
-        (HttpRequest { body_not: text("is (up|down)"), ..page.clone() }, (Failed, "body matches forbidden pattern \"is (up|down)\"")),
+        (
+            HttpRequest { body: text("^is up"), ..page.clone() },
+            (Failed, "body does not match \"^is up\""),
+        ),
+        (
+            HttpRequest { body_not: text("is (up|down)"), ..page.clone() },
+            (Failed, "body matches forbidden pattern \"is (up|down)\""),
+        ),
         (
             HttpRequest {
                 body_not: text("down"),
@@ -43,34 +58,56 @@ async fn body_patterns_and_checksums() {
             },
             (Passed, "200"),
         ),
-        (HttpRequest { md5: text(&"0".repeat(32)), ..page.clone() }, (Failed, "MD5 checksum of the body differs")),
-        (HttpRequest { sha256: text(&"0".repeat(64)), ..page.clone() }, (Failed, "SHA-256 checksum of the body differs")),
+        (
+            HttpRequest { md5: text(&"0".repeat(32)), ..page.clone() },
+            (Failed, "MD5 checksum of the body differs"),
+        ),
+        (
+            HttpRequest { sha256: text(&"0".repeat(64)), ..page.clone() },
+            (Failed, "SHA-256 checksum of the body differs"),
+        ),
     ] {
         let (address, _server) = serve(PAGE, true).await;
-        assert_eq!(result(address, CheckKind::Http(request.into())).await, (expected.0, expected.1.to_owned()));
+        assert_eq!(
+            result(address, CheckKind::Http(request.into())).await,
+            (expected.0, expected.1.to_owned())
+        );
     }
 }
 
 #[tokio::test]
 async fn a_compressed_bomb_is_not_unpacked() {
     let bomb = zstd::encode_all(repeat(b'x').take(64 << 20), 1).unwrap();
-    let head = format!("HTTP/1.1 200 OK\r\nContent-Encoding: zstd\r\nContent-Length: {}\r\n\r\n", bomb.len());
+    let head = format!(
+        "HTTP/1.1 200 OK\r\nContent-Encoding: zstd\r\nContent-Length: {}\r\n\r\n",
+        bomb.len()
+    );
     let (address, server) = serve([head.as_bytes(), &bomb].concat(), true).await;
     let request = HttpRequest { body: Some("x{100}".to_owned()), ..HttpRequest::get("/") };
-    assert_eq!(result(address, CheckKind::Http(request.into())).await, (Failed, "body does not match \"x{100}\"".to_owned()));
-    assert!(!server.await.unwrap().contains("accept-encoding"), "the check must not request compression");
+    assert_eq!(
+        result(address, CheckKind::Http(request.into())).await,
+        (Failed, "body does not match \"x{100}\"".to_owned())
+    );
+    assert!(
+        !server.await.unwrap().contains("accept-encoding"),
+        "the check must not request compression"
+    );
 }
 
 #[tokio::test]
 async fn method_headers_and_version_are_sent() {
     let (address, server) = serve(PAGE, false).await;
-    let headers = [("user-agent".to_owned(), "probe".to_owned()), ("x-key".to_owned(), "a b".to_owned())].into();
+    let headers =
+        [("user-agent".to_owned(), "probe".to_owned()), ("x-key".to_owned(), "a b".to_owned())]
+            .into();
     let request = HttpRequest { method: "OPTIONS".to_owned(), headers, ..HttpRequest::get("/up") };
     let check = HttpCheck { version: HttpVersion::V1_0, ..request.into() };
     assert_eq!(result(address, CheckKind::Http(check)).await, (Passed, "200".to_owned()));
     let sent = server.await.unwrap();
     assert!(
-        sent.starts_with("OPTIONS /up HTTP/1.0\r\n") && sent.contains("User-Agent: probe\r\n") && sent.contains("X-Key: a b\r\n"),
+        sent.starts_with("OPTIONS /up HTTP/1.0\r\n")
+            && sent.contains("User-Agent: probe\r\n")
+            && sent.contains("X-Key: a b\r\n"),
         "{sent}"
     );
 }
@@ -79,7 +116,11 @@ async fn method_headers_and_version_are_sent() {
 async fn proxy_gets_absolute_url_and_body() {
     let (address, server) = serve(PAGE, true).await;
     let url = "http://www.example.org:8080/up?x=1";
-    let request = HttpRequest { method: "POST".to_owned(), send: Some("1".to_owned()), ..HttpRequest::get(url) };
+    let request = HttpRequest {
+        method: "POST".to_owned(),
+        send: Some("1".to_owned()),
+        ..HttpRequest::get(url)
+    };
     assert_eq!(result(address, CheckKind::Http(request.into())).await, (Passed, "200".to_owned()));
     let sent = server.await.unwrap();
     assert!(
@@ -95,7 +136,10 @@ async fn bodiless_requests_and_responses() {
     for (method, sent) in [("POST", "Content-Length: 0\r\n"), ("HEAD", "HEAD / ")] {
         let (address, server) = serve(PAGE, true).await;
         let request = HttpRequest { method: method.to_owned(), ..HttpRequest::get("/") };
-        assert_eq!(result(address, CheckKind::Http(request.into())).await, (Passed, "200".to_owned()));
+        assert_eq!(
+            result(address, CheckKind::Http(request.into())).await,
+            (Passed, "200".to_owned())
+        );
         assert!(server.await.unwrap().contains(sent), "{method}");
     }
 }
@@ -103,7 +147,8 @@ async fn bodiless_requests_and_responses() {
 #[tokio::test]
 async fn an_echoed_request_is_masked() {
     let (address, _server) = serve("GET /?token=hunter2 HTTP/1.1\r\n", true).await;
-    let (_, why) = result(address, CheckKind::Http(HttpRequest::get("/?token=hunter2").into())).await;
+    let (_, why) =
+        result(address, CheckKind::Http(HttpRequest::get("/?token=hunter2").into())).await;
     assert_eq!(why, "no HTTP response: received \"GET /?<redacted> HTTP/1.1\"");
 }
 
@@ -121,8 +166,9 @@ async fn serve_http2() -> SocketAddr {
             match (path.as_str(), &request_body[..]) {
                 ("/up", _) => response.body(body(b"up")),
                 ("/endless", _) => {
-                    let frames =
-                        futures_util::stream::repeat_with(|| Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b'x'; 9000]))));
+                    let frames = futures_util::stream::repeat_with(|| {
+                        Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b'x'; 9000])))
+                    });
                     response.body(BodyExt::boxed(StreamBody::new(frames)))
                 }
                 ("/grpc.health.v1.Health/Check", b"\0\0\0\0\x06\x0a\x04shop") => {
@@ -131,7 +177,9 @@ async fn serve_http2() -> SocketAddr {
                 ("/grpc.health.v1.Health/Check", b"\0\0\0\0\0") => {
                     response.header("grpc-status", "0").body(body(b"\0\0\0\0\x02\x08\x02"))
                 }
-                ("/grpc.health.v1.Health/Check", _) => response.header("grpc-status", "5").body(body(b"")),
+                ("/grpc.health.v1.Health/Check", _) => {
+                    response.header("grpc-status", "5").body(body(b""))
+                }
                 _ => response.status(404).body(body(b"")),
             }
             .unwrap(),
@@ -139,7 +187,10 @@ async fn serve_http2() -> SocketAddr {
     };
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service_fn(answer)));
+            tokio::spawn(
+                http2::Builder::new(TokioExecutor::new())
+                    .serve_connection(TokioIo::new(stream), service_fn(answer)),
+            );
         }
     });
     address
@@ -148,13 +199,25 @@ async fn serve_http2() -> SocketAddr {
 #[tokio::test]
 async fn http2_works_and_bodies_are_bounded() {
     let address = serve_http2().await;
-    let by = |request: HttpRequest| CheckKind::Http(HttpCheck { version: HttpVersion::V2, ..request.into() });
-    let wants = |path: &str| HttpRequest { body: Some("^up$".to_owned()), ..HttpRequest::get(path) };
+    let by = |request: HttpRequest| {
+        CheckKind::Http(HttpCheck { version: HttpVersion::V2, ..request.into() })
+    };
+    let wants =
+        |path: &str| HttpRequest { body: Some("^up$".to_owned()), ..HttpRequest::get(path) };
     assert_eq!(result(address, by(wants("/up"))).await, (Passed, "200".to_owned()));
-    assert_eq!(result(address, by(wants("/endless"))).await, (Failed, "body does not match \"^up$\"".to_owned()));
-    assert_eq!(result(address, by(HttpRequest::get("/no"))).await, (Failed, "status 404, expected 200-299".to_owned()));
+    assert_eq!(
+        result(address, by(wants("/endless"))).await,
+        (Failed, "body does not match \"^up$\"".to_owned())
+    );
+    assert_eq!(
+        result(address, by(HttpRequest::get("/no"))).await,
+        (Failed, "status 404, expected 200-299".to_owned())
+    );
     let endless = HttpRequest { md5: Some("0".repeat(32)), ..HttpRequest::get("/endless") };
-    assert_eq!(run_probe(address, by(endless), 200).await.reason, "timeout after 200 ms in response");
+    assert_eq!(
+        run_probe(address, by(endless), 200).await.reason,
+        "timeout after 200 ms in response"
+    );
     let (address, _server) = serve("", true).await;
     assert_eq!(run_probe(address, by(HttpRequest::get("/")), 200).await.outcome, Failed);
 }
@@ -169,7 +232,11 @@ async fn failing_url_is_named() {
     ] {
         let [first, second] = paths.map(HttpRequest::get);
         let check = HttpCheck { version: HttpVersion::V2, further: vec![second], ..first.into() };
-        assert_eq!(result(address, CheckKind::Http(check)).await, (expected.0, expected.1.to_owned()), "{paths:?}");
+        assert_eq!(
+            result(address, CheckKind::Http(check)).await,
+            (expected.0, expected.1.to_owned()),
+            "{paths:?}"
+        );
     }
 }
 
@@ -181,7 +248,13 @@ async fn grpc_status_decides() {
         (None, (Failed, "not serving")),
         (Some("pub"), (Failed, "unknown service (gRPC status 5)")),
     ] {
-        let check = ProtocolCheck { name: name.map(str::to_owned), ..ProtocolCheck::new(AppProtocol::Grpc) };
-        assert_eq!(result(address, CheckKind::Protocol(check)).await, (expected.0, expected.1.to_owned()));
+        let check = ProtocolCheck {
+            name: name.map(str::to_owned),
+            ..ProtocolCheck::new(AppProtocol::Grpc)
+        };
+        assert_eq!(
+            result(address, CheckKind::Protocol(check)).await,
+            (expected.0, expected.1.to_owned())
+        );
     }
 }

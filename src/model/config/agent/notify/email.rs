@@ -1,6 +1,13 @@
 //! Parses a `[[notify]]` table with `smtp`.
 
-use crate::{config::{agent::{absolute_path, inner}, document::{Decoded, Table, clip, text}, problem::ProblemCollector}, notify::{Email, SmtpLogin, SmtpTls}};
+use crate::{
+    config::{
+        agent::{absolute_path, inner},
+        document::{Decoded, Table, clip, text},
+        problem::ProblemCollector,
+    },
+    notify::{Email, SmtpLogin, SmtpTls},
+};
 use lettre::message::Mailbox;
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,7 +17,11 @@ const IMPLICIT_TLS_PORT: u16 = 465;
 /// Every server must take this many recipients (RFC 5321 §4.5.3.1.8).
 const MAX_RECIPIENTS: usize = 100;
 
-pub(super) fn read(table: &mut Table<'_>, ca: String, problems: &mut ProblemCollector<'_>) -> Option<Email> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    ca: String,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Email> {
     let server = table.optional("smtp", text(server), problems);
     let from = table.required("from", text(mailbox), problems);
     let to = table.required_list("to", text(mailbox), problems);
@@ -22,15 +33,29 @@ pub(super) fn read(table: &mut Table<'_>, ca: String, problems: &mut ProblemColl
         problems.add(table.at, "[[notify]] needs both `user` and `password_file`, or neither");
     }
     if let Some(tls) = tls.filter(|tls| tls.value == SmtpTls::None && table.has("user")) {
-        problems.add(tls.at, "`tls`: the password would be sent in plain text: use \"starttls\" or \"implicit\"");
+        problems.add(
+            tls.at,
+            "`tls`: the password would be sent in plain text: use \"starttls\" or \"implicit\"",
+        );
     }
     if let Some(to) = to.as_ref().filter(|to| to.is_empty || to.items.len() > MAX_RECIPIENTS) {
         problems.add(to.at, format!("`to`: name 1 to {MAX_RECIPIENTS} recipients"));
     }
-    let login = user.zip(password_file).map(|(user, file)| SmtpLogin { user: user.value, password_file: file.value });
+    let login = user
+        .zip(password_file)
+        .map(|(user, file)| SmtpLogin { user: user.value, password_file: file.value });
     let (host, port) = server?.value;
     let (port, tls) = port_and_tls(port, tls.map(inner), login.is_some());
-    Some(Email { host, port, tls, ca, helo, login, from: from?.value, to: to?.items.into_iter().map(inner).collect() })
+    Some(Email {
+        host,
+        port,
+        tls,
+        ca,
+        helo,
+        login,
+        from: from?.value,
+        to: to?.items.into_iter().map(inner).collect(),
+    })
 }
 
 /// Derives each from the other. Only a relay on port 25 without a login defaults to plain text.
@@ -50,7 +75,9 @@ fn port_and_tls(port: Option<u16>, tls: Option<SmtpTls>, has_login: bool) -> (u1
 
 /// An absolute path. The error does not quote the text, which may be the secret itself.
 pub(super) fn file(text: &str) -> Decoded<String> {
-    absolute_path(text).map(|path| path.display().to_string()).map_err(|_| "write the absolute path of a file".to_owned())
+    absolute_path(text)
+        .map(|path| path.display().to_string())
+        .map_err(|_| "write the absolute path of a file".to_owned())
 }
 
 fn server(text: &str) -> Decoded<(String, Option<u16>)> {
@@ -70,7 +97,8 @@ fn server(text: &str) -> Decoded<(String, Option<u16>)> {
 }
 
 fn host_name(text: &str) -> Decoded<String> {
-    let is_name = (1..=253).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    let is_name = (1..=253).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if is_name { Ok(text.to_owned()) } else { Err(format!("`{}` is not a host name", clip(text))) }
 }
 

@@ -1,7 +1,16 @@
 //! Keys common to all checks that set the probe's target and source.
 
 use super::super::hints::PORTS;
-use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text}, problem::ProblemCollector, value}, CheckKind, ProbeAddress, ProbeSource, ServerName, check::{proxy::ProxyProtocol, steps::Transport}, host_prefix};
+use crate::{
+    CheckKind, ProbeAddress, ProbeSource, ServerName,
+    check::{proxy::ProxyProtocol, steps::Transport},
+    config::{
+        document::{Decoded, Table, boolean, clip, integer, text},
+        problem::ProblemCollector,
+        value,
+    },
+    host_prefix,
+};
 use std::{collections::BTreeMap, net::IpAddr};
 use toml::de::DeValue;
 
@@ -52,10 +61,16 @@ pub(super) fn read(
 }
 
 /// Parses the per-server table. A single server keeps only its own entry.
-fn connect_addresses(table: &mut Table<'_>, scope: CheckScope<'_>, problems: &mut ProblemCollector<'_>) -> BTreeMap<ServerName, IpAddr> {
+fn connect_addresses(
+    table: &mut Table<'_>,
+    scope: CheckScope<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> BTreeMap<ServerName, IpAddr> {
     let connect = table.table("connect_address", "[service.check.connect_address]", problems);
     let name = |text: &str| text.parse::<ServerName>().map_err(|error| error.to_string());
-    let mut connect = connect.map(|connect| connect.each(name, text(value::host_address), problems)).unwrap_or_default();
+    let mut connect = connect
+        .map(|connect| connect.each(name, text(value::host_address), problems))
+        .unwrap_or_default();
     if let CheckScope::One(server) = scope {
         connect.retain(|name, _| Some(name) == server);
     }

@@ -1,13 +1,30 @@
 //! Keys of `dns` checks.
 
 use super::{protocol::transport, strings};
-use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector}, CheckKind, check::{dns::{DEFAULT_RECORD, DnsCheck}, steps::Transport}};
+use crate::{
+    CheckKind,
+    check::{
+        dns::{DEFAULT_RECORD, DnsCheck},
+        steps::Transport,
+    },
+    config::{
+        document::{Decoded, Table, clip, text},
+        problem::ProblemCollector,
+    },
+};
 
-const RECORDS: [&str; 11] = ["A", "AAAA", "CAA", "CNAME", "MX", "NAPTR", "NS", "PTR", "SOA", "SRV", "TXT"];
+const RECORDS: [&str; 11] =
+    ["A", "AAAA", "CAA", "CNAME", "MX", "NAPTR", "NS", "PTR", "SOA", "SRV", "TXT"];
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     if !table.has("name") {
-        problems.add(table.at, format!("{} of type \"dns\" needs `name`: the name to query", table.title));
+        problems.add(
+            table.at,
+            format!("{} of type \"dns\" needs `name`: the name to query", table.title),
+        );
     }
     let transport = table.with_default("transport", text(transport), Transport::Udp, problems);
     let name = table.optional("name", text(name), problems);
@@ -25,7 +42,8 @@ pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -
 fn name(text: &str) -> Decoded<String> {
     let bare = text.strip_suffix('.').unwrap_or(text);
     let label = |label: &str| {
-        (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+        (1..=63).contains(&label.len())
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
     };
     if text == "." || (bare.len() <= 253 && bare.split('.').all(label)) {
         return Ok(if text == "." { text } else { bare }.to_ascii_lowercase());
@@ -38,5 +56,9 @@ fn record(text: &str) -> Decoded<String> {
     if RECORDS.contains(&upper.as_str()) {
         return Ok(upper);
     }
-    Err(format!("`{}` is not a supported record type: use one of {}", clip(text), RECORDS.join(", ")))
+    Err(format!(
+        "`{}` is not a supported record type: use one of {}",
+        clip(text),
+        RECORDS.join(", ")
+    ))
 }

@@ -1,9 +1,18 @@
 //! Keys of `file` checks.
 
 use super::strings;
-use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector}, CheckKind};
+use crate::{
+    CheckKind,
+    config::{
+        document::{Decoded, Table, clip, text},
+        problem::ProblemCollector,
+    },
+};
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     if !table.has("path") {
         let what = "needs `path`: the file on each checker, for example \"/run/shop/{server}\"";
         problems.add(table.at, format!("{} of type \"file\" {what}", table.title));
@@ -14,5 +23,9 @@ pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -
 
 fn path(text: &str) -> Decoded<String> {
     let path = strings::file(text)?;
-    if path.ends_with(['/', '.']) { Err(format!("`{}` is a directory: name a file in it", clip(text))) } else { Ok(path) }
+    if path.ends_with(['/', '.']) {
+        Err(format!("`{}` is a directory: name a file in it", clip(text)))
+    } else {
+        Ok(path)
+    }
 }

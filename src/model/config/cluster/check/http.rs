@@ -5,7 +5,20 @@ use super::{
     strings::{host, regex},
     tls,
 };
-use crate::{config::{document::{Decoded, List, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector}, CheckKind, StatusRange, check::{http::{DEFAULT_METHOD, DEFAULT_STATUS, HttpCheck, HttpRequest, HttpVersion, MAX_REQUESTS, authority}, secret::redacted_path}};
+use crate::{
+    CheckKind, StatusRange,
+    check::{
+        http::{
+            DEFAULT_METHOD, DEFAULT_STATUS, HttpCheck, HttpRequest, HttpVersion, MAX_REQUESTS,
+            authority,
+        },
+        secret::redacted_path,
+    },
+    config::{
+        document::{Decoded, List, Table, boolean, clip, integer, parsed, text},
+        problem::ProblemCollector,
+    },
+};
 use std::{collections::BTreeMap, ops::RangeInclusive};
 use toml::de::DeValue;
 
@@ -18,7 +31,10 @@ const MAX_SENT_BYTES: usize = 4096;
 /// Headers that the agent sets itself.
 const RESERVED_HEADERS: [&str; 4] = ["connection", "content-length", "host", "transfer-encoding"];
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     let request = request(table, problems);
     let version = table.with_default("version", text(version), HttpVersion::default(), problems);
     let tls = tls::read(table, false, problems);
@@ -33,7 +49,12 @@ pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -
         request
     });
     let further: Vec<HttpRequest> = further.collect();
-    (further.len() == count).then_some(CheckKind::Http(HttpCheck { tls, version: version?, request: request?, further }))
+    (further.len() == count).then_some(CheckKind::Http(HttpCheck {
+        tls,
+        version: version?,
+        request: request?,
+        further,
+    }))
 }
 
 fn request(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<HttpRequest> {
@@ -43,7 +64,9 @@ fn request(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
     let status = table.list("status", status_range, problems);
     let headers = table.table("headers", "[service.check.headers]", problems);
     let at = headers.as_ref().map_or(table.at, |headers| headers.at);
-    let headers = headers.map(|headers| headers.each(header_name, inline_or_file(header_value), problems)).unwrap_or_default();
+    let headers = headers
+        .map(|headers| headers.each(header_name, inline_or_file(header_value), problems))
+        .unwrap_or_default();
     if headers.len() > MAX_HEADERS {
         problems.add(at, format!("`headers`: at most {MAX_HEADERS}"));
     }
@@ -54,14 +77,16 @@ fn request(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
             Source::File(file) => drop(header_files.insert(name, file)),
         }
     }
-    let (send, send_file) = match table.optional("send", inline_or_file(sent), problems).map(|sent| sent.value) {
-        Some(Source::Inline(body)) => (Some(body), None),
-        Some(Source::File(file)) => (None, Some(file)),
-        None => (None, None),
-    };
+    let (send, send_file) =
+        match table.optional("send", inline_or_file(sent), problems).map(|sent| sent.value) {
+            Some(Source::Inline(body)) => (Some(body), None),
+            Some(Source::File(file)) => (None, Some(file)),
+            None => (None, None),
+        };
     let follow_redirects = table.with_default("follow_redirects", boolean, false, problems);
-    let mut optional =
-        |key, read: fn(&str) -> Decoded<String>| table.optional(key, text(read), problems).map(|found| found.value);
+    let mut optional = |key, read: fn(&str) -> Decoded<String>| {
+        table.optional(key, text(read), problems).map(|found| found.value)
+    };
     let (body, body_not) = (optional("body", regex), optional("body_not", regex));
     let (md5, sha256) = (optional("md5", digest::<32>), optional("sha256", digest::<64>));
     let status = accepted(status, problems);
@@ -83,13 +108,21 @@ fn request(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
     if request.method == "HEAD" && request.needs_body() {
         problems.add(table.at, "a response to HEAD has no body: use another `method`");
     }
-    if (request.send.is_some() || request.send_file.is_some()) && matches!(&*request.method, "GET" | "HEAD") {
-        problems.add(table.at, format!("`send`: {} takes no body: set `method = \"POST\"`", request.method));
+    if (request.send.is_some() || request.send_file.is_some())
+        && matches!(&*request.method, "GET" | "HEAD")
+    {
+        problems.add(
+            table.at,
+            format!("`send`: {} takes no body: set `method = \"POST\"`", request.method),
+        );
     }
     Some(request)
 }
 
-fn accepted(listed: Option<List<StatusRange>>, problems: &mut ProblemCollector<'_>) -> Vec<StatusRange> {
+fn accepted(
+    listed: Option<List<StatusRange>>,
+    problems: &mut ProblemCollector<'_>,
+) -> Vec<StatusRange> {
     let Some(listed) = listed else { return vec![DEFAULT_STATUS] };
     if listed.is_empty {
         problems.add(listed.at, "`status`: an empty list accepts no response");
@@ -102,11 +135,16 @@ fn accepted(listed: Option<List<StatusRange>>, problems: &mut ProblemCollector<'
 
 fn version(text: &str) -> Decoded<HttpVersion> {
     let known = HttpVersion::ALL.into_iter().find(|version| version.name() == text);
-    known.ok_or_else(|| format!("`{}` is not a supported HTTP version: use 1.0, 1.1 or 2", clip(text)))
+    known.ok_or_else(|| {
+        format!("`{}` is not a supported HTTP version: use 1.0, 1.1 or 2", clip(text))
+    })
 }
 
 fn method(text: &str) -> Decoded<String> {
-    if (1..=16).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphabetic()) && !text.eq_ignore_ascii_case("CONNECT") {
+    if (1..=16).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphabetic())
+        && !text.eq_ignore_ascii_case("CONNECT")
+    {
         return Ok(text.to_ascii_uppercase());
     }
     Err(format!("`{}` is not a method: write one like GET, HEAD or OPTIONS", clip(text)))
@@ -114,11 +152,20 @@ fn method(text: &str) -> Decoded<String> {
 
 fn path(text: &str) -> Decoded<String> {
     unredacted(text)?;
-    if text.split('/').nth(2).is_some_and(|authority| authority.contains('@')) && !text.starts_with('/') {
-        return Err("a URL cannot have a user and password: send them in the header `authorization`".to_owned());
+    if text.split('/').nth(2).is_some_and(|authority| authority.contains('@'))
+        && !text.starts_with('/')
+    {
+        return Err(
+            "a URL cannot have a user and password: send them in the header `authorization`"
+                .to_owned(),
+        );
     }
-    let has_valid_prefix = text.starts_with('/') || authority(text).is_some_and(|authority| host(authority).is_ok());
-    if has_valid_prefix && text.len() <= MAX_PATH_BYTES && text.chars().all(|c| c.is_ascii_graphic() && c != '#') {
+    let has_valid_prefix =
+        text.starts_with('/') || authority(text).is_some_and(|authority| host(authority).is_ok());
+    if has_valid_prefix
+        && text.len() <= MAX_PATH_BYTES
+        && text.chars().all(|c| c.is_ascii_graphic() && c != '#')
+    {
         return Ok(text.to_owned());
     }
     Err(format!(
@@ -128,25 +175,39 @@ fn path(text: &str) -> Decoded<String> {
 }
 
 fn sent(text: &str) -> Decoded<String> {
-    if text.len() <= MAX_SENT_BYTES { Ok(text.to_owned()) } else { Err(format!("use at most {MAX_SENT_BYTES} bytes")) }
+    if text.len() <= MAX_SENT_BYTES {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("use at most {MAX_SENT_BYTES} bytes"))
+    }
 }
 
 fn header_name(text: &str) -> Decoded<String> {
     let name = text.to_ascii_lowercase();
     if RESERVED_HEADERS.contains(&name.as_str()) {
-        return Err(format!("the agent sets `{name}` itself{}", if name == "host" { ": use the key `host`" } else { "" }));
+        return Err(format!(
+            "the agent sets `{name}` itself{}",
+            if name == "host" { ": use the key `host`" } else { "" }
+        ));
     }
-    if (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
+    if (1..=64).contains(&name.len())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+    {
         return Ok(name);
     }
     Err(format!("`{}` is not a valid header name", clip(text)))
 }
 
 fn header_value(text: &str) -> Decoded<String> {
-    if text.len() <= MAX_HEADER_BYTES && text.chars().all(|c| c == ' ' || c.is_ascii_graphic()) && text.trim() == text {
+    if text.len() <= MAX_HEADER_BYTES
+        && text.chars().all(|c| c == ' ' || c.is_ascii_graphic())
+        && text.trim() == text
+    {
         return Ok(text.to_owned());
     }
-    Err(format!("a header value must be one line of ASCII without surrounding spaces, at most {MAX_HEADER_BYTES} bytes"))
+    Err(format!(
+        "a header value must be one line of ASCII without surrounding spaces, at most {MAX_HEADER_BYTES} bytes"
+    ))
 }
 
 fn digest<const DIGITS: usize>(text: &str) -> Decoded<String> {
@@ -157,7 +218,9 @@ fn digest<const DIGITS: usize>(text: &str) -> Decoded<String> {
 }
 
 fn status_range(value: &DeValue<'_>) -> Decoded<StatusRange> {
-    let bad = |what: &str| format!("{what} is not a status: write codes from 100 to 599 as 200 or \"200-299\"");
+    let bad = |what: &str| {
+        format!("{what} is not a status: write codes from 100 to 599 as 200 or \"200-299\"")
+    };
     let range = match value {
         DeValue::Integer(_) => {
             let code = integer::<u16>(0..=65535)(value)?;
@@ -166,10 +229,14 @@ fn status_range(value: &DeValue<'_>) -> Decoded<StatusRange> {
         _ => {
             let spelled: String = parsed(value)?;
             let (first, last) = spelled.split_once('-').unwrap_or((&spelled, &spelled));
-            let code = |text: &str| text.trim().parse::<u16>().map_err(|_| bad(&format!("`{}`", clip(&spelled))));
+            let code = |text: &str| {
+                text.trim().parse::<u16>().map_err(|_| bad(&format!("`{}`", clip(&spelled))))
+            };
             StatusRange { first: code(first)?, last: code(last)? }
         }
     };
-    let legal = STATUS_CODES.contains(&range.first) && STATUS_CODES.contains(&range.last) && range.first <= range.last;
+    let legal = STATUS_CODES.contains(&range.first)
+        && STATUS_CODES.contains(&range.last)
+        && range.first <= range.last;
     if legal { Ok(range) } else { Err(bad(&range.to_string())) }
 }

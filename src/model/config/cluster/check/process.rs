@@ -1,14 +1,26 @@
 //! Keys of `process` checks.
 
 use super::strings;
-use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector, value}, CheckKind, check::process::ProcessCheck};
+use crate::{
+    CheckKind,
+    check::process::ProcessCheck,
+    config::{
+        document::{Decoded, Table, clip, text},
+        problem::ProblemCollector,
+        value,
+    },
+};
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     let (has_name, has_pidfile) = (table.has("name"), table.has("pidfile"));
     let by_name = table.optional("name", text(value::process_name), problems);
     let by_file = table.optional("pidfile", text(pidfile), problems);
     if has_name == has_pidfile {
-        let what = "needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"";
+        let what =
+            "needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"";
         let both = if has_name { ", but not both" } else { "" };
         problems.add(table.at, format!("{} of type \"process\" {what}{both}", table.title));
         return None;
@@ -19,5 +31,9 @@ pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -
 
 fn pidfile(text: &str) -> Decoded<String> {
     let path = strings::file_on(text, "the servers")?;
-    if path.ends_with('/') { Err(format!("`{}` is a directory: name a file in it", clip(text))) } else { Ok(path) }
+    if path.ends_with('/') {
+        Err(format!("`{}` is a directory: name a file in it", clip(text)))
+    } else {
+        Ok(path)
+    }
 }

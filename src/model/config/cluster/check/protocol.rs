@@ -1,12 +1,27 @@
 //! Keys of the built-in protocol checks.
 
 use super::{strings, tls};
-use crate::{config::{document::{Decoded, Table, boolean, clip, text}, problem::ProblemCollector}, CheckKind, check::{protocol::{AppProtocol, ProtocolCheck}, steps::Transport}};
+use crate::{
+    CheckKind,
+    check::{
+        protocol::{AppProtocol, ProtocolCheck},
+        steps::Transport,
+    },
+    config::{
+        document::{Decoded, Table, boolean, clip, text},
+        problem::ProblemCollector,
+    },
+};
 
-pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    protocol: AppProtocol,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     let mut check = ProtocolCheck::new(protocol);
     if protocol == AppProtocol::Sip {
-        check.transport = table.with_default("transport", text(transport), check.transport, problems)?;
+        check.transport =
+            table.with_default("transport", text(transport), check.transport, problems)?;
     }
     if matches!(protocol, AppProtocol::Smtp | AppProtocol::Grpc) {
         check.name = table.optional("name", text(strings::name), problems).map(|name| name.value);
@@ -16,10 +31,12 @@ pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, problems: &mut 
         check.user = table.optional("user", text(strings::name), problems).map(|user| user.value);
     }
     if with_password {
-        check.password_file = table.optional("password_file", text(strings::file), problems).map(|file| file.value);
+        check.password_file =
+            table.optional("password_file", text(strings::file), problems).map(|file| file.value);
     }
     if protocol == AppProtocol::Radius {
-        check.secret_file = table.optional("secret_file", text(strings::file), problems).map(|file| file.value);
+        check.secret_file =
+            table.optional("secret_file", text(strings::file), problems).map(|file| file.value);
         if check.secret_file.is_none() {
             let what = "needs `secret_file`: the file that holds the shared secret";
             problems.add(table.at, format!("{} of type \"radius\" {what}", table.title));
@@ -32,12 +49,16 @@ pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, problems: &mut 
         check.tls = tls::read(table, check.starttls, problems);
     }
     if protocol.has_queries() {
-        check.database = table.optional("database", text(strings::name), problems).map(|database| database.value);
-        check.query = table.optional("query", text(strings::query), problems).map(|query| query.value);
+        check.database = table
+            .optional("database", text(strings::name), problems)
+            .map(|database| database.value);
+        check.query =
+            table.optional("query", text(strings::query), problems).map(|query| query.value);
         if check.tls.is_some() && !check.starttls {
             problems.add(table.at, format!("\"{protocol}\" starts without TLS: use `starttls = true` instead of `tls = true`"));
         }
-        let logs_in = check.password_file.is_some() || check.database.is_some() || check.query.is_some();
+        let logs_in =
+            check.password_file.is_some() || check.database.is_some() || check.query.is_some();
         if logs_in && check.user.is_none() {
             problems.add(table.at, "`password_file`, `database` and `query` need `user`");
         }

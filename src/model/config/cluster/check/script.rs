@@ -1,10 +1,20 @@
 //! Keys of `script` checks.
 
 use super::secret::{Source, inline_or_file};
-use crate::{config::{document::{Decoded, List, Table, boolean, parsed}, problem::ProblemCollector}, CheckKind, ScriptName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, secret_file::SecretFile}};
+use crate::{
+    CheckKind, ScriptName,
+    check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, secret_file::SecretFile},
+    config::{
+        document::{Decoded, List, Table, boolean, parsed},
+        problem::ProblemCollector,
+    },
+};
 use std::collections::BTreeMap;
 
-pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     if !table.has("script") {
         problems.add(table.at, format!("{} of type \"script\" needs `script`", table.title));
     }
@@ -12,7 +22,12 @@ pub(super) fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -
     let args = table.list("args", inline_or_file(arg), problems);
     let (args, arg_files) = split_args(args, problems);
     let dynamic_weight = table.with_default("dynamic_weight", boolean, false, problems);
-    Some(CheckKind::Script { script: script?.value, args, dynamic_weight: dynamic_weight?, arg_files })
+    Some(CheckKind::Script {
+        script: script?.value,
+        args,
+        dynamic_weight: dynamic_weight?,
+        arg_files,
+    })
 }
 
 fn split_args(

@@ -1,6 +1,9 @@
 //! Values that may be credentials: written inline, or as `{ file = "name" }`.
 
-use crate::{config::document::{Decoded, parsed, text}, check::{secret::REDACTED, secret_file::SecretFile}};
+use crate::{
+    check::{secret::REDACTED, secret_file::SecretFile},
+    config::document::{Decoded, parsed, text},
+};
 use toml::de::DeValue;
 
 /// An inline value, or the file on each observer that holds it.
@@ -10,7 +13,9 @@ pub(super) enum Source<T> {
 }
 
 /// Decodes a file reference, or a string using `read`, whose errors must not quote the value.
-pub(super) fn inline_or_file<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&DeValue<'_>) -> Decoded<Source<T>> {
+pub(super) fn inline_or_file<T>(
+    read: impl Fn(&str) -> Decoded<T>,
+) -> impl Fn(&DeValue<'_>) -> Decoded<Source<T>> {
     move |value| match value {
         DeValue::Table(table) => match table.get("file").filter(|_| table.len() == 1) {
             Some(name) => parsed(name.get_ref()).map(Source::File),
@@ -23,7 +28,9 @@ pub(super) fn inline_or_file<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&D
 /// Refuses a value from a redacted export, which would replace the real credential.
 pub(super) fn unredacted(text: &str) -> Decoded<&str> {
     if text.contains(REDACTED) {
-        return Err(format!("{REDACTED} is a placeholder for a hidden value: write the real value, or export as an administrator"));
+        return Err(format!(
+            "{REDACTED} is a placeholder for a hidden value: write the real value, or export as an administrator"
+        ));
     }
     Ok(text)
 }

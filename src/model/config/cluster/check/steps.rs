@@ -5,9 +5,23 @@ use super::{
     strings::regex,
     tls,
 };
-use crate::{config::{document::{Decoded, Table, boolean, parsed, text}, problem::ProblemCollector}, CheckKind, check::{pattern::{InvalidHexBytes, BytePattern, MAX_BYTES}, steps::{MAX_STEPS, Step, StepsCheck, Transport}}};
+use crate::{
+    CheckKind,
+    check::{
+        pattern::{BytePattern, InvalidHexBytes, MAX_BYTES},
+        steps::{MAX_STEPS, Step, StepsCheck, Transport},
+    },
+    config::{
+        document::{Decoded, Table, boolean, parsed, text},
+        problem::ProblemCollector,
+    },
+};
 
-pub(super) fn read(table: &mut Table<'_>, transport: Transport, problems: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    transport: Transport,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
     let (at, tables) = (table.at, table.tables("steps", "[[service.check.steps]]", problems));
     if tables.len() > MAX_STEPS {
         problems.add(at, format!("`steps`: at most {MAX_STEPS}"));
@@ -22,7 +36,10 @@ pub(super) fn read(table: &mut Table<'_>, transport: Transport, problems: &mut P
         Transport::Tcp => tls::read(table, upgrades > 0, problems),
         Transport::Udp => None,
     };
-    if transport == Transport::Udp && !matches!(steps.first(), Some(Step::Send(_) | Step::SendFile(_))) && steps.len() == count {
+    if transport == Transport::Udp
+        && !matches!(steps.first(), Some(Step::Send(_) | Step::SendFile(_)))
+        && steps.len() == count
+    {
         let what = "needs `steps` that start with a send: a UDP server only responds to requests";
         problems.add(at, format!("{} of type \"udp\" {what}", table.title));
     }
@@ -30,7 +47,11 @@ pub(super) fn read(table: &mut Table<'_>, transport: Transport, problems: &mut P
         return None;
     }
     let is_plain = transport == Transport::Tcp && steps.is_empty() && tls.is_none();
-    Some(if is_plain { CheckKind::Tcp } else { CheckKind::Steps(StepsCheck { transport, tls, steps }) })
+    Some(if is_plain {
+        CheckKind::Tcp
+    } else {
+        CheckKind::Steps(StepsCheck { transport, tls, steps })
+    })
 }
 
 fn step(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Step> {
@@ -41,12 +62,22 @@ fn step(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Ste
             Source::File(file) => Step::SendFile(file),
         }),
         table.optional("send_hex", text(send_hex), problems).map(|sent| Step::Send(sent.value)),
-        table.optional("expect", text(regex), problems).map(|expected| Step::Expect { pattern: expected.value, unless: None }),
-        table.optional("expect_hex", parsed::<BytePattern>, problems).map(|expected| Step::ExpectBytes(expected.value)),
-        table.optional("starttls", boolean, problems).filter(|upgrade| upgrade.value).map(|_| Step::StartTls),
+        table
+            .optional("expect", text(regex), problems)
+            .map(|expected| Step::Expect { pattern: expected.value, unless: None }),
+        table
+            .optional("expect_hex", parsed::<BytePattern>, problems)
+            .map(|expected| Step::ExpectBytes(expected.value)),
+        table
+            .optional("starttls", boolean, problems)
+            .filter(|upgrade| upgrade.value)
+            .map(|_| Step::StartTls),
     ];
     let unless = table.optional("unless", text(regex), problems);
-    let given = ["send", "send_hex", "expect", "expect_hex", "starttls"].into_iter().filter(|key| table.has(key)).count();
+    let given = ["send", "send_hex", "expect", "expect_hex", "starttls"]
+        .into_iter()
+        .filter(|key| table.has(key))
+        .count();
     table.finish(problems);
     if given != 1 {
         problems.add(at, "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
@@ -54,7 +85,9 @@ fn step(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Ste
     }
     let step = steps.into_iter().flatten().next();
     match (step, unless) {
-        (Some(Step::Expect { pattern, .. }), unless) => Some(Step::Expect { pattern, unless: unless.map(|unless| unless.value) }),
+        (Some(Step::Expect { pattern, .. }), unless) => {
+            Some(Step::Expect { pattern, unless: unless.map(|unless| unless.value) })
+        }
         (Some(_), Some(unless)) => {
             problems.add(unless.at, "`unless` needs `expect`");
             None

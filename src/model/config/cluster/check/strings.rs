@@ -1,6 +1,9 @@
 //! String decoders shared by several check types: names, paths and regular expressions.
 
-use crate::{config::document::{Decoded, clip}, check::pattern};
+use crate::{
+    check::pattern,
+    config::document::{Decoded, clip},
+};
 
 const MAX_NAME_BYTES: usize = 253;
 const MAX_QUERY_BYTES: usize = 1024;
@@ -21,12 +24,16 @@ fn single_line(text: &str, max_bytes: usize) -> Decoded<String> {
         return Ok(text.to_owned());
     }
     let shown = text.escape_debug().to_string();
-    Err(format!("`{}` cannot be sent: use 1 to {max_bytes} bytes without control characters", clip(&shown)))
+    Err(format!(
+        "`{}` cannot be sent: use 1 to {max_bytes} bytes without control characters",
+        clip(&shown)
+    ))
 }
 
 /// A host name, for a `Host` header or SNI.
 pub(super) fn host(text: &str) -> Decoded<String> {
-    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_' | ':' | '[' | ']');
+    let legal =
+        |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_' | ':' | '[' | ']');
     if !text.is_empty() && text.len() <= MAX_NAME_BYTES && text.chars().all(legal) {
         return Ok(text.to_owned());
     }
@@ -40,7 +47,8 @@ pub(super) fn file(text: &str) -> Decoded<String> {
 
 /// An absolute path on other nodes, which `nodes` describes in the error.
 pub(super) fn file_on(text: &str, nodes: &str) -> Decoded<String> {
-    if text.starts_with('/') && text.len() <= MAX_FILE_BYTES && !text.chars().any(char::is_control) {
+    if text.starts_with('/') && text.len() <= MAX_FILE_BYTES && !text.chars().any(char::is_control)
+    {
         return Ok(text.to_owned());
     }
     let shown = text.escape_debug().to_string();

@@ -1,14 +1,26 @@
 //! TLS keys of a check.
 
 use super::strings::{file, host};
-use crate::{config::{document::{Located, Table, boolean, text}, problem::ProblemCollector, value}, check::tls::{ClientCertificate, TlsCheck}};
+use crate::{
+    check::tls::{ClientCertificate, TlsCheck},
+    config::{
+        document::{Located, Table, boolean, text},
+        problem::ProblemCollector,
+        value,
+    },
+};
 use std::{ops::RangeInclusive, time::Duration};
 
-const EXPIRY: RangeInclusive<Duration> = Duration::from_secs(3600)..=Duration::from_secs(3600 * 24 * 366);
+const EXPIRY: RangeInclusive<Duration> =
+    Duration::from_secs(3600)..=Duration::from_secs(3600 * 24 * 366);
 
 /// Parses `tls` and related keys. `upgrades` means that STARTTLS is used, so `tls = true` is not
 /// needed.
-pub(super) fn read(table: &mut Table<'_>, upgrades: bool, problems: &mut ProblemCollector<'_>) -> Option<TlsCheck> {
+pub(super) fn read(
+    table: &mut Table<'_>,
+    upgrades: bool,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<TlsCheck> {
     let implicit = table.optional("tls", boolean, problems);
     if let Some(implicit) = implicit.as_ref().filter(|implicit| implicit.value && upgrades) {
         problems.add(implicit.at, "`tls`: omit it, since this check uses STARTTLS");
@@ -24,8 +36,9 @@ pub(super) fn read(table: &mut Table<'_>, upgrades: bool, problems: &mut Problem
     }
     let server_name = table.optional("server_name", text(host), problems);
     let ca = table.optional("ca", text(file), problems);
-    let any_name =
-        table.optional("verify_name", boolean, problems).map(|verifies| Located { value: !verifies.value, at: verifies.at });
+    let any_name = table
+        .optional("verify_name", boolean, problems)
+        .map(|verifies| Located { value: !verifies.value, at: verifies.at });
     if let Some(given) = any_name.filter(|_| !table.has("ca")) {
         problems.add(given.at, "`verify_name` needs `ca`: without it any certificate is accepted");
     }
@@ -33,7 +46,9 @@ pub(super) fn read(table: &mut Table<'_>, upgrades: bool, problems: &mut Problem
     let key = table.optional("key", text(file), problems);
     let expiry = table.optional("expiry", text(value::duration(EXPIRY)), problems);
     let client = match (certificate, key) {
-        (Some(certificate), Some(key)) => Some(ClientCertificate { certificate: certificate.value, key: key.value }),
+        (Some(certificate), Some(key)) => {
+            Some(ClientCertificate { certificate: certificate.value, key: key.value })
+        }
         (None, None) => None,
         (Some(alone), None) | (None, Some(alone)) => {
             problems.add(alone.at, "`certificate` and `key` go together: set both");

@@ -1,6 +1,20 @@
 //! Tests of valid and invalid checks.
 
-use crate::{config::cluster::{check::KEYS_OF_TYPES, parse, to_toml}, Check, CheckKind, ProbeAddress, ProbeSource, ServerName, StatusRange, check::{dns::DnsCheck, http::{HttpCheck, HttpRequest, HttpVersion}, process::ProcessCheck, protocol::{AppProtocol, ProtocolCheck}, proxy::ProxyProtocol, secret_file::SecretFile, steps::{Step, StepsCheck, Transport}, tls::{ClientCertificate, TlsCheck}}, state::{RuleSet, diff}};
+use crate::{
+    Check, CheckKind, ProbeAddress, ProbeSource, ServerName, StatusRange,
+    check::{
+        dns::DnsCheck,
+        http::{HttpCheck, HttpRequest, HttpVersion},
+        process::ProcessCheck,
+        protocol::{AppProtocol, ProtocolCheck},
+        proxy::ProxyProtocol,
+        secret_file::SecretFile,
+        steps::{Step, StepsCheck, Transport},
+        tls::{ClientCertificate, TlsCheck},
+    },
+    config::cluster::{check::KEYS_OF_TYPES, parse, to_toml},
+    state::{RuleSet, diff},
+};
 use proptest::{collection, option, prelude::*, sample::select};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -13,42 +27,74 @@ fn secret_file() -> impl Strategy<Value = SecretFile> {
 }
 
 fn tls() -> impl Strategy<Value = TlsCheck> {
-    let client = ("/[ -~]{1,9}", "/[a-z]{1,9}").prop_map(|(certificate, key)| ClientCertificate { certificate, key });
-    let expiry = option::of((1_u64..9999).prop_map(|hours| Duration::from_secs(hours.min(8784) * 3600)));
-    (option::of("[a-z0-9.]{1,9}"), option::of("/[ -~é]{1,9}"), option::of(client), expiry, any::<bool>()).prop_map(
-        |(server_name, ca, client, expiry, any_name)| TlsCheck {
+    let client = ("/[ -~]{1,9}", "/[a-z]{1,9}")
+        .prop_map(|(certificate, key)| ClientCertificate { certificate, key });
+    let expiry =
+        option::of((1_u64..9999).prop_map(|hours| Duration::from_secs(hours.min(8784) * 3600)));
+    (
+        option::of("[a-z0-9.]{1,9}"),
+        option::of("/[ -~é]{1,9}"),
+        option::of(client),
+        expiry,
+        any::<bool>(),
+    )
+        .prop_map(|(server_name, ca, client, expiry, any_name)| TlsCheck {
             server_name,
             any_name: any_name && ca.is_some(),
             ca,
             client,
             expiry,
-        },
-    )
+        })
 }
 
 fn request() -> impl Strategy<Value = HttpRequest> {
-    let status = (100u16..=599, 100u16..=599).prop_map(|(a, b)| StatusRange { first: a.min(b), last: a.max(b) });
-    let status = prop_oneof![Just(vec![StatusRange { first: 200, last: 299 }]), collection::vec(status, 1..5)];
+    let status = (100u16..=599, 100u16..=599)
+        .prop_map(|(a, b)| StatusRange { first: a.min(b), last: a.max(b) });
+    let status = prop_oneof![
+        Just(vec![StatusRange { first: 200, last: 299 }]),
+        collection::vec(status, 1..5)
+    ];
     let headers = collection::btree_map("x-[a-z0-9-]{1,9}", "([!-~]([ -~]{0,9}[!-~])?)?", 0..3);
     let path = "(http://[a-z.]{1,9}(:[0-9]{1,4})?)?/[!-\"$-~]{0,30}";
-    let request_parts = (select(vec!["GET", "POST"]), path, option::of("[a-z0-9.-]{1,20}"), headers, status);
-    let text = || option::of("[ a-z\"\\r\\n\t\u{7f}é']{0,9}".prop_map(|text: String| regex::escape(&text)));
-    (request_parts, text(), text(), option::of("[0-9a-f]{32}"), option::of("[0-9a-f]{64}"), option::of(secret_file()), any::<bool>())
-        .prop_map(|((method, path, host, headers, status), body, body_not, md5, sha256, file, follow_redirects)| HttpRequest {
-            header_files: file.iter().map(|file| ("cookie".to_owned(), file.clone())).collect(),
-            send_file: file.filter(|_| method == "POST" && body.is_none()),
-            follow_redirects,
-            method: method.to_owned(),
-            path,
-            host,
-            headers,
-            send: body.clone().filter(|_| method == "POST"),
-            status,
-            body,
-            body_not,
-            md5,
-            sha256,
-        })
+    let request_parts =
+        (select(vec!["GET", "POST"]), path, option::of("[a-z0-9.-]{1,20}"), headers, status);
+    let text = || {
+        option::of("[ a-z\"\\r\\n\t\u{7f}é']{0,9}".prop_map(|text: String| regex::escape(&text)))
+    };
+    (
+        request_parts,
+        text(),
+        text(),
+        option::of("[0-9a-f]{32}"),
+        option::of("[0-9a-f]{64}"),
+        option::of(secret_file()),
+        any::<bool>(),
+    )
+        .prop_map(
+            |(
+                (method, path, host, headers, status),
+                body,
+                body_not,
+                md5,
+                sha256,
+                file,
+                follow_redirects,
+            )| HttpRequest {
+                header_files: file.iter().map(|file| ("cookie".to_owned(), file.clone())).collect(),
+                send_file: file.filter(|_| method == "POST" && body.is_none()),
+                follow_redirects,
+                method: method.to_owned(),
+                path,
+                host,
+                headers,
+                send: body.clone().filter(|_| method == "POST"),
+                status,
+                body,
+                body_not,
+                md5,
+                sha256,
+            },
+        )
 }
 
 fn steps() -> impl Strategy<Value = StepsCheck> {
@@ -57,31 +103,43 @@ fn steps() -> impl Strategy<Value = StepsCheck> {
         collection::vec(any::<u8>(), 1..9).prop_map(Step::Send),
         "[ -~é\r\n\t]{1,9}".prop_map(|text| Step::Send(text.into_bytes())),
         secret_file().prop_map(Step::SendFile),
-        (pattern(), option::of(pattern())).prop_map(|(pattern, unless)| Step::Expect { pattern, unless }),
+        (pattern(), option::of(pattern()))
+            .prop_map(|(pattern, unless)| Step::Expect { pattern, unless }),
         "([0-9a-f?]{2}){1,9}".prop_map(|hex| Step::ExpectBytes(hex.parse().unwrap())),
     ];
-    (collection::vec(step, 1..5), any::<bool>(), option::of(tls()), any::<bool>()).prop_map(|(mut steps, udp, tls, upgrades)| {
-        if udp {
-            steps.insert(0, Step::Send(b"?".to_vec()));
-            return StepsCheck { transport: Transport::Udp, tls: None, steps };
-        }
-        if upgrades && tls.is_some() {
-            steps.push(Step::StartTls);
-        }
-        StepsCheck { transport: Transport::Tcp, tls, steps }
-    })
+    (collection::vec(step, 1..5), any::<bool>(), option::of(tls()), any::<bool>()).prop_map(
+        |(mut steps, udp, tls, upgrades)| {
+            if udp {
+                steps.insert(0, Step::Send(b"?".to_vec()));
+                return StepsCheck { transport: Transport::Udp, tls: None, steps };
+            }
+            if upgrades && tls.is_some() {
+                steps.push(Step::StartTls);
+            }
+            StepsCheck { transport: Transport::Tcp, tls, steps }
+        },
+    )
 }
 
 fn protocol() -> impl Strategy<Value = ProtocolCheck> {
-    (select(AppProtocol::ALL.to_vec()), option::of(tls()), any::<bool>(), any::<bool>(), "[ -~é]{1,9}").prop_map(
-        |(protocol, tls, starttls, full, text)| {
+    (
+        select(AppProtocol::ALL.to_vec()),
+        option::of(tls()),
+        any::<bool>(),
+        any::<bool>(),
+        "[ -~é]{1,9}",
+    )
+        .prop_map(|(protocol, tls, starttls, full, text)| {
             let plain = ProtocolCheck::new(protocol);
             let (with_user, with_password) = protocol.login();
-            let tls = tls.filter(|_| plain.transport == Transport::Tcp && (starttls || !protocol.has_queries()));
+            let tls = tls.filter(|_| {
+                plain.transport == Transport::Tcp && (starttls || !protocol.has_queries())
+            });
             ProtocolCheck {
                 starttls: starttls && tls.is_some() && protocol.has_starttls(),
                 tls,
-                name: (full && matches!(protocol, AppProtocol::Smtp | AppProtocol::Grpc)).then(|| text.clone()),
+                name: (full && matches!(protocol, AppProtocol::Smtp | AppProtocol::Grpc))
+                    .then(|| text.clone()),
                 user: (full && with_user).then(|| text.clone()),
                 password_file: (full && with_password).then(|| format!("/{text}")),
                 secret_file: (protocol == AppProtocol::Radius).then(|| format!("/{text}")),
@@ -89,27 +147,46 @@ fn protocol() -> impl Strategy<Value = ProtocolCheck> {
                 query: (full && protocol.has_queries()).then(|| text.clone()),
                 ..plain
             }
-        },
-    )
+        })
 }
 
 fn kind() -> impl Strategy<Value = CheckKind> {
-    let http = (option::of(tls()), select(HttpVersion::ALL.to_vec()), request(), collection::vec(request(), 0..3))
-        .prop_map(|(tls, version, request, further)| CheckKind::Http(HttpCheck { tls, version, request, further }));
-    let script = ("[a-z0-9][a-z0-9._-]{0,20}", collection::vec("[ -~é]{0,20}", 0..4), any::<bool>(), option::of(secret_file()))
+    let http = (
+        option::of(tls()),
+        select(HttpVersion::ALL.to_vec()),
+        request(),
+        collection::vec(request(), 0..3),
+    )
+        .prop_map(|(tls, version, request, further)| {
+            CheckKind::Http(HttpCheck { tls, version, request, further })
+        });
+    let script = (
+        "[a-z0-9][a-z0-9._-]{0,20}",
+        collection::vec("[ -~é]{0,20}", 0..4),
+        any::<bool>(),
+        option::of(secret_file()),
+    )
         .prop_map(|(script, mut args, dynamic_weight, file)| {
-            let arg_files: BTreeMap<usize, SecretFile> = file.map(|file| (args.len(), file)).into_iter().collect();
+            let arg_files: BTreeMap<usize, SecretFile> =
+                file.map(|file| (args.len(), file)).into_iter().collect();
             args.extend(arg_files.values().map(|_| String::new()));
             CheckKind::Script { script: script.parse().unwrap(), args, dynamic_weight, arg_files }
         });
-    let dns = ("[a-z]{1,9}(\\.[a-z]{1,9}){0,2}", select(vec!["A", "MX"]), option::of("[ -~]{1,9}"), any::<bool>());
+    let dns = (
+        "[a-z]{1,9}(\\.[a-z]{1,9}){0,2}",
+        select(vec!["A", "MX"]),
+        option::of("[ -~]{1,9}"),
+        any::<bool>(),
+    );
     let dns = dns.prop_map(|(name, record, answer, tcp)| {
         let transport = if tcp { Transport::Tcp } else { Transport::Udp };
         CheckKind::Dns(DnsCheck { transport, name, record: record.to_owned(), answer })
     });
     let file = "/[ -~é]{0,9}[a-z}]".prop_map(|path| CheckKind::File { path });
-    let process =
-        prop_oneof!["[ -.0-~]{1,15}".prop_map(ProcessCheck::Name), "/[ -~é]{0,9}[a-z}]".prop_map(ProcessCheck::Pidfile)];
+    let process = prop_oneof![
+        "[ -.0-~]{1,15}".prop_map(ProcessCheck::Name),
+        "/[ -~é]{0,9}[a-z}]".prop_map(ProcessCheck::Pidfile)
+    ];
     prop_oneof![
         Just(CheckKind::Tcp),
         Just(CheckKind::Ping),
@@ -128,13 +205,21 @@ fn kind() -> impl Strategy<Value = CheckKind> {
 pub(super) fn check() -> impl Strategy<Value = Check> {
     let timing = duration(100..=3_600_000).prop_flat_map(|interval| {
         let ms = interval.as_millis().try_into().unwrap();
-        let timeout = prop_oneof![duration(10..=ms), Just(interval.min(Duration::from_millis(500)))];
+        let timeout =
+            prop_oneof![duration(10..=ms), Just(interval.min(Duration::from_millis(500)))];
         (Just(interval), timeout, option::of(duration(10..=ms)))
     });
-    let bind = (any::<u8>(), 0_u8..=32).prop_map(|(last, prefix)| ProbeAddress { address: [10, 0, 9, last].into(), prefix });
-    let source = (option::of(bind), option::of("[a-km-z][a-z0-9]{0,9}"), option::of(1_u32..), any::<bool>()).prop_map(
-        |(bind, interface, mark, leaves_out_vip)| ProbeSource { bind, interface, mark, leaves_out_vip, proxy_protocol: None },
-    );
+    let bind = (any::<u8>(), 0_u8..=32)
+        .prop_map(|(last, prefix)| ProbeAddress { address: [10, 0, 9, last].into(), prefix });
+    let source =
+        (option::of(bind), option::of("[a-km-z][a-z0-9]{0,9}"), option::of(1_u32..), any::<bool>())
+            .prop_map(|(bind, interface, mark, leaves_out_vip)| ProbeSource {
+                bind,
+                interface,
+                mark,
+                leaves_out_vip,
+                proxy_protocol: None,
+            });
     (kind(), option::of(1u16..), source, timing, 1u8..=10, 1u8..=10, 0u8..=20).prop_map(
         |(kind, port, source, (interval, timeout, retry), fall, rise, witnesses)| Check {
             port,
@@ -160,19 +245,27 @@ fn file(lines: &str) -> String {
 
 /// The problems of a `[service.check]` with these lines, without positions.
 fn messages(lines: &str) -> Vec<String> {
-    let lines = parse("c.toml", &file(lines)).err().map(|problems| problems.lines()).unwrap_or_default();
-    lines.into_iter().map(|line| line.splitn(4, ':').last().unwrap_or_default().trim().to_owned()).collect()
+    let lines =
+        parse("c.toml", &file(lines)).err().map(|problems| problems.lines()).unwrap_or_default();
+    lines
+        .into_iter()
+        .map(|line| line.splitn(4, ':').last().unwrap_or_default().trim().to_owned())
+        .collect()
 }
 
 fn rules(lines: &str) -> RuleSet {
-    parse("c.toml", &file(lines)).unwrap_or_else(|problems| panic!("{}", problems.lines().join("\n")))
+    parse("c.toml", &file(lines))
+        .unwrap_or_else(|problems| panic!("{}", problems.lines().join("\n")))
 }
 
 #[test]
 fn proxy_versions_have_several_spellings() {
     for (text, version) in [("'V1'", ProxyProtocol::V1), ("2", ProxyProtocol::V2)] {
         let rules = rules(&format!("type = 'smtp'\nproxy_protocol = {text}"));
-        assert_eq!(rules.services.values().next().unwrap().check.as_ref().unwrap().source.proxy_protocol, Some(version));
+        assert_eq!(
+            rules.services.values().next().unwrap().check.as_ref().unwrap().source.proxy_protocol,
+            Some(version)
+        );
     }
 }
 
@@ -193,7 +286,10 @@ fn inline_credentials_are_never_shown() {
         rules.hide_secrets();
         let export = to_toml(&rules);
         let refusal = parse("c.toml", &export).unwrap_err().lines().concat();
-        assert!(!export.contains("S3CRET") && refusal.contains("export as an administrator"), "{export}{refusal}");
+        assert!(
+            !export.contains("S3CRET") && refusal.contains("export as an administrator"),
+            "{export}{refusal}"
+        );
     }
 }
 
@@ -222,7 +318,10 @@ fn every_key_is_in_the_document() {
     for key in keys.into_iter().chain(KEYS_OF_TYPES.map(|(key, _)| key)) {
         let has = |row: &str| row.starts_with('|') && row.contains(&format!("`{key}`"));
         assert!(document.lines().any(has), "checks have {key}, and no table of the document does");
-        assert!(shown.windows(2).any(|words| words == [key, "="]), "no example of the document has {key}");
+        assert!(
+            shown.windows(2).any(|words| words == [key, "="]),
+            "no example of the document has {key}"
+        );
     }
 }
 
@@ -242,24 +341,34 @@ fn server_checks_replace_or_inherit_the_services() {
     let http = "[service.check]\ntype = \"http\"\npath = \"/up\"\ninterval = \"2s\"\nconnect_address = { r1 = \"10.1.0.21\" }";
     let both = "[[service.check]]\ntype = \"tcp\"\n[[service.check]]\ntype = \"ping\"";
     let (tcp, ping) = (Check::new(CheckKind::Tcp), Check::new(CheckKind::Ping));
-    let at = |last: u8| BTreeMap::from([("r1".parse::<ServerName>().unwrap(), IpAddr::from([10, 1, 0, last]))]);
+    let at = |last: u8| {
+        BTreeMap::from([("r1".parse::<ServerName>().unwrap(), IpAddr::from([10, 1, 0, last]))])
+    };
     assert_eq!(server_checks(both, ""), Ok(vec![tcp.clone(), ping.clone()]));
     assert_eq!(server_checks(both, "check = { type = \"ping\" }"), Ok(vec![ping.clone()]));
     assert_eq!(
-        server_checks("", "[[service.server.check]]\ntype = \"ping\"\n[[service.server.check]]\ntype = \"tcp\""),
+        server_checks(
+            "",
+            "[[service.server.check]]\ntype = \"ping\"\n[[service.server.check]]\ntype = \"tcp\""
+        ),
         Ok(vec![ping, tcp.clone()])
     );
     let other = "check = { type = \"tcp\", connect_address = \"10.1.0.9\" }";
     assert_eq!(server_checks(http, other), Ok(vec![Check { connect: at(9), ..tcp }]));
     let by_http = Check::new(CheckKind::Http(HttpRequest::get("/r1").into()));
-    let expected = Check { port: Some(8080), interval: Duration::from_secs(2), connect: at(21), ..by_http };
+    let expected =
+        Check { port: Some(8080), interval: Duration::from_secs(2), connect: at(21), ..by_http };
     assert_eq!(
         server_checks(http, "check = { port = 8080, path = \"/r1\" }"),
         Ok(vec![expected]),
         "other keys are inherited"
     );
     let untyped = "c.toml:16:9: [service.server.check] needs `type`".to_owned();
-    assert_eq!(server_checks(both, "check = { port = 8080 }"), Err(vec![untyped]), "there is no single check to inherit from");
+    assert_eq!(
+        server_checks(both, "check = { port = 8080 }"),
+        Err(vec![untyped]),
+        "there is no single check to inherit from"
+    );
 }
 
 #[test]
@@ -267,7 +376,10 @@ fn check_errors_name_the_fix() {
     for (lines, expected) in [
         ("type = \"https\"", "`type`: `https` is not a type of check: use http with `tls = true`"),
         ("type = \"smpt\"", "`type`: `smpt` is not a type of check: did you mean smtp?"),
-        ("type = \"ping\"\nsteps = []", "`steps` is for checks of type \"tcp\" and \"udp\"; this one is \"ping\""),
+        (
+            "type = \"ping\"\nsteps = []",
+            "`steps` is for checks of type \"tcp\" and \"udp\"; this one is \"ping\"",
+        ),
         (
             "type = \"http\"\npath = \"health\"",
             "`path`: `health` is not a path: begin it with `/`, or with `http://` and a host if a proxy is asked, percent-encode spaces and non-ASCII characters, at most 1024 bytes",
@@ -278,26 +390,47 @@ fn check_errors_name_the_fix() {
         ),
         ("type = \"http\"\nsend = \"x\"", "`send`: GET takes no body: say `method = \"POST\"`"),
         ("type = \"http\"\nhost = \"\"", "`host`: `` is not a host name"),
-        ("type = \"http\"\nstatus = [99]", "`status`: 99 is no status: write codes from 100 to 599 as 200 or \"200-299\""),
+        (
+            "type = \"http\"\nstatus = [99]",
+            "`status`: 99 is no status: write codes from 100 to 599 as 200 or \"200-299\"",
+        ),
         (
             "type = \"http\"\nstatus = [\"300-200\"]",
             "`status`: 300-200 is no status: write codes from 100 to 599 as 200 or \"200-299\"",
         ),
-        ("type = \"http\"\nstatus = [\"ok\"]", "`status`: `ok` is no status: write codes from 100 to 599 as 200 or \"200-299\""),
+        (
+            "type = \"http\"\nstatus = [\"ok\"]",
+            "`status`: `ok` is no status: write codes from 100 to 599 as 200 or \"200-299\"",
+        ),
         ("type = \"http\"\nca = \"/ca.pem\"", "`ca` needs `tls = true`"),
-        ("type = \"http\"\nbody = \"(\"", "`body`: `(` is not a regular expression: unclosed group"),
+        (
+            "type = \"http\"\nbody = \"(\"",
+            "`body`: `(` is not a regular expression: unclosed group",
+        ),
         (
             "type = \"http\"\nheaders = { Host = \"x\" }",
             "[service.check.headers]: the agent says `host` itself: use the key `host`",
         ),
-        ("type = \"http\"\nmethod = \"HEAD\"\nbody = \"x\"", "an answer to HEAD has no body: use another `method`"),
-        ("type = \"http\"\ntls = true\nkey = \"/k\"", "`certificate` and `key` go together: name both files"),
+        (
+            "type = \"http\"\nmethod = \"HEAD\"\nbody = \"x\"",
+            "an answer to HEAD has no body: use another `method`",
+        ),
+        (
+            "type = \"http\"\ntls = true\nkey = \"/k\"",
+            "`certificate` and `key` go together: name both files",
+        ),
         (
             "type = \"tcp\"\nsteps = [{ send = \"a\", expect = \"b\" }]",
             "a step has one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`",
         ),
-        ("type = \"tcp\"\nsteps = [{ send = \"a\", unless = \"b\" }]", "`unless` goes with `expect`"),
-        ("type = \"tcp\"\nsteps = [{ send_hex = \"4?\" }]", "`send_hex`: `?` can be expected, not sent"),
+        (
+            "type = \"tcp\"\nsteps = [{ send = \"a\", unless = \"b\" }]",
+            "`unless` goes with `expect`",
+        ),
+        (
+            "type = \"tcp\"\nsteps = [{ send_hex = \"4?\" }]",
+            "`send_hex`: `?` can be expected, not sent",
+        ),
         (
             "type = \"udp\"",
             "[service.check] of type \"udp\" needs `steps`, and the first one sends something: a server answers nothing unasked",
@@ -323,19 +456,46 @@ fn check_errors_name_the_fix() {
             "type = \"process\"\nname = \"nginx\"\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\nagentless = true",
             "a server with agentless = true has nobody who could look for its process: run an agent there, or use a check of another type, for example \"tcp\"",
         ),
-        ("type = \"dns\"", "[service.check] of type \"dns\" needs `name`: the name that is asked for"),
-        ("type = \"radius\"", "[service.check] of type \"radius\" needs `secret_file`: the file that holds the shared secret"),
-        ("type = \"imap\"\nuser = \"a\"", "`user` and `password_file` go together: name both, or neither"),
-        ("type = \"mysql\"\nquery = \"select 1\"", "`password_file`, `database` and `query` need `user`: who logs in"),
+        (
+            "type = \"dns\"",
+            "[service.check] of type \"dns\" needs `name`: the name that is asked for",
+        ),
+        (
+            "type = \"radius\"",
+            "[service.check] of type \"radius\" needs `secret_file`: the file that holds the shared secret",
+        ),
+        (
+            "type = \"imap\"\nuser = \"a\"",
+            "`user` and `password_file` go together: name both, or neither",
+        ),
+        (
+            "type = \"mysql\"\nquery = \"select 1\"",
+            "`password_file`, `database` and `query` need `user`: who logs in",
+        ),
         (
             "type = \"postgresql\"\ntls = true",
             "\"postgresql\" begins without TLS: use `starttls = true` in place of `tls = true`",
         ),
-        ("type = \"ping\"\nproxy_protocol = \"v1\"", "`proxy_protocol` is for checks that connect by TCP"),
-        ("type = \"tcp\"\nproxy_protocol = true", "`proxy_protocol`: name the version of the PROXY protocol: \"v1\" or \"v2\""),
-        ("type = \"tcp\"\ntls = true\nverify_name = false", "`verify_name` needs `ca`: without it any certificate is accepted"),
-        ("type = \"tcp\"\nbind = \"10.1.0.0/33\"", "`bind`: `10.1.0.0/33` is neither an address nor a network like 10.1.0.0/24"),
-        ("type = \"tcp\"\nconnect_address = { r9 = \"10.0.0.9\" }", "`connect_address`: this service has no server called `r9`"),
+        (
+            "type = \"ping\"\nproxy_protocol = \"v1\"",
+            "`proxy_protocol` is for checks that connect by TCP",
+        ),
+        (
+            "type = \"tcp\"\nproxy_protocol = true",
+            "`proxy_protocol`: name the version of the PROXY protocol: \"v1\" or \"v2\"",
+        ),
+        (
+            "type = \"tcp\"\ntls = true\nverify_name = false",
+            "`verify_name` needs `ca`: without it any certificate is accepted",
+        ),
+        (
+            "type = \"tcp\"\nbind = \"10.1.0.0/33\"",
+            "`bind`: `10.1.0.0/33` is neither an address nor a network like 10.1.0.0/24",
+        ),
+        (
+            "type = \"tcp\"\nconnect_address = { r9 = \"10.0.0.9\" }",
+            "`connect_address`: this service has no server called `r9`",
+        ),
     ] {
         assert_eq!(messages(lines), [expected], "{lines}");
     }

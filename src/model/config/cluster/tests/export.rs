@@ -1,6 +1,14 @@
 //! Export and parse are inverses.
 
-use crate::{config::cluster::{parse, to_toml}, Check, ConnectionSync, ForwardMethod, IpvsSettings, Listener, NodeName, OnQuorumLoss, PathFaults, Persistence, PoolQuorum, PortRange, Ports, Preference, Protocol, RealServer, Rebalance, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, Tunnel, TunnelChecksum, VipGroup, VipName, VipRouting, Weight, WhenDown, ipvs::{IpvsValues, TIMEOUTS}, state::RuleSet};
+use crate::{
+    Check, ConnectionSync, ForwardMethod, IpvsSettings, Listener, NodeName, OnQuorumLoss,
+    PathFaults, Persistence, PoolQuorum, PortRange, Ports, Preference, Protocol, RealServer,
+    Rebalance, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, Tunnel,
+    TunnelChecksum, VipGroup, VipName, VipRouting, Weight, WhenDown,
+    config::cluster::{parse, to_toml},
+    ipvs::{IpvsValues, TIMEOUTS},
+    state::RuleSet,
+};
 use proptest::{collection, option, prelude::*, sample::select};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,9 +42,16 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                 .collect();
             // The second address gets its own interface. Generated names start in lower case, so
             // `X1` is distinct.
-            let elsewhere = addresses.iter().nth(1).map(|address| (*address, "X1".to_owned())).into_iter().collect();
-            let on_quorum_loss = if release { OnQuorumLoss::Release } else { OnQuorumLoss::Fallback };
-            let directors: Vec<NodeName> = (0..count).map(|n| format!("d{n}").parse().unwrap()).collect();
+            let elsewhere = addresses
+                .iter()
+                .nth(1)
+                .map(|address| (*address, "X1".to_owned()))
+                .into_iter()
+                .collect();
+            let on_quorum_loss =
+                if release { OnQuorumLoss::Release } else { OnQuorumLoss::Fallback };
+            let directors: Vec<NodeName> =
+                (0..count).map(|n| format!("d{n}").parse().unwrap()).collect();
             let preference = Preference {
                 preempt_after: release.then(|| Duration::from_secs(30 * u64::from(next))),
                 only: directors.iter().filter(|_| count > 2).cloned().collect(),
@@ -60,53 +75,86 @@ fn rules() -> impl Strategy<Value = RuleSet> {
     });
     let service = (
         ("[a-z][a-z0-9-]{0,20}", any::<prop::sample::Index>(), any::<bool>()),
-        (select(Protocol::ALL.to_vec()), 1_u16..4, option::of(1_u16..9), select(Scheduler::ALL.to_vec()), 0_u8..8),
-        (option::of(persistence()), any::<bool>(), option::of(checks::check()), collection::vec(checks::check(), 0..3)),
-        collection::vec(("[a-z][a-z0-9]{0,8}", any::<u16>(), method(), 0_u32..9, 0_u32..9, any::<bool>()), 0..5),
+        (
+            select(Protocol::ALL.to_vec()),
+            1_u16..4,
+            option::of(1_u16..9),
+            select(Scheduler::ALL.to_vec()),
+            0_u8..8,
+        ),
+        (
+            option::of(persistence()),
+            any::<bool>(),
+            option::of(checks::check()),
+            collection::vec(checks::check(), 0..3),
+        ),
+        collection::vec(
+            ("[a-z][a-z0-9]{0,8}", any::<u16>(), method(), 0_u32..9, 0_u32..9, any::<bool>()),
+            0..5,
+        ),
     );
     (vips, collection::vec(service, 0..6), ipvs()).prop_map(|(vips, services, ipvs)| {
         let mut all_services = BTreeMap::new();
         let uses = (1u16..).map(|number| number * 100);
         for (
             first,
-            ((name, vip, one_address), (protocol, ports, gap, scheduler, flags), (persistence, one_packet, check, more), servers),
+            (
+                (name, vip, one_address),
+                (protocol, ports, gap, scheduler, flags),
+                (persistence, one_packet, check, more),
+                servers,
+            ),
         ) in uses.zip(services)
         {
             let name: ServiceName = name.parse().unwrap();
             let group = vips.values().nth(vip.index(vips.len())).unwrap();
             let mut ranges = vec![PortRange { first, last: first + ports - 1 }];
-            ranges.extend(gap.map(|gap| PortRange { first: first + ports + gap, last: first + ports + gap }));
+            ranges.extend(
+                gap.map(|gap| PortRange { first: first + ports + gap, last: first + ports + gap }),
+            );
             let listener = Listener::Ports(protocol, Ports::new(ranges));
             let has_one = listener.count() == 1;
             // A process check needs an agent.
-            let needs_agents = check.iter().chain(&more).any(|check| check.kind.process().is_some());
+            let needs_agents =
+                check.iter().chain(&more).any(|check| check.kind.process().is_some());
             let own_checks = |name: &ServerName| -> Vec<Check> {
                 let connect = BTreeMap::from([(name.clone(), ip(9, 1))]);
-                more.iter().map(|check| Check { connect: connect.clone(), ..check.clone() }).collect()
+                more.iter()
+                    .map(|check| Check { connect: connect.clone(), ..check.clone() })
+                    .collect()
             };
-            let servers = (1u16..).zip(servers).map(|(number, (name, weight, forward, upper, lower, agentless))| {
-                let agentless = agentless && !needs_agents;
-                let name: ServerName = name.parse().unwrap();
-                let server = RealServer {
-                    name: name.clone(),
-                    // NAT servers get separate addresses, so that no VIP on `lo` breaks their
-                    // return path.
-                    address: ip(if forward.is_nat() { 3 } else { 2 }, number),
-                    node: agentless.then(|| "r1".parse().unwrap()),
-                    port: (forward.is_nat() && !has_one).then_some(number),
-                    weight: Weight(weight),
-                    forward,
-                    thresholds: Thresholds { upper, lower: lower.min(upper) },
-                    agentless,
-                    checks: if number == 2 { own_checks(&name) } else { Vec::new() },
-                };
-                (name, server)
-            });
+            let servers = (1u16..).zip(servers).map(
+                |(number, (name, weight, forward, upper, lower, agentless))| {
+                    let agentless = agentless && !needs_agents;
+                    let name: ServerName = name.parse().unwrap();
+                    let server = RealServer {
+                        name: name.clone(),
+                        // NAT servers get separate addresses, so that no VIP on `lo` breaks their
+                        // return path.
+                        address: ip(if forward.is_nat() { 3 } else { 2 }, number),
+                        node: agentless.then(|| "r1".parse().unwrap()),
+                        port: (forward.is_nat() && !has_one).then_some(number),
+                        weight: Weight(weight),
+                        forward,
+                        thresholds: Thresholds { upper, lower: lower.min(upper) },
+                        agentless,
+                        checks: if number == 2 { own_checks(&name) } else { Vec::new() },
+                    };
+                    (name, server)
+                },
+            );
             let service = Service {
                 when_down: WhenDown {
-                    slow_start: scheduler.spreads_by_weight().then(|| Duration::from_secs(ports.into())),
-                    quorum: one_address.then_some(PoolQuorum { weight: ports.into(), hysteresis: u32::from(ports) / 2 }),
-                    inhibit: scheduler.spreads_by_weight() && persistence.is_none() && protocol != Protocol::Udp,
+                    slow_start: scheduler
+                        .spreads_by_weight()
+                        .then(|| Duration::from_secs(ports.into())),
+                    quorum: one_address.then_some(PoolQuorum {
+                        weight: ports.into(),
+                        hysteresis: u32::from(ports) / 2,
+                    }),
+                    inhibit: scheduler.spreads_by_weight()
+                        && persistence.is_none()
+                        && protocol != Protocol::Udp,
                     path_faults: check.as_ref().map_or_else(PathFaults::default, |_| PathFaults {
                         grace: Duration::from_secs(u64::from(ports) - 1),
                         share: if one_address { 50 } else { 30 },
@@ -131,7 +179,8 @@ fn rules() -> impl Strategy<Value = RuleSet> {
             };
             all_services.insert(name, service.into());
         }
-        let rebalance = Rebalance { after: (all_services.len() > 3).then(|| Duration::from_secs(300)) };
+        let rebalance =
+            Rebalance { after: (all_services.len() > 3).then(|| Duration::from_secs(300)) };
         let remove_servers_after = (all_services.len() == 2).then(|| Duration::from_secs(7200));
         RuleSet { vips, services: all_services, ipvs, rebalance, remove_servers_after }
     })
@@ -147,28 +196,45 @@ fn persistence() -> impl Strategy<Value = Persistence> {
 }
 
 fn ipvs() -> impl Strategy<Value = IpvsSettings> {
-    let values = || collection::btree_map("[a-z_]{3,12}", select(vec!["0", "7", "3 50", "0-3,5"]).prop_map(str::to_owned), 0..3);
+    let values = || {
+        collection::btree_map(
+            "[a-z_]{3,12}",
+            select(vec!["0", "7", "3 50", "0-3,5"]).prop_map(str::to_owned),
+            0..3,
+        )
+    };
     let timeouts = || {
-        collection::btree_map(select(TIMEOUTS.to_vec()).prop_map(str::to_owned), (1_u32..9999).prop_map(|s| s.to_string()), 0..3)
+        collection::btree_map(
+            select(TIMEOUTS.to_vec()).prop_map(str::to_owned),
+            (1_u32..9999).prop_map(|s| s.to_string()),
+            0..3,
+        )
     };
     let together = |(mut sysctls, timeouts): (IpvsValues, IpvsValues)| {
         sysctls.extend(timeouts);
         sysctls
     };
     let both = move || (values(), timeouts()).prop_map(together);
-    let node = ("[a-z][a-z0-9.]{0,5}", both()).prop_map(|(name, values)| (name.parse().unwrap(), values));
-    (both(), collection::vec(node, 0..2), option::of(sync())).prop_map(|(all, nodes, sync)| IpvsSettings {
-        all,
-        nodes: nodes.into_iter().collect(),
-        sync,
+    let node =
+        ("[a-z][a-z0-9.]{0,5}", both()).prop_map(|(name, values)| (name.parse().unwrap(), values));
+    (both(), collection::vec(node, 0..2), option::of(sync())).prop_map(|(all, nodes, sync)| {
+        IpvsSettings { all, nodes: nodes.into_iter().collect(), sync }
     })
 }
 
 fn sync() -> impl Strategy<Value = ConnectionSync> {
-    let groups = select(vec!["224.0.0.81", "239.1.2.3", "ff02::81"]).prop_map(|group| group.parse().unwrap());
+    let groups = select(vec!["224.0.0.81", "239.1.2.3", "ff02::81"])
+        .prop_map(|group| group.parse().unwrap());
     let interface = option::of(select(vec!["eth0", "eth1"]).prop_map(str::to_owned));
     (interface, groups, 1_u8..4, 8848_u16..8850, 1_u8..3, select(vec![1024, 1452, 1472, 65487]))
-        .prop_map(|(interface, group, id, port, ttl, max_bytes)| ConnectionSync { interface, id, group, port, ttl, max_bytes })
+        .prop_map(|(interface, group, id, port, ttl, max_bytes)| ConnectionSync {
+            interface,
+            id,
+            group,
+            port,
+            ttl,
+            max_bytes,
+        })
 }
 
 fn method() -> impl Strategy<Value = ForwardMethod> {

@@ -3,13 +3,16 @@
 use super::*;
 use crate::config::value::MAX_ADDRESSES;
 
-const VIP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\ninterface = \"eth0\"\n";
+const VIP: &str =
+    "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\ninterface = \"eth0\"\n";
 
 /// Services that alternate between two addresses.
 fn services(count: usize, servers: &str) -> String {
     let service = |n: usize| {
         let (address, port) = (100 + n % 2, 1 + n / 2 % 65535);
-        format!("[[service]]\nname = \"s{n}\"\nvip = \"web\"\naddresses = [\"10.0.0.{address}\"]\nport = {port}\n{servers}")
+        format!(
+            "[[service]]\nname = \"s{n}\"\nvip = \"web\"\naddresses = [\"10.0.0.{address}\"]\nport = {port}\n{servers}"
+        )
     };
     (0..count).map(service).collect()
 }
@@ -20,11 +23,19 @@ fn server(n: usize) -> String {
 
 #[test]
 fn address_ranges_are_bounded() {
-    let file = |range: &str| format!("[[vip]]\nname = \"web\"\naddresses = [\"{range}\"]\ninterface = \"eth0\"\n");
-    for (range, last) in [("10.0.0.100-10.0.0.163", "10.0.0.163"), ("2001:db8::fff0 - 2001:db8::1:2f", "2001:db8::1:2f")] {
+    let file = |range: &str| {
+        format!("[[vip]]\nname = \"web\"\naddresses = [\"{range}\"]\ninterface = \"eth0\"\n")
+    };
+    for (range, last) in [
+        ("10.0.0.100-10.0.0.163", "10.0.0.163"),
+        ("2001:db8::fff0 - 2001:db8::1:2f", "2001:db8::1:2f"),
+    ] {
         let rules = parse("c.toml", &file(range)).unwrap();
         let addresses = &rules.vips.values().next().unwrap().addresses;
-        assert_eq!((addresses.len(), addresses.last().unwrap().to_string().as_str()), (MAX_ADDRESSES, last));
+        assert_eq!(
+            (addresses.len(), addresses.last().unwrap().to_string().as_str()),
+            (MAX_ADDRESSES, last)
+        );
     }
     let expected = "c.toml:3:14: there are 65 addresses in this VIP group: 64 at most";
     assert_eq!(problems(&file("10.0.0.100-10.0.0.164")), [expected]);
@@ -35,8 +46,9 @@ fn address_ranges_are_bounded() {
         assert_eq!(problems(&file(range)), [expected]);
     }
     for range in ["10.0.0.101-10.0.0.100", "10.0.0.100-2001:db8::100"] {
-        let expected =
-            format!("c.toml:3:14: `addresses`: `{range}` is no range: write two addresses of one family, the lowest first");
+        let expected = format!(
+            "c.toml:3:14: `addresses`: `{range}` is no range: write two addresses of one family, the lowest first"
+        );
         assert_eq!(problems(&file(range)), [expected]);
     }
 }
@@ -44,8 +56,12 @@ fn address_ranges_are_bounded() {
 #[test]
 fn scattered_addresses_overflow_a_lease_message() {
     let file = |count: u16| {
-        let addresses: Vec<String> = (0..count).map(|n| format!("\"{:x}:db8::{n:x}\"", 0x2000 + 0x80 * n)).collect();
-        format!("[[vip]]\nname = \"web\"\naddresses = [{}]\ninterface = \"eth0\"\n", addresses.join(", "))
+        let addresses: Vec<String> =
+            (0..count).map(|n| format!("\"{:x}:db8::{n:x}\"", 0x2000 + 0x80 * n)).collect();
+        format!(
+            "[[vip]]\nname = \"web\"\naddresses = [{}]\ninterface = \"eth0\"\n",
+            addresses.join(", ")
+        )
     };
     assert_eq!(parse("c.toml", &file(50)).unwrap().vips.len(), 1);
     let expected = "c.toml:1:1: the addresses of this VIP group are of too many networks for one lease: make two groups";
@@ -57,29 +73,47 @@ fn service_and_file_size_limits_are_reported() {
     let text = VIP.to_owned() + &services(MAX_SERVICES + 1, "");
     let lines = problems(&text);
     let line = 5 + 5 * MAX_SERVICES;
-    assert_eq!(lines[0], format!("c.toml:{line}:1: there are 65537 services: 65536 at most"), "{lines:?}");
+    assert_eq!(
+        lines[0],
+        format!("c.toml:{line}:1: there are 65537 services: 65536 at most"),
+        "{lines:?}"
+    );
     let long = "#".repeat(MAX_FILE_BYTES + 1);
     assert_eq!(problems(&long), ["c.toml:1:1: the file has 67108865 bytes: 67108864 at most"]);
 }
 
 #[test]
 fn check_and_destination_limits_are_reported() {
-    let servers: String = "[service.check]\ntype = \"tcp\"\n".to_owned() + &(1..=9).map(server).collect::<String>();
+    let servers: String =
+        "[service.check]\ntype = \"tcp\"\n".to_owned() + &(1..=9).map(server).collect::<String>();
     let lines = problems(&(VIP.to_owned() + &services(MAX_CHECKED / 9 + 1, &servers)));
-    assert!(lines.len() == 1 && lines[0].ends_with("there are 16389 servers with a check: 16384 at most"), "{lines:?}");
-    let ports =
-        format!("[[service]]\nname = \"all\"\nvip = \"web\"\nport = \"1-30000\"\n{}", (1..=18).map(server).collect::<String>());
+    assert!(
+        lines.len() == 1
+            && lines[0].ends_with("there are 16389 servers with a check: 16384 at most"),
+        "{lines:?}"
+    );
+    let ports = format!(
+        "[[service]]\nname = \"all\"\nvip = \"web\"\nport = \"1-30000\"\n{}",
+        (1..=18).map(server).collect::<String>()
+    );
     let lines = problems(&(VIP.to_owned() + &ports));
-    assert!(lines.len() == 1 && lines[0].ends_with("1080000 with this service, 1048576 at most"), "{lines:?}");
+    assert!(
+        lines.len() == 1 && lines[0].ends_with("1080000 with this service, 1048576 at most"),
+        "{lines:?}"
+    );
 }
 
 /// Uses a sixteenth of the maximum size, which would take a minute in a debug build.
 #[test]
 fn large_file_round_trips() {
     const PART: usize = 16;
-    let text = VIP.to_owned() + &services(MAX_SERVICES / PART, &(1..=4).map(server).collect::<String>());
+    let text =
+        VIP.to_owned() + &services(MAX_SERVICES / PART, &(1..=4).map(server).collect::<String>());
     let rules = parse("c.toml", &text).unwrap();
-    assert_eq!((rules.services.len(), rules.targets().count()), (MAX_SERVICES / PART, MAX_SERVERS / PART));
+    assert_eq!(
+        (rules.services.len(), rules.targets().count()),
+        (MAX_SERVICES / PART, MAX_SERVERS / PART)
+    );
     let written = to_toml(&rules);
     assert!(written.len() < MAX_FILE_BYTES / PART, "{} bytes", written.len());
     assert_eq!(parse("c.toml", &written).unwrap(), rules);

@@ -5,7 +5,10 @@ use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 const FILES: [(&str, &str); 4] = [
     ("cluster-small-web.toml", include_str!("../../../../../examples/cluster-small-web.toml")),
-    ("cluster-several-services.toml", include_str!("../../../../../examples/cluster-several-services.toml")),
+    (
+        "cluster-several-services.toml",
+        include_str!("../../../../../examples/cluster-several-services.toml"),
+    ),
     ("cluster.toml", include_str!("../../../../../cluster-tests/cluster.toml")),
     ("every construct", ALL),
 ];
@@ -139,7 +142,8 @@ fn mutate(text: &mut String, random: &mut SmallRng) {
         kind => {
             let word = WORDS.choose(random).expect("WORDS is not empty");
             let at = random.random_range(0..text.chars().count());
-            let (before, after): (String, String) = (text.chars().take(at).collect(), text.chars().skip(at).collect());
+            let (before, after): (String, String) =
+                (text.chars().take(at).collect(), text.chars().skip(at).collect());
             before + word + after.get(usize::from(kind == 4)..).unwrap_or(&after)
         }
     };
@@ -163,9 +167,14 @@ fn mutated_files_parse_or_fail_with_positions() {
             refused += 1;
             let lines = text.lines().count() + 1;
             let has_position = |problem: &crate::config::Problem| {
-                (1..=lines).contains(&problem.line) && problem.column > 0 && !problem.message.is_empty()
+                (1..=lines).contains(&problem.line)
+                    && problem.column > 0
+                    && !problem.message.is_empty()
             };
-            assert!(!problems.list.is_empty() && problems.list.iter().all(has_position), "{problems}\n{text}");
+            assert!(
+                !problems.list.is_empty() && problems.list.iter().all(has_position),
+                "{problems}\n{text}"
+            );
         }
         assert!(refused > mutations / 10, "{name}: only {refused} mutations were rejected");
     }

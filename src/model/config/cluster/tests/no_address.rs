@@ -1,7 +1,10 @@
 //! Tests of VIP groups without addresses.
 
 use super::problems;
-use crate::{config::cluster::{parse, to_toml}, OnQuorumLoss, VipGroup};
+use crate::{
+    OnQuorumLoss, VipGroup,
+    config::cluster::{parse, to_toml},
+};
 
 const CLOUD: &str = "[[vip]]\nname = \"cloud\"\naddresses = []\n";
 
@@ -23,10 +26,19 @@ fn keys_that_need_an_address_are_rejected() {
         ("rule", "[[vip.rule]]\ntable = 7"),
     ] {
         let errors = problems(&format!("{CLOUD}{lines}\n"));
-        let expected = format!("`{key}` is of no use to a group without `addresses`: leave it off, or add one");
+        let expected = format!(
+            "`{key}` is of no use to a group without `addresses`: leave it off, or add one"
+        );
         assert!(errors.len() == 1 && errors[0].ends_with(&expected), "{errors:?}");
     }
     let service = format!("{CLOUD}[[service]]\nname = \"http\"\nvip = \"cloud\"\nport = 80\n");
-    assert_eq!(problems(&service), ["c.toml:6:7: VIP group `cloud` has no address by which clients could reach a service"]);
-    assert!(problems("[[vip]]\nname = \"cloud\"\n").iter().any(|line| line.ends_with("[[vip]] needs `addresses`")));
+    assert_eq!(
+        problems(&service),
+        ["c.toml:6:7: VIP group `cloud` has no address by which clients could reach a service"]
+    );
+    assert!(
+        problems("[[vip]]\nname = \"cloud\"\n")
+            .iter()
+            .any(|line| line.ends_with("[[vip]] needs `addresses`"))
+    );
 }

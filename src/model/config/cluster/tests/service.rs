@@ -1,7 +1,10 @@
 //! Tests of services that IPVS cannot support.
 
 use super::problems;
-use crate::{config::cluster::{parse, to_toml}, ForwardMethod, RealServer};
+use crate::{
+    ForwardMethod, RealServer,
+    config::cluster::{parse, to_toml},
+};
 use std::net::Ipv4Addr;
 
 const GROUP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
@@ -9,7 +12,10 @@ const GROUP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninte
 /// The problems of a service with these lines, without positions.
 fn messages(lines: &str) -> Vec<String> {
     let text = format!("{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\n{lines}");
-    problems(&text).into_iter().map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned()).collect()
+    problems(&text)
+        .into_iter()
+        .map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned())
+        .collect()
 }
 
 #[test]
@@ -17,18 +23,33 @@ fn invalid_service_options_are_rejected() {
     for (lines, expected) in [
         ("", "[[service]] needs `port`"),
         ("port = 0", "`port`: 0 is out of range: use 1 to 65535"),
-        ("port = \"www\"", "`port`: `www` is no port: write 80, \"8000-8010\", a list of these, or \"all\""),
-        ("port = [80, \"90-89\"]", "`port`: `90-89` is no port: write 80, \"8000-8010\", a list of these, or \"all\""),
+        (
+            "port = \"www\"",
+            "`port`: `www` is no port: write 80, \"8000-8010\", a list of these, or \"all\"",
+        ),
+        (
+            "port = [80, \"90-89\"]",
+            "`port`: `90-89` is no port: write 80, \"8000-8010\", a list of these, or \"all\"",
+        ),
         ("port = []", "`port`: an empty list names no port"),
-        ("port = \"all\"", "a service on all ports needs [service.persistence]: IPVS takes none without"),
+        (
+            "port = \"all\"",
+            "a service on all ports needs [service.persistence]: IPVS takes none without",
+        ),
         ("mark = 0", "`mark`: 0 is out of range: use 1 to 4294967295"),
-        ("mark = 8\nport = 80", "`port` says nothing beside `mark`: a service takes packets either by port or by mark"),
+        (
+            "mark = 8\nport = 80",
+            "`port` says nothing beside `mark`: a service takes packets either by port or by mark",
+        ),
         ("port = 80\none_packet = true", "`one_packet` is for protocol = \"udp\" and for `mark`"),
         (
             "port = 80\n[service.persistence]\nengine = \"sip\"",
             "a persistence engine reads datagrams: use it with protocol = \"udp\" or with `mark`",
         ),
-        ("port = 80\n[service.persistence]\ntimeout = \"1500ms\"", "`timeout`: the kernel counts whole seconds here"),
+        (
+            "port = 80\n[service.persistence]\ntimeout = \"1500ms\"",
+            "`timeout`: the kernel counts whole seconds here",
+        ),
         (
             "port = 80\nscheduler_flags = [\"sh-port\"]",
             "`scheduler_flags`: `sh-port` is not a flag of scheduler wlc: use flag-1, flag-2, flag-3",
@@ -37,7 +58,10 @@ fn invalid_service_options_are_rejected() {
         ("port = 80\nslow_start = \"1500ms\"", "`slow_start`: use whole seconds"),
         ("port = 80\nquorum = 0", "`quorum`: 0 is out of range: use 1 to 4294967295"),
         ("port = 80\nquorum_hysteresis = 1", "`quorum_hysteresis` is of no use without `quorum`"),
-        ("port = 80\nquorum = 2\nquorum_hysteresis = 2", "`quorum_hysteresis`: with 2 a quorum of 2 could not be lost: use less"),
+        (
+            "port = 80\nquorum = 2\nquorum_hysteresis = 2",
+            "`quorum_hysteresis`: with 2 a quorum of 2 could not be lost: use less",
+        ),
         (
             "port = 80\nquorum = 2\n[service.sorry_server]\naddress = \"10.0.0.22\"\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"",
             "`quorum`: all servers have weight 1 together, so that 2 is never reached and the sorry server always answers: use 1 or less",
@@ -86,7 +110,10 @@ fn invalid_service_options_are_rejected() {
             "port = 80\nslow_start = \"30s\"\nscheduler = \"mh\"",
             "`slow_start` lowers weights for a while, and scheduler mh does not spread connections by them: use one of wrr, wlc, sed, nq, twos",
         ),
-        ("port = 80\naddresses = [\"10.0.0.101\"]", "10.0.0.101 is no address of the service's VIP group"),
+        (
+            "port = 80\naddresses = [\"10.0.0.101\"]",
+            "10.0.0.101 is no address of the service's VIP group",
+        ),
     ] {
         assert_eq!(messages(lines), [expected], "{lines}");
     }
@@ -95,18 +122,30 @@ fn invalid_service_options_are_rejected() {
 #[test]
 fn loopback_is_allowed_only_as_sorry_server() {
     let service = format!("{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\nport = 80\n");
-    let rules = parse("c.toml", &format!("{service}[service.sorry_server]\naddress = \"127.0.0.1\"\nport = 80\n")).unwrap();
+    let rules = parse(
+        "c.toml",
+        &format!("{service}[service.sorry_server]\naddress = \"127.0.0.1\"\nport = 80\n"),
+    )
+    .unwrap();
     let sorry_server = &rules.services.values().next().unwrap().when_down.sorry_server;
-    assert_eq!(*sorry_server, Some(RealServer::sorry(Ipv4Addr::LOCALHOST.into(), Some(80), ForwardMethod::Dr)));
+    assert_eq!(
+        *sorry_server,
+        Some(RealServer::sorry(Ipv4Addr::LOCALHOST.into(), Some(80), ForwardMethod::Dr))
+    );
     assert_eq!(parse("export", &to_toml(&rules)).as_ref(), Ok(&rules));
     let server = "port = 80\n[[service.server]]\nname = \"r1\"\naddress = \"127.0.0.1\"";
-    assert_eq!(messages(server), ["`address`: 127.0.0.1 is not an address that clients or directors can reach a machine at"]);
+    assert_eq!(
+        messages(server),
+        ["`address`: 127.0.0.1 is not an address that clients or directors can reach a machine at"]
+    );
 }
 
 #[test]
 fn server_keys_must_suit_the_forwarding_method() {
     let server = |service: &str, server: &str| {
-        messages(&format!("{service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}"))
+        messages(&format!(
+            "{service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}"
+        ))
     };
     let other = "port 8080 differs from the service's 80: ";
     for (service, keys, expected) in [
@@ -151,7 +190,9 @@ fn every_vip_needs_a_reachable_server() {
         );
         parse("c.toml", &text).map_or_else(|problems| problems.lines().len(), |_| 0)
     };
-    let server = |address: &str| format!("[[service.server]]\nname = \"r{}\"\naddress = \"{address}\"\n", address.len());
+    let server = |address: &str| {
+        format!("[[service.server]]\nname = \"r{}\"\naddress = \"{address}\"\n", address.len())
+    };
     assert_eq!([both(""), both(&server("10.0.0.21")), both(&server("2001:db8::21"))], [0, 1, 1]);
     assert_eq!(both(&(server("10.0.0.21") + &server("2001:db8::21"))), 0);
     assert_eq!(both(&format!("forward = \"tun\"\n{}", server("10.0.0.21"))), 0);
@@ -168,18 +209,32 @@ fn overlapping_services_are_rejected() {
         messages(&format!("port = \"80-90\"\n{second}port = [1, 85]")),
         ["tcp port 85 of 10.0.0.100 has a service already (line 8)"]
     );
-    assert_eq!(messages(&format!("mark = 8\n{second}mark = 8")), ["mark 8 has a service already (line 8)"]);
-    let far = messages(&format!("port = \"1-65535\"\n{second}protocol = \"udp\"\nport = \"1-65535\""));
-    assert_eq!(far, ["every port on every address is a service of IPVS, and there are more than 65536 with this one"]);
+    assert_eq!(
+        messages(&format!("mark = 8\n{second}mark = 8")),
+        ["mark 8 has a service already (line 8)"]
+    );
+    let far =
+        messages(&format!("port = \"1-65535\"\n{second}protocol = \"udp\"\nport = \"1-65535\""));
+    assert_eq!(
+        far,
+        [
+            "every port on every address is a service of IPVS, and there are more than 65536 with this one"
+        ]
+    );
 }
 
 #[test]
 fn tunnels_cross_families_and_gre_checksums_agree() {
     let servers = |keys: &str, address: &str| {
-        format!("forward = \"tun\"\n{keys}[[service.server]]\nname = \"r1\"\naddress = \"{address}\"\n")
+        format!(
+            "forward = \"tun\"\n{keys}[[service.server]]\nname = \"r1\"\naddress = \"{address}\"\n"
+        )
     };
     for keys in ["", "tunnel = \"gue\"\n", "tunnel = \"gre\"\ntunnel_checksum = \"full\"\n"] {
-        let text = format!("{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\nport = 80\n{}", servers(keys, "2001:db8::21"));
+        let text = format!(
+            "{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\nport = 80\n{}",
+            servers(keys, "2001:db8::21")
+        );
         parse("c.toml", &text).unwrap();
     }
     let second = "[[service]]\nname = \"b\"\nvip = \"web\"\nport = 81\n";
@@ -187,7 +242,9 @@ fn tunnels_cross_families_and_gre_checksums_agree() {
     let plain = servers("tunnel = \"gre\"\n", "10.0.0.21");
     assert_eq!(
         messages(&format!("port = 80\n{checked}{second}{plain}")),
-        ["10.0.0.21 gets GRE with another `tunnel_checksum` already (line 14): it takes one kind alone"]
+        [
+            "10.0.0.21 gets GRE with another `tunnel_checksum` already (line 14): it takes one kind alone"
+        ]
     );
 }
 
@@ -201,6 +258,9 @@ fn nat_servers_need_a_return_path() {
         parse("c.toml", &text).err().map(|problems| problems.to_string())
     };
     let refused = file("\"10.0.0.100\"", "").unwrap();
-    assert!(refused.contains("go to the director by 10.0.0.100, which this server has on `lo`"), "{refused}");
+    assert!(
+        refused.contains("go to the director by 10.0.0.100, which this server has on `lo`"),
+        "{refused}"
+    );
     assert_eq!(file("\"10.0.0.100\", \"10.0.0.101\"", "addresses = [\"10.0.0.100\"]\n"), None);
 }

@@ -2,8 +2,7 @@
 
 use crate::config::cluster::{parse, to_toml};
 
-const GROUP: &str =
-    "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\", \"2001:db8::100\"]\ninterface = \"eth0\"\n";
+const GROUP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\", \"2001:db8::100\"]\ninterface = \"eth0\"\n";
 
 fn refused(lines: &str) -> Vec<String> {
     parse("c", &format!("{GROUP}{lines}")).unwrap_err().lines()
@@ -22,7 +21,10 @@ fn routes_and_rules_round_trip() {
 #[test]
 fn invalid_routes_and_rules_are_rejected() {
     for (lines, message) in [
-        ("to = \"10.2.0.1/16\"", "c:6:6: `to`: 10.2.0.1/16 has bits of a machine in it: write 10.2.0.0/16"),
+        (
+            "to = \"10.2.0.1/16\"",
+            "c:6:6: `to`: 10.2.0.1/16 has bits of a machine in it: write 10.2.0.0/16",
+        ),
         (
             "to = \"10.2.0.0/16\"\nvia = \"2001:db8::1\"",
             "c:7:7: 2001:db8::1 is no next hop to 10.2.0.0/16: both are of IPv4, or both of IPv6",
@@ -31,23 +33,32 @@ fn invalid_routes_and_rules_are_rejected() {
             "to = \"10.2.0.0/16\"\nsource = \"10.0.0.11\"",
             "c:7:10: `source`: 10.0.0.11 is no address of the group from which 10.2.0.0/16 is reached",
         ),
-        ("to = \"::/0\"\nvia = \"::1\"", "c:7:7: `via`: ::1 is not an address that clients or directors can reach a machine at"),
+        (
+            "to = \"::/0\"\nvia = \"::1\"",
+            "c:7:7: `via`: ::1 is not an address that clients or directors can reach a machine at",
+        ),
     ] {
         assert_eq!(refused(&format!("[[vip.route]]\n{lines}\n")), [message]);
     }
     let four = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n[[vip.route]]\nto = \"::/0\"\n";
-    let message = "c:6:6: a route ends with an address of its group, and this one has none for ::/0";
+    let message =
+        "c:6:6: a route ends with an address of its group, and this one has none for ::/0";
     assert_eq!(parse("c", four).unwrap_err().lines(), [message]);
-    let message = "c:6:6: a rule is for packets from its group's addresses, and none of them speaks to ::/0";
+    let message =
+        "c:6:6: a rule is for packets from its group's addresses, and none of them speaks to ::/0";
     let rule = four.replace("route]]", "rule]]") + "table = 7\n";
     assert_eq!(parse("c", &rule).unwrap_err().lines(), [message]);
-    assert_eq!(refused(&"[[vip.rule]]\ntable = 7\n".repeat(65)), ["c:133:1: [[vip.rule]]: at most 64 of a VIP group"]);
+    assert_eq!(
+        refused(&"[[vip.rule]]\ntable = 7\n".repeat(65)),
+        ["c:133:1: [[vip.rule]]: at most 64 of a VIP group"]
+    );
 }
 
 #[test]
 fn route_source_defaults_to_the_first_address() {
     let group = "[[vip]]\nname = \"web\"\naddresses = [\"2001:db8::9\", \"2001:db8::1\"]\ninterface = \"eth0\"\n";
-    let rules = parse("c", &format!("{group}[[vip.route]]\nto = \"::/0\"\nvia = \"fe80::1\"\n")).unwrap();
+    let rules =
+        parse("c", &format!("{group}[[vip.route]]\nto = \"::/0\"\nvia = \"fe80::1\"\n")).unwrap();
     let message: Vec<String> = rules.vips.values().map(|vip| vip.routing.to_string()).collect();
     assert_eq!(message, [", route to ::/0 via fe80::1 as 2001:db8::9"]);
 }
@@ -56,7 +67,8 @@ fn route_source_defaults_to_the_first_address() {
 fn groups_cannot_share_an_ipv6_route() {
     let route = "[[vip.route]]\nto = \"::/0\"\nvia = \"fe80::1\"\n";
     let other = "[[vip]]\nname = \"six\"\naddresses = [\"2001:db8::6\"]\ninterface = \"eth0\"\n";
-    let message = "c:13:6: there is such a route to ::/0 already (line 6): give it a `metric` of its own";
+    let message =
+        "c:13:6: there is such a route to ::/0 already (line 6): give it a `metric` of its own";
     assert_eq!(refused(&format!("{route}{other}{route}")), [message]);
     assert_eq!(refused(&format!("{route}{other}{route}metric = 1\n")), [message]);
     parse("c", &format!("{GROUP}{route}{other}{route}metric = 2\n")).unwrap();

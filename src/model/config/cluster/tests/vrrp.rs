@@ -1,19 +1,26 @@
 //! Tests of `[vip.vrrp]`.
 
 use super::problems;
-use crate::{config::cluster::{parse, to_toml}, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, VrrpProtocol, vrrp_router::advertised};
+use crate::{
+    VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, VrrpProtocol,
+    config::cluster::{parse, to_toml},
+    vrrp_router::advertised,
+};
 use std::time::Duration;
 
 const HEX: &str = "hex:000102030405060708090a0b0c0d0e0f101112131415161718191A1B1C1D1E1F";
 const TEXT: &str = "a text of thirty-two characters.";
 
 fn file(addresses: &str, lines: &str) -> String {
-    format!("[[vip]]\nname = \"web\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[vip.vrrp]\n{lines}\n")
+    format!(
+        "[[vip]]\nname = \"web\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[vip.vrrp]\n{lines}\n"
+    )
 }
 
 fn read(addresses: &str, lines: &str) -> VrrpInstance {
     let text = file(addresses, lines);
-    let rules = parse("f", &text).unwrap_or_else(|problems| panic!("{lines}: {:?}", problems.lines()));
+    let rules =
+        parse("f", &text).unwrap_or_else(|problems| panic!("{lines}: {:?}", problems.lines()));
     let written = to_toml(&rules);
     assert_eq!(parse("f", &written).ok().as_ref(), Some(&rules), "{written}");
     rules.vips.into_values().next().unwrap().vrrp.unwrap()
@@ -32,19 +39,42 @@ fn all_keys_round_trip() {
     assert_eq!(instance.protocol, VrrpProtocol::V2 { password: Some("s\"cret".to_owned()) });
     assert_eq!((instance.priorities.len(), instance.peers.len(), instance.preempt), (2, 1, false));
     assert!(instance.virtual_mac);
-    let ipv6 = read("\"2001:db8::100\"", "vrid = 1\nlink_local = \"fe80::1\"\ninterval = \"50ms\"\nchecksum = \"message-only\"");
-    assert_eq!((ipv6.link_local, ipv6.interval), (Some("fe80::1".parse().unwrap()), Duration::from_millis(50)));
-    let unicast = read("\"2001:db8::100\"", "vrid = 1\nlink_local = \"fe80::1\"\npeers = [\"fe80::12\", \"2001:db8::12\"]");
-    assert_eq!(unicast.peers, ["2001:db8::12", "fe80::12"].map(|peer| peer.parse().unwrap()).into());
+    let ipv6 = read(
+        "\"2001:db8::100\"",
+        "vrid = 1\nlink_local = \"fe80::1\"\ninterval = \"50ms\"\nchecksum = \"message-only\"",
+    );
+    assert_eq!(
+        (ipv6.link_local, ipv6.interval),
+        (Some("fe80::1".parse().unwrap()), Duration::from_millis(50))
+    );
+    let unicast = read(
+        "\"2001:db8::100\"",
+        "vrid = 1\nlink_local = \"fe80::1\"\npeers = [\"fe80::12\", \"2001:db8::12\"]",
+    );
+    assert_eq!(
+        unicast.peers,
+        ["2001:db8::12", "fe80::12"].map(|peer| peer.parse().unwrap()).into()
+    );
     let owner = read("\"10.0.0.100\"", "vrid = 1\naccept = false\npriorities = { d1 = 255 }");
-    assert_eq!((owner.accept, owner.owners().map(ToString::to_string).collect::<Vec<_>>()), (false, vec!["d1".to_owned()]));
+    assert_eq!(
+        (owner.accept, owner.owners().map(ToString::to_string).collect::<Vec<_>>()),
+        (false, vec!["d1".to_owned()])
+    );
 }
 
 #[test]
 fn excluded_may_mix_families_or_be_empty() {
     let addresses = "\"10.0.0.100-10.0.0.102\", \"2001:db8::100\", \"10.1.0.1 dev eth1\"";
-    let excluded = read(addresses, "vrid = 1\nexcluded = [\"10.0.0.101-10.0.0.102\", \"2001:db8::100\"]").excluded.unwrap();
-    assert_eq!(excluded, ["10.0.0.101", "10.0.0.102", "2001:db8::100"].map(|address| address.parse().unwrap()).into());
+    let excluded =
+        read(addresses, "vrid = 1\nexcluded = [\"10.0.0.101-10.0.0.102\", \"2001:db8::100\"]")
+            .excluded
+            .unwrap();
+    assert_eq!(
+        excluded,
+        ["10.0.0.101", "10.0.0.102", "2001:db8::100"]
+            .map(|address| address.parse().unwrap())
+            .into()
+    );
     assert_eq!(read("\"10.1.0.1 dev eth1\"", "vrid = 1\nexcluded = []").excluded, Some([].into()));
 }
 
@@ -52,9 +82,15 @@ fn excluded_may_mix_families_or_be_empty() {
 fn ipv6_advertises_link_local_first() {
     let list = |lines: &str| {
         let rules = parse("f", &file("\"2001:db8::100\", \"2001:db8::99\"", lines)).unwrap();
-        advertised(rules.vips.values().next().unwrap()).iter().map(ToString::to_string).collect::<Vec<_>>()
+        advertised(rules.vips.values().next().unwrap())
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
     };
-    assert_eq!(list("vrid = 1\nlink_local = \"fe80::51\""), ["fe80::51", "2001:db8::99", "2001:db8::100"]);
+    assert_eq!(
+        list("vrid = 1\nlink_local = \"fe80::51\""),
+        ["fe80::51", "2001:db8::99", "2001:db8::100"]
+    );
     assert_eq!(list("vrid = 1"), ["2001:db8::99", "2001:db8::100"]);
 }
 
@@ -64,15 +100,15 @@ fn vrrp_groups_allow_more_addresses() {
     assert_eq!(read("\"10.0.0.100\", \"10.0.1.1-10.0.1.255\"", lines).excluded.unwrap().len(), 255);
     let expected = messages("\"10.0.0.100-10.0.0.101\", \"10.0.1.1-10.0.1.255\"", lines);
     assert_eq!(expected, ["there are 257 addresses in this VIP group: 256 at most"]);
-    let expected =
-        "virtual router has 90 addresses; an advertisement carries 1 to 255, of IPv6 1 to 89: name the others in `excluded`";
+    let expected = "virtual router has 90 addresses; an advertisement carries 1 to 255, of IPv6 1 to 89: name the others in `excluded`";
     assert_eq!(messages("\"2001:db8::1-2001:db8::5a\"", "vrid = 1"), [expected]);
 }
 
 #[test]
 fn auth_hmac_follows_keepalived() {
     let hmac = |lines: &str| read("\"10.0.0.100\"", &format!("vrid = 51\n{lines}")).hmac.unwrap();
-    let (first, second) = (VrrpKey::new((0..32).collect()).unwrap(), VrrpKey::new(TEXT.into()).unwrap());
+    let (first, second) =
+        (VrrpKey::new((0..32).collect()).unwrap(), VrrpKey::new(TEXT.into()).unwrap());
     let (mode, time_window) = (VrrpHmacMode::Enforce, Some(Duration::from_secs(5)));
     let one = VrrpHmac { keys: [(1, first.clone())].into(), active_key: 1, mode, time_window };
     assert_eq!(hmac(&format!("[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{HEX}\" }}")), one);
@@ -84,7 +120,10 @@ fn auth_hmac_follows_keepalived() {
         "[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{HEX}\", 255 = \"{TEXT}\" }}\nactive_key = 255\nmode = \"receive-only\"\nanti_replay = \"monotonic\""
     );
     let keys = [(1, first), (255, second)].into();
-    assert_eq!(hmac(&all), VrrpHmac { keys, active_key: 255, mode: VrrpHmacMode::ReceiveOnly, time_window: None });
+    assert_eq!(
+        hmac(&all),
+        VrrpHmac { keys, active_key: 255, mode: VrrpHmacMode::ReceiveOnly, time_window: None }
+    );
     let window = format!("[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{HEX}\" }}\ntime_window = \"5m\"");
     assert_eq!(hmac(&window), VrrpHmac { time_window: Some(Duration::from_secs(300)), ..one });
 }
@@ -102,8 +141,14 @@ fn auth_hmac_errors_never_show_the_key() {
             "keys = { 1 = \"x\" }".to_owned(),
             "`1`: the key has 1 bytes: use 32 to 64; `openssl rand -hex 32` makes the digits for \"hex:…\"",
         ),
-        (format!("keys = {{ 256 = \"{TEXT}\" }}"), "[vip.vrrp.auth_hmac.keys]: `256` is no id of a key: use 1 to 255"),
-        ("keys = { 1 = \"hex:0g\" }".to_owned(), "`1`: after `hex:` come pairs of hexadecimal digits"),
+        (
+            format!("keys = {{ 256 = \"{TEXT}\" }}"),
+            "[vip.vrrp.auth_hmac.keys]: `256` is no id of a key: use 1 to 255",
+        ),
+        (
+            "keys = { 1 = \"hex:0g\" }".to_owned(),
+            "`1`: after `hex:` come pairs of hexadecimal digits",
+        ),
         (
             "keys = { 1 = \"file:/etc/vrrp.key\" }".to_owned(),
             "`1`: the cluster file has the key itself: put here what is in the file",
@@ -117,26 +162,42 @@ fn auth_hmac_errors_never_show_the_key() {
             format!("keys = {{ 1 = \"{HEX}\", 2 = \"{TEXT}\" }}"),
             "[vip.vrrp.auth_hmac] needs `active_key`: the id of the key by which directors sign",
         ),
-        (with("mode = \"strict\""), "`mode`: `strict` is no mode: use receive-only, permissive or enforce"),
+        (
+            with("mode = \"strict\""),
+            "`mode`: `strict` is no mode: use receive-only, permissive or enforce",
+        ),
         (
             with("anti_replay = \"never\""),
             "`anti_replay`: `never` is nothing that tells old advertisements from new ones: use time or monotonic",
         ),
-        (with("time_window = \"301s\""), "`time_window`: 301s is no time window: use whole seconds from 1s to 300s"),
+        (
+            with("time_window = \"301s\""),
+            "`time_window`: 301s is no time window: use whole seconds from 1s to 300s",
+        ),
         (
             with("anti_replay = \"monotonic\"\ntime_window = \"5s\""),
             "`time_window`: with `anti_replay = \"monotonic\"` clocks do not count: leave one of them off",
         ),
     ] {
-        assert_eq!(messages("\"10.0.0.100\"", &format!("vrid = 1\n[vip.vrrp.auth_hmac]\n{lines}")), [expected], "{lines}");
+        assert_eq!(
+            messages("\"10.0.0.100\"", &format!("vrid = 1\n[vip.vrrp.auth_hmac]\n{lines}")),
+            [expected],
+            "{lines}"
+        );
     }
     let both = format!("vrid = 1\nversion = 2\npassword = \"secret\"\n[vip.vrrp.auth_hmac]\n{one}");
-    assert_eq!(messages("\"10.0.0.100\"", &both), ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]);
+    assert_eq!(
+        messages("\"10.0.0.100\"", &both),
+        ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]
+    );
 }
 
 /// The error messages, without positions.
 fn messages(addresses: &str, lines: &str) -> Vec<String> {
-    problems(&file(addresses, lines)).iter().map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned()).collect()
+    problems(&file(addresses, lines))
+        .iter()
+        .map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned())
+        .collect()
 }
 
 #[test]
@@ -163,7 +224,11 @@ fn invalid_vrrp_settings_are_rejected() {
             "vrid = 1\npriorities = { d1 = 255, d2 = 255 }",
             "`priorities`: 255 is for one router, which is always MASTER, and d1 and d2 have it",
         ),
-        (one, "vrid = 1\npassword = \"secret\"", "`password`: version 3 of VRRP has none: leave it off, or say `version = 2`"),
+        (
+            one,
+            "vrid = 1\npassword = \"secret\"",
+            "`password`: version 3 of VRRP has none: leave it off, or say `version = 2`",
+        ),
         (
             one,
             "vrid = 1\nversion = 2\npassword = \"123456789\"",
@@ -179,7 +244,11 @@ fn invalid_vrrp_settings_are_rejected() {
             "vrid = 1\npeers = [\"2001:db8::1\"]",
             "`peers`: 2001:db8::1 is of another family than 10.0.0.100, which is advertised to it",
         ),
-        (one, "vrid = 1\nexcluded = [\"10.0.0.101\"]", "`excluded`: 10.0.0.101 is not among the `addresses` of this group"),
+        (
+            one,
+            "vrid = 1\nexcluded = [\"10.0.0.101\"]",
+            "`excluded`: 10.0.0.101 is not among the `addresses` of this group",
+        ),
         (
             "\"10.0.0.100\", \"2001:db8::1\"",
             "vrid = 1",
@@ -203,12 +272,22 @@ fn invalid_vrrp_settings_are_rejected() {
 #[test]
 fn sync_groups_need_a_partner_and_equal_priorities() {
     let one = file("\"10.0.0.100\"", "vrid = 7\nsync = \"pair\"\npriorities = { d1 = 200 }");
-    let other = file("\"10.0.0.101\"", "vrid = 8\nsync = \"pair\"\npriorities = { d1 = 200 }").replace("web", "db");
-    let rules = parse("f", &(one.clone() + &other)).unwrap_or_else(|problems| panic!("{:?}", problems.lines()));
-    assert!(rules.vips.values().all(|group| group.vrrp.as_ref().unwrap().sync == Some("pair".parse().unwrap())));
+    let other = file("\"10.0.0.101\"", "vrid = 8\nsync = \"pair\"\npriorities = { d1 = 200 }")
+        .replace("web", "db");
+    let rules = parse("f", &(one.clone() + &other))
+        .unwrap_or_else(|problems| panic!("{:?}", problems.lines()));
+    assert!(
+        rules
+            .vips
+            .values()
+            .all(|group| group.vrrp.as_ref().unwrap().sync == Some("pair".parse().unwrap()))
+    );
     assert_eq!(parse("f", &to_toml(&rules)).ok(), Some(rules));
     let errors = problems(&one);
-    assert!(errors.len() == 1 && errors[0].contains("`sync`: no other VIP group is of `pair`"), "{errors:?}");
+    assert!(
+        errors.len() == 1 && errors[0].contains("`sync`: no other VIP group is of `pair`"),
+        "{errors:?}"
+    );
     let errors = problems(&(one + &other.replace("200", "100")));
     assert!(
         errors.len() == 1
@@ -220,20 +299,32 @@ fn sync_groups_need_a_partner_and_equal_priorities() {
 #[test]
 fn address_owner_cannot_be_in_a_sync_group() {
     let one = file("\"10.0.0.100\"", "vrid = 7\nsync = \"pair\"\npriorities = { d1 = 255 }");
-    let errors = problems(&(one.clone() + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")));
-    let expected = "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
+    let errors = problems(
+        &(one.clone()
+            + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")),
+    );
+    let expected =
+        "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
     assert!(errors.len() == 2 && errors.iter().all(|line| line.ends_with(expected)), "{errors:?}");
 }
 
 #[test]
 fn duplicate_vrid_and_lease_keys_are_rejected() {
-    let two = file("\"10.0.0.100\"", "vrid = 7") + &file("\"10.0.0.101\"", "vrid = 7").replace("web", "db");
+    let two = file("\"10.0.0.100\"", "vrid = 7")
+        + &file("\"10.0.0.101\"", "vrid = 7").replace("web", "db");
     let errors = problems(&two);
     assert!(
         errors.len() == 1
-            && errors[0].ends_with("another VIP group on this interface has the virtual router id 7 already (line 5)"),
+            && errors[0].ends_with(
+                "another VIP group on this interface has the virtual router id 7 already (line 5)"
+            ),
         "{errors:?}"
     );
-    let lease = file("\"10.0.0.100\"", "vrid = 7").replace("[vip.vrrp]", "on_quorum_loss = \"release\"\n[vip.vrrp]");
-    assert!(problems(&lease)[0].contains("`on_quorum_loss` is for groups that are held by a lease"), "{:?}", problems(&lease));
+    let lease = file("\"10.0.0.100\"", "vrid = 7")
+        .replace("[vip.vrrp]", "on_quorum_loss = \"release\"\n[vip.vrrp]");
+    assert!(
+        problems(&lease)[0].contains("`on_quorum_loss` is for groups that are held by a lease"),
+        "{:?}",
+        problems(&lease)
+    );
 }

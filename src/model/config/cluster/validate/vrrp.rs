@@ -1,6 +1,10 @@
 //! Validates VRRP groups: advertised addresses, unique virtual router IDs and sync groups.
 
-use crate::{config::{cluster::vip::DraftVip, document::Located, problem::ProblemCollector}, Preference, SyncName, VrrpInstance, vrrp_router::{SettingsError, router_settings}};
+use crate::{
+    Preference, SyncName, VrrpInstance,
+    config::{cluster::vip::DraftVip, document::Located, problem::ProblemCollector},
+    vrrp_router::{SettingsError, router_settings},
+};
 use std::{collections::BTreeMap, net::IpAddr};
 
 const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the group's own `interface`, or one on another interface with `excluded = []`";
@@ -9,13 +13,22 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for vip in vips {
         let Some(Located { value: Some(instance), at }) = &vip.vrrp else { continue };
-        let is_in_group = |address: &&IpAddr| vip.addresses.iter().any(|of_group| of_group.value == **address);
-        if let Some(other) = instance.excluded.iter().flatten().find(|address| !is_in_group(address)) {
-            problems.add(*at, format!("`excluded`: {other} is not among the `addresses` of this group"));
+        let is_in_group =
+            |address: &&IpAddr| vip.addresses.iter().any(|of_group| of_group.value == **address);
+        if let Some(other) =
+            instance.excluded.iter().flatten().find(|address| !is_in_group(address))
+        {
+            problems.add(
+                *at,
+                format!("`excluded`: {other} is not among the `addresses` of this group"),
+            );
         }
         one_owner(instance, *at, problems);
         for node in instance.priorities.keys().filter(|node| !vip.preference.allows(node)) {
-            problems.add(*at, format!("`priorities`: {node} is not in `only`, so it can never hold the group"));
+            problems.add(
+                *at,
+                format!("`priorities`: {node} is not in `only`, so it can never hold the group"),
+            );
         }
         let advertised = vip.advertised(instance);
         let Some(first) = advertised.first().copied() else {
@@ -28,8 +41,15 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
         let addresses = instance.link_local.map(IpAddr::V6).into_iter().chain(advertised).collect();
         if let Err(why) = router_settings(instance, addresses) {
             problems.add(*at, describe_error(why));
-        } else if let Some(peer) = instance.peers.iter().find(|peer| peer.is_ipv4() != first.is_ipv4()) {
-            problems.add(*at, format!("`peers`: {peer} is not in the same address family as the advertised {first}"));
+        } else if let Some(peer) =
+            instance.peers.iter().find(|peer| peer.is_ipv4() != first.is_ipv4())
+        {
+            problems.add(
+                *at,
+                format!(
+                    "`peers`: {peer} is not in the same address family as the advertised {first}"
+                ),
+            );
         }
         let id = (vip.interface.as_deref(), instance.vrid, first.is_ipv4());
         if let Some(line) = seen.insert(id, *at).map(|other| problems.line_of(other)) {
@@ -58,7 +78,9 @@ fn one_owner(instance: &VrrpInstance, at: usize, problems: &mut ProblemCollector
 /// Groups with the same `sync` must rank directors identically, or they would never settle on one.
 fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
     let mut all = BTreeMap::<&SyncName, Vec<(usize, &VrrpInstance, &Preference)>>::new();
-    for (vip, Located { value, at }) in vips.iter().filter_map(|vip| Some((vip, vip.vrrp.as_ref()?))) {
+    for (vip, Located { value, at }) in
+        vips.iter().filter_map(|vip| Some((vip, vip.vrrp.as_ref()?)))
+    {
         // The invalid instance may be the missing partner.
         let Some(instance) = value else { return };
         if let Some(sync) = &instance.sync {
@@ -77,11 +99,16 @@ fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
         }
         let line = problems.line_of(first);
         for (at, other, of_other) in &groups {
-            let differs = [("priorities", other.priorities != one.priorities), ("only", of_other.only != preference.only)];
+            let differs = [
+                ("priorities", other.priorities != one.priorities),
+                ("only", of_other.only != preference.only),
+            ];
             for (key, _) in differs.into_iter().filter(|(_, differs)| *differs) {
                 problems.add(
                     *at,
-                    format!("`{key}`: groups in `{sync}` move together, so this must match line {line}"),
+                    format!(
+                        "`{key}`: groups in `{sync}` move together, so this must match line {line}"
+                    ),
                 );
             }
         }

@@ -9,7 +9,13 @@ pub(super) fn maintain(of: &str, change: MaintenanceChange, at_unix_s: u64) -> C
 
 pub(super) fn arb_change() -> impl Strategy<Value = MaintenanceChange> {
     use MaintenanceChange::{Disable, Drain, Enable, ResetWeight};
-    prop::sample::select(vec![Drain, Disable, Enable, MaintenanceChange::Weight(Weight(3)), ResetWeight])
+    prop::sample::select(vec![
+        Drain,
+        Disable,
+        Enable,
+        MaintenanceChange::Weight(Weight(3)),
+        ResetWeight,
+    ])
 }
 
 #[test]
@@ -17,8 +23,15 @@ fn drain_survives_apply_until_server_is_removed() {
     let mut state = cluster();
     let revision = state.revision;
     state.apply(&maintain("r1", MaintenanceChange::Drain, 7)).unwrap();
-    assert_eq!(state.maintenance[&target("http", "r1")].halt, Some(Since { value: Halt::Drained, unix_s: 7 }));
-    assert_eq!((state.maintenance.len(), state.revision), (1, revision), "the configuration is unchanged");
+    assert_eq!(
+        state.maintenance[&target("http", "r1")].halt,
+        Some(Since { value: Halt::Drained, unix_s: 7 })
+    );
+    assert_eq!(
+        (state.maintenance.len(), state.revision),
+        (1, revision),
+        "the configuration is unchanged"
+    );
     let mut rules = web();
     server_of(&mut rules, "r1").weight = Weight(9);
     state.apply(&replace(None, rules.clone())).unwrap();
@@ -33,7 +46,11 @@ fn drain_survives_apply_until_server_is_removed() {
 #[test]
 fn cleared_overrides_vanish_and_unknown_servers_fail() {
     let mut state = cluster();
-    for change in [MaintenanceChange::Disable, MaintenanceChange::Weight(Weight(3)), MaintenanceChange::Enable] {
+    for change in [
+        MaintenanceChange::Disable,
+        MaintenanceChange::Weight(Weight(3)),
+        MaintenanceChange::Enable,
+    ] {
         state.apply(&maintain("http/r1", change, 1)).unwrap();
         assert_eq!(state.maintenance.len(), 1);
     }

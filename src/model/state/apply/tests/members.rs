@@ -1,7 +1,14 @@
 //! Admission and removal of members.
 
 use super::*;
-use crate::{TokenId, state::{SecurityRefusal, fixture::external_ca_cluster, security::{Token, TokenUse}}};
+use crate::{
+    TokenId,
+    state::{
+        SecurityRefusal,
+        fixture::external_ca_cluster,
+        security::{Token, TokenUse},
+    },
+};
 
 const TOKEN: TokenId = TokenId([1; 8]);
 
@@ -47,7 +54,10 @@ fn removed_node_is_barred_with_external_ca() {
     let back = joined("r1", 21, Role::RealServer);
     assert_refused(&mut state, &back, &CommandRefusal::Barred(name("r1")));
     let message = CommandRefusal::Barred(name("r1")).to_string();
-    assert!(message.contains("was removed") && message.contains("`lvs-agent node allow r1`"), "{message}");
+    assert!(
+        message.contains("was removed") && message.contains("`lvs-agent node allow r1`"),
+        "{message}"
+    );
     assert_eq!(state.apply(&allowed("r1")), Ok(None));
     assert_eq!(state.apply(&back), Ok(Some(NodeId(5))));
     assert_refused(&mut state, &allowed("r1"), &SecurityRefusal::NotBarred(name("r1")).into());
@@ -62,7 +72,11 @@ fn node_that_left_may_rejoin_unless_removed() {
     // A compromised node cannot evade the bar by leaving first.
     assert_eq!(state.apply(&removed("r1")), Ok(None));
     assert_eq!(state.apply(&removed("r1")), Ok(None), "a retry is idempotent");
-    assert_refused(&mut state, &joined("r1", 21, Role::RealServer), &CommandRefusal::Barred(name("r1")));
+    assert_refused(
+        &mut state,
+        &joined("r1", 21, Role::RealServer),
+        &CommandRefusal::Barred(name("r1")),
+    );
 }
 
 #[test]
@@ -98,7 +112,8 @@ fn address_conflict_ignores_the_port() {
         let addr: SocketAddr = addr.parse().unwrap();
         Command::NodeJoined(Joining { addr, ..joining(node, 99, Role::RealServer) })
     };
-    let taken = |addr: &str| CommandRefusal::AddressTaken { addr: addr.to_owned(), owner: name("r2") };
+    let taken =
+        |addr: &str| CommandRefusal::AddressTaken { addr: addr.to_owned(), owner: name("r2") };
     // Applies to new and existing names, and to IPv4-mapped addresses.
     for addr in ["192.0.2.22:1", "[::ffff:192.0.2.22]:7420"] {
         assert_refused(&mut state, &at(addr, "a"), &taken(addr));
@@ -109,7 +124,8 @@ fn address_conflict_ignores_the_port() {
     // Tests run several agents on loopback.
     assert!(state.apply(&at("127.0.0.1:7420", "a")).is_ok());
     assert!(state.apply(&at("127.0.0.1:7430", "b")).is_ok());
-    let taken = CommandRefusal::AddressTaken { addr: "127.0.0.1:7430".to_owned(), owner: name("b") };
+    let taken =
+        CommandRefusal::AddressTaken { addr: "127.0.0.1:7430".to_owned(), owner: name("b") };
     assert_refused(&mut state, &at("127.0.0.1:7430", "c"), &taken);
 }
 
@@ -117,22 +133,30 @@ fn address_conflict_ignores_the_port() {
 fn members_share_one_address_family() {
     let mut state = cluster();
     let six: SocketAddr = "[2001:db8::31]:7420".parse().unwrap();
-    let at_six = |node: &str| Command::NodeJoined(Joining { addr: six, ..joining(node, 31, Role::Director) });
-    let other = |owner: &str, number| CommandRefusal::OtherFamily { address: six.ip(), other: host(number), owner: name(owner) };
+    let at_six = |node: &str| {
+        Command::NodeJoined(Joining { addr: six, ..joining(node, 31, Role::Director) })
+    };
+    let other = |owner: &str, number| CommandRefusal::OtherFamily {
+        address: six.ip(),
+        other: host(number),
+        owner: name(owner),
+    };
     assert_refused(&mut state, &at_six("d3"), &other("d1", 11));
     assert_refused(&mut state, &keeping_id(at_six("d1")), &other("d2", 12));
     // A lone member may change family; later members must match it.
     let mut alone = ClusterState::default();
     alone.apply(&joined("d1", 11, Role::Director)).unwrap();
     assert!(alone.apply(&at_six("d1")).is_ok());
-    let four = CommandRefusal::OtherFamily { address: host(12), other: six.ip(), owner: name("d1") };
+    let four =
+        CommandRefusal::OtherFamily { address: host(12), other: six.ip(), owner: name("d1") };
     assert_refused(&mut alone, &joined("d2", 12, Role::Director), &four);
 }
 
 #[test]
 fn replacing_a_member_needs_a_token_for_its_roles() {
     let (director, real) = (Role::Director, Role::RealServer);
-    let refusal = |has: &str, node: &str| CommandRefusal::Replaces { name: name(node), has: has.to_owned() };
+    let refusal =
+        |has: &str, node: &str| CommandRefusal::Replaces { name: name(node), has: has.to_owned() };
     let mut state = with_token(&[real]);
     assert_refused(&mut state, &by_token("d1", 91, real), &refusal("director", "d1"));
     let message = refusal("director", "d1").to_string();
@@ -153,9 +177,14 @@ fn only_a_replaced_node_key_stales_the_gossip_key() {
     let mut state = cluster();
     state.apply(&joined("r1", 21, Role::RealServer)).unwrap();
     state.apply(&joined("r9", 99, Role::RealServer)).unwrap();
-    assert!(!state.security.keyring.stale, "rejoining with the same key, or joining, is no departure");
+    assert!(
+        !state.security.keyring.stale,
+        "rejoining with the same key, or joining, is no departure"
+    );
     let Joining { addr, .. } = joining("r1", 21, Role::RealServer);
-    state.apply(&Command::NodeJoined(Joining { addr, ..joining("r1", 91, Role::RealServer) })).unwrap();
+    state
+        .apply(&Command::NodeJoined(Joining { addr, ..joining("r1", 91, Role::RealServer) }))
+        .unwrap();
     assert!(state.security.keyring.stale);
 }
 
@@ -166,7 +195,13 @@ fn only_director_cannot_leave_or_change_role() {
     state.apply(&left("d1")).unwrap();
     let refusal = CommandRefusal::OnlyDirector(name("d2"));
     assert!(refusal.to_string().contains("`lvs-agent node set-roles`"), "{refusal}");
-    for change in [left("d2"), removed("d2"), set_roles("d2", real), joined("d2", 12, real), joined("d2", 92, Role::Witness)] {
+    for change in [
+        left("d2"),
+        removed("d2"),
+        set_roles("d2", real),
+        joined("d2", 12, real),
+        joined("d2", 92, Role::Witness),
+    ] {
         assert_refused(&mut state, &change, &refusal);
     }
     state.apply(&set_roles("r1", director)).unwrap();
@@ -183,17 +218,32 @@ fn last_node_may_leave_but_not_drop_its_role() {
     for node in ["d1", "r1", "r2"] {
         state.apply(&left(node)).unwrap();
     }
-    assert_refused(&mut state, &set_roles("d2", Role::Witness), &CommandRefusal::OnlyDirector(name("d2")));
+    assert_refused(
+        &mut state,
+        &set_roles("d2", Role::Witness),
+        &CommandRefusal::OnlyDirector(name("d2")),
+    );
     assert!(state.apply(&left("d2")).is_ok());
 }
 
 #[test]
 fn roles_cannot_be_set_with_external_ca() {
     let mut state = external_ca_cluster();
-    assert_refused(&mut state, &set_roles("r1", Role::Director), &CommandRefusal::RolesFromCertificate(name("r1")));
-    assert_refused(&mut state, &set_roles("r9", Role::Director), &CommandRefusal::NoSuchNode(name("r9")));
+    assert_refused(
+        &mut state,
+        &set_roles("r1", Role::Director),
+        &CommandRefusal::RolesFromCertificate(name("r1")),
+    );
+    assert_refused(
+        &mut state,
+        &set_roles("r9", Role::Director),
+        &CommandRefusal::NoSuchNode(name("r9")),
+    );
     let message = CommandRefusal::RolesFromCertificate(name("r1")).to_string();
-    assert!(message.contains("issue r1 a certificate") && message.contains("`lvs-agent join SEED`"), "{message}");
+    assert!(
+        message.contains("issue r1 a certificate") && message.contains("`lvs-agent join SEED`"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -208,7 +258,10 @@ fn member_count_is_limited() {
     assert_eq!((state.nodes.len(), admitted > 270), (MAX_MEMBERS, true));
     assert_refused(&mut state, &newcomer(1000), &CommandRefusal::Full(MAX_MEMBERS));
     let message = CommandRefusal::Full(MAX_MEMBERS).to_string();
-    assert!(message.contains("280") && message.contains("`lvs-agent node remove NAME`"), "{message}");
+    assert!(
+        message.contains("280") && message.contains("`lvs-agent node remove NAME`"),
+        "{message}"
+    );
     // A member may still rejoin, and a departure frees a slot.
     assert!(state.apply(&newcomer(5)).is_ok());
     assert!(state.apply(&Command::NodeLeft(name("n7"))).is_ok());

@@ -8,7 +8,10 @@ fn node_maintenance(node: &str, on: bool) -> Command {
 }
 
 fn halted(state: &ClusterState) -> Vec<String> {
-    let halted = state.maintenance.iter().filter(|(_, overrides)| overrides.halt.is_some_and(|halt| halt.value == Halt::Drained));
+    let halted = state
+        .maintenance
+        .iter()
+        .filter(|(_, overrides)| overrides.halt.is_some_and(|halt| halt.value == Halt::Drained));
     halted.map(|(target, _)| target.to_string()).collect()
 }
 
@@ -29,13 +32,19 @@ fn node_maintenance_drains_current_and_new_servers() {
     state.apply(&replace(None, web())).unwrap();
     state.apply(&node_maintenance("r1", false)).unwrap();
     assert_eq!((halted(&state), state.nodes_in_maintenance.len()), (Vec::new(), 0));
-    assert_refused(&mut state, &node_maintenance("r9", true), &CommandRefusal::NoSuchNode(name("r9")));
+    assert_refused(
+        &mut state,
+        &node_maintenance("r9", true),
+        &CommandRefusal::NoSuchNode(name("r9")),
+    );
 }
 
 #[test]
 fn explicit_override_wins_over_node_maintenance() {
     let mut state = cluster();
-    let set_override = |state: &mut ClusterState, change| state.apply(&maintenance::maintain("r1", change, 1)).unwrap();
+    let set_override = |state: &mut ClusterState, change| {
+        state.apply(&maintenance::maintain("r1", change, 1)).unwrap()
+    };
     set_override(&mut state, MaintenanceChange::Drain);
     state.apply(&node_maintenance("r1", true)).unwrap();
     state.apply(&node_maintenance("r1", false)).unwrap();
@@ -61,10 +70,16 @@ fn leaving_ends_node_maintenance() {
 fn last_director_needs_force_and_cannot_leave() {
     let mut state = cluster();
     state.apply(&node_maintenance("d1", true)).unwrap();
-    assert_refused(&mut state, &node_maintenance("d2", true), &CommandRefusal::LastInService(name("d2")));
+    assert_refused(
+        &mut state,
+        &node_maintenance("d2", true),
+        &CommandRefusal::LastInService(name("d2")),
+    );
     assert_refused(&mut state, &left("d2"), &CommandRefusal::OnlyDirector(name("d2")));
     state.apply(&node_maintenance("d1", true)).unwrap();
-    state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: true, at_unix_s: 7 }).unwrap();
+    state
+        .apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: true, at_unix_s: 7 })
+        .unwrap();
     assert_eq!(state.nodes_in_maintenance.len(), 2);
     assert!(state.apply(&left("d2")).is_ok(), "it was not in service");
 }

@@ -25,7 +25,10 @@ async fn send(guard: &mut UnixStream, message: ToWorker) {
 #[tokio::test]
 async fn membership_waits_for_matching_ack() {
     let (channel, mut guard) = pair();
-    let membership = LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index: 7 }, ..LeaseMembership::default() };
+    let membership = LeaseMembership {
+        id: MembershipId { term: 1, leader: NodeId(1), index: 7 },
+        ..LeaseMembership::default()
+    };
     let other = MembershipId { index: 6, ..membership.id };
     let call = tokio::spawn({
         let (handle, membership) = (channel.handle.clone(), membership.clone());
@@ -56,9 +59,14 @@ async fn guard_exit_fails_requests_and_stops_worker() {
 #[tokio::test]
 async fn guard_messages_reach_their_receivers() {
     let (mut channel, mut guard) = pair();
-    let held: Ownership = [("web".parse().unwrap(), Holding::Held { epoch: 3, since_unix_ms: 5 })].into();
+    let held: Ownership =
+        [("web".parse().unwrap(), Holding::Held { epoch: 3, since_unix_ms: 5 })].into();
     let blockers: HoldBlockers = [("db".parse().unwrap(), "no such device".to_owned())].into();
-    send(&mut guard, ToWorker::Ownership(held.clone(), blockers.clone(), Some("no nftables".to_owned()))).await;
+    send(
+        &mut guard,
+        ToWorker::Ownership(held.clone(), blockers.clone(), Some("no nftables".to_owned())),
+    )
+    .await;
     channel.blockers.changed().await.unwrap();
     assert_eq!((&*channel.ownership.borrow(), &*channel.blockers.borrow()), (&held, &blockers));
     let problems = vec![GuardProblem::OwnClock { deviation: "runs slow".to_owned() }];
@@ -66,7 +74,8 @@ async fn guard_messages_reach_their_receivers() {
     channel.problems.changed().await.unwrap();
     assert_eq!(*channel.problems.borrow(), problems);
     assert_eq!(channel.no_fence.borrow().as_deref(), Some("no nftables"));
-    let drift = AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() };
+    let drift =
+        AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() };
     send(&mut guard, ToWorker::Drift(drift.clone())).await;
     assert_eq!(channel.drifts.recv().await.unwrap(), drift);
     assert!(!channel.stop.is_cancelled());
@@ -85,7 +94,8 @@ async fn requests_arrive_in_order_with_key_redacted() {
     channel.handle.hello(NodeId(1), "blue".to_owned(), TimingProfile::Lan, key.clone()).unwrap();
     let keys = [(KeyId(1), Secret::new([7; 32]))].into();
     let keyring = KeyRing { primary: Some(KeyId(1)), keys, ..KeyRing::default() };
-    let members = BTreeMap::from([(NodeId(2), ("192.0.2.2:7401".parse().unwrap(), PublicKey([2; 32])))]);
+    let members =
+        BTreeMap::from([(NodeId(2), ("192.0.2.2:7401".parse().unwrap(), PublicKey([2; 32])))]);
     channel.handle.peer_keys(keyring.clone(), members.clone()).unwrap();
     let hello = receive(&mut guard).await;
     assert!(!format!("{hello:?}").contains("77"), "{hello:?}");

@@ -1,9 +1,12 @@
 //! Tests of lease sockets over loopback.
 
 use super::*;
+use crate::lease::{AdvertState, RefusalReason};
+use lvs_model::{
+    Fitness, KeyId, LeaseMembership, MembershipId, Secret,
+    address_set::{self, MAX_ADDRESS_SET_BYTES},
+};
 use lvs_transport::{datagram::Kind, node_key::NodeKey};
-use lvs_model::{Fitness, KeyId, Secret, address_set::{self, MAX_ADDRESS_SET_BYTES}, LeaseMembership, MembershipId};
-use crate::lease::{RefusalReason, AdvertState};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -29,7 +32,13 @@ impl Guard {
     }
 
     fn start(&mut self, session: u64) {
-        self.socket.set_session(DatagramCipher::new(Kind::Lease, "blue", self.id, session, self.key.clone()));
+        self.socket.set_session(DatagramCipher::new(
+            Kind::Lease,
+            "blue",
+            self.id,
+            session,
+            self.key.clone(),
+        ));
     }
 
     fn send(&self, to: &Guard, message: LeaseMessage) {
@@ -64,7 +73,9 @@ async fn only_first_message_needs_a_handshake() {
     assert_eq!(b.receive().await, None, "b answers with a notice");
     assert_eq!(a.receive().await, None, "a sends it again");
     let expected = |guard: &Guard, what| Some((guard.id, guard.addr, vec![handover(what)]));
-    let content = |incoming: Option<Incoming>| incoming.map(|content| (content.from, content.source, content.messages));
+    let content = |incoming: Option<Incoming>| {
+        incoming.map(|content| (content.from, content.source, content.messages))
+    };
     let begun = BootClock.now();
     let first = b.receive().await.unwrap();
     assert_eq!((first.stamp.heard_ns, first.session), (0, 1), "a has no reading to echo");
@@ -75,7 +86,10 @@ async fn only_first_message_needs_a_handshake() {
     assert!(begun.since_boot().as_nanos() <= second.stamp.read_ns.into() && begun <= second.at);
     assert_eq!(content(Some(second)), expected(&b, "two"));
     // Repeating the peers and rotating the key need no new handshake.
-    let both = KeyRing { keys: [(KeyId(1), Secret::new([7; 32])), (KeyId(2), Secret::new([8; 32]))].into(), ..keyring(7) };
+    let both = KeyRing {
+        keys: [(KeyId(1), Secret::new([7; 32])), (KeyId(2), Secret::new([8; 32]))].into(),
+        ..keyring(7)
+    };
     a.socket.set_peer_keys(&both, &all);
     b.socket.set_peer_keys(&both, &all);
     a.socket.set_peer_keys(&KeyRing { primary: Some(KeyId(2)), ..both }, &all);
@@ -124,12 +138,19 @@ async fn previous_session_reading_is_not_echoed() {
 /// One message of each kind at its maximum size, for these addresses.
 fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
     let group = || "g".repeat(63).parse().unwrap();
-    let (round, incarnation, epoch, node, ttl) = (u64::MAX, u64::MAX, u64::MAX, NodeId(u64::MAX), Duration::from_nanos(u64::MAX));
+    let (round, incarnation, epoch, node, ttl) =
+        (u64::MAX, u64::MAX, u64::MAX, NodeId(u64::MAX), Duration::from_nanos(u64::MAX));
     let id = MembershipId { term: u64::MAX, leader: node, index: u64::MAX };
     let voters: BTreeSet<NodeId> = (0..10).map(|n| NodeId(u64::MAX - n)).collect();
-    let listening = voters.iter().map(|voter| (*voter, "[2001:db8::ffff]:7401".parse().unwrap())).collect();
-    let (former, next) = (voters.iter().take(5).copied().collect(), voters.iter().skip(5).copied().collect());
-    let newer = RefusalReason::NewerMembership(LeaseMembership { id, voters: vec![former, next], addresses: listening });
+    let listening =
+        voters.iter().map(|voter| (*voter, "[2001:db8::ffff]:7401".parse().unwrap())).collect();
+    let (former, next) =
+        (voters.iter().take(5).copied().collect(), voters.iter().skip(5).copied().collect());
+    let newer = RefusalReason::NewerMembership(LeaseMembership {
+        id,
+        voters: vec![former, next],
+        addresses: listening,
+    });
     vec![
         LeaseMessage::Request {
             group: group(),
@@ -141,7 +162,13 @@ fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
             pre_vote: true,
             epoch,
         },
-        LeaseMessage::Grant { group: group(), round, incarnation, lacking: addresses.clone(), epoch },
+        LeaseMessage::Grant {
+            group: group(),
+            round,
+            incarnation,
+            lacking: addresses.clone(),
+            epoch,
+        },
         LeaseMessage::Renew { round, membership: id, ttl, batch: u64::MAX },
         LeaseMessage::Renewed { round },
         LeaseMessage::NotRenewed { round },
@@ -150,7 +177,11 @@ fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
         LeaseMessage::HandOver { group: group(), first: Some(node) },
         LeaseMessage::Seek { group: group(), fitness: Fitness::FULL },
         LeaseMessage::Offer { group: group(), fitness: Fitness::FULL },
-        LeaseMessage::Advert { group: group(), state: AdvertState::Released, fitness: Fitness::FULL },
+        LeaseMessage::Advert {
+            group: group(),
+            state: AdvertState::Released,
+            fitness: Fitness::FULL,
+        },
     ]
 }
 

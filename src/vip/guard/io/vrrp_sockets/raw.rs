@@ -1,8 +1,8 @@
 //! Raw VRRP sockets on one interface: a listener, and a sender per source address.
 
+use crate::vrrp::{MULTICAST_V4, MULTICAST_V6, PROTOCOL};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_dataplane::kernel::io::address::interface_index;
-use crate::vrrp::{MULTICAST_V4, MULTICAST_V6, PROTOCOL};
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockAddr, SockFilter, Socket, Type};
 use std::{
     io::{self, Read},
@@ -61,7 +61,10 @@ impl Drop for MulticastSocket {
     fn drop(&mut self) {
         let socket = self.0.take();
         // If no thread can be spawned, the socket is closed here.
-        let _ = thread::Builder::new().name("close-vrrp".to_owned()).stack_size(STACK_BYTES).spawn(move || drop(socket));
+        let _ = thread::Builder::new()
+            .name("close-vrrp".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(move || drop(socket));
     }
 }
 
@@ -84,7 +87,8 @@ impl RawListener {
             socket.set_recv_hoplimit_v6(true)?;
             receive_destination(&socket)?;
         }
-        let (joining, interface, is_member) = (socket.try_clone()?, interface.to_owned(), Arc::new(OnceLock::new()));
+        let (joining, interface, is_member) =
+            (socket.try_clone()?, interface.to_owned(), Arc::new(OnceLock::new()));
         let answer = is_member.clone();
         thread::Builder::new().name("join-vrrp".to_owned()).stack_size(STACK_BYTES).spawn(move || {
             let result = if is_ipv4 {
@@ -99,7 +103,9 @@ impl RawListener {
             joined.notify_one();
         })?;
         // SAFETY: the socket stays open and is not replaced while it is registered.
-        let socket = unsafe { AsyncFd::register_with_interest(MulticastSocket(Some(socket)), Interest::READABLE) }?;
+        let socket = unsafe {
+            AsyncFd::register_with_interest(MulticastSocket(Some(socket)), Interest::READABLE)
+        }?;
         Ok(Self { socket, is_ipv4, is_member, opened: BootClock.now() })
     }
 
@@ -123,7 +129,9 @@ impl RawListener {
         let packet = if self.is_ipv4 { receive_v4(socket) } else { receive_v6(socket) };
         if matches!(&packet, Err(error) if error.kind() == io::ErrorKind::WouldBlock) {
             // Clear readiness, so that the next packet wakes the loop.
-            let _ = self.socket.try_io(Interest::READABLE, |_| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            let _ = self
+                .socket
+                .try_io(Interest::READABLE, |_| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
         packet
     }
@@ -181,7 +189,11 @@ fn on_link(address: IpAddr, scope: u32) -> SockAddr {
 /// Opens a raw socket bound to the interface.
 fn raw_socket(interface: &str, is_ipv4: bool) -> io::Result<Socket> {
     let domain = if is_ipv4 { Domain::IPV4 } else { Domain::IPV6 };
-    let socket = Socket::new(domain, Type::RAW.nonblocking().cloexec(), Some(Protocol::from(i32::from(PROTOCOL))))?;
+    let socket = Socket::new(
+        domain,
+        Type::RAW.nonblocking().cloexec(),
+        Some(Protocol::from(i32::from(PROTOCOL))),
+    )?;
     socket.bind_device(Some(interface.as_bytes()))?;
     Ok(socket)
 }
@@ -196,7 +208,9 @@ fn receive_v4(mut socket: &Socket) -> io::Result<Option<Packet>> {
 /// Parses an IPv4 packet (RFC 791 §3.1). `None` if the header is truncated.
 fn parse_ipv4(bytes: &[u8]) -> Option<Packet> {
     let header = bytes.first_chunk::<20>()?;
-    let address = |at: usize| IpAddr::from(Ipv4Addr::new(header[at], header[at + 1], header[at + 2], header[at + 3]));
+    let address = |at: usize| {
+        IpAddr::from(Ipv4Addr::new(header[at], header[at + 1], header[at + 2], header[at + 3]))
+    };
     let payload = bytes.get(usize::from(header[0] & 0x0f) * 4..)?.to_vec();
     Some(Packet { source: address(12), destination: address(16), hop_limit: header[8], payload })
 }
@@ -207,7 +221,13 @@ fn receive_destination(socket: &Socket) -> io::Result<()> {
     let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int has four bytes");
     // SAFETY: the pointer is to a live local of that length, which the call only reads.
     match unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, (&raw const on).cast(), length)
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_IPV6,
+            libc::IPV6_RECVPKTINFO,
+            (&raw const on).cast(),
+            length,
+        )
     } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
@@ -221,9 +241,11 @@ fn receive_v6(socket: &Socket) -> io::Result<Option<Packet>> {
     let mut control = [0_u64; 32];
     let mut part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
     // SAFETY: both contain only integers and pointers, so all zeros is valid.
-    let (mut from, mut message) = unsafe { (mem::zeroed::<libc::sockaddr_in6>(), mem::zeroed::<libc::msghdr>()) };
+    let (mut from, mut message) =
+        unsafe { (mem::zeroed::<libc::sockaddr_in6>(), mem::zeroed::<libc::msghdr>()) };
     message.msg_name = (&raw mut from).cast();
-    message.msg_namelen = libc::socklen_t::try_from(size_of_val(&from)).expect("a sockaddr_in6 has 28 bytes");
+    message.msg_namelen =
+        libc::socklen_t::try_from(size_of_val(&from)).expect("a sockaddr_in6 has 28 bytes");
     message.msg_iov = &raw mut part;
     message.msg_iovlen = 1;
     message.msg_control = control.as_mut_ptr().cast();
@@ -239,8 +261,12 @@ fn receive_v6(socket: &Socket) -> io::Result<Option<Packet>> {
         while let Some(header) = next.as_ref() {
             let data = libc::CMSG_DATA(header);
             if (header.cmsg_level, header.cmsg_type) == (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) {
-                destination = Some(Ipv6Addr::from(data.cast::<libc::in6_pktinfo>().read_unaligned().ipi6_addr.s6_addr));
-            } else if (header.cmsg_level, header.cmsg_type) == (libc::IPPROTO_IPV6, libc::IPV6_HOPLIMIT) {
+                destination = Some(Ipv6Addr::from(
+                    data.cast::<libc::in6_pktinfo>().read_unaligned().ipi6_addr.s6_addr,
+                ));
+            } else if (header.cmsg_level, header.cmsg_type)
+                == (libc::IPPROTO_IPV6, libc::IPV6_HOPLIMIT)
+            {
                 hop_limit = u8::try_from(data.cast::<libc::c_int>().read_unaligned()).ok();
             }
             next = libc::CMSG_NXTHDR(&raw const message, header);
@@ -262,10 +288,16 @@ mod tests {
 
     #[test]
     fn ipv4_header_with_options_is_parsed() {
-        let mut bytes = vec![0x46, 0xc0, 0, 36, 0, 0, 0, 0, 255, 112, 0, 0, 10, 0, 0, 12, 224, 0, 0, 18, 0x94, 4, 0, 0];
+        let mut bytes = vec![
+            0x46, 0xc0, 0, 36, 0, 0, 0, 0, 255, 112, 0, 0, 10, 0, 0, 12, 224, 0, 0, 18, 0x94, 4, 0,
+            0,
+        ];
         bytes.extend([0x31, 51]);
         let (source, destination) = ("10.0.0.12".parse().unwrap(), "224.0.0.18".parse().unwrap());
-        assert_eq!(parse_ipv4(&bytes), Some(Packet { source, destination, hop_limit: 255, payload: vec![0x31, 51] }));
+        assert_eq!(
+            parse_ipv4(&bytes),
+            Some(Packet { source, destination, hop_limit: 255, payload: vec![0x31, 51] })
+        );
         assert_eq!(parse_ipv4(&bytes[..19]), None);
         assert_eq!(parse_ipv4(&bytes[..23]), None, "truncated options");
     }

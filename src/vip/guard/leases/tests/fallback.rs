@@ -46,7 +46,9 @@ fn lost_lease_is_followed_by_fallback_hold() {
     assert!(matches!(holding(&mut world), Holding::Fallback { .. }), "{:?}", holding(&mut world));
     let (now, ttl) = (world.now, TimingProfile::Lan.ttl());
     let ends = |effect: &Effect| match effect {
-        Effect::Install { until, by: HeldBy::Fallback, .. } | Effect::Extend { until, .. } => Some(until.since_boot()),
+        Effect::Install { until, by: HeldBy::Fallback, .. } | Effect::Extend { until, .. } => {
+            Some(until.since_boot())
+        }
         _ => None,
     };
     let until = world.node(D1).log.iter().rev().find_map(ends).unwrap();
@@ -61,10 +63,20 @@ fn regained_lease_keeps_vip_and_announces() {
     world.node(D1).log.clear();
     cut(&mut world, false);
     world.run_ms(200);
-    assert!(matches!(holding(&mut world), Holding::Held { epoch: 2, .. }), "{:?}", holding(&mut world));
+    assert!(
+        matches!(holding(&mut world), Holding::Held { epoch: 2, .. }),
+        "{:?}",
+        holding(&mut world)
+    );
     let log = &world.node(D1).log;
     assert!(!log.iter().any(|effect| matches!(effect, Effect::Remove { .. })), "{log:?}");
-    assert!(log.iter().any(|effect| matches!(effect, Effect::Install { fresh: false, by: HeldBy::Lease, epoch: 2, .. })), "{log:?}");
+    assert!(
+        log.iter().any(|effect| matches!(
+            effect,
+            Effect::Install { fresh: false, by: HeldBy::Lease, epoch: 2, .. }
+        )),
+        "{log:?}"
+    );
     assert!(log.iter().any(|effect| matches!(effect, Effect::Announce { .. })));
     assert_eq!(world.node(D1).leases.fallbacks(), BTreeMap::new());
     // From here on it is an ordinary lease.
@@ -79,7 +91,9 @@ fn arp_claim_ends_fallback_hold() {
     world.run_ms(3000);
     world.event(D1, LeaseEvent::Arp(web(), ArpKind::Claim));
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
-    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: "another host answers for the VIP", .. });
+    let removed = |effect: &Effect| {
+        matches!(effect, Effect::Remove { why: "another host answers for the VIP", .. })
+    };
     assert!(world.node(D1).log.iter().any(removed));
 }
 

@@ -15,7 +15,12 @@ fn unready_holder_hands_over() {
 fn degraded_or_unfit_holder_hands_over() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    world.event(D1, LeaseEvent::Fitness([(web(), Fitness::LAST_RESORT), ("db".parse().unwrap(), Fitness::NONE)].into()));
+    world.event(
+        D1,
+        LeaseEvent::Fitness(
+            [(web(), Fitness::LAST_RESORT), ("db".parse().unwrap(), Fitness::NONE)].into(),
+        ),
+    );
     // D1 seeks with its next renewals. D2 was paused, and offers only after the voters have
     // responded.
     world.run_ms(200);

@@ -6,7 +6,13 @@ use super::*;
 fn forwarding() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
     for id in [D1, D2, WITNESS] {
-        world.event(id, LeaseEvent::Groups(vec![GroupSpec { packets: Packets::Forward, ..spec(&["192.0.2.10"]) }]));
+        world.event(
+            id,
+            LeaseEvent::Groups(vec![GroupSpec {
+                packets: Packets::Forward,
+                ..spec(&["192.0.2.10"])
+            }]),
+        );
     }
     world.run_ms(3000);
     assert_eq!(world.holders(), [D1]);
@@ -20,7 +26,9 @@ fn operations(world: &mut World) -> Vec<&'static str> {
         Effect::Close { .. } => Some("close"),
         Effect::Remove { .. } => Some("remove"),
         Effect::Install { .. } => Some("install"),
-        Effect::Send { to, message: LeaseMessage::Release { .. } } if *to == address(WITNESS) => Some("release"),
+        Effect::Send { to, message: LeaseMessage::Release { .. } } if *to == address(WITNESS) => {
+            Some("release")
+        }
         _ => None,
     };
     world.node(D1).log.iter().filter_map(name).collect()
@@ -33,7 +41,11 @@ fn handover_closes_releases_then_removes() {
     assert_eq!(operations(&mut world), ["close", "release"]);
     assert_eq!(world.node(D1).leases.ownership()[&web()], Holding::NotHeld);
     let claims = world.node(D1).leases.claims();
-    assert_eq!((claims.ours, claims.held.len()), ([place("192.0.2.10")].into(), 0), "a lingering address is not unexpected");
+    assert_eq!(
+        (claims.ours, claims.held.len()),
+        ([place("192.0.2.10")].into(), 0),
+        "a lingering address is not unexpected"
+    );
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);
     assert!(!world.node(D1).leases.all_retired());
@@ -73,7 +85,8 @@ fn regained_group_is_removed_and_reinstalled() {
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(8);
     assert_eq!(world.holders(), [D1]);
-    let kernel_operations: Vec<_> = operations(&mut world).into_iter().filter(|name| *name != "release").collect();
+    let kernel_operations: Vec<_> =
+        operations(&mut world).into_iter().filter(|name| *name != "release").collect();
     assert_eq!(kernel_operations, ["close", "remove", "install"]);
 }
 
@@ -108,7 +121,11 @@ fn stalled_fence_falls_back_to_removal() {
     world.event(D1, LeaseEvent::Closed(web()));
     assert_eq!(operations(&mut world), ["close", "remove"]);
     world.resume_kernel(D1);
-    assert_eq!(operations(&mut world), ["close", "remove", "remove", "release", "close"], "the kernel runs the queued requests");
+    assert_eq!(
+        operations(&mut world),
+        ["close", "remove", "remove", "release", "close"],
+        "the kernel runs the queued requests"
+    );
 }
 
 #[test]

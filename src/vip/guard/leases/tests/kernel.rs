@@ -31,7 +31,10 @@ fn install_error_is_reported_until_resolved() {
     world.run(Duration::from_secs(20));
     world.event(D2, LeaseEvent::RetireAll);
     world.run(Duration::from_secs(20));
-    assert_eq!((world.node(D1).kernel.len(), world.node(D1).leases.blockers()), (1, HoldBlockers::new()));
+    assert_eq!(
+        (world.node(D1).kernel.len(), world.node(D1).leases.blockers()),
+        (1, HoldBlockers::new())
+    );
     world.node(D1).fails_installs = true;
     world.event(D1, LeaseEvent::NeedsRestore(web()));
     assert_eq!(world.node(D1).leases.blockers(), refused);
@@ -48,9 +51,12 @@ fn lease_survives_stalled_refresh() {
     // Keep the addresses from expiring during the stall.
     world.node(D1).valid_until = Duration::MAX;
     world.run_ms(3000);
-    let is_held = |world: &mut World| matches!(world.node(D1).leases.ownership()[&web()], Holding::Held { .. });
+    let is_held = |world: &mut World| {
+        matches!(world.node(D1).leases.ownership()[&web()], Holding::Held { .. })
+    };
     assert!(is_held(&mut world));
-    let installs = world.node(D1).log.iter().filter(|effect| matches!(effect, Effect::Install { .. })).count();
+    let installs =
+        world.node(D1).log.iter().filter(|effect| matches!(effect, Effect::Install { .. })).count();
     assert_eq!(installs, 1, "the next request waits for this one");
     world.resume_kernel(D1);
     world.run_ms(1000);
@@ -69,7 +75,10 @@ fn stalled_install_fails_over_and_is_cancelled() {
     world.run_ms(1000);
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(2000);
-    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
+    assert_eq!(
+        (world.holders(), world.node(D1).leases.blockers()),
+        (vec![D1], HoldBlockers::new())
+    );
 }
 
 #[test]
@@ -78,7 +87,8 @@ fn new_route_is_installed_without_moving_addresses() {
     world.run_ms(1000);
     world.node(D1).log.clear();
     let mut with_rule = spec(&["192.0.2.10"]);
-    with_rule.group.routing.rules = [lvs_model::VipRule { to: None, table: 100, priority: 7 }].into();
+    with_rule.group.routing.rules =
+        [lvs_model::VipRule { to: None, table: 100, priority: 7 }].into();
     for id in [D1, D2, WITNESS] {
         world.event(id, LeaseEvent::Groups(vec![with_rule.clone()]));
     }
@@ -88,7 +98,10 @@ fn new_route_is_installed_without_moving_addresses() {
         _ => None,
     };
     assert_eq!(world.node(D1).log.iter().find_map(installs), Some((1, 0)));
-    assert!(!world.node(D2).log.iter().any(|effect| installs(effect).is_some()), "the standby installs nothing");
+    assert!(
+        !world.node(D2).log.iter().any(|effect| installs(effect).is_some()),
+        "the standby installs nothing"
+    );
 }
 
 #[test]
@@ -97,9 +110,14 @@ fn refresh_lists_expected_addresses_as_kept() {
     world.run_ms(1000);
     let kept = |world: &mut World| {
         let effects = std::mem::take(&mut world.node(D1).log).into_iter();
-        effects.filter_map(|effect| if let Effect::Install { kept, .. } = effect { Some(kept) } else { None }).collect::<Vec<_>>()
+        effects
+            .filter_map(
+                |effect| if let Effect::Install { kept, .. } = effect { Some(kept) } else { None },
+            )
+            .collect::<Vec<_>>()
     };
-    let (old, both) = ([place("192.0.2.10")].into(), ["192.0.2.10", "192.0.2.11"].map(place).into());
+    let (old, both) =
+        ([place("192.0.2.10")].into(), ["192.0.2.10", "192.0.2.11"].map(place).into());
     let seen = kept(&mut world);
     assert_eq!((seen[0].len(), &seen[1]), (0, &old), "installed, then refreshed");
     world.event(D1, LeaseEvent::Groups(vec![spec(&["192.0.2.10", "192.0.2.11"])]));

@@ -14,12 +14,20 @@ fn link_loss_hands_over_immediately() {
     assert_eq!(world.holders(), [D1]);
     world.event(D1, link_down());
     assert_eq!(world.holders(), []);
-    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: "its interface is unusable", epoch: Some(1), .. });
+    let removed = |effect: &Effect| {
+        matches!(effect, Effect::Remove { why: "its interface is unusable", epoch: Some(1), .. })
+    };
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.blockers(), [(web(), "its interface eth0 has no carrier".to_owned())].into());
-    assert_eq!((world.node(D1).leases.claims(), world.node(D2).leases.claims().held.len()), (Claims::default(), 1));
+    assert_eq!(
+        world.node(D1).leases.blockers(),
+        [(web(), "its interface eth0 has no carrier".to_owned())].into()
+    );
+    assert_eq!(
+        (world.node(D1).leases.claims(), world.node(D2).leases.claims().held.len()),
+        (Claims::default(), 1)
+    );
 }
 
 #[test]
@@ -32,7 +40,10 @@ fn director_with_link_down_holds_nothing() {
     assert_eq!(world.holders(), []);
     world.event(D2, LeaseEvent::Links(HoldBlockers::new()));
     world.run_ms(100);
-    assert_eq!((world.holders(), world.node(D2).leases.blockers()), (vec![D2], HoldBlockers::new()));
+    assert_eq!(
+        (world.holders(), world.node(D2).leases.blockers()),
+        (vec![D2], HoldBlockers::new())
+    );
     world.event(D1, LeaseEvent::Links(HoldBlockers::new()));
     world.run_ms(1000);
     assert_eq!(world.holders(), [D2], "eligible again, but does not preempt");
@@ -60,7 +71,10 @@ fn removed_vip_is_restored_and_announced() {
     assert_eq!(world.holders(), [D1]);
     let places: BTreeSet<Placement> = [place("192.0.2.10")].into();
     let effect = world.node(D1).log[effect_count].clone();
-    assert!(matches!(&effect, Effect::Install { kept, fresh: false, epoch: 1, .. } if *kept == places), "{effect:?}");
+    assert!(
+        matches!(&effect, Effect::Install { kept, fresh: false, epoch: 1, .. } if *kept == places),
+        "{effect:?}"
+    );
     let Effect::Install { until, .. } = effect else { return };
     assert!(until.since_boot() <= world.now + TimingProfile::Lan.ttl(), "never past the lease");
     world.run_ms(150);
@@ -101,12 +115,17 @@ fn wrong_clock_hands_over_until_corrected() {
     assert_eq!(world.holders(), []);
     world.event(D1, LeaseEvent::Clock(OwnClock::Good));
     world.run_ms(100);
-    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
+    assert_eq!(
+        (world.holders(), world.node(D1).leases.blockers()),
+        (vec![D1], HoldBlockers::new())
+    );
 }
 
 #[test]
 fn fast_voter_refuses_and_slow_voter_grants() {
-    for (clock, grants) in [(OwnClock::Fast { ppm: 31_000 }, false), (OwnClock::Slow { ppm: 31_000 }, true)] {
+    for (clock, grants) in
+        [(OwnClock::Fast { ppm: 31_000 }, false), (OwnClock::Slow { ppm: 31_000 }, true)]
+    {
         // With two voters, both are needed.
         let mut world = World::new(&[D1, WITNESS]);
         world.event(WITNESS, LeaseEvent::Clock(clock));

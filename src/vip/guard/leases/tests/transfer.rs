@@ -42,12 +42,21 @@ fn rename_moves_nothing_in_any_update_order() {
     for nodes in [[D1, D2, WITNESS], [D2, WITNESS, D1], [WITNESS, D2, D1]] {
         for pause in [0, 30, 400] {
             let mut world = holding(&["192.0.2.10", "192.0.2.11"]);
-            configure(&mut world, nodes, &[named("www", &["192.0.2.10", "192.0.2.11"], &[D2, D1])], pause);
+            configure(
+                &mut world,
+                nodes,
+                &[named("www", &["192.0.2.10", "192.0.2.11"], &[D2, D1])],
+                pause,
+            );
             world.run_ms(3000);
             assert_eq!(removed(&mut world, D1), BTreeSet::new(), "{nodes:?} {pause}");
             let held = world.node(D1).leases.ownership();
             assert!(matches!(held[&"www".parse().unwrap()], Holding::Held { .. }), "{held:?}");
-            assert_eq!((held.len(), world.node(D1).leases.states().count()), (1, 1), "the old group is gone");
+            assert_eq!(
+                (held.len(), world.node(D1).leases.states().count()),
+                (1, 1),
+                "the old group is gone"
+            );
         }
     }
 }
@@ -55,7 +64,8 @@ fn rename_moves_nothing_in_any_update_order() {
 #[test]
 fn split_moves_nothing_and_parts_are_independent() {
     let mut world = holding(&["192.0.2.10", "192.0.2.11"]);
-    let parts = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
+    let parts =
+        [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
     configure(&mut world, [D2, D1, WITNESS], &parts, 30);
     world.run_ms(3000);
     assert_eq!(removed(&mut world, D1), BTreeSet::new());
@@ -77,16 +87,25 @@ fn address_moves_if_node_is_ineligible_for_target() {
 fn merge_across_nodes_moves_address_quickly() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.one_holder_only = false;
-    let apart = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
+    let apart =
+        [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
     configure(&mut world, [D1, D2, WITNESS], &apart, 0);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1, D2]);
-    configure(&mut world, [D1, D2, WITNESS], &[named("web", &["192.0.2.10", "192.0.2.11"], &[D1, D2])], 0);
+    configure(
+        &mut world,
+        [D1, D2, WITNESS],
+        &[named("web", &["192.0.2.10", "192.0.2.11"], &[D1, D2])],
+        0,
+    );
     let mut waited = 0;
     while world.nodes[&D1].kernel.len() < 2 {
         world.run_ms(1);
         waited += 1;
-        assert!(world.nodes[&D1].kernel.is_disjoint(&world.nodes[&D2].kernel), "two nodes have the address");
+        assert!(
+            world.nodes[&D1].kernel.is_disjoint(&world.nodes[&D2].kernel),
+            "two nodes have the address"
+        );
     }
     assert!(world.nodes[&D2].kernel.is_empty());
     assert_eq!(waited, 4, "handover message, short pause, request and grant");
@@ -99,7 +118,11 @@ fn failed_removal_keeps_address_leased() {
     let parts = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2])];
     configure(&mut world, [D1, D2, WITNESS], &parts, 10);
     world.run_ms(3000);
-    assert_eq!((world.holders(), world.node(D1).kernel.len()), (vec![D1], 2), "no other node takes an address that is still installed");
+    assert_eq!(
+        (world.holders(), world.node(D1).kernel.len()),
+        (vec![D1], 2),
+        "no other node takes an address that is still installed"
+    );
     world.node(D1).fails_removals = false;
     world.one_holder_only = false;
     world.run_ms(500);

@@ -1,8 +1,14 @@
 //! Tests of VRRP groups in the guard, with two directors that exchange advertisements.
 
 use super::*;
-use lvs_model::{Problem, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey, vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion}};
-use crate::{guard::effect::HeldBy, vrrp::{ChecksumForm, SignedMessage, WireError, encode_signed}};
+use crate::{
+    guard::effect::HeldBy,
+    vrrp::{ChecksumForm, SignedMessage, WireError, encode_signed},
+};
+use lvs_model::{
+    Problem, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey,
+    vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion},
+};
 use std::net::IpAddr;
 
 mod sync_group;
@@ -38,7 +44,12 @@ fn world() -> World {
 /// Like `by_vrrp`, signed with a key of 32 times `byte`.
 fn signed_by(byte: u8, priority_value: u8) -> GroupSpec {
     let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
-    let hmac = VrrpHmac { keys, active_key: 1, mode: VrrpHmacMode::Enforce, time_window: Some(Duration::from_secs(5)) };
+    let hmac = VrrpHmac {
+        keys,
+        active_key: 1,
+        mode: VrrpHmacMode::Enforce,
+        time_window: Some(Duration::from_secs(5)),
+    };
     let mut spec = by_vrrp(priority_value);
     spec.group.vrrp.as_mut().unwrap().hmac = Some(hmac);
     spec
@@ -53,11 +64,24 @@ fn run(world: &mut World, millis: u64) {
             let expected = world.nodes[&from].log[before..].to_vec();
             let is_cut = world.nodes[&from].cut || world.nodes[&to].cut;
             for effect in expected.into_iter().filter(|_| !is_cut) {
-                if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect {
-                    let payload = encode_signed(&advertisement, trailer.as_ref(), source, source, ChecksumForm::MessageOnly);
+                if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect
+                {
+                    let payload = encode_signed(
+                        &advertisement,
+                        trailer.as_ref(),
+                        source,
+                        source,
+                        ChecksumForm::MessageOnly,
+                    );
                     let signed = SignedMessage::from_payload(&payload, source);
                     let vrid = advertisement.vrid;
-                    let advert = ReceivedAdvertisement { interface, source, is_multicast: true, vrid, decoded: Ok((advertisement, signed)) };
+                    let advert = ReceivedAdvertisement {
+                        interface,
+                        source,
+                        is_multicast: true,
+                        vrid,
+                        decoded: Ok((advertisement, signed)),
+                    };
                     world.event(to, LeaseEvent::VrrpReceived(advert));
                 }
             }
@@ -85,13 +109,25 @@ fn highest_priority_becomes_master() {
     assert_eq!(world.holders(), []);
     run(&mut world, 100);
     assert_eq!(world.holders(), [D1]);
-    assert!(matches!(holding(&mut world, D1), Holding::Master { priority: 200, .. }), "{:?}", holding(&mut world, D1));
-    assert_eq!(holding(&mut world, D2), Holding::Backup { priority: 100, master: Some(source(D1)) });
+    assert!(
+        matches!(holding(&mut world, D1), Holding::Master { priority: 200, .. }),
+        "{:?}",
+        holding(&mut world, D1)
+    );
+    assert_eq!(
+        holding(&mut world, D2),
+        Holding::Backup { priority: 100, master: Some(source(D1)) }
+    );
     assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into());
     run(&mut world, 10_000);
-    assert_eq!((world.holders(), advertised(&world, D1).len(), advertised(&world, D2)), (vec![D1], 11, vec![]));
+    assert_eq!(
+        (world.holders(), advertised(&world, D1).len(), advertised(&world, D2)),
+        (vec![D1], 11, vec![])
+    );
     // No lease is requested, and every advertisement extends the fence.
-    let is_request = |effect: &Effect| matches!(effect, Effect::Send { message: LeaseMessage::Request { .. }, .. });
+    let is_request = |effect: &Effect| {
+        matches!(effect, Effect::Send { message: LeaseMessage::Request { .. }, .. })
+    };
     assert!(!world.node(D2).log.iter().any(is_request));
     let install = |effect: &Effect| matches!(effect, Effect::Install { by: HeldBy::Vrrp, .. });
     assert!(world.node(D1).log.iter().any(install));
@@ -99,7 +135,9 @@ fn highest_priority_becomes_master() {
         Effect::Extend { until } => Some(until.since_boot()),
         _ => None,
     });
-    assert!(world.node(D1).log.iter().rev().find_map(extended).unwrap() > now + Duration::from_secs(2));
+    assert!(
+        world.node(D1).log.iter().rev().find_map(extended).unwrap() > now + Duration::from_secs(2)
+    );
 }
 
 #[test]
@@ -123,10 +161,15 @@ fn resignation_waits_for_removal() {
     run(&mut world, 3300);
     world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::RetireAll);
-    assert!(!advertised(&world, D1).contains(&RESIGN_PRIORITY) && !world.node(D1).leases.all_retired());
+    assert!(
+        !advertised(&world, D1).contains(&RESIGN_PRIORITY) && !world.node(D1).leases.all_retired()
+    );
     world.node(D1).fails_removals = false;
     run(&mut world, 60);
-    assert_eq!((advertised(&world, D1).last(), world.node(D1).leases.all_retired()), (Some(&RESIGN_PRIORITY), true));
+    assert_eq!(
+        (advertised(&world, D1).last(), world.node(D1).leases.all_retired()),
+        (Some(&RESIGN_PRIORITY), true)
+    );
     // 156/256 of the interval.
     run(&mut world, 620);
     assert_eq!(world.holders(), [D2]);
@@ -178,7 +221,10 @@ fn failed_track_is_a_reported_fault() {
     assert_eq!(world.node(D1).leases.blockers(), [(web(), why)].into());
     world.event(D1, LeaseEvent::Fitness(BTreeMap::new()));
     run(&mut world, 5000);
-    assert_eq!((world.holders(), world.node(D1).leases.blockers()), (vec![D1], HoldBlockers::new()));
+    assert_eq!(
+        (world.holders(), world.node(D1).leases.blockers()),
+        (vec![D1], HoldBlockers::new())
+    );
 }
 
 #[test]
@@ -190,7 +236,11 @@ fn owner_is_master_at_once_and_reports_second_owner() {
     world.event(D2, LeaseEvent::Groups(vec![by_vrrp(255)]));
     world.event(D2, LeaseEvent::Fitness([(web(), Fitness(1))].into()));
     world.event(D2, LeaseEvent::Ready(true));
-    assert_eq!((world.holders(), advertised(&world, D2)), (vec![D1, D2], vec![255]), "D1 has not received the advertisement yet");
+    assert_eq!(
+        (world.holders(), advertised(&world, D2)),
+        (vec![D1, D2], vec![255]),
+        "D1 has not received the advertisement yet"
+    );
     run(&mut world, 1100);
     assert_eq!(world.holders(), [D2]);
     world.event(D2, LeaseEvent::VrrpReceived(foreign_advert(255)));
@@ -210,7 +260,11 @@ fn backup_without_listener_does_not_take_over() {
     }
     run(&mut world, 10_000);
     assert_eq!((world.holders(), holding(&mut world, D1)), (vec![], Holding::NotHeld));
-    assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into(), "listening is retried");
+    assert_eq!(
+        world.node(D1).leases.vrrp_interest(),
+        [("eth0".to_owned(), true)].into(),
+        "listening is retried"
+    );
     world.event(D1, listeners());
     run(&mut world, 3200);
     assert_eq!(world.holders(), [], "the timer starts when it can receive");
@@ -227,7 +281,14 @@ fn send_failure_is_reported_and_yields() {
     run(&mut world, 3300);
     let send_failure = |world: &mut World| {
         let why = "Operation not permitted".to_owned();
-        world.event(D1, LeaseEvent::AdvertFailed { group: web(), to: vec![crate::vrrp::MULTICAST_V4.into()], why });
+        world.event(
+            D1,
+            LeaseEvent::AdvertFailed {
+                group: web(),
+                to: vec![crate::vrrp::MULTICAST_V4.into()],
+                why,
+            },
+        );
         world.node(D1).leases.vrrp_send_problems().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     let expected = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so other routers consider this node down: allow outgoing IP protocol 112 in the firewall";
@@ -255,10 +316,16 @@ fn persistent_lower_master_is_reported() {
         ]
     );
     assert_eq!(world.holders(), [D1]);
-    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 1, .. }), "the same rival counts once");
+    assert!(
+        matches!(holding(&mut world, D1), Holding::Master { rivals: 1, .. }),
+        "the same rival counts once"
+    );
     run(&mut world, 3100);
     world.event(D1, LeaseEvent::VrrpReceived(foreign_advert(90)));
-    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 2, .. }), "it timed out in between");
+    assert!(
+        matches!(holding(&mut world, D1), Holding::Master { rivals: 2, .. }),
+        "it timed out in between"
+    );
 }
 
 #[test]
@@ -272,12 +339,20 @@ fn group_switches_between_lease_and_vrrp() {
     assert_eq!(world.holders(), []);
     world.event(D2, LeaseEvent::Groups(vec![by_vrrp(100)]));
     run(&mut world, 3300);
-    assert!(matches!(holding(&mut world, D1), Holding::Master { .. }), "{:?}", holding(&mut world, D1));
+    assert!(
+        matches!(holding(&mut world, D1), Holding::Master { .. }),
+        "{:?}",
+        holding(&mut world, D1)
+    );
     for node in [D1, D2] {
         world.event(node, LeaseEvent::Groups(vec![spec(&["192.0.2.10"])]));
     }
     run(&mut world, 1000);
-    assert!(matches!(holding(&mut world, D1), Holding::Held { .. }), "{:?}", holding(&mut world, D1));
+    assert!(
+        matches!(holding(&mut world, D1), Holding::Held { .. }),
+        "{:?}",
+        holding(&mut world, D1)
+    );
 }
 
 #[test]
@@ -293,7 +368,9 @@ fn virtual_mac_change_recreates_the_group() {
         }
         assert_eq!(world.holders(), []);
         run(&mut world, 3400);
-        let link = |effect: &Effect| if let Effect::Install { link, .. } = effect { link.clone() } else { None };
+        let link = |effect: &Effect| {
+            if let Effect::Install { link, .. } = effect { link.clone() } else { None }
+        };
         let link = world.node(D1).log.iter().rev().find_map(link).unwrap();
         assert_eq!((link.over.as_str(), link.mac.to_string().as_str()), ("eth0", mac));
     }
@@ -312,15 +389,22 @@ fn mismatched_routers_are_reported() {
     };
     assert_eq!(advert(|_| {}), [""; 0]);
     assert_eq!(advert(|advert| advert.vrid = 52), [""; 0], "a different virtual router");
-    let others = advert(|advert| advert.decoded.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()]);
+    let others = advert(|advert| {
+        advert.decoded.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()]
+    });
     assert_eq!(
         others,
         [
             "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different addresses: change one of the ids, or use the same settings on both"
         ]
     );
-    let version = advert(|advert| advert.decoded.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None));
-    assert!(version.len() == 1 && version[0].contains("uses a different VRRP version"), "{version:?}");
+    let version = advert(|advert| {
+        advert.decoded.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None)
+    });
+    assert!(
+        version.len() == 1 && version[0].contains("uses a different VRRP version"),
+        "{version:?}"
+    );
     assert_eq!(advert(|_| {}), [""; 0], "the mismatch is resolved");
 }
 
@@ -333,7 +417,10 @@ fn malformed_advertisements_are_reported_for_a_minute() {
     assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 0, "a different virtual router");
     world.event(D1, LeaseEvent::VrrpReceived(advert));
     let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no address: change one of the ids, or use the same settings on both";
-    assert_eq!(world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(), [expected]);
+    assert_eq!(
+        world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
+        [expected]
+    );
     run(&mut world, 59_000);
     assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 1);
     run(&mut world, 3000);
@@ -342,9 +429,19 @@ fn malformed_advertisements_are_reported_for_a_minute() {
 
 /// An advertisement from a non-member.
 fn foreign_advert(priority: u8) -> ReceivedAdvertisement {
-    let settings = lvs_model::vrrp_router::router_settings(&VrrpInstance::new(51), vec![[192, 0, 2, 10].into()]).unwrap();
+    let settings = lvs_model::vrrp_router::router_settings(
+        &VrrpInstance::new(51),
+        vec![[192, 0, 2, 10].into()],
+    )
+    .unwrap();
     let expected = Ok((settings.advertisement(priority), None));
-    ReceivedAdvertisement { interface: "eth0".to_owned(), source: [10, 0, 0, 9].into(), is_multicast: true, vrid: 51, decoded: expected }
+    ReceivedAdvertisement {
+        interface: "eth0".to_owned(),
+        source: [10, 0, 0, 9].into(),
+        is_multicast: true,
+        vrid: 51,
+        decoded: expected,
+    }
 }
 
 #[test]
@@ -355,8 +452,14 @@ fn signature_mismatches_are_reported() {
     }
     run(&mut world, 5000);
     assert_eq!(world.holders(), [D1]);
-    assert_eq!(holding(&mut world, D2), Holding::Backup { priority: 100, master: Some(source(D1)) });
-    assert_eq!(world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(
+        holding(&mut world, D2),
+        Holding::Backup { priority: 100, master: Some(source(D1)) }
+    );
+    assert_eq!(
+        world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
+        [""; 0]
+    );
     for (spec, expected) in [
         (
             signed_by(8, 200),
@@ -367,7 +470,12 @@ fn signature_mismatches_are_reported() {
         world.event(D1, LeaseEvent::Groups(vec![spec]));
         run(&mut world, 5000);
         assert_eq!(world.holders(), [D1, D2], "D2 rejects D1: {expected}");
-        let named = world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>();
+        let named = world
+            .node(D2)
+            .leases
+            .vrrp_mismatches()
+            .map(|problem| problem.line())
+            .collect::<Vec<_>>();
         assert!(named.len() == 1 && named[0].ends_with(expected), "{named:?}");
     }
     world.event(D1, LeaseEvent::Groups(vec![signed_by(7, 200)]));
@@ -385,9 +493,11 @@ fn rejected_master_suggests_checking_keys() {
     }
     run(&mut world, 10_000);
     assert_eq!(world.holders(), [D1, D2], "D1 does not sign, and D2 enforces signatures");
-    let named = world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>();
+    let named =
+        world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>();
     assert!(
-        named.len() == 1 && named[0].ends_with("in both firewalls, and sign with the same keys on both"),
+        named.len() == 1
+            && named[0].ends_with("in both firewalls, and sign with the same keys on both"),
         "{named:?}"
     );
 }

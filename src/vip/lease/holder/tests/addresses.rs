@@ -7,14 +7,22 @@ fn hosts(hosts: &[u8]) -> BTreeSet<IpAddr> {
 }
 
 fn grant_without(from: u64, round: Round, lacking: &[u8]) -> HolderEvent {
-    let message = LeaseMessage::Grant { group: web(), round, incarnation: 7, lacking: hosts(lacking), epoch: 4 };
+    let message = LeaseMessage::Grant {
+        group: web(),
+        round,
+        incarnation: 7,
+        lacking: hosts(lacking),
+        epoch: 4,
+    };
     HolderEvent::Received { from: NodeId(from), message }
 }
 
 /// The addresses of the first request in `effects`.
 fn requested(effects: &[HolderEffect]) -> Option<BTreeSet<IpAddr>> {
     effects.iter().find_map(|effect| match effect {
-        HolderEffect::Send { message: LeaseMessage::Request { addresses, .. }, .. } => Some(BTreeSet::clone(addresses)),
+        HolderEffect::Send { message: LeaseMessage::Request { addresses, .. }, .. } => {
+            Some(BTreeSet::clone(addresses))
+        }
         _ => None,
     })
 }
@@ -72,7 +80,10 @@ fn first_round_needs_at_least_one_address() {
 fn transfer_target_skips_rank_delay() {
     let mut holder = unready(&[1, 3, 2]);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), vec![]);
-    assert_eq!(holder.step(HolderEvent::AwaitsTransfer(true), at(1001)), requests(&[1, 2, 3], 101, 5, 0));
+    assert_eq!(
+        holder.step(HolderEvent::AwaitsTransfer(true), at(1001)),
+        requests(&[1, 2, 3], 101, 5, 0)
+    );
 }
 
 #[test]

@@ -39,10 +39,20 @@ fn hands_over_only_to_fitter_candidate() {
     holder.step(HolderEvent::Fitness(Fitness(300)), at(1010));
     assert_eq!(holder.step(from(3, offer(300)), at(1011)), vec![], "equally degraded");
     assert_eq!(holder.step(from(4, offer(1000)), at(1011)), vec![], "not a candidate");
-    assert_eq!(holder.step(from(3, offer(700)), at(1012)), vec![handover("another director is healthier", 1279)]);
+    assert_eq!(
+        holder.step(from(3, offer(700)), at(1012)),
+        vec![handover("another director is healthier", 1279)]
+    );
     let handed_over = to(&[3], &LeaseMessage::HandOver { group: web(), first: Some(NodeId(3)) });
-    assert_eq!(holder.step(HolderEvent::Removed, at(1013)), [releases(&[1, 2, 3], 101), handed_over].concat());
-    assert_eq!(holder.deadline(), Some(at(1013 + 75)), "the successor goes first despite its lower rank");
+    assert_eq!(
+        holder.step(HolderEvent::Removed, at(1013)),
+        [releases(&[1, 2, 3], 101), handed_over].concat()
+    );
+    assert_eq!(
+        holder.deadline(),
+        Some(at(1013 + 75)),
+        "the successor goes first despite its lower rank"
+    );
 }
 
 #[test]
@@ -112,7 +122,10 @@ fn others_wait_for_named_successor() {
 #[test]
 fn unfit_holder_releases() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Fitness(Fitness::NONE), at(1010)), vec![remove("this node is unfit")]);
+    assert_eq!(
+        holder.step(HolderEvent::Fitness(Fitness::NONE), at(1010)),
+        vec![remove("this node is unfit")]
+    );
 }
 
 #[test]

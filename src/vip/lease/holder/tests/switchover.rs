@@ -3,7 +3,10 @@
 use super::*;
 
 fn offer_from(node: u64) -> HolderEvent {
-    HolderEvent::Received { from: NodeId(node), message: LeaseMessage::Offer { group: web(), fitness: Fitness::FULL } }
+    HolderEvent::Received {
+        from: NodeId(node),
+        message: LeaseMessage::Offer { group: web(), fitness: Fitness::FULL },
+    }
 }
 
 /// The `Seek` sent to the switchover target.
@@ -28,10 +31,20 @@ fn releases_on_offer_and_lets_target_go_first() {
     assert_eq!(holder.step(offer_from(3), at(1005)), vec![], "no switchover is pending");
     assert_eq!(holder.step(HolderEvent::SwitchOver(NodeId(3)), at(1010)), seek_to(3));
     let renewal = [requests(&[1, 2, 3], 102, 5, 5), seek_to(3)].concat();
-    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), renewal, "the seek repeats with each renewal");
-    assert_eq!(holder.step(offer_from(3), at(1076)), vec![handover("switchover to another director", 1279)]);
+    assert_eq!(
+        holder.step(HolderEvent::Tick, at(1075)),
+        renewal,
+        "the seek repeats with each renewal"
+    );
+    assert_eq!(
+        holder.step(offer_from(3), at(1076)),
+        vec![handover("switchover to another director", 1279)]
+    );
     let handed_over = to(&[3], &LeaseMessage::HandOver { group: web(), first: Some(NodeId(3)) });
-    assert_eq!(holder.step(HolderEvent::Removed, at(1078)), [releases(&[1, 2, 3], 102), handed_over].concat());
+    assert_eq!(
+        holder.step(HolderEvent::Removed, at(1078)),
+        [releases(&[1, 2, 3], 102), handed_over].concat()
+    );
     assert_eq!(holder.deadline(), Some(at(1078 + 75)), "waits although healthy and better ranked");
 }
 

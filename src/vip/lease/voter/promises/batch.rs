@@ -1,9 +1,13 @@
 //! Renews all promises to a node at once, if they match its batch id.
 
 use super::{Expiry, Promise, Promises};
+use crate::lease::{
+    message::{BatchId, Round},
+    renewal_batch::BatchHasher,
+    rule_toggles::RuleToggles,
+};
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, VipName};
-use crate::lease::{renewal_batch::BatchHasher, message::{BatchId, Round}, rule_toggles::RuleToggles};
 use std::time::Duration;
 
 /// The cached batch id of the promises to one node.
@@ -34,13 +38,18 @@ impl Promises {
         toggles: RuleToggles,
         now: BootInstant,
     ) -> bool {
-        let runs = |promise: &&Promise| promise.holder == request.from && promise.expiry.until > now;
+        let runs =
+            |promise: &&Promise| promise.holder == request.from && promise.expiry.until > now;
         let mut groups = 0;
         for (group, record) in &self.groups {
             let Some(promise) = record.promise.as_ref().filter(runs) else { continue };
-            let last = record.last_rounds.get(&request.from).copied().unwrap_or(0).max(promise.round);
+            let last =
+                record.last_rounds.get(&request.from).copied().unwrap_or(0).max(promise.round);
             let is_old = request.round <= last && toggles.old_rounds;
-            if is_old || !may_hold(group) || promise.addresses.values().any(|expiry| expiry.until <= now) {
+            if is_old
+                || !may_hold(group)
+                || promise.addresses.values().any(|expiry| expiry.until <= now)
+            {
                 return false;
             }
             groups += 1;
@@ -51,7 +60,9 @@ impl Promises {
         }
         let until = now + toggles.promise_duration(request.ttl);
         for record in self.groups.values_mut() {
-            let runs = |promise: &&mut Promise| promise.holder == request.from && promise.expiry.until > now;
+            let runs = |promise: &&mut Promise| {
+                promise.holder == request.from && promise.expiry.until > now
+            };
             let Some(promise) = record.promise.as_mut().filter(runs) else { continue };
             promise.renew_in_place(request.round, until, toggles);
             record.last_rounds.insert(request.from, request.round);
@@ -65,7 +76,11 @@ impl Promises {
         }
         let mut hasher = BatchHasher::default();
         for (group, record) in &self.groups {
-            if let Some(promise) = record.promise.as_ref().filter(|promise| promise.holder == node && promise.expiry.until > now) {
+            if let Some(promise) = record
+                .promise
+                .as_ref()
+                .filter(|promise| promise.holder == node && promise.expiry.until > now)
+            {
                 hasher.add(group, promise.incarnation, promise.addresses.keys());
             }
         }
@@ -77,7 +92,12 @@ impl Promises {
 
 impl Promise {
     /// Updates only the round and the expiries.
-    pub(super) fn renew_in_place(&mut self, round: Round, until: BootInstant, toggles: RuleToggles) {
+    pub(super) fn renew_in_place(
+        &mut self,
+        round: Round,
+        until: BootInstant,
+        toggles: RuleToggles,
+    ) {
         self.round = round;
         for expiry in self.addresses.values_mut().chain([&mut self.expiry]) {
             *expiry = Expiry::renewed(until, Some(*expiry), true, toggles);

@@ -2,7 +2,7 @@
 //! `Master_Down_Interval` 6.5 s.
 
 use super::*;
-use RouterEvent::{Tick, Shutdown};
+use RouterEvent::{Shutdown, Tick};
 use RouterState::{Backup, Down, Master};
 
 fn two_second_settings() -> RouterSettings {

@@ -2,7 +2,7 @@
 //! `Active_Down_Interval` 3.5 s.
 
 use super::*;
-use RouterEvent::{Tick, Shutdown};
+use RouterEvent::{Shutdown, Tick};
 use RouterState::{Backup, Down, Master};
 
 /// An advertisement from the other router, whose interval is 2 s.

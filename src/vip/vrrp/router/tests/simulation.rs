@@ -38,7 +38,9 @@ struct Network {
 
 impl Network {
     fn new(settings: Vec<RouterSettings>, impairment: Impairment, seed: u64) -> Self {
-        let router = |(at, settings)| Router::new(settings, IpAddr::from([10, 9, 0, u8::try_from(at).unwrap() + 1]));
+        let router = |(at, settings)| {
+            Router::new(settings, IpAddr::from([10, 9, 0, u8::try_from(at).unwrap() + 1]))
+        };
         Self {
             master_since: vec![None; settings.len()],
             routers: settings.into_iter().enumerate().map(router).collect(),
@@ -82,7 +84,10 @@ impl Network {
         for to in (0..self.routers.len()).filter(|to| *to != from) {
             let delay = Duration::from_millis(self.below(self.impairment.longest_delay_ms + 1));
             if self.below(100) >= self.impairment.loss_percent {
-                let event = RouterEvent::Received { advertisement: advertisement.clone(), source: self.routers[from].source };
+                let event = RouterEvent::Received {
+                    advertisement: advertisement.clone(),
+                    source: self.routers[from].source,
+                };
                 self.in_flight.push(Message { arrives: self.now + delay, to, event });
             }
         }
@@ -92,9 +97,16 @@ impl Network {
     fn run(&mut self, until: BootInstant) {
         loop {
             let message = (0..self.in_flight.len()).min_by_key(|at| self.in_flight[*at].arrives);
-            let arrives = message.map(|at| self.in_flight[at].arrives).filter(|arrives| *arrives <= until);
-            let timers = self.routers.iter().enumerate().filter_map(|(at, router)| Some((router.deadline()?, at)));
-            let timer = timers.min().filter(|(due, _)| *due <= until && arrives.is_none_or(|arrives| *due < arrives));
+            let arrives =
+                message.map(|at| self.in_flight[at].arrives).filter(|arrives| *arrives <= until);
+            let timers = self
+                .routers
+                .iter()
+                .enumerate()
+                .filter_map(|(at, router)| Some((router.deadline()?, at)));
+            let timer = timers
+                .min()
+                .filter(|(due, _)| *due <= until && arrives.is_none_or(|arrives| *due < arrives));
             match (timer, message) {
                 (Some((due, at)), _) => {
                     self.now = self.now.max(due);
@@ -151,11 +163,19 @@ impl Network {
 
 fn any_routers() -> impl Strategy<Value = (Vec<RouterSettings>, u64)> {
     let priorities = prop::collection::vec(prop_oneof![1..=254_u8, Just(100), Just(101)], 2..=5);
-    (priorities, any::<[bool; 3]>(), any::<u64>()).prop_map(|(mut priorities, [v2, preempts, has_owner], seed)| {
-        priorities[0] = if has_owner { OWNER } else { priorities[0] };
-        let settings = settings(if v2 { V2 } else { V3 }).with_preemption(preempts);
-        (priorities.into_iter().map(|priority| settings.clone().with_priority(priority).unwrap()).collect(), seed)
-    })
+    (priorities, any::<[bool; 3]>(), any::<u64>()).prop_map(
+        |(mut priorities, [v2, preempts, has_owner], seed)| {
+            priorities[0] = if has_owner { OWNER } else { priorities[0] };
+            let settings = settings(if v2 { V2 } else { V3 }).with_preemption(preempts);
+            (
+                priorities
+                    .into_iter()
+                    .map(|priority| settings.clone().with_priority(priority).unwrap())
+                    .collect(),
+                seed,
+            )
+        },
+    )
 }
 
 proptest! {
@@ -196,8 +216,13 @@ proptest! {
 /// takes over after its skew, and gives up at the Master's next advertisement, 390 ms later.
 #[test]
 fn late_resignation_causes_brief_dual_master() {
-    let routers = [OWNER, 100, 50].map(|priority| settings(V2).with_preemption(false).with_priority(priority).unwrap());
-    let mut network = Network::new(routers.to_vec(), Impairment { loss_percent: 0, longest_delay_ms: 2 }, 6_301_003_887_636_025_230);
+    let routers = [OWNER, 100, 50]
+        .map(|priority| settings(V2).with_preemption(false).with_priority(priority).unwrap());
+    let mut network = Network::new(
+        routers.to_vec(),
+        Impairment { loss_percent: 0, longest_delay_ms: 2 },
+        6_301_003_887_636_025_230,
+    );
     network.churn(30, |_| 6000);
     network.run(network.now + Duration::from_secs(10));
     assert!(network.had_stale_resignation);

@@ -2,10 +2,16 @@
 //! behind this transport, which must survive.
 
 use super::{super::*, Node, nodes};
-use crate::gossip::{invalid::Invalid, wire::craft::{ack, deleted, digest, max_version, node, set, syn}};
-use lvs_transport::bulk_message::BulkInbox;
+use crate::gossip::{
+    invalid::Invalid,
+    wire::craft::{ack, deleted, digest, max_version, node, set, syn},
+};
+use chitchat::{
+    ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat,
+    transport::UdpTransport,
+};
 use lvs_model::NodeId;
-use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat, transport::UdpTransport};
+use lvs_transport::bulk_message::BulkInbox;
 use tokio::{
     net::UdpSocket,
     time::{sleep, timeout},
@@ -62,13 +68,20 @@ impl Scene {
             (spawn_chitchat(config(&me), messages, &transport).await.unwrap(), Some(transport))
         };
         let socket = UdpSocket::bind(attacker.addr).await.unwrap();
-        let scene = Self { victim, me, other, attacker: Attacker { socket, seal: (!bare).then_some(attacker.transport.cipher), slot }, losses };
+        let scene = Self {
+            victim,
+            me,
+            other,
+            attacker: Attacker { socket, seal: (!bare).then_some(attacker.transport.cipher), slot },
+            losses,
+        };
         // Introduce the third node and a few of its keys.
         let known = digest(&[(&scene.other, 5, 0, 3)]);
         scene.send(&syn("blue", &known)).await;
         scene.send(&ack(&[node(&scene.other, 0, 0), set("rev", "7", 1), set("sig", "1", 3)])).await;
-        let is_known =
-            |chitchat: &mut chitchat::Chitchat| chitchat.node_state(&scene.other).is_some_and(|state| state.max_version() == 3);
+        let is_known = |chitchat: &mut chitchat::Chitchat| {
+            chitchat.node_state(&scene.other).is_some_and(|state| state.max_version() == 3)
+        };
         timeout(TIMEOUT, async {
             while !scene.victim.with_chitchat(is_known).await {
                 sleep(ENOMEM_BACKOFF).await
@@ -86,7 +99,12 @@ impl Scene {
             return;
         };
         if body.len() > MAX_BODY_BYTES {
-            while self.attacker.slot.push(BulkMessage { member: NodeId(3), session: 1, body: body.to_vec() }).is_err() {
+            while self
+                .attacker
+                .slot
+                .push(BulkMessage { member: NodeId(3), session: 1, body: body.to_vec() })
+                .is_err()
+            {
                 sleep(ENOMEM_BACKOFF).await;
             }
             return;
@@ -94,8 +112,12 @@ impl Scene {
         self.attacker.socket.send_to(&seal.seal(to, body).unwrap(), to).await.unwrap();
         // The victim may send a notice, which needs a retransmission.
         let mut buffer = [0; MAX_DATAGRAM_BYTES];
-        while let Ok(got) = timeout(Duration::from_millis(30), self.attacker.socket.recv_from(&mut buffer)).await {
-            if let Ok(Opened::Reply(again)) = seal.open(to, &mut buffer[..got.unwrap().0], BootClock.now()) {
+        while let Ok(got) =
+            timeout(Duration::from_millis(30), self.attacker.socket.recv_from(&mut buffer)).await
+        {
+            if let Ok(Opened::Reply(again)) =
+                seal.open(to, &mut buffer[..got.unwrap().0], BootClock.now())
+            {
                 self.attacker.socket.send_to(&again, to).await.unwrap();
             }
         }
@@ -121,7 +143,10 @@ impl Scene {
 }
 
 /// Asserts that the messages crash only a bare chitchat.
-async fn crashes_only_bare_chitchat(why: Option<Invalid>, messages: impl Fn(&Scene) -> Vec<Vec<u8>>) {
+async fn crashes_only_bare_chitchat(
+    why: Option<Invalid>,
+    messages: impl Fn(&Scene) -> Vec<Vec<u8>>,
+) {
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
         for body in messages(&scene) {
@@ -140,7 +165,8 @@ async fn crashes_only_bare_chitchat(why: Option<Invalid>, messages: impl Fn(&Sce
 /// `state.rs`, `apply_delta`: `assert!(node_delta.max_version >= self.max_version)`.
 #[tokio::test]
 async fn max_version_below_key_version() {
-    let messages = |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("rev", "8", 13), max_version(4)])];
+    let messages =
+        |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("rev", "8", 13), max_version(4)])];
     crashes_only_bare_chitchat(Some(Invalid::OutOfOrder), messages).await;
 }
 
@@ -160,7 +186,8 @@ async fn own_version_at_u64_max() {
 #[tokio::test]
 async fn two_keys_with_same_version() {
     let twice = |scene: &Scene| {
-        let changes = [node(&scene.other, 0, 3), set("a", "1", 10), max_version(5), set("b", "1", 10)];
+        let changes =
+            [node(&scene.other, 0, 3), set("a", "1", 10), max_version(5), set("b", "1", 10)];
         vec![ack(&changes), syn("blue", &digest(&[]))]
     };
     crashes_only_bare_chitchat(Some(Invalid::OutOfOrder), twice).await;
@@ -177,14 +204,20 @@ async fn key_starting_with_multibyte_character() {
 #[tokio::test]
 async fn digest_overflow() {
     let unknown_nodes = |scene: &Scene| {
-        let named = |last: char| ChitchatId::new(last.to_string().repeat(40_000), 1, scene.other.gossip_advertise_addr);
+        let named = |last: char| {
+            ChitchatId::new(last.to_string().repeat(40_000), 1, scene.other.gossip_advertise_addr)
+        };
         let one = |id: &ChitchatId| syn("blue", &digest(&[(id, 5, 0, 3)]));
         vec![one(&named('x')), one(&named('y')), syn("blue", &digest(&[]))]
     };
     crashes_only_bare_chitchat(None, unknown_nodes).await;
     let starts = |scene: &Scene| {
-        let ids: Vec<_> = (2..2000).map(|start| ChitchatId::new("n2", start, scene.other.gossip_advertise_addr)).collect();
-        let some = |ids: &[ChitchatId]| syn("blue", &digest(&ids.iter().map(|id| (id, 5, 0, 3)).collect::<Vec<_>>()));
+        let ids: Vec<_> = (2..2000)
+            .map(|start| ChitchatId::new("n2", start, scene.other.gossip_advertise_addr))
+            .collect();
+        let some = |ids: &[ChitchatId]| {
+            syn("blue", &digest(&ids.iter().map(|id| (id, 5, 0, 3)).collect::<Vec<_>>()))
+        };
         ids.chunks(1000).map(some).chain([syn("blue", &digest(&[]))]).collect()
     };
     crashes_only_bare_chitchat(Some(Invalid::TooManyIncarnations), starts).await;
@@ -198,7 +231,10 @@ async fn own_state_is_not_reset() {
         let scene = Scene::new(bare).await;
         scene.send(&ack(&[node(&scene.me, 1000, 0), set("junk", "1", 2000)])).await;
         sleep(Duration::from_millis(200)).await;
-        let kept = scene.victim.with_chitchat(|chitchat| chitchat.self_node_state().contains_key("rev")).await;
+        let kept = scene
+            .victim
+            .with_chitchat(|chitchat| chitchat.self_node_state().contains_key("rev"))
+            .await;
         assert_eq!(kept, !bare);
     }
 }
@@ -209,9 +245,16 @@ async fn own_state_is_not_reset() {
 async fn heartbeat_at_u64_max() {
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
-        scene.send(&syn("blue", &digest(&[(&scene.me, u64::MAX, 0, 0), (&scene.other, u64::MAX, 0, 3)]))).await;
+        scene
+            .send(&syn(
+                "blue",
+                &digest(&[(&scene.me, u64::MAX, 0, 0), (&scene.other, u64::MAX, 0, 3)]),
+            ))
+            .await;
         sleep(Duration::from_millis(200)).await;
-        let beats = |chitchat: &mut chitchat::Chitchat| u64::from(chitchat.node_state(&scene.other).unwrap().heartbeat());
+        let beats = |chitchat: &mut chitchat::Chitchat| {
+            u64::from(chitchat.node_state(&scene.other).unwrap().heartbeat())
+        };
         assert_eq!(scene.victim.with_chitchat(beats).await, if bare { u64::MAX } else { 5 });
         assert!(scene.survives().await);
     }

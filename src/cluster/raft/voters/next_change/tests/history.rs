@@ -1,9 +1,13 @@
 //! Simulated cluster histories in which nodes join, fail, return and leave.
 
 use super::node;
+use crate::raft::voters::{
+    liveness::Liveness,
+    next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change},
+    selection::max_voters_for,
+};
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, NodeName, NodeRecord, Role, ZoneName};
-use crate::raft::voters::{liveness::Liveness, next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change}, selection::max_voters_for};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -75,7 +79,9 @@ impl World {
     fn leave(&mut self, id: u64) {
         let id = NodeId(id);
         let rest: Vec<_> = self.voters().iter().filter(|voter| **voter != id).collect();
-        let able = rest.iter().filter(|voter| self.alive.contains(voter) && self.nodes.values().any(|n| n.id == ***voter));
+        let able = rest.iter().filter(|voter| {
+            self.alive.contains(voter) && self.nodes.values().any(|n| n.id == ***voter)
+        });
         if self.nodes.len() > 1 && self.alive.contains(&id) && able.count() * 2 > rest.len() {
             self.nodes.retain(|_, node| node.id != id);
         }
@@ -110,11 +116,16 @@ impl World {
     fn tick(&mut self) {
         self.elect();
         let Some(me) = self.leader else { return };
-        let live: BTreeSet<NodeName> =
-            self.nodes.values().filter(|node| self.alive.contains(&node.id)).map(|node| node.name.clone()).collect();
+        let live: BTreeSet<NodeName> = self
+            .nodes
+            .values()
+            .filter(|node| self.alive.contains(&node.id))
+            .map(|node| node.name.clone())
+            .collect();
         let now = BootInstant::from_boot(self.now);
         self.liveness.update(self.nodes.keys(), &live, now);
-        let reached: BTreeSet<NodeId> = self.members.addresses.keys().copied().filter(|id| self.alive.contains(id)).collect();
+        let reached: BTreeSet<NodeId> =
+            self.members.addresses.keys().copied().filter(|id| self.alive.contains(id)).collect();
         let change = next_change(&MembershipInput {
             me,
             nodes: &self.nodes,
@@ -140,7 +151,8 @@ impl World {
     fn apply(&mut self, me: NodeId, change: MembershipChange) {
         if change == MembershipChange::Demote(me) {
             // The leader transfers leadership first.
-            let next = self.voters().iter().copied().find(|id| *id != me && self.alive.contains(id));
+            let next =
+                self.voters().iter().copied().find(|id| *id != me && self.alive.contains(id));
             self.leader = next;
             self.liveness = Liveness::default();
             self.changed_at = self.now;
@@ -152,17 +164,30 @@ impl World {
         let addresses = &mut self.members.addresses;
         match &change {
             MembershipChange::Complete => unreachable!("joint configurations are not simulated"),
-            MembershipChange::Promote(id) => assert!(addresses.contains_key(id) && self.members.voters[0].insert(*id)),
-            MembershipChange::Demote(id) | MembershipChange::RemoveVoter(id) => assert!(self.members.voters[0].remove(id)),
+            MembershipChange::Promote(id) => {
+                assert!(addresses.contains_key(id) && self.members.voters[0].insert(*id))
+            }
+            MembershipChange::Demote(id) | MembershipChange::RemoveVoter(id) => {
+                assert!(self.members.voters[0].remove(id))
+            }
             MembershipChange::RemoveLearner(id) => {
                 assert!(!self.members.voters[0].contains(id) && addresses.remove(id).is_some());
                 self.alive.remove(id);
             }
-            MembershipChange::AddLearner(record) => assert!(addresses.insert(record.id, record.addr).is_none()),
-            MembershipChange::SetAddress(record) => assert!(addresses.insert(record.id, record.addr).is_some()),
+            MembershipChange::AddLearner(record) => {
+                assert!(addresses.insert(record.id, record.addr).is_none())
+            }
+            MembershipChange::SetAddress(record) => {
+                assert!(addresses.insert(record.id, record.addr).is_some())
+            }
         }
         self.changed_at = self.now;
-        if matches!(change, MembershipChange::Promote(_) | MembershipChange::Demote(_) | MembershipChange::RemoveVoter(_)) {
+        if matches!(
+            change,
+            MembershipChange::Promote(_)
+                | MembershipChange::Demote(_)
+                | MembershipChange::RemoveVoter(_)
+        ) {
             self.check(before, &change);
             self.changes.push(change);
         }
@@ -170,15 +195,39 @@ impl World {
 
     /// Invariants after every voter change.
     fn check(&self, before: usize, change: &MembershipChange) {
-        assert!(self.has_majority(), "{change:?} left {:?} of which {:?} are alive", self.voters(), self.alive);
+        assert!(
+            self.has_majority(),
+            "{change:?} left {:?} of which {:?} are alive",
+            self.voters(),
+            self.alive
+        );
         // A replacement may be promoted before a departed voter is removed.
-        let gone = self.voters().iter().filter(|id| self.nodes.values().all(|node| node.id != **id)).count();
-        assert!(self.voters().len() <= 5 + gone.min(1) && self.voters().len() - gone <= 5, "{change:?} made {:?}", self.voters());
+        let gone = self
+            .voters()
+            .iter()
+            .filter(|id| self.nodes.values().all(|node| node.id != **id))
+            .count();
+        assert!(
+            self.voters().len() <= 5 + gone.min(1) && self.voters().len() - gone <= 5,
+            "{change:?} made {:?}",
+            self.voters()
+        );
         let left = before > self.voters().len() && matches!(change, MembershipChange::Demote(_));
         // Replacing the real server beside two directors passes through a set of just those two.
-        let directs = |id: &NodeId| self.nodes.values().any(|node| node.id == *id && node.roles.has(Role::Director));
-        let floor = max_voters_for(self.nodes.len()).min(if self.voters().iter().all(directs) { 2 } else { 3 });
-        assert!(!left || self.voters().len() >= floor, "{change:?} left {:?} of {} members", self.voters(), self.nodes.len());
+        let directs = |id: &NodeId| {
+            self.nodes.values().any(|node| node.id == *id && node.roles.has(Role::Director))
+        };
+        let floor = max_voters_for(self.nodes.len()).min(if self.voters().iter().all(directs) {
+            2
+        } else {
+            3
+        });
+        assert!(
+            !left || self.voters().len() >= floor,
+            "{change:?} left {:?} of {} members",
+            self.voters(),
+            self.nodes.len()
+        );
     }
 
     /// A naive reference implementation of the voter set's score.
@@ -186,12 +235,20 @@ impl World {
         let needed = i64::try_from(set.len() / 2 + 1).unwrap();
         let zones: BTreeSet<ZoneName> = set.iter().map(|node| zone(node)).collect();
         let alive = |node: &&&NodeRecord| self.alive.contains(&node.id);
-        let left = |without: &ZoneName| set.iter().filter(alive).filter(|node| zone(node) != *without).count();
+        let left = |without: &ZoneName| {
+            set.iter().filter(alive).filter(|node| zone(node) != *without).count()
+        };
         let survives = zones.iter().all(|zone| i64::try_from(left(zone)).unwrap() >= needed);
-        let largest = zones.iter().map(|zone| set.iter().filter(|node| self::zone(node) == *zone).count()).max().unwrap();
-        let crowd = (i64::try_from(largest).unwrap() - (i64::try_from(set.len()).unwrap() - needed)).max(0);
+        let largest = zones
+            .iter()
+            .map(|zone| set.iter().filter(|node| self::zone(node) == *zone).count())
+            .max()
+            .unwrap();
+        let crowd =
+            (i64::try_from(largest).unwrap() - (i64::try_from(set.len()).unwrap() - needed)).max(0);
         let there = i64::try_from(set.iter().filter(alive).count()).unwrap();
-        let directors = set.iter().filter(alive).filter(|node| node.roles.has(Role::Director)).count();
+        let directors =
+            set.iter().filter(alive).filter(|node| node.roles.has(Role::Director)).count();
         // A sole voter's vote is never moved.
         let directors = if set.len() == 1 { 0 } else { directors };
         (survives, there - needed, set.len(), -crowd, directors)
@@ -199,14 +256,23 @@ impl World {
 
     /// The best score among all odd sets of live members.
     fn best(&self) -> (bool, i64, usize, i64, usize) {
-        let alive: Vec<&NodeRecord> = self.nodes.values().filter(|node| self.alive.contains(&node.id)).collect();
+        let alive: Vec<&NodeRecord> =
+            self.nodes.values().filter(|node| self.alive.contains(&node.id)).collect();
         let most = max_voters_for(self.nodes.len());
         let sets = (1_u32..1 << alive.len()).map(|bits| {
-            alive.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1).map(|(_, node)| *node).collect::<Vec<_>>()
+            alive
+                .iter()
+                .enumerate()
+                .filter(|(at, _)| bits >> at & 1 == 1)
+                .map(|(_, node)| *node)
+                .collect::<Vec<_>>()
         });
-        let directors = |set: &[&NodeRecord]| set.iter().filter(|node| node.roles.has(Role::Director)).count();
-        let spares_servers = |set: &[&NodeRecord]| directors(&alive) < 2 || directors(set) * 2 > set.len();
-        let allowed = sets.filter(|set| set.len() % 2 == 1 && set.len() <= most && spares_servers(set));
+        let directors =
+            |set: &[&NodeRecord]| set.iter().filter(|node| node.roles.has(Role::Director)).count();
+        let spares_servers =
+            |set: &[&NodeRecord]| directors(&alive) < 2 || directors(set) * 2 > set.len();
+        let allowed =
+            sets.filter(|set| set.len() % 2 == 1 && set.len() <= most && spares_servers(set));
         allowed.map(|set| self.score(&set)).max().unwrap()
     }
 }
@@ -241,13 +307,18 @@ fn majority_survives_losing_four_of_seven_slowly() {
         world.advance(minutes(3));
     }
     assert_eq!(world.voters().len(), 5);
-    assert!(world.voters().contains(&NodeId(1)) && world.voters().contains(&NodeId(2)), "directors first: {:?}", world.ids());
+    assert!(
+        world.voters().contains(&NodeId(1)) && world.voters().contains(&NodeId(2)),
+        "directors first: {:?}",
+        world.ids()
+    );
 }
 
 #[test]
 fn majority_survives_slow_failures_in_any_order() {
     // All 840 orders in which four of seven nodes can fail.
-    let orders = (0..7_u64.pow(4)).map(|n| [n % 7 + 1, n / 7 % 7 + 1, n / 49 % 7 + 1, n / 343 % 7 + 1]);
+    let orders =
+        (0..7_u64.pow(4)).map(|n| [n % 7 + 1, n / 7 % 7 + 1, n / 49 % 7 + 1, n / 343 % 7 + 1]);
     let mut counted = 0;
     for order in orders.filter(|order| order.iter().collect::<BTreeSet<_>>().len() == 4) {
         let mut world = World::with_nodes(&SEVEN);

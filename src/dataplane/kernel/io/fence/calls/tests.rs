@@ -35,8 +35,12 @@ fn sleep_until(instant: BootInstant) {
 fn fence_with_lease(test: &str) -> Option<Fence> {
     lab(test)?;
     run("ip link add near type veth peer name far");
-    run("sysctl -qw net.ipv4.conf.far.arp_ignore=8 net.ipv6.conf.near.accept_dad=0 net.ipv6.conf.far.accept_dad=0");
-    for command in ["link set near up", "link set far up", &format!("address add {VIP6} dev near nodad")] {
+    run(
+        "sysctl -qw net.ipv4.conf.far.arp_ignore=8 net.ipv6.conf.near.accept_dad=0 net.ipv6.conf.far.accept_dad=0",
+    );
+    for command in
+        ["link set near up", "link set far up", &format!("address add {VIP6} dev near nodad")]
+    {
         run(&format!("ip {command}"));
     }
     for address in [VIP, SERVED, OTHER] {
@@ -67,7 +71,9 @@ fn arrives(to: IpAddr) -> bool {
 
 fn answers_arp() -> bool {
     let (socket, link, mac) = arp_socket("far").unwrap();
-    let probe = [&[0xff; 6][..], &mac.0, &[8, 6, 0, 1, 8, 0, 6, 4, 0, 1], &mac.0, &[0; 10], &VIP4.octets()].concat();
+    let probe =
+        [&[0xff; 6][..], &mac.0, &[8, 6, 0, 1, 8, 0, 6, 4, 0, 1], &mac.0, &[0; 10], &VIP4.octets()]
+            .concat();
     socket.send_to(&probe, &link).unwrap();
     thread::sleep(Duration::from_millis(2));
     (&*socket).read(&mut [0; 64]).is_ok()
@@ -75,7 +81,8 @@ fn answers_arp() -> bool {
 
 /// The number of transactions in this namespace, plus one (`NFT_MSG_GETGEN`).
 fn generation() -> Vec<u8> {
-    Socket::open().unwrap().get(NEW_CHAIN + 13, 0, &Default::default()).unwrap().unwrap()[..8].to_vec()
+    Socket::open().unwrap().get(NEW_CHAIN + 13, 0, &Default::default()).unwrap().unwrap()[..8]
+        .to_vec()
 }
 
 #[test]
@@ -92,7 +99,11 @@ fn closes_at_the_end_of_the_lease() {
         assert!(answers_arp() && arrives(VIP) && arrives(VIP6));
     }
     let until = renew(&mut fence, 300);
-    assert_eq!((generation(), fence.fallback()), (before, None), "renewals must not use transactions");
+    assert_eq!(
+        (generation(), fence.fallback()),
+        (before, None),
+        "renewals must not use transactions"
+    );
     sleep_until(until.saturating_sub(Duration::from_millis(70)));
     assert!(answers_arp());
     sleep_until(until);
@@ -218,8 +229,14 @@ fn renews_ipv6_without_it_on_loopback() {
 fn many_vips_share_one_renewal() {
     let Some(mut fence) = fence_with_lease("fence-many") else { return };
     let (until, guarded_until) = (after(2000), after(70_000));
-    (0..4096)
-        .for_each(|number| fence.open(Ipv4Addr::from_bits(0xc633_0000 + number).into(), until, guarded_until, Packets::Stop));
+    (0..4096).for_each(|number| {
+        fence.open(
+            Ipv4Addr::from_bits(0xc633_0000 + number).into(),
+            until,
+            guarded_until,
+            Packets::Stop,
+        )
+    });
     renew(&mut fence, 2000);
     let before = generation();
     for _ in 0..200 {

@@ -8,7 +8,8 @@ use std::time::Duration;
 const HEAD: &str = "IP Virtual Server version 1.2.1 (size=4096)\nProt LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port Forward Weight ActiveConn InActConn\n";
 
 async fn summarize(test: &str, text: &str) -> Summary {
-    let file = std::env::temp_dir().join(format!("lvs-agent-summary-{test}-{}", std::process::id()));
+    let file =
+        std::env::temp_dir().join(format!("lvs-agent-summary-{test}-{}", std::process::id()));
     std::fs::write(&file, text).unwrap();
     let summary = Summary::read(&file).await.unwrap();
     std::fs::remove_file(&file).unwrap();
@@ -26,7 +27,8 @@ fn mark(family: Family) -> ServiceKey {
 #[tokio::test]
 async fn only_connection_counts_are_ignored() {
     let table = |service: &str, dest: &str| format!("{HEAD}{service}\n{dest}\n");
-    let (service, dest) = ("TCP  0A000064:0050 wlc ", "  -> 0A000015:0050      Route   1      0          0         ");
+    let (service, dest) =
+        ("TCP  0A000064:0050 wlc ", "  -> 0A000015:0050      Route   1      0          0         ");
     let first = summarize("first", &table(service, dest)).await;
     for busy in [
         table(service, "  -> 0A000015:0050      Route   1      17         0         "),
@@ -53,8 +55,18 @@ async fn only_connection_counts_are_ignored() {
 /// 500 services with ten servers each. The very last server has weight `last`.
 fn long(last: u32) -> String {
     let weight = |service, host| if (service, host) == (499, 9) { last } else { 1 };
-    let dest = |service, host| format!("  -> 0A0000{host:02X}:0050      Route   {}      0          0\n", weight(service, host));
-    let service = |port| format!("TCP  0A000064:{port:04X} wlc \n{}", (0..10).map(|host| dest(port, host)).collect::<String>());
+    let dest = |service, host| {
+        format!(
+            "  -> 0A0000{host:02X}:0050      Route   {}      0          0\n",
+            weight(service, host)
+        )
+    };
+    let service = |port| {
+        format!(
+            "TCP  0A000064:{port:04X} wlc \n{}",
+            (0..10).map(|host| dest(port, host)).collect::<String>()
+        )
+    };
     HEAD.to_owned() + &(0..500).map(service).collect::<String>()
 }
 
@@ -72,11 +84,17 @@ async fn missing_or_duplicate_service_differs_alone() {
     let whole = summarize("whole", &services.concat()).await;
     for (torn, differing) in [
         ([services[0], services[2], ""], vec![at(Protocol::Udp, "10.0.0.100", 53)]),
-        ([services[1], services[0], services[0]], vec![at(Protocol::Tcp, "10.0.0.100", 80), mark(Family::V4), mark(Family::V6)]),
+        (
+            [services[1], services[0], services[0]],
+            vec![at(Protocol::Tcp, "10.0.0.100", 80), mark(Family::V4), mark(Family::V6)],
+        ),
     ] {
         let torn = summarize("torn", &torn.concat()).await;
         let differing: BTreeSet<ServiceKey> = differing.into_iter().collect();
-        assert_eq!((whole.differences(&torn), torn.differences(&whole)), (differing.clone(), differing));
+        assert_eq!(
+            (whole.differences(&torn), torn.differences(&whole)),
+            (differing.clone(), differing)
+        );
     }
 }
 
@@ -97,28 +115,45 @@ TCP  0A000064:0050 wlc  \n\
 
 #[tokio::test]
 async fn predicted_summary_matches_the_kernel_file() {
-    let (dr, nat, tunnel) = (ForwardMethod::Dr, ForwardMethod::Nat, ForwardMethod::Tun(Tunnel::Ipip));
+    let (dr, nat, tunnel) =
+        (ForwardMethod::Dr, ForwardMethod::Nat, ForwardMethod::Tun(Tunnel::Ipip));
     let plain = |scheduler: Scheduler| ServiceOptions::plain(&scheduler, Family::V4);
     let persistent = |scheduler: Scheduler, family, seconds| {
         let timeout = Duration::from_secs(seconds);
         let persistence = Persistence { timeout, ipv4_prefix: 32, ipv6_prefix: 64, engine: None };
         ServiceOptions::plain(&scheduler, family).persistent(&persistence, family)
     };
-    let service = |options: ServiceOptions, dests: &[(&str, u16, u16, ForwardMethod)]| IpvsService {
-        options,
-        dests: dests
-            .iter()
-            .map(|(address, port, weight, method)| {
-                (DestKey { address: address.parse().unwrap(), port: *port }, Dest::plain(Weight(*weight), *method))
-            })
-            .collect(),
-    };
-    let (web, one_packet) = (at(Protocol::Tcp, "10.0.0.100", 80), plain(Scheduler::Rr).with_flags(SchedulerFlags::new(0), true));
+    let service =
+        |options: ServiceOptions, dests: &[(&str, u16, u16, ForwardMethod)]| IpvsService {
+            options,
+            dests: dests
+                .iter()
+                .map(|(address, port, weight, method)| {
+                    (
+                        DestKey { address: address.parse().unwrap(), port: *port },
+                        Dest::plain(Weight(*weight), *method),
+                    )
+                })
+                .collect(),
+        };
+    let (web, one_packet) = (
+        at(Protocol::Tcp, "10.0.0.100", 80),
+        plain(Scheduler::Rr).with_flags(SchedulerFlags::new(0), true),
+    );
     let mut tables = BTreeMap::from([
-        (web, service(plain(Scheduler::Wlc), &[("10.0.0.21", 80, 3, dr), ("10.0.0.22", 80, 0, tunnel)])),
+        (
+            web,
+            service(
+                plain(Scheduler::Wlc),
+                &[("10.0.0.21", 80, 3, dr), ("10.0.0.22", 80, 0, tunnel)],
+            ),
+        ),
         (at(Protocol::Udp, "10.0.0.100", 53), service(one_packet, &[("10.0.0.21", 5353, 1, nat)])),
         (at(Protocol::Sctp, "10.0.0.100", 9000), service(plain(Scheduler::Sh), &[])),
-        (mark(Family::V4), service(persistent(Scheduler::Rr, Family::V4, 300), &[("10.0.0.21", 0, 1, dr)])),
+        (
+            mark(Family::V4),
+            service(persistent(Scheduler::Rr, Family::V4, 300), &[("10.0.0.21", 0, 1, dr)]),
+        ),
         (
             at(Protocol::Tcp, "fd00::100", 443),
             service(persistent(Scheduler::Mh, Family::V6, 60), &[("fd00::21", 443, 60_000, dr)]),

@@ -1,7 +1,11 @@
 //! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 6.1 (x86-64) with `strace
 //! -xx`.
 
-use super::{super::frame::frames, Dest, DestKey, Family, Forward, IpvsStep, Listed, ServiceKey, ServiceOptions, attribute, attributes_of, body, change, dump_dests, get_family, get_service, nested, read_dest, read_family, read_info, read_service};
+use super::{
+    super::frame::frames, Dest, DestKey, Family, Forward, IpvsStep, Listed, ServiceKey,
+    ServiceOptions, attribute, attributes_of, body, change, dump_dests, get_family, get_service,
+    nested, read_dest, read_family, read_info, read_service,
+};
 use crate::kernel::{DataPlaneError, io::ipvs::frame::Request};
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Weight};
 use proptest::prelude::*;
@@ -85,14 +89,20 @@ const DUMP_DESTS: &str = "\
 const FAMILY: u16 = 0x16;
 
 pub(in super::super) fn bytes(hex: &str) -> Vec<u8> {
-    hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+    hex.as_bytes()
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+        .collect()
 }
 
 /// Checks a request's header and returns its payload.
 pub(in super::super) fn payload(request: &Request, kind: u16, flags: u16) -> Vec<u8> {
     let bytes: Vec<u8> = request.with_sequence(77).collect();
     let frames: Vec<_> = frames(&bytes).map(Result::unwrap).collect();
-    assert_eq!((frames.len(), frames[0].kind, frames[0].flags, frames[0].sequence), (1, kind, flags, 77));
+    assert_eq!(
+        (frames.len(), frames[0].kind, frames[0].flags, frames[0].sequence),
+        (1, kind, flags, 77)
+    );
     frames[0].payload.to_vec()
 }
 
@@ -102,11 +112,19 @@ fn step(step: &IpvsStep) -> Vec<u8> {
 }
 
 fn tcp() -> ServiceKey {
-    ServiceKey::Address { protocol: Protocol::Tcp, address: IpAddr::from([10, 9, 0, 100]), port: 80 }
+    ServiceKey::Address {
+        protocol: Protocol::Tcp,
+        address: IpAddr::from([10, 9, 0, 100]),
+        port: 80,
+    }
 }
 
 fn udp() -> ServiceKey {
-    ServiceKey::Address { protocol: Protocol::Udp, address: IpAddr::from([10, 9, 0, 100]), port: 53 }
+    ServiceKey::Address {
+        protocol: Protocol::Udp,
+        address: IpAddr::from([10, 9, 0, 100]),
+        port: 53,
+    }
 }
 
 fn server() -> DestKey {
@@ -119,7 +137,10 @@ fn plain(scheduler: Scheduler) -> ServiceOptions {
 
 /// The nested attributes of `kind`.
 fn inner(payload: &[u8], kind: u16) -> BTreeMap<u16, Vec<u8>> {
-    attributes_of(nested(payload, kind).unwrap()).map(Result::unwrap).map(|(kind, value)| (kind, value.to_vec())).collect()
+    attributes_of(nested(payload, kind).unwrap())
+        .map(Result::unwrap)
+        .map(|(kind, value)| (kind, value.to_vec()))
+        .collect()
 }
 
 /// Asserts the same command and a subset of ipvsadm's attributes. ipvsadm also sends the whole
@@ -136,19 +157,33 @@ fn assert_part_of(ours: &[u8], theirs: &[u8], nests: &[u16]) {
 
 #[test]
 fn service_requests_match_ipvsadm() {
-    let persistent =
-        ServiceOptions { flags: 1, timeout_s: 360, netmask: u32::from_ne_bytes([255, 255, 255, 0]), ..plain(Scheduler::Sh) };
+    let persistent = ServiceOptions {
+        flags: 1,
+        timeout_s: 360,
+        netmask: u32::from_ne_bytes([255, 255, 255, 0]),
+        ..plain(Scheduler::Sh)
+    };
     let flagged = ServiceOptions { flags: 0x10, ..plain(Scheduler::Mh) };
     assert_eq!(step(&IpvsStep::AddService(tcp(), plain(Scheduler::Wlc))), bytes(ADD_SERVICE));
     assert_eq!(step(&IpvsStep::AddService(udp(), persistent)), bytes(ADD_PERSISTENT_SERVICE));
     assert_eq!(step(&IpvsStep::EditService(udp(), flagged)), bytes(EDIT_SERVICE));
-    assert_part_of(&step(&IpvsStep::RemoveService(tcp())), &bytes(REMOVE_SERVICE), &[attribute::SERVICE]);
+    assert_part_of(
+        &step(&IpvsStep::RemoveService(tcp())),
+        &bytes(REMOVE_SERVICE),
+        &[attribute::SERVICE],
+    );
 }
 
 #[test]
 fn destination_requests_match_ipvsadm() {
     let both = [attribute::SERVICE, attribute::DEST];
-    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
+    let limited = Dest {
+        weight: 0,
+        forward: Forward::Direct,
+        upper_threshold: 10,
+        lower_threshold: 5,
+        conntrack: false,
+    };
     let seven = Dest::plain(Weight(7), ForwardMethod::Dr);
     assert_part_of(&step(&IpvsStep::AddDest(tcp(), server(), seven)), &bytes(ADD_DEST), &both);
     assert_part_of(&step(&IpvsStep::EditDest(tcp(), server(), limited)), &bytes(EDIT_DEST), &both);
@@ -157,8 +192,17 @@ fn destination_requests_match_ipvsadm() {
 #[test]
 fn removal_first_sets_weight_zero() {
     let both = [attribute::SERVICE, attribute::DEST];
-    let limited = Dest { weight: 7, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
-    let [edit, remove] = &change(FAMILY, &IpvsStep::RemoveDest(tcp(), server(), limited))[..] else { panic!("not two requests") };
+    let limited = Dest {
+        weight: 7,
+        forward: Forward::Direct,
+        upper_threshold: 10,
+        lower_threshold: 5,
+        conntrack: false,
+    };
+    let [edit, remove] = &change(FAMILY, &IpvsStep::RemoveDest(tcp(), server(), limited))[..]
+    else {
+        panic!("not two requests")
+    };
     assert_part_of(&payload(edit, FAMILY, 0x5), &bytes(EDIT_DEST), &both);
     assert_part_of(&payload(remove, FAMILY, 0x5), &bytes(REMOVE_DEST), &both);
 }
@@ -167,18 +211,26 @@ fn removal_first_sets_weight_zero() {
 fn queries_match_ipvsadm() {
     assert_eq!(payload(&dump_dests(FAMILY, &tcp()), FAMILY, 0x301), bytes(DUMP_DESTS));
     // Both queries identify the service in the same way.
-    let [command, rest @ ..] = &payload(&get_service(FAMILY, &tcp()), FAMILY, 0x5)[..] else { panic!("no command") };
+    let [command, rest @ ..] = &payload(&get_service(FAMILY, &tcp()), FAMILY, 0x5)[..] else {
+        panic!("no command")
+    };
     assert_eq!((*command, rest), (4, &bytes(DUMP_DESTS)[1..]));
     // libnl sends controller version 0 and pads the name differently, but the attribute is the
     // same.
     let ours = payload(&get_family(), 0x10, 0x5);
-    assert_eq!(attributes_of(body(&ours).unwrap()).map(Result::unwrap).collect::<Vec<_>>(), [(2, &b"IPVS\0"[..])]);
+    assert_eq!(
+        attributes_of(body(&ours).unwrap()).map(Result::unwrap).collect::<Vec<_>>(),
+        [(2, &b"IPVS\0"[..])]
+    );
 }
 
 #[test]
 fn parses_kernel_services() {
     let flagged = ServiceOptions { flags: 0x10, ..plain(Scheduler::Mh) };
-    assert_eq!(read_service(&bytes(TCP_SERVICE)).unwrap(), Listed::Service(tcp(), plain(Scheduler::Wlc)));
+    assert_eq!(
+        read_service(&bytes(TCP_SERVICE)).unwrap(),
+        Listed::Service(tcp(), plain(Scheduler::Wlc))
+    );
     assert_eq!(read_service(&bytes(UDP_SERVICE)).unwrap(), Listed::Service(udp(), flagged));
     assert_eq!(
         read_service(&bytes(FWMARK_SERVICE)).unwrap(),
@@ -188,7 +240,13 @@ fn parses_kernel_services() {
 
 #[test]
 fn parses_destination_info_and_family() {
-    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
+    let limited = Dest {
+        weight: 0,
+        forward: Forward::Direct,
+        upper_threshold: 10,
+        lower_threshold: 5,
+        conntrack: false,
+    };
     assert_eq!(read_dest(&bytes(DEST), &tcp()).unwrap(), (server(), limited));
     assert_eq!(read_info(&bytes(INFO)).unwrap(), (0x010201, 4096));
     let family = "01020000090002004950565300000000060001001600000008000300010000000800040000000000";
@@ -200,7 +258,11 @@ fn truncated_entries_are_errors() {
     for (whole, keys) in [(bytes(TCP_SERVICE), 0), (bytes(DEST), 1)] {
         for end in 0..whole.len() {
             let cut = &whole[..end];
-            let is_error = if keys == 0 { read_service(cut).is_err() } else { read_dest(cut, &tcp()).is_err() };
+            let is_error = if keys == 0 {
+                read_service(cut).is_err()
+            } else {
+                read_dest(cut, &tcp()).is_err()
+            };
             assert!(is_error, "{end} of {} bytes parsed as an entry", whole.len());
         }
     }
@@ -209,17 +271,35 @@ fn truncated_entries_are_errors() {
 #[test]
 fn extended_ack_text_is_parsed_capped_or_not() {
     // NLMSG_ERROR(-3), capped: only the request's header is echoed, then NLMSGERR_ATTR_MSG.
-    let capped = bytes("30000000020000034d000000aabbccddfdffffff68000000160005004d000000aabbccdd09000100676f6e6500000000");
+    let capped = bytes(
+        "30000000020000034d000000aabbccddfdffffff68000000160005004d000000aabbccdd09000100676f6e6500000000",
+    );
     let frame = frames(&capped).next().unwrap().unwrap();
     let refusal = frame.acknowledgement().unwrap().unwrap().unwrap_err();
     assert_eq!((refusal.errno, refusal.text.as_deref()), (3, Some("gone")));
     // Not capped: the request's 20 bytes, then the text.
-    let whole = bytes("34000000020000024d000000aabbccddfdffffff14000000160005004d000000aabbccdd0301000009000100676f6e6500000000");
+    let whole = bytes(
+        "34000000020000024d000000aabbccddfdffffff14000000160005004d000000aabbccdd0301000009000100676f6e6500000000",
+    );
     let frame = frames(&whole).next().unwrap().unwrap();
-    assert_eq!(frame.acknowledgement().unwrap().unwrap().unwrap_err().text.as_deref(), Some("gone"));
+    assert_eq!(
+        frame.acknowledgement().unwrap().unwrap().unwrap_err().text.as_deref(),
+        Some("gone")
+    );
     // Without NLM_F_ACK_TLVS, nothing after the request is parsed.
     let silent = bytes("24000000020000014d000000aabbccddfdffffff68000000160005004d000000aabbccdd");
-    assert_eq!(frames(&silent).next().unwrap().unwrap().acknowledgement().unwrap().unwrap().unwrap_err().text, None);
+    assert_eq!(
+        frames(&silent)
+            .next()
+            .unwrap()
+            .unwrap()
+            .acknowledgement()
+            .unwrap()
+            .unwrap()
+            .unwrap_err()
+            .text,
+        None
+    );
 }
 
 #[test]
@@ -231,7 +311,10 @@ fn parsing_stops_at_the_first_broken_frame() {
     let seen: Vec<bool> = frames(&two).map(|frame| frame.is_ok()).collect();
     assert_eq!(seen, [true, false]);
     let shorter_than_a_header = [&[8, 0, 0, 0][..], &good[4..]].concat();
-    assert!(matches!(frames(&shorter_than_a_header).next(), Some(Err(DataPlaneError::Malformed(_)))));
+    assert!(matches!(
+        frames(&shorter_than_a_header).next(),
+        Some(Err(DataPlaneError::Malformed(_)))
+    ));
 }
 
 proptest! {

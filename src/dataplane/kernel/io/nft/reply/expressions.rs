@@ -1,6 +1,16 @@
 //! The nftables expressions of the reply filter (`include/uapi/linux/netfilter/nf_tables.h`).
 
-use crate::kernel::{Family, ReplyMark, io::{ipvs::frame::Attributes, nft::{batch::{expression, load, number, octets}, fields::protocol_byte, register::{Operator, bitwise, compare, equals, immediate, meta, set_meta}}}};
+use crate::kernel::{
+    Family, ReplyMark,
+    io::{
+        ipvs::frame::Attributes,
+        nft::{
+            batch::{expression, load, number, octets},
+            fields::protocol_byte,
+            register::{Operator, bitwise, compare, equals, immediate, meta, set_meta},
+        },
+    },
+};
 use lvs_model::{IpPrefix, PortRange, Protocol};
 use std::net::IpAddr;
 
@@ -87,13 +97,15 @@ impl Packet {
 
     /// Matches the server's port.
     pub fn has_port(self, protocol: Protocol, ports: PortRange) -> Rule {
-        [is_protocol(protocol), vec![self.load(Field::ServerPort, REGISTER)], within(ports)].concat()
+        [is_protocol(protocol), vec![self.load(Field::ServerPort, REGISTER)], within(ports)]
+            .concat()
     }
 
     /// Matches the client's network.
     pub fn is_from(self, network: IpPrefix) -> Rule {
         let address = octets(network.address);
-        let mask = u128::MAX.checked_shl(128 - u32::from(network.length)).unwrap_or(0).to_be_bytes();
+        let mask =
+            u128::MAX.checked_shl(128 - u32::from(network.length)).unwrap_or(0).to_be_bytes();
         let masked = bitwise(REGISTER, &mask[..address.len()], &vec![0; address.len()]);
         vec![self.load(Field::ClientAddress, REGISTER), masked, equals(REGISTER, &address)]
     }
@@ -107,9 +119,17 @@ impl Packet {
     /// Overwrites an address and corrects the checksums (`NFTA_PAYLOAD_*`).
     pub fn set(self, field: Field, address: IpAddr) -> Rule {
         let (offset, length) = self.address_range(field);
-        let (checksum_type, checksum_offset) = if self.family == Family::V4 { (1, 10) } else { (0, 0) };
-        let write =
-            [(5, REGISTER), (2, NETWORK_HEADER), (3, offset), (4, length), (6, checksum_type), (7, checksum_offset), (8, 1)];
+        let (checksum_type, checksum_offset) =
+            if self.family == Family::V4 { (1, 10) } else { (0, 0) };
+        let write = [
+            (5, REGISTER),
+            (2, NETWORK_HEADER),
+            (3, offset),
+            (4, length),
+            (6, checksum_type),
+            (7, checksum_offset),
+            (8, 1),
+        ];
         let value = immediate(REGISTER, &octets(address));
         vec![value, expression("payload", &numbers(&write))]
     }
@@ -170,7 +190,12 @@ pub fn is_to_loopback() -> Rule {
 /// Matches the source of an Ethernet frame.
 pub fn is_from_mac(mac: [u8; 6]) -> Rule {
     let is_ethernet = equals(REGISTER, &libc::ARPHRD_ETHER.to_ne_bytes());
-    vec![meta(REGISTER, META_IIFTYPE), is_ethernet, load(REGISTER, LINK_HEADER, 6, 6), equals(REGISTER, &mac)]
+    vec![
+        meta(REGISTER, META_IIFTYPE),
+        is_ethernet,
+        load(REGISTER, LINK_HEADER, 6, 6),
+        equals(REGISTER, &mac),
+    ]
 }
 
 /// `ct direction reply ct status dnat`
@@ -188,7 +213,8 @@ pub fn is_reply_after_dnat() -> Rule {
 
 /// Matches ICMPv6 Packet Too Big messages about a UDP datagram (RFC 4443 §3.2).
 pub fn is_datagram_too_big() -> Rule {
-    let byte = |offset, value| [load(REGISTER, TRANSPORT_HEADER, offset, 1), equals(REGISTER, &[value])];
+    let byte =
+        |offset, value| [load(REGISTER, TRANSPORT_HEADER, offset, 1), equals(REGISTER, &[value])];
     let is_icmp = [meta(REGISTER, META_L4PROTO), equals(REGISTER, &[58])];
     [is_icmp, byte(0, 2), byte(14, protocol_byte(Protocol::Udp))].concat()
 }
@@ -213,7 +239,11 @@ pub fn is_marked() -> Rule {
 
 /// Sets or clears the agent's bits of the packet mark, and keeps the others.
 pub fn set_mark(mark: Option<ReplyMark>) -> Rule {
-    let changed = bitwise(REGISTER, &(!ReplyMark::MASK).to_ne_bytes(), &mark.map_or(0, |mark| mark.0).to_ne_bytes());
+    let changed = bitwise(
+        REGISTER,
+        &(!ReplyMark::MASK).to_ne_bytes(),
+        &mark.map_or(0, |mark| mark.0).to_ne_bytes(),
+    );
     vec![meta(REGISTER, META_MARK), changed, set_meta(REGISTER, META_MARK)]
 }
 
@@ -225,7 +255,10 @@ pub fn is_in(set: &str) -> Rule {
 /// Adds the loaded key to the set, or restarts its timeout (`NFTA_DYNSET_*`).
 pub fn update(set: &str, timeout_s: u32) -> Rule {
     let timeout_ms = u64::from(timeout_s) * 1000;
-    vec![expression("dynset", &numbers(&[(3, 1), (4, REGISTER)]).put_text(1, set).put(6, &timeout_ms.to_be_bytes()))]
+    vec![expression(
+        "dynset",
+        &numbers(&[(3, 1), (4, REGISTER)]).put_text(1, set).put(6, &timeout_ms.to_be_bytes()),
+    )]
 }
 
 /// Deletes the loaded key from the set.
@@ -252,8 +285,15 @@ pub fn leave() -> Rule {
 
 /// `NFTA_VERDICT_*`
 fn verdict(code: i32, chain: Option<&str>) -> Rule {
-    let verdict = chain.into_iter().fold(Attributes::default().put(1, &code.to_be_bytes()), |attributes, chain| attributes.put_text(2, chain));
-    vec![expression("immediate", &numbers(&[(1, 0)]).nest(2, &Attributes::default().nest(2, &verdict)))]
+    let verdict = chain
+        .into_iter()
+        .fold(Attributes::default().put(1, &code.to_be_bytes()), |attributes, chain| {
+            attributes.put_text(2, chain)
+        });
+    vec![expression(
+        "immediate",
+        &numbers(&[(1, 0)]).nest(2, &Attributes::default().nest(2, &verdict)),
+    )]
 }
 
 fn within(ports: PortRange) -> Rule {
@@ -264,5 +304,7 @@ fn within(ports: PortRange) -> Rule {
 }
 
 fn numbers(values: &[(u16, u32)]) -> Attributes {
-    values.iter().fold(Attributes::default(), |attributes, (kind, value)| number(attributes, *kind, *value))
+    values
+        .iter()
+        .fold(Attributes::default(), |attributes, (kind, value)| number(attributes, *kind, *value))
 }

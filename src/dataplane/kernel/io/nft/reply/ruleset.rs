@@ -14,15 +14,32 @@
 //! postrouting  clear the mark
 //! ```
 
-use super::expressions::{Field, Packet, Rule, View, accept, delete, goto, has_tcp_flags, is_datagram_too_big, is_from_loopback, is_from_mac, is_in, is_marked, is_protocol, is_reply_after_dnat, is_to_loopback, jump, leave, quotes, set_mark, update};
-use crate::kernel::{io::nft::{fields::protocol_byte, batch::octets}, Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark};
+use super::expressions::{
+    Field, Packet, Rule, View, accept, delete, goto, has_tcp_flags, is_datagram_too_big,
+    is_from_loopback, is_from_mac, is_in, is_marked, is_protocol, is_reply_after_dnat,
+    is_to_loopback, jump, leave, quotes, set_mark, update,
+};
+use crate::kernel::{
+    Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark,
+    io::nft::{batch::octets, fields::protocol_byte},
+};
 use lvs_model::{Protocol, verdict::stable_hash};
-use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 const ENDPOINT: &[Field] = &[Field::ServerAddress, Field::Protocol, Field::ServerPort];
-const FLOW: &[Field] = &[Field::ClientAddress, Field::ClientPort, Field::Protocol, Field::ServerAddress, Field::ServerPort];
+const FLOW: &[Field] = &[
+    Field::ClientAddress,
+    Field::ClientPort,
+    Field::Protocol,
+    Field::ServerAddress,
+    Field::ServerPort,
+];
 /// A flow whose response may have the wrong source address.
-const HALF_FLOW: &[Field] = &[Field::ClientAddress, Field::ClientPort, Field::Protocol, Field::ServerPort];
+const HALF_FLOW: &[Field] =
+    &[Field::ClientAddress, Field::ClientPort, Field::Protocol, Field::ServerPort];
 /// The set of flows that did not pass a director, and the chain that fills it.
 const DIRECT: &str = "direct";
 /// The set of TCP flows whose client has sent FIN or RST.
@@ -83,7 +100,11 @@ pub enum Content {
 
 impl Ruleset {
     pub fn new(family: Family, filter: &ReplyFilter) -> Self {
-        let mut builder = Builder { family, filter, ruleset: Ruleset { chains: Vec::new(), sets: BTreeMap::new() } };
+        let mut builder = Builder {
+            family,
+            filter,
+            ruleset: Ruleset { chains: Vec::new(), sets: BTreeMap::new() },
+        };
         builder.requests();
         builder.responses();
         builder.packet_too_big();
@@ -106,24 +127,45 @@ impl Builder<'_> {
         let mut rules = Vec::new();
         // The kernel would drop this machine's own request as a martian, or answer it over `lo`.
         for own in &filter.own_addresses {
-            rules.push([packet.is(Field::ClientAddress, *own), packet.set(Field::ClientAddress, alias(*own))].concat());
+            rules.push(
+                [
+                    packet.is(Field::ClientAddress, *own),
+                    packet.set(Field::ClientAddress, alias(*own)),
+                ]
+                .concat(),
+            );
         }
         self.source_correction(&mut entry, &mut rules);
         entry.extend(self.for_services(View::Request, |_| true, &goto("request")));
         self.chain("prerouting", Some(PREROUTING), entry);
 
         for network in &filter.networks {
-            rules.extend(INITIAL_TTLS.map(|ttl| [packet.has_ttl(ttl), packet.is_from(*network), goto(DIRECT)].concat()));
+            rules.extend(
+                INITIAL_TTLS.map(|ttl| {
+                    [packet.has_ttl(ttl), packet.is_from(*network), goto(DIRECT)].concat()
+                }),
+            );
         }
         for (name, director) in &filter.directors {
-            let next = if director.mark.is_some() { format!("from-{name}") } else { "forwarded".to_owned() };
+            let next = if director.mark.is_some() {
+                format!("from-{name}")
+            } else {
+                "forwarded".to_owned()
+            };
             rules.extend(director.macs.iter().map(|mac| [is_from_mac(*mac), goto(&next)].concat()));
         }
         match &filter.other_senders {
             OtherSenders::Direct => rules.push(goto(DIRECT)),
             OtherSenders::DirectFrom(members) => {
-                let set = self.fixed_set("members", &[Field::ClientAddress], members.iter().copied().map(octets).collect());
-                rules.extend([[packet.key(&[Field::ClientAddress]), is_in(&set), goto(DIRECT)].concat(), goto("forwarded")]);
+                let set = self.fixed_set(
+                    "members",
+                    &[Field::ClientAddress],
+                    members.iter().copied().map(octets).collect(),
+                );
+                rules.extend([
+                    [packet.key(&[Field::ClientAddress]), is_in(&set), goto(DIRECT)].concat(),
+                    goto("forwarded"),
+                ]);
             }
         }
         self.chain("request", None, rules);
@@ -133,10 +175,15 @@ impl Builder<'_> {
         let tracking = self.tracking_sets();
         for (name, _) in filter.directors.iter().filter(|(_, director)| director.mark.is_some()) {
             let set = format!("via-{name}");
-            let tracked = self.for_services(View::Request, |service| service.is_tracked, &goto(&set));
+            let tracked =
+                self.for_services(View::Request, |service| service.is_tracked, &goto(&set));
             self.chain(&format!("from-{name}"), None, [vec![jump("forwarded")], tracked].concat());
             let others = tracking.iter().filter(|(other, _)| *other != set);
-            self.remember(&set, FLOW, others.map(|(other, _)| [packet.key(FLOW), delete(other)].concat()).collect());
+            self.remember(
+                &set,
+                FLOW,
+                others.map(|(other, _)| [packet.key(FLOW), delete(other)].concat()).collect(),
+            );
         }
     }
 
@@ -144,19 +191,39 @@ impl Builder<'_> {
     /// These rules restore the address that the request was sent to.
     fn source_correction(&mut self, entry: &mut Vec<Rule>, on_request: &mut Vec<Rule>) {
         let (request, response) = (self.packet(View::Request), self.packet(View::Response));
-        let endpoints = self.filter.services.iter().map(|service| service.endpoint).filter(|_| self.filter.corrects_sources);
-        let unbound: BTreeSet<(IpAddr, Protocol)> =
-            endpoints.filter(|at| at.protocol != Protocol::Tcp).map(|at| (at.address, at.protocol)).collect();
+        let endpoints = self
+            .filter
+            .services
+            .iter()
+            .map(|service| service.endpoint)
+            .filter(|_| self.filter.corrects_sources);
+        let unbound: BTreeSet<(IpAddr, Protocol)> = endpoints
+            .filter(|at| at.protocol != Protocol::Tcp)
+            .map(|at| (at.address, at.protocol))
+            .collect();
         let mut corrections = Vec::new();
         for (address, protocol) in unbound {
             let set = format!("to-{protocol}-{address}").replace(':', ".");
             let elsewhere = request.is_not(Field::ServerAddress, address);
-            entry.push([is_protocol(protocol), elsewhere, request.key(HALF_FLOW), delete(&set)].concat());
-            on_request.push([is_protocol(protocol), request.is(Field::ServerAddress, address), jump(&set)].concat());
+            entry.push(
+                [is_protocol(protocol), elsewhere, request.key(HALF_FLOW), delete(&set)].concat(),
+            );
+            on_request.push(
+                [is_protocol(protocol), request.is(Field::ServerAddress, address), jump(&set)]
+                    .concat(),
+            );
             self.remember(&set, HALF_FLOW, Vec::new());
-            let is_wrong = [is_protocol(protocol), response.is_not(Field::ServerAddress, address)].concat();
-            corrections
-                .push([is_wrong, response.key(HALF_FLOW), is_in(&set), response.set(Field::ServerAddress, address)].concat());
+            let is_wrong =
+                [is_protocol(protocol), response.is_not(Field::ServerAddress, address)].concat();
+            corrections.push(
+                [
+                    is_wrong,
+                    response.key(HALF_FLOW),
+                    is_in(&set),
+                    response.set(Field::ServerAddress, address),
+                ]
+                .concat(),
+            );
         }
         if !corrections.is_empty() {
             self.chain("source", Some(EARLY_OUTPUT), corrections);
@@ -167,15 +234,21 @@ impl Builder<'_> {
     fn remember(&mut self, set: &str, fields: &[Field], mut rules: Vec<Rule>) {
         self.set(set.to_owned(), fields, Content::Flows);
         let key = self.packet(View::Request).key(fields);
-        let keep = |test: Rule, timeout_s| [test, key.clone(), update(set, timeout_s), leave()].concat();
+        let keep =
+            |test: Rule, timeout_s| [test, key.clone(), update(set, timeout_s), leave()].concat();
         let is_known = [key.clone(), is_in(set)].concat();
         if fields == FLOW {
             self.set(CLOSING.to_owned(), FLOW, Content::Flows);
             rules.push([has_tcp_flags(SYN), key.clone(), delete(CLOSING)].concat());
-            rules.push([has_tcp_flags(FIN_OR_RST), key.clone(), update(CLOSING, SHORT_TIMEOUT_S)].concat());
+            rules.push(
+                [has_tcp_flags(FIN_OR_RST), key.clone(), update(CLOSING, SHORT_TIMEOUT_S)].concat(),
+            );
             rules.push(keep([key.clone(), is_in(CLOSING)].concat(), SHORT_TIMEOUT_S));
         }
-        rules.push(keep([is_protocol(Protocol::Udp), is_known.clone()].concat(), self.filter.datagram_timeout_s));
+        rules.push(keep(
+            [is_protocol(Protocol::Udp), is_known.clone()].concat(),
+            self.filter.datagram_timeout_s,
+        ));
         rules.push(keep(is_known, self.filter.stream_timeout_s));
         rules.push(keep(Vec::new(), SHORT_TIMEOUT_S));
         self.chain(set, None, rules);
@@ -185,8 +258,12 @@ impl Builder<'_> {
     fn responses(&mut self) {
         let mut output = vec![[is_to_loopback(), accept()].concat()];
         if self.filter.follows_dnat {
-            let protocols: BTreeSet<Protocol> = self.filter.services.iter().map(|service| service.endpoint.protocol).collect();
-            let published = protocols.into_iter().flat_map(|protocol| self.response(View::Conntrack(protocol))).collect();
+            let protocols: BTreeSet<Protocol> =
+                self.filter.services.iter().map(|service| service.endpoint.protocol).collect();
+            let published = protocols
+                .into_iter()
+                .flat_map(|protocol| self.response(View::Conntrack(protocol)))
+                .collect();
             self.chain("published", None, published);
             let entry = [is_reply_after_dnat(), goto("published")].concat();
             self.chain("routed", Some(LATE_PREROUTING), vec![entry.clone()]);
@@ -198,19 +275,35 @@ impl Builder<'_> {
 
     /// Creates the chain that chooses a response's mark. Returns the rules that lead to it.
     fn response(&mut self, view: View) -> Vec<Rule> {
-        let name = if let View::Conntrack(protocol) = view { format!("response-{protocol}") } else { "response".to_owned() };
+        let name = if let View::Conntrack(protocol) = view {
+            format!("response-{protocol}")
+        } else {
+            "response".to_owned()
+        };
         let flow = self.packet(view).key(FLOW);
         let marked = |mark| [set_mark(Some(mark)), accept()].concat();
         let mut rules = vec![[flow.clone(), is_in(DIRECT), accept()].concat()];
         let tracking = self.tracking_sets();
         if !tracking.is_empty() {
             let tracked = format!("{name}-tracked");
-            let by_director = tracking.iter().map(|(set, mark)| [flow.clone(), is_in(set), marked(*mark)].concat());
+            let by_director = tracking
+                .iter()
+                .map(|(set, mark)| [flow.clone(), is_in(set), marked(*mark)].concat());
             self.chain(&tracked, None, by_director.collect());
             rules.extend(self.for_services(view, |service| service.is_tracked, &jump(&tracked)));
         }
-        for mark in self.filter.services.iter().filter_map(|service| service.default).collect::<BTreeSet<_>>() {
-            rules.extend(self.for_services(view, |service| service.default == Some(mark), &marked(mark)));
+        for mark in self
+            .filter
+            .services
+            .iter()
+            .filter_map(|service| service.default)
+            .collect::<BTreeSet<_>>()
+        {
+            rules.extend(self.for_services(
+                view,
+                |service| service.default == Some(mark),
+                &marked(mark),
+            ));
         }
         self.chain(&name, None, rules);
         self.for_services(view, |_| true, &goto(&name))
@@ -221,22 +314,33 @@ impl Builder<'_> {
     /// the socket's own, unmarked route, which is the one that ICMP updates.
     fn packet_too_big(&mut self) {
         let filter = self.filter;
-        let datagrams: Vec<&FilteredService> =
-            filter.services.iter().filter(|service| service.endpoint.protocol == Protocol::Udp).collect();
+        let datagrams: Vec<&FilteredService> = filter
+            .services
+            .iter()
+            .filter(|service| service.endpoint.protocol == Protocol::Udp)
+            .collect();
         if self.family == Family::V4 || datagrams.is_empty() {
             return;
         }
         let marking = |director: Option<ReplyMark>| -> Vec<Rule> {
             let rule = |service: &&FilteredService| {
                 let mark = director.filter(|_| service.is_tracked).or(service.default)?;
-                Some([quotes(service.endpoint.address, service.endpoint.ports), set_mark(Some(mark)), accept()].concat())
+                Some(
+                    [
+                        quotes(service.endpoint.address, service.endpoint.ports),
+                        set_mark(Some(mark)),
+                        accept(),
+                    ]
+                    .concat(),
+                )
             };
             datagrams.iter().filter_map(rule).collect()
         };
         let mut senders = Vec::new();
         for (name, director) in &filter.directors {
             let chain = format!("too-big-{name}");
-            senders.extend(director.macs.iter().map(|mac| [is_from_mac(*mac), goto(&chain)].concat()));
+            senders
+                .extend(director.macs.iter().map(|mac| [is_from_mac(*mac), goto(&chain)].concat()));
             self.chain(&chain, None, marking(director.mark));
         }
         if filter.other_senders != OtherSenders::Direct {
@@ -249,25 +353,50 @@ impl Builder<'_> {
     /// Clears the mark, or a tunnel device would route its outer packet by it.
     fn postrouting(&mut self) {
         let packet = self.packet(View::Response);
-        let restore =
-            |own: &IpAddr| [packet.is(Field::ClientAddress, alias(*own)), packet.set(Field::ClientAddress, *own)].concat();
-        self.chain("leaving", None, self.filter.own_addresses.iter().map(restore).chain([set_mark(None)]).collect());
+        let restore = |own: &IpAddr| {
+            [packet.is(Field::ClientAddress, alias(*own)), packet.set(Field::ClientAddress, *own)]
+                .concat()
+        };
+        self.chain(
+            "leaving",
+            None,
+            self.filter.own_addresses.iter().map(restore).chain([set_mark(None)]).collect(),
+        );
         self.chain("postrouting", Some(POSTROUTING), vec![[is_marked(), goto("leaving")].concat()]);
     }
 
     /// Rules that run `action` on the packets of the selected services.
-    fn for_services(&mut self, view: View, select: impl Fn(&FilteredService) -> bool, action: &Rule) -> Vec<Rule> {
+    fn for_services(
+        &mut self,
+        view: View,
+        select: impl Fn(&FilteredService) -> bool,
+        action: &Rule,
+    ) -> Vec<Rule> {
         let packet = self.packet(view);
-        let endpoints = self.filter.services.iter().filter(|service| select(service)).map(|service| service.endpoint);
-        let (listed, ranges): (Vec<Endpoint>, Vec<Endpoint>) = endpoints.partition(|at| at.ports.count() <= MAX_PORTS_IN_SET);
+        let endpoints = self
+            .filter
+            .services
+            .iter()
+            .filter(|service| select(service))
+            .map(|service| service.endpoint);
+        let (listed, ranges): (Vec<Endpoint>, Vec<Endpoint>) =
+            endpoints.partition(|at| at.ports.count() <= MAX_PORTS_IN_SET);
         let mut rules = Vec::new();
         if !listed.is_empty() {
-            let set = self.fixed_set("services", ENDPOINT, listed.into_iter().flat_map(keys).collect());
+            let set =
+                self.fixed_set("services", ENDPOINT, listed.into_iter().flat_map(keys).collect());
             rules.push([packet.key(ENDPOINT), is_in(&set), action.clone()].concat());
         }
         for Endpoint { address, protocol, ports } in ranges {
             if !matches!(view, View::Conntrack(only) if only != protocol) {
-                rules.push([packet.is(Field::ServerAddress, address), packet.has_port(protocol, ports), action.clone()].concat());
+                rules.push(
+                    [
+                        packet.is(Field::ServerAddress, address),
+                        packet.has_port(protocol, ports),
+                        action.clone(),
+                    ]
+                    .concat(),
+                );
             }
         }
         rules
@@ -275,7 +404,11 @@ impl Builder<'_> {
 
     /// The set of each director's tracked flows, with their mark.
     fn tracking_sets(&self) -> Vec<(String, ReplyMark)> {
-        self.filter.directors.iter().filter_map(|(name, director)| Some((format!("via-{name}"), director.mark?))).collect()
+        self.filter
+            .directors
+            .iter()
+            .filter_map(|(name, director)| Some((format!("via-{name}"), director.mark?)))
+            .collect()
     }
 
     fn fixed_set(&mut self, prefix: &str, fields: &[Field], keys: BTreeSet<Vec<u8>>) -> String {
@@ -287,7 +420,8 @@ impl Builder<'_> {
 
     fn set(&mut self, name: String, fields: &[Field], content: Content) {
         let layouts = fields.iter().map(|field| field.layout(self.family));
-        let (key_type, key_bytes) = layouts.fold((0, 0), |(types, sum), (kind, bytes)| (types << 6 | kind, sum + bytes));
+        let (key_type, key_bytes) =
+            layouts.fold((0, 0), |(types, sum), (kind, bytes)| (types << 6 | kind, sum + bytes));
         self.ruleset.sets.insert(name, Set { key_type, key_bytes, content });
     }
 
@@ -302,7 +436,10 @@ impl Builder<'_> {
 
 /// One key of the layout [`ENDPOINT`] for each port.
 fn keys(Endpoint { address, protocol, ports }: Endpoint) -> impl Iterator<Item = Vec<u8>> {
-    let key = move |port: u16| [&octets(address)[..], &[protocol_byte(protocol), 0, 0, 0], &port.to_be_bytes(), &[0, 0]].concat();
+    let key = move |port: u16| {
+        [&octets(address)[..], &[protocol_byte(protocol), 0, 0, 0], &port.to_be_bytes(), &[0, 0]]
+            .concat()
+    };
     (ports.first..=ports.last).map(key)
 }
 
@@ -310,7 +447,16 @@ fn keys(Endpoint { address, protocol, ports }: Endpoint) -> impl Iterator<Item =
 /// benchmarks (RFC 2544, RFC 5180), which no real client has.
 fn alias(own: IpAddr) -> IpAddr {
     match own {
-        IpAddr::V4(own) => Ipv4Addr::new(198, 19, own.octets()[2] ^ own.octets()[1] ^ own.octets()[0], own.octets()[3]).into(),
-        IpAddr::V6(_) => Ipv6Addr::from_bits(0x2001_0002_0000_0001 << 64 | u128::from(stable_hash(&octets(own)))).into(),
+        IpAddr::V4(own) => Ipv4Addr::new(
+            198,
+            19,
+            own.octets()[2] ^ own.octets()[1] ^ own.octets()[0],
+            own.octets()[3],
+        )
+        .into(),
+        IpAddr::V6(_) => {
+            Ipv6Addr::from_bits(0x2001_0002_0000_0001 << 64 | u128::from(stable_hash(&octets(own))))
+                .into()
+        }
     }
 }

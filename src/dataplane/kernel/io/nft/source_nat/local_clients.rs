@@ -28,7 +28,22 @@
 //! it has been routed. That avoids `accept_local`, which would admit spoofed packets.
 
 use super::sets::{Layouts, Sets, definition, protocol};
-use crate::kernel::{io::{nft::{Batch, NftError, Socket, batch::{ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, in_table, number, octets, rule, verdict}, fields::{FIRST_REGISTER as REGISTER, Field}, keys::add_keys, register::{Operator, bitwise, compare, equals, immediate, meta}}, ipvs::frame::Attributes}, Family};
+use crate::kernel::{
+    Family,
+    io::{
+        ipvs::frame::Attributes,
+        nft::{
+            Batch, NftError, Socket,
+            batch::{
+                ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, in_table,
+                load, lookup, number, octets, rule, verdict,
+            },
+            fields::{FIRST_REGISTER as REGISTER, Field},
+            keys::add_keys,
+            register::{Operator, bitwise, compare, equals, immediate, meta},
+        },
+    },
+};
 use Field::{Destination, Port, Protocol, Source, SourcePort};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::{net::IpAddr, time::Duration};
@@ -37,7 +52,8 @@ const SERVICES: &str = "services";
 const RELAY: &str = "relay";
 const FLOWS: &str = "flows";
 /// A set's ID in a batch is its position here, from 1.
-const SETS: [(&str, &[Field]); 3] = [(SERVICES, &[Destination, Protocol, Port]), (RELAY, &[Source]), (FLOWS, REQUEST)];
+const SETS: [(&str, &[Field]); 3] =
+    [(SERVICES, &[Destination, Protocol, Port]), (RELAY, &[Source]), (FLOWS, REQUEST)];
 /// The key of a flow: VIP, protocol, the service's port and the client's.
 const REQUEST: &[Field] = &[Destination, Protocol, Port, SourcePort];
 const RESPONSE: &[Field] = &[Source, Protocol, SourcePort, Port];
@@ -92,9 +108,19 @@ fn batch(own: IpAddr, Sets(sets): &Sets, first: u32) -> Batch {
     }
     let relay = sets.get(RELAY).and_then(|keys| keys.first());
     for (name, hook, priority, rules) in chains(own, relay.map(Vec::as_slice)) {
-        batch.put(NEW_CHAIN, NLM_F_REQUEST | NLM_F_CREATE, protocol, &chain(table, name, "filter", hook, priority));
+        batch.put(
+            NEW_CHAIN,
+            NLM_F_REQUEST | NLM_F_CREATE,
+            protocol,
+            &chain(table, name, "filter", hook, priority),
+        );
         for expressions in rules {
-            batch.put(NEW_RULE, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, protocol, &rule(table, name, &expressions));
+            batch.put(
+                NEW_RULE,
+                NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND,
+                protocol,
+                &rule(table, name, &expressions),
+            );
         }
     }
     batch.end()
@@ -106,26 +132,44 @@ type Rule = Vec<Attributes>;
 fn chains(own: IpAddr, relay: Option<&[u8]>) -> Vec<(&'static str, u32, i32, Vec<Rule>)> {
     let (family, own) = (Family::of(&own), &octets(own));
     let get = |fields: &[Field]| Field::load(fields, family);
-    let is_in = |fields: &[Field], set| [get(fields), vec![lookup(REGISTER, set, id(set), false)]].concat();
+    let is_in =
+        |fields: &[Field], set| [get(fields), vec![lookup(REGISTER, set, id(set), false)]].concat();
     let is_own = |field| [get(&[field]), vec![equals(REGISTER, own)]].concat();
     let copy = |from, to: Field| [get(&[from]), vec![to.store(family)]].concat();
     let set_source = |address: &[u8]| vec![immediate(REGISTER, address), Source.store(family)];
     let flow = |operation| [get(REQUEST), vec![change_flows(operation)]].concat();
 
-    let not_loopback =
-        vec![meta(REGISTER, META_OIF), compare(REGISTER, Operator::NotEqual, &1_u32.to_ne_bytes()), verdict(ACCEPT)];
+    let not_loopback = vec![
+        meta(REGISTER, META_OIF),
+        compare(REGISTER, Operator::NotEqual, &1_u32.to_ne_bytes()),
+        verdict(ACCEPT),
+    ];
     let forget = [is_own(Source), flow(2)].concat(); // NFT_DYNSET_OP_DELETE
     // A connection that began without this table must keep its source.
-    let older = [get(&[Protocol]), lacks_syn(), get(REQUEST), vec![lookup(REGISTER, FLOWS, id(FLOWS), true), verdict(ACCEPT)]];
-    let from_vip_to_vip = [is_in(&[Source, Protocol, Port], SERVICES), is_in(&[Destination, Protocol, Port], SERVICES)].concat();
+    let older = [
+        get(&[Protocol]),
+        lacks_syn(),
+        get(REQUEST),
+        vec![lookup(REGISTER, FLOWS, id(FLOWS), true), verdict(ACCEPT)],
+    ];
+    let from_vip_to_vip = [
+        is_in(&[Source, Protocol, Port], SERVICES),
+        is_in(&[Destination, Protocol, Port], SERVICES),
+    ]
+    .concat();
     let swap = [from_vip_to_vip, flow(1), set_source(own)].concat(); // NFT_DYNSET_OP_UPDATE
-    let swap_back = [is_own(Destination), is_in(RESPONSE, FLOWS), source_is_local(), copy(Source, Destination)].concat();
+    let swap_back =
+        [is_own(Destination), is_in(RESPONSE, FLOWS), source_is_local(), copy(Source, Destination)]
+            .concat();
 
-    let mut chains = vec![("requests", 3, BEFORE_RAW, vec![not_loopback, forget, older.concat(), swap])];
+    let mut chains =
+        vec![("requests", 3, BEFORE_RAW, vec![not_loopback, forget, older.concat(), swap])];
     let mut responses = vec![swap_back.clone()];
     if let Some(relay) = relay {
         chains.push(("relay", 0, BEFORE_RAW, vec![[swap_back, set_source(relay)].concat()]));
-        responses.push([is_in(&[Source], RELAY), is_in(RELAYED, FLOWS), copy(Destination, Source)].concat());
+        responses.push(
+            [is_in(&[Source], RELAY), is_in(RELAYED, FLOWS), copy(Destination, Source)].concat(),
+        );
     }
     chains.push(("responses", 1, AFTER_IPVS, responses));
     chains
@@ -137,7 +181,12 @@ fn id(set: &str) -> u32 {
 
 /// With the protocol in the register: it is TCP, and byte 13 lacks `SYN` (RFC 9293 §3.1).
 fn lacks_syn() -> Rule {
-    vec![equals(REGISTER, &[6]), load(REGISTER, 2, 13, 1), bitwise(REGISTER, &[0x02], &[0]), equals(REGISTER, &[0])]
+    vec![
+        equals(REGISTER, &[6]),
+        load(REGISTER, 2, 13, 1),
+        bitwise(REGISTER, &[0x02], &[0]),
+        equals(REGISTER, &[0]),
+    ]
 }
 
 /// `NFT_FIB_RESULT_ADDRTYPE` of `NFTA_FIB_F_SADDR` is `RTN_LOCAL`: this director has the VIP now.

@@ -1,7 +1,18 @@
 //! Converts between a table's sets and a setting value: sorted, space-separated `set=field,field`
 //! items.
 
-use crate::kernel::{io::{nft::{NftError, batch::{in_table, number}, fields::Field, keys::keys}, ipvs::frame::Attributes}, Family};
+use crate::kernel::{
+    Family,
+    io::{
+        ipvs::frame::Attributes,
+        nft::{
+            NftError,
+            batch::{in_table, number},
+            fields::Field,
+            keys::keys,
+        },
+    },
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of each set's key, by the set's name.
@@ -27,7 +38,11 @@ impl Sets {
         let mut elements = BTreeSet::new();
         for (set, fields) in layouts {
             let keys = keys(protocol(family), table, set)?;
-            elements.extend(keys.iter().filter_map(|key| Some(format!("{set}={}", Field::decode(fields, family, key)?))));
+            elements.extend(
+                keys.iter().filter_map(|key| {
+                    Some(format!("{set}={}", Field::decode(fields, family, key)?))
+                }),
+            );
         }
         Ok(Vec::from_iter(elements).join(" "))
     }
@@ -42,9 +57,19 @@ pub const fn protocol(family: Family) -> u8 {
 }
 
 /// `NFTA_SET_*`: table, name, key type and length, and the set's ID in the batch.
-pub fn definition(table: &str, name: &str, id: u32, fields: &[Field], family: Family) -> Attributes {
+pub fn definition(
+    table: &str,
+    name: &str,
+    id: u32,
+    fields: &[Field],
+    family: Family,
+) -> Attributes {
     let (kind, length) = Field::key_type(fields, family);
     let set = number(number(number(in_table(table).put_text(2, name), 4, kind), 5, length), 10, id);
     // nft prints a lone mark byte-swapped unless the set's user data declares host byte order.
-    if fields == [Field::Mark] { set.put(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat()) } else { set }
+    if fields == [Field::Mark] {
+        set.put(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat())
+    } else {
+        set
+    }
 }

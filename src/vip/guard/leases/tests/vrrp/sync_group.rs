@@ -10,7 +10,8 @@ fn db() -> VipName {
 fn both(priority_value: u8) -> LeaseEvent {
     let spec = |(name, vrid, vip): (VipName, u8, &str)| {
         let spec = spec(&[vip]);
-        let vrrp = Some(VrrpInstance { sync: Some("pair".parse().unwrap()), ..VrrpInstance::new(vrid) });
+        let vrrp =
+            Some(VrrpInstance { sync: Some("pair".parse().unwrap()), ..VrrpInstance::new(vrid) });
         let group = VipGroup { name, vrrp, ..spec.group };
         GroupSpec { group, priority: VrrpPriority { well: priority_value, less_fit: 49 }, ..spec }
     };
@@ -22,7 +23,10 @@ fn two_groups() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.one_holder_only = false;
     for (node, priority) in [(D1, 200), (D2, 100)] {
-        world.event(node, LeaseEvent::VrrpSources([web(), db()].map(|group| (group, source(node))).into()));
+        world.event(
+            node,
+            LeaseEvent::VrrpSources([web(), db()].map(|group| (group, source(node))).into()),
+        );
         world.event(node, listeners());
         world.event(node, both(priority));
     }
@@ -49,10 +53,16 @@ fn losing_one_group_releases_all() {
     world.event(D1, better());
     assert_eq!(held(&mut world, D1), []);
     let advertised = |effect: &Effect| match effect {
-        Effect::Advertise { group, advertisement, .. } => Some((group.clone(), advertisement.priority)),
+        Effect::Advertise { group, advertisement, .. } => {
+            Some((group.clone(), advertisement.priority))
+        }
         _ => None,
     };
-    assert_eq!(world.node(D1).log.iter().rev().find_map(advertised), Some((web(), RESIGN_PRIORITY)), "resigns so that others take over immediately");
+    assert_eq!(
+        world.node(D1).log.iter().rev().find_map(advertised),
+        Some((web(), RESIGN_PRIORITY)),
+        "resigns so that others take over immediately"
+    );
     for _ in 0..10 {
         run(&mut world, 1000);
         world.event(D1, better());
@@ -70,7 +80,10 @@ fn blocked_group_blocks_its_sync_group() {
     world.event(D1, LeaseEvent::Links([(db(), "eth0 has no carrier".to_owned())].into()));
     assert_eq!(held(&mut world, D1), []);
     let why = "VIP group db in the same sync group cannot be held here";
-    assert_eq!(world.node(D1).leases.blockers(), [(db(), "eth0 has no carrier".to_owned()), (web(), why.to_owned())].into());
+    assert_eq!(
+        world.node(D1).leases.blockers(),
+        [(db(), "eth0 has no carrier".to_owned()), (web(), why.to_owned())].into()
+    );
     run(&mut world, 5000);
     assert_eq!((held(&mut world, D1), held(&mut world, D2)), (vec![], vec![db(), web()]));
     world.event(D1, LeaseEvent::Links(HoldBlockers::new()));

@@ -52,7 +52,10 @@ impl World {
     }
 
     fn record(&self, id: &NodeId) -> &NodeRecord {
-        self.nodes.values().find(|node| node.id == *id).expect("all voters are members once the cluster is stable")
+        self.nodes
+            .values()
+            .find(|node| node.id == *id)
+            .expect("all voters are members once the cluster is stable")
     }
 }
 

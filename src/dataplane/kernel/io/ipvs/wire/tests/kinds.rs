@@ -2,8 +2,12 @@
 //! with `strace -xx`.
 
 use super::{assert_part_of, bytes, step};
-use crate::kernel::{Dest, DestKey, Family, IpvsStep, ServiceKey, ServiceOptions, io::ipvs::wire::attribute};
-use lvs_model::{ForwardMethod, Persistence, Protocol, Scheduler, SchedulerFlags, Tunnel, TunnelChecksum, Weight};
+use crate::kernel::{
+    Dest, DestKey, Family, IpvsStep, ServiceKey, ServiceOptions, io::ipvs::wire::attribute,
+};
+use lvs_model::{
+    ForwardMethod, Persistence, Protocol, Scheduler, SchedulerFlags, Tunnel, TunnelChecksum, Weight,
+};
 use std::time::Duration;
 
 /// `ipvsadm -A -f 8 -s rr`
@@ -71,9 +75,17 @@ fn all_service_types_match_ipvsadm() {
                 .persistent(&persistent(60, 128, Some("sip")), v4),
             SIP,
         ),
-        (service(Protocol::Tcp, 443), plain(Scheduler::Sh, v4).with_flags(SchedulerFlags::new(3), false), FLAGS),
+        (
+            service(Protocol::Tcp, 443),
+            plain(Scheduler::Sh, v4).with_flags(SchedulerFlags::new(3), false),
+            FLAGS,
+        ),
     ] {
-        assert_part_of(&step(&IpvsStep::AddService(key, options)), &bytes(theirs), &[attribute::SERVICE]);
+        assert_part_of(
+            &step(&IpvsStep::AddService(key, options)),
+            &bytes(theirs),
+            &[attribute::SERVICE],
+        );
     }
 }
 
@@ -86,7 +98,11 @@ fn all_forwarding_methods_match_ipvsadm() {
         (24, 8080, ForwardMethod::Nat, 3, NAT),
     ] {
         let dest = DestKey { address: [10, 9, 0, host].into(), port };
-        let add = IpvsStep::AddDest(service(Protocol::Tcp, 80), dest, Dest::plain(Weight(weight), method));
+        let add = IpvsStep::AddDest(
+            service(Protocol::Tcp, 80),
+            dest,
+            Dest::plain(Weight(weight), method),
+        );
         assert_part_of(&step(&add), &bytes(theirs), &[attribute::SERVICE, attribute::DEST]);
     }
 }
