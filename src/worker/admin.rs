@@ -1,22 +1,28 @@
 //! Implements the admin API. Reads are answered locally, changes go through Raft, and membership
 //! requests go to the worker's main loop.
 
-use super::{
-    errors::proposal_error,
-    maintenance,
-    member::{Member, Stage},
-    node_maintenance_task,
-    own_counters_task::ZeroCounters,
-    recovery_task,
-    requests::WorkerRequest,
-    security, switchover_task, verify_task,
-    vip_conflicts::vip_conflicts,
-};
+pub mod authorisation;
+pub mod errors;
+mod maintenance;
+mod node_maintenance_task;
+pub mod remote_task;
+mod security;
+mod switchover_task;
+mod verify_task;
+mod vip_conflicts;
+
 use crate::{
+    lifecycle::{
+        member::{Member, Stage},
+        recovery_task,
+        requests::WorkerRequest,
+    },
+    machine::counters_task::ZeroCounters,
     status::{self, conditions::node::LocalProblem, warnings::warnings},
     verify::{MachineQuery, MachineResponse},
 };
 use async_trait::async_trait;
+use errors::proposal_error;
 use lvs_api::{
     AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
@@ -52,6 +58,7 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     task::spawn_blocking,
 };
+use vip_conflicts::vip_conflicts;
 use zeroize::Zeroizing;
 
 /// The admin API's backend.

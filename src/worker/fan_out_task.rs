@@ -18,9 +18,10 @@ pub use sources::Sources;
 
 use interfaces::{interfaces, virtual_mac_parents};
 
-use super::{
-    assignment_cache::AssignmentCache, fitness::FitnessTracker, observers_task::SharedObservers,
-    path_grace::PathGrace, projections, sync_restarts::FirstSyncRound,
+use super::projections;
+use crate::{
+    director::{fitness::FitnessTracker, path_grace::PathGrace, sync_restarts::FirstSyncRound},
+    dispatch::{assignment_cache::AssignmentCache, observers_task::SharedObservers},
 };
 use lvs_base::{
     clock::{BootClock, BothClocks, Clock},
@@ -32,7 +33,7 @@ use lvs_cluster::{
     members::gossip_seeds,
 };
 use lvs_dataplane::reconcile::{ReconcileInputs, VipsReady};
-use lvs_health::{HealthInputs, TrackStates, abstention::Abstention};
+use lvs_health::{Abstention, HealthInputs, TrackStates};
 use lvs_model::{
     DegradedGroups, NodeName, Ownership,
     config::AgentConfig,

@@ -1,312 +1,40 @@
-//! Runs the worker process: signals, the admin API, and cluster membership.
+//! The worker process, which runs everything except holding VIPs and connects the other crates.
 //!
-//! The worker serves the admin API for its whole lifetime. While the node belongs to a cluster, it
-//! also runs one `Member`.
+//! - `lifecycle` starts and stops the process and its cluster member.
+//! - `dispatch` derives each task's inputs from the replicated state, gossip and local results.
+//! - `director` decides readiness and fitness, relocates VIP groups and preserves connections.
+//! - `replication` commits verdicts and checks this node's replica of the state.
+//! - `admin` implements the admin API; `machine` serves other members' RPCs about this machine.
+//! - `status` and `verify` build the output of those commands.
+//! - `monitors`, `neighbours` and `vip_probe` watch this machine, the LAN and the services.
+//! - `event_log` records events and feeds the notifications.
+//!
+//! A failed probe reaches IPVS like this: `dispatch` gossips the result, `replication` commits the
+//! majority's verdict, and the reconciler removes the server.
 
 mod admin;
-mod assignment_cache;
-mod authorisation;
-mod bulk_message_task;
-mod channels;
-mod condition_board;
-mod connection_resync_task;
-mod divergence;
-mod errors;
-mod event_history_task;
+mod director;
+mod dispatch;
 mod event_log;
 mod fan_out_task;
-mod fitness;
-mod handover;
-mod machine_task;
-mod maintenance;
-mod mark_task;
-mod member;
-mod member_error;
-mod memory_task;
+mod lifecycle;
+mod machine;
+mod monitors;
 mod neighbours;
-mod network_task;
-mod node_maintenance_task;
-mod notify_task;
-mod observers_task;
-mod own_counters_task;
-mod own_vips_task;
-mod path_grace;
 mod projections;
-mod recovery_task;
-mod relocation_task;
-mod remote_task;
-mod replica_task;
-mod requests;
-mod running;
-mod security;
-mod stall_task;
-mod start;
-mod start_retry;
+mod replication;
 mod status;
-mod switchover_task;
-mod sync_flow;
-mod sync_flow_task;
-mod sync_restarts;
-mod table_load_task;
-mod verdict_task;
-pub mod verify;
-mod verify_task;
-mod vip_conflicts;
+mod verify;
 mod vip_probe;
-mod withdraw_task;
 
-use admin::{Agent, WorkerState};
-use lvs_base::{
-    build_info,
-    errors::with_sources,
-    tasks::{TaskFault, Tasks},
+pub use lifecycle::{
+    process::{AgentError, run},
+    start_retry::Reread,
 };
-use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
-use lvs_dataplane::kernel::io::address::is_local_address;
-use lvs_health::{RunnerChannelError, ScriptRunner};
-use lvs_model::{Level, config::AgentConfig};
-use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
-use member::{Member, Stage};
-use member_error::MemberError;
-use remote_task::RemoteApi;
-use requests::{PendingEntry, WorkerRequest};
-use running::{Ended, Running};
-pub use start_retry::Reread;
-use std::sync::Arc;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::{Notify, mpsc, watch},
-};
-use tokio_util::sync::CancellationToken;
 
 #[cfg(feature = "testing")]
 pub use self::{
-    handover::message::Handover, own_counters_task::ZeroCounters, own_vips_task::MoveVip,
+    director::{handover::message::Handover, local_vips_task::MoveVip},
+    machine::counters_task::ZeroCounters,
+    verify::MachineQuery,
 };
-
-use start_retry::{Next, NotStarted, StartRetry};
-
-/// Capacity of the API request queue. The API runs one change at a time, so at most one waits.
-const REQUEST_QUEUE: usize = 1;
-
-/// A fatal worker error. The guard restarts the worker.
-#[derive(Debug, thiserror::Error)]
-pub enum AgentError {
-    /// The guard's protocol version is incompatible.
-    #[error(transparent)]
-    OtherBuild(#[from] OtherBuild),
-    /// The channel to the guard is unavailable.
-    #[error(transparent)]
-    Channel(#[from] ChannelError),
-    /// Scripts are configured, but the channel to the script runner is unavailable.
-    #[error(transparent)]
-    Runner(#[from] RunnerChannelError),
-    /// The API socket cannot be bound.
-    #[error(transparent)]
-    Api(#[from] lvs_api::BindError),
-    #[error("cannot install signal handlers")]
-    Signals(#[source] std::io::Error),
-    /// A process-wide task ended.
-    #[error(transparent)]
-    Task(#[from] TaskFault),
-    /// The member cannot start, and retrying in this process would not help.
-    #[error(transparent)]
-    NotStarted(#[from] NotStarted),
-    /// The running member failed.
-    #[error(transparent)]
-    Member(#[from] MemberError),
-}
-
-/// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.
-///
-/// All tasks share one thread: with two, the threads woke each other for every datagram.
-pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
-    let guard_version = guard_version()?;
-    // Bind first: once the guard receives a message from this worker, it reports the node as ready.
-    let listener = lvs_api::AdminListener::bind(&config.socket)?;
-    let tasks = Tasks::default();
-    let guard = GuardChannel::from_inherited(&tasks)?;
-    let stop = guard.stop.clone();
-    let scripts = ScriptRunner::from_inherited(&tasks, &stop)?;
-    stop_on_signals(&tasks, stop.clone())?;
-    reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
-    tasks.spawn("memory", &stop, memory_task::run(stop.clone()));
-    let config = Arc::new(config);
-    let (stage, stage_rx) = watch::channel(Stage::Outside);
-    let (withdrawn, withdrawn_rx) = watch::channel(is_withdrawn());
-    let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
-    let no_fence = guard.no_fence.clone();
-    let build = build_info(&guard_version);
-    let seen =
-        WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
-    let agent = Arc::new(Agent::new(config.clone(), seen, requests_tx));
-    let serving =
-        tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
-    let remote = RemoteApi {
-        admin: agent,
-        authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)),
-    };
-    tracing::info!(node = %config.node, roles = %config.roles, version = build_info::version(), "worker started");
-    let life = Worker {
-        config,
-        build,
-        guard,
-        scripts,
-        remote,
-        withdrawn,
-        requests: requests_rx,
-        stop: stop.clone(),
-    };
-    let running_worker = life.run_until_stopped(stage, reread);
-    tokio::pin!(running_worker);
-    // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
-    let ended = tokio::select! {
-        ended = &mut running_worker => ended,
-        fault = tasks.failed() => {
-            stop.cancel();
-            running_worker.await.and(Err(fault.into()))
-        }
-    };
-    stop.cancel();
-    // The server enforces its own deadlines on requests in flight.
-    let _ = serving.await;
-    ended
-}
-
-/// The resources of one worker process.
-struct Worker {
-    config: Arc<AgentConfig>,
-    build: BuildInfo,
-    guard: GuardChannel,
-    scripts: ScriptRunner,
-    remote: RemoteApi,
-    /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
-    withdrawn: watch::Sender<bool>,
-    requests: mpsc::Receiver<WorkerRequest>,
-    stop: CancellationToken,
-}
-
-impl Worker {
-    /// Alternates between being outside a cluster and being a member. If the member cannot start,
-    /// retries while the API reports the reason.
-    async fn run_until_stopped(
-        mut self,
-        stage: watch::Sender<Stage>,
-        reread: Reread,
-    ) -> Result<(), AgentError> {
-        let (config, stop) = (self.config.clone(), self.stop.clone());
-        let mut waiting = StartRetry::new(&config, &reread, &stage, &stop);
-        loop {
-            let mut pending_entry = None;
-            let (member, running) = match self.start(&stage, &mut pending_entry).await {
-                Ok(Some(started)) => started,
-                Ok(None) => return Ok(()),
-                Err(why) => {
-                    if let Some(pending_entry) = pending_entry {
-                        pending_entry.cannot_start(&with_sources(&why));
-                    }
-                    match waiting
-                        .wait(why, &self.guard, &mut self.requests, &self.withdrawn)
-                        .await?
-                    {
-                        Next::Retry => continue,
-                        Next::Exit => return Ok(()),
-                    }
-                }
-            };
-            let raft = member.raft().clone();
-            waiting.started(member, &self.guard).map_err(MemberError::from)?;
-            if let Some(pending_entry) = pending_entry {
-                pending_entry.reply_when_applied(raft);
-            }
-            let ended = running.until_ended(&mut self.requests, &self.stop).await;
-            stage.send_replace(Stage::Outside);
-            match ended? {
-                Ended::Stopped => return Ok(()),
-                Ended::Left { reply, answer } => {
-                    tracing::info!(node = %self.config.node, "left the cluster");
-                    self.withdrawn.send_replace(false);
-                    // The API caller may have timed out; the node has left regardless.
-                    let _ = reply.send(answer);
-                }
-            }
-        }
-    }
-
-    /// Tries once to start the member. Returns `None` if stopped while outside a cluster. A pending
-    /// `init` or `join` reply is left in `entered`.
-    async fn start(
-        &mut self,
-        stage: &watch::Sender<Stage>,
-        pending_entry: &mut Option<PendingEntry>,
-    ) -> Result<Option<(Arc<Member>, Running)>, NotStarted> {
-        let config = &self.config;
-        let identity = match NodeIdentity::load(&config.data_dir)? {
-            Some(identity) => identity,
-            None => {
-                stage.send_replace(Stage::Outside);
-                match requests::serve_outside(config, &mut self.requests, &self.stop).await {
-                    Some((identity, by)) => {
-                        *pending_entry = Some(by);
-                        identity
-                    }
-                    None => return Ok(None),
-                }
-            }
-        };
-        if !is_local_address(config.address.ip()) {
-            return Err(NotStarted::Address(config.address.ip()));
-        }
-        tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
-        let identity_and_build = (identity, self.build.clone());
-        Ok(Some(
-            Member::start(
-                config.clone(),
-                identity_and_build,
-                &mut self.guard,
-                &self.scripts,
-                &self.remote,
-                &self.withdrawn,
-            )
-            .await?,
-        ))
-    }
-}
-
-/// A guard of another version does not report its supported levels, so it pins the node to the
-/// first.
-fn build_info(guard_version: &str) -> BuildInfo {
-    let old_guard = (guard_version != build_info::version()).then(|| guard_version.to_owned());
-    let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
-    BuildInfo { commit: build_info::commit().map(str::to_owned), max_level, old_guard }
-}
-
-fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentError> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(AgentError::Signals)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(AgentError::Signals)?;
-    tasks.spawn("stop signals", &stop.clone(), async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            () = stop.cancelled() => {}
-        }
-        stop.cancel();
-    });
-    Ok(())
-}
-
-/// Handles a SIGHUP sent directly to the worker like one that the guard forwards.
-fn reload_on_signals(
-    tasks: &Tasks,
-    reload: Arc<Notify>,
-    stop: CancellationToken,
-) -> Result<(), AgentError> {
-    let mut hang_up = signal(SignalKind::hangup()).map_err(AgentError::Signals)?;
-    tasks.spawn("reload signals", &stop.clone(), async move {
-        // Cancel-safe: a stopping worker has no use for a pending signal.
-        while let Some(Some(())) = stop.run_until_cancelled(hang_up.recv()).await {
-            reload.notify_one();
-        }
-    });
-    Ok(())
-}

@@ -19,7 +19,7 @@ use lvs_cluster::{
 use lvs_dataplane::kernel::SyncedConnection;
 use lvs_model::{codec, state::Command};
 use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
-use lvs_worker::{Handover, MoveVip, ZeroCounters, verify};
+use lvs_worker::{Handover, MachineQuery, MoveVip, ZeroCounters};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -67,7 +67,7 @@ pub fn kinds() -> Vec<Kind> {
     kinds.extend(topic::<CertifyRequest>("certify"));
     kinds.extend(topic::<FetchAuthorityKey>("authority-key"));
     kinds.extend(topic::<BulkRequest>("parcel"));
-    kinds.extend(topic::<verify::MachineQuery>("machine"));
+    kinds.extend(topic::<MachineQuery>("machine"));
     kinds.extend(topic::<MoveVip>("switchover"));
     kinds.extend(topic::<ZeroCounters>("zero-counters"));
     // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.

@@ -2,7 +2,11 @@
 //! it to the guard.
 
 use super::{FanOut, SentToGuard};
-use crate::{fitness::Evidence, projections, replica_task::Replica, sync_restarts::SyncRestarts};
+use crate::{
+    director::{fitness::Evidence, sync_restarts::SyncRestarts},
+    projections,
+    replication::replica_task::Replica,
+};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{

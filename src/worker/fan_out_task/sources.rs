@@ -1,6 +1,9 @@
 //! The inputs of the fan-out, and their change detection.
 
-use crate::{condition_board::LocalConditions, replica_task::Replica, sync_restarts::SyncRestarts};
+use crate::{
+    director::sync_restarts::SyncRestarts, monitors::condition_board::LocalConditions,
+    replication::replica_task::Replica,
+};
 use lvs_cluster::{
     gossip::{ClusterView, KeyInventory},
     raft::RaftView,

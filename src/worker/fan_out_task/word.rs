@@ -5,7 +5,7 @@ use crate::projections;
 use lvs_base::clock::BothClocks;
 use lvs_cluster::gossip::{NodeInfo, NodeState};
 use lvs_dataplane::reconcile::ReconcileReport;
-use lvs_health::abstention::AbstentionInputs;
+use lvs_health::AbstentionInputs;
 use lvs_model::{
     DegradedGroups, NeighbourReport, NodeNetwork, Ownership, Role, Roles,
     state::Target,

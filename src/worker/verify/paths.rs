@@ -2,7 +2,7 @@
 
 use lvs_api::verification::Finding;
 use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
-use lvs_health::path_probe::{describe_path, packets::ProbeDestination, probe_destinations};
+use lvs_health::path_probe::{ProbeDestination, describe_path, probe_destinations};
 use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr};
 

@@ -21,15 +21,15 @@ pub fn healthy() -> (ClusterState, ClusterView) {
     let (mut state, mut view) = (cluster(), ClusterView::default());
     for record in state.nodes.values() {
         let build = serde_json::json!({ "max_level": Level::MAX });
-        let facts = serde_json::json!({ "roles": record.roles, "addr": record.addr, "version": "0", "kernel": [], "build": build });
-        let facts = Some(serde_json::from_value(facts).unwrap());
+        let info = serde_json::json!({ "roles": record.roles, "addr": record.addr, "version": "0", "kernel": [], "build": build });
+        let info = Some(serde_json::from_value(info).unwrap());
         view.nodes.insert(
             record.name.clone(),
             NodeView {
                 live: true,
                 informed: true,
                 revision: state.revision,
-                info: facts,
+                info,
                 ..NodeView::default()
             },
         );

@@ -222,8 +222,8 @@ impl<'a> Outcomes<'a> {
     }
 
     /// The reason why no member probes a service, if that is the case.
-    pub fn unprobed(&self, service: &Shared<Service>, occasion: ProbeMode) -> Option<Unprobed> {
-        if let Err(unprobed) = plan::endpoints(self.state, self.view, service, occasion) {
+    pub fn unprobed(&self, service: &Shared<Service>, mode: ProbeMode) -> Option<Unprobed> {
+        if let Err(unprobed) = plan::endpoints(self.state, self.view, service, mode) {
             return Some(unprobed);
         }
         let Some(holder) = self.holder(&service.vip) else { return Some(Unprobed::NoHolder) };
@@ -235,7 +235,7 @@ impl<'a> Outcomes<'a> {
         {
             return Some(Unprobed::NoProber);
         }
-        (occasion == ProbeMode::Continuous && self.rosters.find(service).is_none())
+        (mode == ProbeMode::Continuous && self.rosters.find(service).is_none())
             .then_some(Unprobed::TooMany)
     }
 }
@@ -317,17 +317,17 @@ mod tests {
 
     #[test]
     fn holders_evidence_decides_a_probe_that_never_passed() {
-        let judge = |caveat, clients, probes_arrive| {
+        let doubt_for = |caveat, clients, probes_arrive| {
             let evidence = HolderEvidence { clients, probes_arrive, ..HolderEvidence::default() };
             doubt(&ProbeFailure { caveat, ..failure(Layer::Forwarding) }, false, Some(evidence))
         };
-        assert_eq!(judge(None, Clients::Absent, false), None, "a firewall that admits nobody");
-        assert_eq!(judge(None, Clients::Earlier, true), None, "responses are lost");
-        assert_eq!(judge(None, Clients::Earlier, false), Some(Doubt::NeverPassed));
-        assert_eq!(judge(None, Clients::Served, false), Some(Doubt::ClientsServed));
-        assert_eq!(judge(Some(Caveat::Port), Clients::Absent, false), Some(Doubt::NeverPassed));
-        assert_eq!(judge(Some(Caveat::Port), Clients::Absent, true), None);
-        assert_eq!(judge(Some(Caveat::Route), Clients::Absent, true), Some(Doubt::NeverPassed));
+        assert_eq!(doubt_for(None, Clients::Absent, false), None, "a firewall that admits nobody");
+        assert_eq!(doubt_for(None, Clients::Earlier, true), None, "responses are lost");
+        assert_eq!(doubt_for(None, Clients::Earlier, false), Some(Doubt::NeverPassed));
+        assert_eq!(doubt_for(None, Clients::Served, false), Some(Doubt::ClientsServed));
+        assert_eq!(doubt_for(Some(Caveat::Port), Clients::Absent, false), Some(Doubt::NeverPassed));
+        assert_eq!(doubt_for(Some(Caveat::Port), Clients::Absent, true), None);
+        assert_eq!(doubt_for(Some(Caveat::Route), Clients::Absent, true), Some(Doubt::NeverPassed));
         assert_eq!(
             doubt(&failure(Layer::Forwarding), false, None),
             Some(Doubt::NeverPassed),

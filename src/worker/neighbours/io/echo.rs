@@ -1,6 +1,6 @@
 //! Sends an ICMP echo request from a local address and waits for the reply (RFC 792, RFC 4443).
 
-use lvs_health::io::ping::{is_reply, request};
+use lvs_health::ping::{is_reply, request};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::{
     io::{self, Read},

@@ -4,9 +4,7 @@
 use crate::verify::paths::{Path, PathResult};
 use lvs_dataplane::kernel::io::address::InstalledAddress;
 use lvs_health::path_probe::{
-    ReplySocket,
-    io::route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
-    packets::Segment,
+    LocalLinks, ProbeRoute, ReplySocket, RouteError, Segment, address_towards, source,
 };
 use lvs_model::{ForwardMethod, Mac};
 use lvs_vip::guard::arp_probe;

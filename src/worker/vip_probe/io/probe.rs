@@ -13,7 +13,7 @@ use crate::vip_probe::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
-use lvs_health::{ScriptRunner, hysteresis::ProbeOutcome};
+use lvs_health::{ProbeOutcome, ScriptRunner};
 use lvs_model::{
     Check, Layer, ProbeFailure, ProbeObstacle, ProbeSource, Protocol, RealServer, Symptom,
     verdict::check_address,
@@ -197,7 +197,7 @@ impl<'a> Probe<'a> {
 
     async fn check(&self, server: &RealServer, address: SocketAddr, check: &Check) -> Attempted {
         // Scripts never run here, and only they and file checks use the target.
-        let result = lvs_health::io::probe(
+        let result = lvs_health::probe(
             &ScriptRunner::off(),
             &target(&self.endpoint.service, server),
             address,

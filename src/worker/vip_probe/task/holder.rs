@@ -138,12 +138,12 @@ impl Director {
                 is_pool_empty,
             };
             evidence.insert(service.name.clone(), found);
-            if let Outcome::Failing(trouble) = outcomes.with_evidence(service, Some(found))
-                && trouble.failure.layer != Some(Layer::Servers)
+            if let Outcome::Failing(confirmed) = outcomes.with_evidence(service, Some(found))
+                && confirmed.failure.layer != Some(Layer::Servers)
             {
                 failing
                     .entry(&service.vip)
-                    .or_insert_with(|| (service.name.clone(), trouble.working));
+                    .or_insert_with(|| (service.name.clone(), confirmed.working));
             }
         }
         let mut situations: BTreeMap<VipName, Situation> = BTreeMap::new();

@@ -1,0 +1,158 @@
+//! Puts a node into maintenance, evacuating it first, and takes it out again.
+
+use super::switchover_task::carry_out;
+use crate::{
+    lifecycle::member::Member,
+    status::{maintenance::consequences, switchover::moves_off},
+};
+use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{
+    NodeName,
+    state::{Command, Target},
+};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A node in maintenance releases its remaining VIPs at once, and gossip reports that within a few
+/// rounds. VRRP takes longer if no router follows quickly.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Turns maintenance on or off. The VIPs move first, each to a director that offered to take it;
+/// then the node stops being a candidate.
+pub async fn change(
+    member: &Member,
+    me: &NodeName,
+    request: NodeMaintenanceRequest,
+) -> Result<NodeMaintenanceResponse, AdminError> {
+    let NodeMaintenanceRequest { node, on, force } = request;
+    let node = node.unwrap_or_else(|| me.clone());
+    let before = member.state();
+    if !before.nodes.contains_key(&node) {
+        return Err(AdminError::Invalid(format!(
+            "no node is named {node}: see `lvs-agent node list`"
+        )));
+    }
+    let moves = if on { evacuate(member, &node, force).await? } else { Vec::new() };
+    if on {
+        // VRRP groups are still held, and move when the change is committed.
+        member.handovers().prepare_successors(&node).await;
+    }
+    let at_unix_s = BootClock.unix_now().as_secs();
+    let committed = member
+        .change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s })
+        .await?;
+    tracing::info!(%node, on, "administrator changed node maintenance");
+    // The change is applied on this node by now.
+    let state = member.state();
+    let servers: Vec<Target> = if on {
+        // Include servers that were already drained: their connections must end too.
+        let is_halted = |target: &Target| {
+            state.maintenance.get(target).is_some_and(|entry| entry.halt.is_some())
+        };
+        state.servers_of(&node).into_iter().filter(is_halted).collect()
+    } else {
+        before
+            .nodes_in_maintenance
+            .get(&node)
+            .into_iter()
+            .flat_map(|of| &of.drained)
+            .cloned()
+            .collect()
+    };
+    let mut warnings = consequences(&state, &member.report().decisions, &servers);
+    if on {
+        warnings.extend(still_holding(member, &node).await);
+    }
+    let servers = servers.into_iter().map(Into::into).collect();
+    Ok(NodeMaintenanceResponse { node, on, moves, servers, warnings, log_index: committed.index })
+}
+
+/// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node
+/// releases them.
+async fn evacuate(
+    member: &Member,
+    node: &NodeName,
+    force: bool,
+) -> Result<Vec<MovedGroup>, AdminError> {
+    let moved = match member.with_status_input(None, |sources| moves_off(sources, node, force)) {
+        Ok(moves) => carry_out(member, moves).await,
+        Err(why) => Err(why),
+    };
+    match moved.and_then(|moved| check_taken(moved, &member.view())) {
+        Err(AdminError::Refused(_) | AdminError::NoQuorum(_)) if force => Ok(Vec::new()),
+        Err(AdminError::Refused(why)) => Err(AdminError::Refused(format!(
+            "{why}; {node} was not put into maintenance: use --force to release its VIPs anyway"
+        ))),
+        moved => moved,
+    }
+}
+
+/// Checks that each move took effect. A director may offer to take a group and then fail, for
+/// example because its kernel rejects the address. The group then returns to the node, which must
+/// not be made to release it, unless a third director has taken it.
+fn check_taken(moved: Vec<MovedGroup>, view: &ClusterView) -> Result<Vec<MovedGroup>, AdminError> {
+    let missing = moved.iter().find_map(|MovedGroup { group, from, to, confirmed_by, .. }| {
+        let to = to
+            .as_ref()
+            .filter(|to| !confirmed_by.contains(to) && !view.is_held_by_another(from, group))?;
+        Some((to, group))
+    });
+    let why = missing
+        .map(|(to, group)| format!("{to} has not confirmed that it took over VIP group {group}"));
+    match why {
+        Some(why) => Err(AdminError::Refused(why)),
+        None => Ok(moved),
+    }
+}
+
+/// Returns a warning that lists the groups that the node has not released.
+async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
+    let held = |view: &ClusterView| -> Vec<String> {
+        let holding = view.nodes.get(node).filter(|node| node.live).map(|node| &node.holding);
+        let held = holding.into_iter().flatten().filter(|(_, holding)| holding.is_held());
+        held.map(|(vip, _)| vip.to_string()).collect()
+    };
+    let mut view = member.views();
+    let is_empty =
+        timeout(RELEASE_TIMEOUT, view.wait_for(|view| held(view).is_empty())).await.is_ok();
+    let names = held(&member.view()).join(", ");
+    (!is_empty && !names.is_empty())
+        .then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_cluster::gossip::NodeView;
+    use lvs_model::Holding;
+
+    #[test]
+    fn move_counts_once_new_holder_confirms() {
+        let name = |text: &str| -> NodeName { text.parse().unwrap() };
+        let moved = |confirmed_by: &[&str]| MovedGroup {
+            group: "web".parse().unwrap(),
+            from: name("d1"),
+            to: Some(name("d2")),
+            router: None,
+            outage_us: None,
+            confirmed_by: confirmed_by.iter().map(|node| name(node)).collect(),
+            connections: None,
+        };
+        assert!(check_taken(vec![moved(&["d1", "d2"])], &ClusterView::default()).is_ok());
+        let refused = check_taken(vec![moved(&["d2"]), moved(&["d1"])], &ClusterView::default());
+        assert!(
+            matches!(&refused, Err(AdminError::Refused(why)) if why.contains("d2")),
+            "{refused:?}"
+        );
+        let holding =
+            [("web".parse().unwrap(), Holding::Held { epoch: 2, since_unix_ms: 0 })].into();
+        let third = NodeView { live: true, holding, ..NodeView::default() };
+        assert!(
+            check_taken(vec![moved(&["d1"])], &ClusterView { nodes: [(name("d3"), third)].into() })
+                .is_ok(),
+            "d3 has it"
+        );
+    }
+}

@@ -1,0 +1,219 @@
+//! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
+//! Raft proposal.
+
+use super::errors::refusal_from;
+use crate::lifecycle::member::Member;
+use lvs_api::{
+    AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
+    TokenStatus,
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+};
+use lvs_cluster::members::{RemovalCheck, rotation_task};
+use lvs_model::{
+    Fingerprint, IdentityName, NodeName, Role, Roles, TokenId,
+    config::AgentConfig,
+    state::{
+        ClusterState, Command, SecurityChange,
+        security::{RemoteIdentity, Token},
+    },
+};
+use lvs_transport::{authority::Authority, io::files, token::JoinToken};
+use std::{collections::BTreeSet, time::Duration};
+
+/// Fails, naming the directors, unless this node is one.
+pub fn require_director(state: &ClusterState, me: &NodeName) -> Result<(), AdminError> {
+    let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).collect();
+    if directors.contains(&me) {
+        return Ok(());
+    }
+    let names: Vec<String> = directors.iter().map(ToString::to_string).collect();
+    Err(AdminError::Refused(format!(
+        "only directors can change the cluster: run this on {}, or use --server with an admin certificate",
+        if names.is_empty() { "a director".to_owned() } else { names.join(" or ") }
+    )))
+}
+
+async fn change(member: &Member, change: SecurityChange) -> Result<(), AdminError> {
+    member.change(Command::Security(change)).await.map(drop)
+}
+
+fn unix_s() -> u64 {
+    BootClock.unix_now().as_secs()
+}
+
+/// The issuing CA. Clusters with an external CA have none.
+fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
+    let external_ca = "this cluster uses an external CA ([tls] in agent.toml): issue certificates there; nodes join with their certificate and need no token";
+    state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(external_ca.to_owned()))
+}
+
+/// Creates a join token. Its secret is returned once and never stored.
+pub async fn create_token(
+    member: &Member,
+    me: &NodeName,
+    request: TokenRequest,
+) -> Result<CreatedToken, AdminError> {
+    let authority = issuing(&member.state())?;
+    let secret = JoinToken::generate(authority);
+    let now = unix_s();
+    let token = Token {
+        key: secret.public(),
+        roles: request.roles,
+        uses_left: request.uses,
+        expires_unix_s: now.saturating_add(request.ttl_s),
+        made_by: me.clone(),
+        authority,
+    };
+    let status = token_status(secret.id(), &token);
+    change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;
+    tracing::info!(token = %secret.id(), roles = %status.roles, uses = status.uses_left, "join token created");
+    Ok(CreatedToken { token: secret.text(), status })
+}
+
+fn token_status(id: TokenId, token: &Token) -> TokenStatus {
+    let Token { roles, uses_left, expires_unix_s, made_by, .. } = token.clone();
+    TokenStatus { id, roles, uses_left, expires_unix_s, made_by }
+}
+
+/// The tokens that have not expired.
+pub fn tokens(state: &ClusterState) -> Vec<TokenStatus> {
+    let now = unix_s();
+    let valid = state.security.tokens.iter().filter(|(_, token)| token.expires_unix_s > now);
+    valid.map(|(id, token)| token_status(*id, token)).collect()
+}
+
+pub async fn revoke_token(member: &Member, id: TokenId) -> Result<(), AdminError> {
+    change(member, SecurityChange::TokenRevoked(id)).await
+}
+
+/// Removes another node permanently, unless the cluster would lose its quorum.
+pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Result<(), AdminError> {
+    if name == *me {
+        return Err(AdminError::Invalid(format!(
+            "{name} is this node: use `lvs-agent leave`, which also cleans up locally"
+        )));
+    }
+    let state = member.state();
+    if let Some(node) = state.nodes.get(&name) {
+        let (view, voters) = (member.view(), member.raft().view().borrow().voters.clone());
+        let check = RemovalCheck { state: &state, view: &view, voters: &voters };
+        check.check_directors_without(&name).map_err(AdminError::Refused)?;
+        check.check_quorum_without(node.id).map_err(AdminError::NoQuorum)?;
+    }
+    member.change(Command::NodeRemoved(name.clone())).await?;
+    tracing::info!(node = %name, "administrator removed a node");
+    Ok(())
+}
+
+pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<(), AdminError> {
+    let state = member.state();
+    if !roles.has(Role::Director) {
+        // A node that stops being a director deletes its copy of the CA key.
+        let (view, voters) = (member.view(), BTreeSet::new());
+        let check = RemovalCheck { state: &state, view: &view, voters: &voters };
+        check.check_directors_without(&name).map_err(AdminError::Refused)?;
+        if !state.directors().any(|node| node.name != name) {
+            return Err(AdminError::Refused(format!(
+                "{name} is the only director: add another director first"
+            )));
+        }
+    }
+    member.change(Command::NodeRoles { name: name.clone(), roles: roles.clone() }).await?;
+    tracing::info!(node = %name, %roles, "node roles changed");
+    Ok(())
+}
+
+/// Adds a gossip key. The rotation task continues once every member has it.
+pub async fn rotate_keys(member: &Member) -> Result<(), AdminError> {
+    let key = rotation_task::new_key().ok_or_else(|| {
+        AdminError::Internal("cannot get random bytes from the system".to_owned())
+    })?;
+    // It is not known here whether a departed node can still receive the key.
+    change(member, SecurityChange::KeyAdded { key, departures: None }).await
+}
+
+/// Creates a new CA and adds it to the trusted ones. The rotation and renewal tasks do the rest.
+pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
+    issuing(&member.state())?;
+    let _lock = member.key_files().lock().await;
+    drop_lost_authority(member, config).await?;
+    let state = member.state();
+    let authority = Authority::generate(&state.cluster_id, BootClock.unix_now());
+    files::save_authority(&config.data_dir, &authority)
+        .map_err(|error| AdminError::Internal(with_sources(&error)))?;
+    let (fingerprint, der) = (authority.fingerprint(), authority.certificate().to_vec());
+    // Hold the lock until this node has applied the change, or the renewal task would delete the
+    // key as a leftover.
+    change(member, SecurityChange::AuthorityAdded { fingerprint, der }).await?;
+    tracing::info!(ca = %fingerprint, "new CA created and being distributed");
+    Ok(())
+}
+
+/// Abandons a rotation whose CA key no director has, to make room for a new one.
+async fn drop_lost_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
+    let (state, view, voters) = (member.state(), member.view(), BTreeSet::new());
+    let check = RemovalCheck { state: &state, view: &view, voters: &voters };
+    let has_key =
+        |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
+    let Some(lost) = check.orphaned_upcoming_ca(has_key) else { return Ok(()) };
+    change(member, SecurityChange::AuthorityDropped(lost)).await?;
+    tracing::warn!(ca = %lost, "no director has the key of the upcoming CA: replacing it");
+    Ok(())
+}
+
+/// Issues a certificate for the remote API.
+pub async fn make_identity(
+    member: &Member,
+    config: &AgentConfig,
+    request: IdentityRequest,
+) -> Result<CreatedIdentity, AdminError> {
+    let state = member.state();
+    let authorities = &state.security.authorities;
+    let certificate =
+        authorities.trusted.get(&issuing(&state)?).expect("the issuing CA is trusted");
+    let authority = files::authority(&config.data_dir, certificate)
+        .map_err(|error| AdminError::Internal(with_sources(&error)))?;
+    let authority = authority.ok_or_else(|| {
+        AdminError::Refused(
+            "this director does not have the CA key yet: try again in a moment, or on another director".to_owned(),
+        )
+    })?;
+    let IdentityRequest { name, access, ttl_s } = request;
+    let lifetime = Duration::from_secs(ttl_s);
+    let made =
+        authority.issue_identity(&state.cluster_id, &name, access, lifetime, BootClock.unix_now());
+    let (leaf, key) = made.map_err(|error| refusal_from(&error))?;
+    let status = IdentityStatus {
+        name: name.clone(),
+        access,
+        certificate: leaf.fingerprint,
+        expires_unix_s: leaf.not_after_unix_s,
+    };
+    let (certificate, expires_unix_s) = (leaf.fingerprint, leaf.not_after_unix_s);
+    let identity =
+        RemoteIdentity { access, certificate, expires_unix_s, authority: authority.fingerprint() };
+    change(member, SecurityChange::IdentityAdded { name: name.clone(), identity }).await?;
+    tracing::info!(%name, %access, "remote identity created");
+    let trusted: Vec<Vec<u8>> = authorities.trusted.values().cloned().collect();
+    Ok(CreatedIdentity { bundle: files::identity_bundle(&key, &leaf.der, &trusted), status })
+}
+
+/// The identities that may use the remote API.
+pub fn identities(state: &ClusterState) -> Vec<IdentityStatus> {
+    let known = state.security.identities.iter();
+    known
+        .map(|(name, identity)| IdentityStatus {
+            name: name.clone(),
+            access: identity.access,
+            certificate: identity.certificate,
+            expires_unix_s: identity.expires_unix_s,
+        })
+        .collect()
+}
+
+pub async fn revoke_identity(member: &Member, name: IdentityName) -> Result<(), AdminError> {
+    change(member, SecurityChange::IdentityRevoked(name)).await
+}

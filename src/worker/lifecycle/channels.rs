@@ -1,0 +1,200 @@
+//! The channels between a member's tasks, with their initial values.
+
+use crate::{
+    director::{handover::Handovers, local_vips_task::OwnVips, sync_restarts::SyncRestarts},
+    machine::Machine,
+    monitors::condition_board::ConditionBoard,
+    projections,
+    replication::replica_task::Replica,
+    vip_probe::VipProber,
+};
+use lvs_cluster::{
+    gossip::{ClusterView, KeyInventory, NodeInfo, NodeState},
+    raft::{MembershipObserver, MembershipObserverError, RaftNode},
+};
+use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
+use lvs_events::{EventLog, NotifyErrors, ProgressByReceiver};
+use lvs_health::{HealthInputs, SelfReports, TrackStates};
+use lvs_model::{
+    Condition, HoldBlockers, LeaseMembership, Ownership, VipProbeReport,
+    config::AgentConfig,
+    state::{Target, security::PeerKeys},
+    verdict::{Observation, TargetIndexes},
+};
+use lvs_vip::guard::{GuardChannel, GuardHandle, protocol::AddressDrift};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
+use tokio::sync::{broadcast, watch};
+use tokio_util::sync::CancellationToken;
+
+/// Both ends of a watch.
+type Watch<T> = (watch::Sender<T>, watch::Receiver<T>);
+
+pub struct Channels {
+    pub view: Watch<Arc<ClusterView>>,
+    pub observations: Watch<Arc<BTreeMap<Target, Observation>>>,
+    pub self_reports: Watch<SelfReports>,
+    pub runs_late: Watch<bool>,
+    pub report: Watch<ReconcileReport>,
+    pub tracks: Watch<Arc<TrackStates>>,
+    /// The sync restarts up to which other directors' connections have been copied.
+    pub resynced: Watch<SyncRestarts>,
+    pub node_state: Watch<Arc<NodeState>>,
+    /// Target indexes for decoding other nodes' bitmaps of healthy servers.
+    pub target_indexes: Watch<TargetIndexes>,
+    pub seeds: Watch<BTreeSet<SocketAddr>>,
+    pub peer_keys: Watch<Arc<PeerKeys>>,
+    pub key_inventory: Watch<KeyInventory>,
+    pub replica: Watch<Replica>,
+    pub renewal_errors: Watch<Vec<String>>,
+    pub health: Watch<HealthInputs>,
+    pub reconcile: Watch<ReconcileInputs>,
+    pub ownership: watch::Receiver<Ownership>,
+    pub blockers: watch::Receiver<HoldBlockers>,
+    pub drifts: broadcast::Receiver<AddressDrift>,
+    pub withdrawn: watch::Receiver<bool>,
+    pub vips: OwnVips,
+    pub handovers: Handovers,
+    /// Cancelled when the guard is about to stop and release its VIPs.
+    pub about_to_stop: CancellationToken,
+    pub events: EventLog,
+    pub vip_probes: Watch<VipProbeReport>,
+    pub vip_prober: VipProber,
+    pub conditions: ConditionBoard,
+    pub handed_over: Watch<ProgressByReceiver>,
+    /// The conditions of `status`, once the rules are loaded.
+    pub all_conditions: Watch<Option<Vec<Condition>>>,
+    /// Failing notify scripts and FIFOs, with their errors.
+    pub hook_errors: Watch<NotifyErrors>,
+    /// Cancelled when the whole agent stops, or this node has left its cluster.
+    pub ending: CancellationToken,
+}
+
+impl Channels {
+    pub fn new(
+        config: &AgentConfig,
+        raft: &RaftNode,
+        node_info: NodeInfo,
+        guard: &GuardChannel,
+        withdrawn: &watch::Sender<bool>,
+    ) -> Self {
+        let state = raft.state().borrow().clone();
+        let node_state = NodeState {
+            info: node_info,
+            observations: BTreeMap::new(),
+            up_bitmap: Default::default(),
+            in_place: BTreeMap::new(),
+            holding: guard.ownership.borrow().clone(),
+            hold_blockers: guard.blockers.borrow().clone(),
+            degraded: BTreeMap::new(),
+            moved_off: BTreeSet::new(),
+            network: None,
+            neighbours: Default::default(),
+            vip_probes: Default::default(),
+            conditions: Vec::new(),
+            revision: 0,
+            informed: false,
+        };
+        let peer_keys = Arc::new(projections::peer_keys(&state));
+        let inputs = ReconcileInputs {
+            loaded: false,
+            roles: config.roles.clone(),
+            address: config.address.ip(),
+            state,
+            vips_ready: Arc::default(),
+            weights: Arc::default(),
+            own: Arc::default(),
+            local_verdicts: Arc::default(),
+            is_leaderless: false,
+            ownership: Ownership::new(),
+            in_transit: BTreeSet::new(),
+            kept_whole: BTreeSet::new(),
+            in_grace: BTreeSet::new(),
+            sync_interface: None,
+            virtual_mac_parents: BTreeSet::new(),
+            directors: BTreeMap::new(),
+        };
+        let (view, report) =
+            (watch::channel(Arc::default()), watch::channel(ReconcileReport::default()));
+        Self {
+            handovers: Handovers::new(
+                config.node.clone(),
+                raft.clone(),
+                view.1.clone(),
+                report.1.clone(),
+            ),
+            about_to_stop: guard.about_to_stop.clone(),
+            view,
+            observations: watch::channel(Arc::default()),
+            self_reports: watch::channel(SelfReports::default()),
+            runs_late: watch::channel(false),
+            report,
+            tracks: watch::channel(Arc::default()),
+            resynced: watch::channel(SyncRestarts::default()),
+            node_state: watch::channel(Arc::new(node_state)),
+            target_indexes: watch::channel(TargetIndexes::default()),
+            seeds: watch::channel(config.seeds.iter().copied().collect()),
+            peer_keys: watch::channel(peer_keys),
+            key_inventory: watch::channel(KeyInventory::default()),
+            replica: watch::channel(Replica::default()),
+            renewal_errors: watch::channel(Vec::new()),
+            health: watch::channel(HealthInputs::default()),
+            reconcile: watch::channel(inputs),
+            ownership: guard.ownership.clone(),
+            blockers: guard.blockers.clone(),
+            drifts: guard.drifts.resubscribe(),
+            withdrawn: withdrawn.subscribe(),
+            vips: OwnVips {
+                guard: guard.handle.clone(),
+                ownership: guard.ownership.clone(),
+                switched_over: guard.switched_over.clone(),
+                moved_off: watch::Sender::new(BTreeSet::new()),
+            },
+            events: EventLog::open(&config.data_dir, raft.cluster_id()),
+            vip_probes: watch::channel(VipProbeReport::default()),
+            vip_prober: VipProber::default(),
+            conditions: ConditionBoard::new(config.node.clone()),
+            handed_over: watch::channel(ProgressByReceiver::new()),
+            all_conditions: watch::channel(None),
+            hook_errors: watch::channel(NotifyErrors::new()),
+            ending: guard.ending.child_token(),
+        }
+    }
+
+    /// A handle to this machine's state, for RPCs and monitors.
+    pub fn machine(&self, config: &AgentConfig, raft: &RaftNode) -> Machine {
+        let (view, report) = (self.view.1.clone(), self.report.1.clone());
+        let (me, state, withdrawn) = (config.node.clone(), raft.state(), self.withdrawn.clone());
+        let (events, handed_over, vips) =
+            (self.events.clone(), self.handed_over.1.clone(), self.vips.clone());
+        Machine {
+            me,
+            state,
+            view,
+            report,
+            withdrawn,
+            events,
+            handed_over,
+            vips,
+            vip_prober: self.vip_prober.clone(),
+            handovers: self.handovers.clone(),
+            conditions: self.conditions.clone(),
+        }
+    }
+}
+
+/// Passes the Raft voters to the guard's lease voter.
+pub struct GuardMembership(pub GuardHandle);
+
+#[async_trait::async_trait]
+impl MembershipObserver for GuardMembership {
+    async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError> {
+        self.0
+            .membership_known(membership)
+            .await
+            .map_err(|gone| MembershipObserverError(gone.to_string()))
+    }
+}

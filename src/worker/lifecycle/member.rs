@@ -1,0 +1,327 @@
+//! The running cluster member: its startup, and the handle through which the API uses it.
+
+mod condition_task;
+mod status;
+
+use super::{
+    channels::{Channels, GuardMembership},
+    member_error::MemberError,
+    running::Running,
+    start::Parts,
+};
+use crate::{
+    admin::{
+        errors::proposal_error,
+        remote_task::{self, RemoteApi},
+    },
+    director::{
+        handover::Handovers,
+        local_vips_task::{MoveVip, VipMoved},
+    },
+    event_log::history_task::history,
+    machine::{Machine, counters_task::ZeroCounters},
+    status::conditions::StartTimes,
+    verify::{MachineQuery, MachineResponse},
+};
+use lvs_api::{AdminError, CHANGE_DEADLINE};
+use lvs_base::{
+    build_info,
+    clock::{BootClock, Clock, unix_ms},
+    tasks::Tasks,
+};
+use lvs_cluster::{
+    gossip::{BuildInfo, ClusterView, KeyInventory, NodeInfo},
+    members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
+    raft::{Committed, RaftNode, RaftView},
+};
+use lvs_dataplane::{
+    kernel::io::{self as kernel, Linux},
+    reconcile::{Owned, ReconcileReport},
+};
+use lvs_events::{EventHistory, NotifyErrors};
+use lvs_health::ScriptRunner;
+use lvs_model::{
+    NodeId, NodeName, Role,
+    config::AgentConfig,
+    state::{ClusterState, Command, Target},
+    verdict::Observation,
+};
+use lvs_transport::io::files;
+use lvs_vip::guard::{GuardChannel, GuardProblem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::UdpSocket,
+    sync::Arc,
+};
+use tokio::sync::{Mutex, watch};
+use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
+
+/// The lifecycle stage of this node's member.
+#[derive(Clone)]
+pub enum Stage {
+    /// The node is not in a cluster.
+    Outside,
+    /// The member cannot start, for this reason.
+    NotStarted(String),
+    Running(Arc<Member>),
+}
+
+impl Stage {
+    /// Returns the running member, or the reason why there is none.
+    pub fn member(&self) -> Result<Arc<Member>, AdminError> {
+        match self {
+            Self::Outside => Err(AdminError::NotInCluster),
+            Self::NotStarted(why) => Err(AdminError::NotStarted(why.clone())),
+            Self::Running(member) => Ok(member.clone()),
+        }
+    }
+}
+
+/// The API's handle to a running member.
+pub struct Member {
+    config: Arc<AgentConfig>,
+    cluster: ClusterMember,
+    state: watch::Receiver<Arc<ClusterState>>,
+    raft_view: watch::Receiver<RaftView>,
+    view: watch::Receiver<Arc<ClusterView>>,
+    observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    report: watch::Receiver<ReconcileReport>,
+    renewal_errors: watch::Receiver<Vec<String>>,
+    guard_problems: watch::Receiver<Vec<GuardProblem>>,
+    hook_errors: watch::Receiver<NotifyErrors>,
+    key_files: Arc<Mutex<()>>,
+    machine: Machine,
+    start_times: std::sync::Mutex<Arc<StartTimes>>,
+}
+
+impl Member {
+    pub fn raft(&self) -> &RaftNode {
+        self.cluster.raft()
+    }
+
+    /// The replicated state as far as this node has applied it.
+    pub fn state(&self) -> Arc<ClusterState> {
+        self.state.borrow().clone()
+    }
+
+    /// The index of the last Raft log entry included in [`Self::state`].
+    pub fn applied(&self) -> u64 {
+        self.raft_view.borrow().applied
+    }
+
+    /// The current gossip view.
+    pub fn view(&self) -> Arc<ClusterView> {
+        self.view.borrow().clone()
+    }
+
+    /// Lock this before writing key or certificate files.
+    pub fn key_files(&self) -> &Mutex<()> {
+        &self.key_files
+    }
+
+    /// Commits a change and waits until this node has applied it, so that the next request sees it.
+    /// Waiting for a configuration revision would not do, since most changes do not raise it.
+    pub async fn change(&self, change: Command) -> Result<Committed, AdminError> {
+        self.raft().propose_and_apply(change, CHANGE_DEADLINE).await.map_err(proposal_error)
+    }
+
+    /// Queries `node`, or by default all members (only directors, for IPVS queries). Fails if
+    /// `node` is unknown.
+    pub async fn query_machines(
+        &self,
+        node: Option<NodeName>,
+        question: MachineQuery,
+    ) -> Result<Vec<(NodeName, Result<MachineResponse, String>)>, AdminError> {
+        let nodes = self.node_or_all(node, question.is_for_directors())?;
+        Ok(self.machine.query(self.raft(), nodes, question).await)
+    }
+
+    /// Resets the IPVS counters on `node`, or on every director. Fails if `node` is unknown.
+    pub async fn zero_counters(
+        &self,
+        node: Option<NodeName>,
+        order: &ZeroCounters,
+    ) -> Result<Vec<(NodeName, Result<(), String>)>, AdminError> {
+        let nodes = self.node_or_all(node, true)?;
+        Ok(self.machine.zero_counters(self.raft(), nodes, order).await)
+    }
+
+    fn node_or_all(
+        &self,
+        node: Option<NodeName>,
+        only_directors: bool,
+    ) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
+        let state = self.state();
+        if let Some(unknown) = node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
+            return Err(AdminError::Invalid(format!(
+                "no node is named `{unknown}`: see `lvs-agent node list`"
+            )));
+        }
+        let nodes = state.nodes.values().filter(|record| match &node {
+            Some(node) => *node == record.name,
+            None => !only_directors || record.roles.has(Role::Director),
+        });
+        Ok(nodes.map(|record| (record.name.clone(), record.id)).collect())
+    }
+
+    /// Queries the reachable directors. Also returns the names of the unreachable ones.
+    pub async fn query_directors(
+        &self,
+        question: MachineQuery,
+    ) -> (Vec<(NodeName, Result<MachineResponse, String>)>, Vec<NodeName>) {
+        let (state, view) = (self.state(), self.view());
+        let is_reachable = |name: &NodeName| {
+            *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live)
+        };
+        let (reachable, unreachable): (Vec<_>, Vec<_>) =
+            state.directors().partition(|record| is_reachable(&record.name));
+        let nodes = reachable.into_iter().map(|record| (record.name.clone(), record.id)).collect();
+        let unreachable = unreachable.into_iter().map(|record| record.name.clone()).collect();
+        (self.machine.query(self.raft(), nodes, question).await, unreachable)
+    }
+
+    /// The events that reachable members recorded since `since_unix_ms`.
+    pub async fn events(&self, since_unix_ms: u64) -> EventHistory {
+        history(&self.machine, self.raft(), since_unix_ms).await.0
+    }
+
+    /// The latest reconcile report.
+    pub fn report(&self) -> ReconcileReport {
+        self.report.borrow().clone()
+    }
+
+    /// Returns true if a leader with a quorum is known.
+    pub fn has_quorum(&self) -> bool {
+        self.raft_view.borrow().quorum
+    }
+
+    /// Subscribes to the gossip view.
+    pub fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
+        self.view.clone()
+    }
+
+    /// Makes a member, or this node, hand over a VIP group.
+    pub async fn hand_over(
+        &self,
+        node: &NodeName,
+        id: NodeId,
+        order: MoveVip,
+    ) -> Result<VipMoved, String> {
+        self.machine.hand_over(self.raft(), (node, id), order).await
+    }
+
+    pub fn handovers(&self) -> &Handovers {
+        &self.machine.handovers
+    }
+
+    /// Starts all tasks. On return, the guard has this node's identity and the membership stored on
+    /// disk.
+    pub async fn start(
+        config: Arc<AgentConfig>,
+        (identity, build): (NodeIdentity, BuildInfo),
+        guard: &mut GuardChannel,
+        scripts: &ScriptRunner,
+        remote: &RemoteApi,
+        withdrawn: &watch::Sender<bool>,
+    ) -> Result<(Arc<Self>, Running), MemberError> {
+        if config.node != identity.name {
+            return Err(MemberError::Renamed {
+                config: config.node.clone(),
+                identity: identity.name,
+            });
+        }
+        let node_key = files::node_key(&config.data_dir)?;
+        let pkcs8 = Zeroizing::new(node_key.pkcs8().to_vec());
+        guard.handle.hello(
+            identity.node_id,
+            identity.cluster_id.clone(),
+            identity.timing,
+            pkcs8,
+        )?;
+        let credentials = renewal_task::load(&config).map_err(MemberError::Credentials)?;
+        refuse_clone(&config, &credentials).await?;
+        let data_plane = Linux::open(&config.data_dir)?;
+        let owned = Owned::open(&config.data_dir)?;
+        let unix_ms = unix_ms(BootClock.unix_now());
+        let generation = files::next_session(&config.data_dir, "gossip", unix_ms)?;
+        let listener = remote_task::listen(&config).await?;
+        // Test the port here. Gossip binds it in its own task, where a failure would end the
+        // worker.
+        UdpSocket::bind(config.address)
+            .map_err(|source| MemberError::Gossip { listen: config.address, source })?;
+        let (live_out, live) = watch::channel(BTreeSet::new());
+        let shutdown = CancellationToken::new();
+        let settings = MemberSettings {
+            data_dir: config.data_dir.clone(),
+            identity: identity.clone(),
+            addr: config.address,
+            credentials: credentials.clone(),
+        };
+        // This is the last fallible step, because it would have to be undone. Raft outlives the
+        // tasks that use it, so it has its own token.
+        let membership_observer = Arc::new(GuardMembership(guard.handle.clone()));
+        let cluster =
+            ClusterMember::start(settings, membership_observer, live, CancellationToken::new())
+                .await?;
+        let raft = cluster.raft().clone();
+        let facts = NodeInfo {
+            roles: config.roles.clone(),
+            addr: config.address,
+            version: build_info::version().to_owned(),
+            kernel: kernel::capabilities().await,
+            key_inventory: KeyInventory::default(),
+            withdrawn: *withdrawn.borrow(),
+            lacks_scripts: config.scripts.is_none(),
+            build,
+            replica: Default::default(),
+        };
+        let channels = Channels::new(&config, &raft, facts.clone(), guard, withdrawn);
+        let member = Arc::new(Self {
+            config: config.clone(),
+            cluster: cluster.clone(),
+            state: raft.state(),
+            raft_view: raft.view(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            report: channels.report.1.clone(),
+            renewal_errors: channels.renewal_errors.1.clone(),
+            guard_problems: guard.problems.clone(),
+            hook_errors: channels.hook_errors.1.clone(),
+            key_files: Arc::default(),
+            machine: channels.machine(&config, &raft),
+            start_times: Default::default(),
+        });
+        let parts = Parts {
+            config,
+            identity,
+            cluster,
+            node_info: facts,
+            node_key: Arc::new(node_key),
+            credentials,
+            key_files: member.key_files.clone(),
+            renew_now: guard.reload.clone(),
+            data_plane,
+            owned,
+            live: live_out,
+            guard: guard.handle.clone(),
+            scripts: scripts.clone(),
+            withdrawn: withdrawn.clone(),
+            tasks: Tasks::default(),
+            shutdown,
+        };
+        if let Some(listener) = listener {
+            remote.serve(listener, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
+        }
+        parts.tasks.spawn(
+            "conditions",
+            &parts.shutdown,
+            condition_task::run(
+                member.clone(),
+                channels.all_conditions.0.clone(),
+                parts.shutdown.child_token(),
+            ),
+        );
+        Ok((member, parts.start(channels, generation)))
+    }
+}

@@ -1,0 +1,98 @@
+//! The worker's side of `backup` and `recover`.
+
+use crate::admin::errors::refusal_from;
+use lvs_api::{AdminError, BackupResponse, RecoverResponse};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    members::{Backup, NodeIdentity, RecoverError, Recovery},
+    raft::RaftNode,
+};
+use lvs_model::config::AgentConfig;
+use lvs_transport::io::files;
+use tokio::task::spawn_blocking;
+
+fn internal(error: &dyn std::error::Error) -> AdminError {
+    AdminError::Internal(with_sources(error))
+}
+
+/// Backs up this director's replica. It needs no quorum, since that is when a backup matters most.
+pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupResponse, AdminError> {
+    let applied = raft.applied().borrow().clone();
+    let state = applied.state.clone();
+    let mut authorities = Vec::new();
+    for (fingerprint, certificate) in &state.security.authorities.trusted {
+        let authority =
+            files::authority(&config.data_dir, certificate).map_err(|error| internal(&error))?;
+        if authority.is_none() && state.security.authorities.issuing == Some(*fingerprint) {
+            let why = "this director does not have the CA key yet: try again in a moment, or on another director";
+            return Err(AdminError::Refused(why.to_owned()));
+        }
+        authorities.extend(authority);
+    }
+    let (me, now) = (config.node.clone(), BootClock.unix_now().as_secs());
+    let encoded = spawn_blocking(move || Backup::encode(&applied, &authorities, &me, now)).await;
+    let bytes = encoded.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
+    Ok(BackupResponse::new(&bytes, raft.view().borrow().quorum))
+}
+
+/// Checks a recovery on a running member.
+pub async fn prepare_inside(
+    config: &AgentConfig,
+    raft: &RaftNode,
+    view: &ClusterView,
+    backup: Option<Backup>,
+) -> Result<Recovery, AdminError> {
+    if raft.view().borrow().quorum {
+        let why = "the cluster has a leader with a quorum, so there is nothing to recover: use `lvs-agent node remove` for lost nodes and `lvs-agent apply` to change the configuration";
+        return Err(AdminError::Refused(why.to_owned()));
+    }
+    let applied = raft.applied().borrow().clone();
+    let mut directors =
+        view.others(&config.node).filter(|(name, _)| applied.state.is_director(name));
+    let ahead = directors.find(|(_, node)| {
+        node.info.as_ref().is_some_and(|facts| facts.replica.applied > applied.index())
+    });
+    if let Some((name, _)) = ahead {
+        return Err(AdminError::Refused(format!(
+            "director {name} has a newer state than this node: run `lvs-agent recover` there"
+        )));
+    }
+    Recovery::prepare(config, Some(&applied), backup).await.map_err(recover_error)
+}
+
+/// Recovers on a node without a running member.
+pub async fn recover_outside(
+    config: &AgentConfig,
+    backup: Option<Backup>,
+) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+    write(&Recovery::prepare(config, None, backup).await.map_err(recover_error)?, config)
+}
+
+/// Writes a checked recovery to disk.
+pub fn write(
+    recovery: &Recovery,
+    config: &AgentConfig,
+) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
+    let identity = recovery.write(config).map_err(recover_error)?;
+    let (cluster_id, node) = (identity.cluster_id.clone(), identity.name.clone());
+    Ok((identity, RecoverResponse { cluster_id, node, revision: recovery.state().revision }))
+}
+
+fn recover_error(error: RecoverError) -> AdminError {
+    match error {
+        RecoverError::Refused(_)
+        | RecoverError::DirectorAlive { .. }
+        | RecoverError::Tls(_)
+        | RecoverError::NoAuthorityKey => refusal_from(&error),
+        RecoverError::DataDir(_)
+        | RecoverError::Files(_)
+        | RecoverError::Authority(_)
+        | RecoverError::Snapshot(_)
+        | RecoverError::Store(_)
+        | RecoverError::Identity(_) => internal(&error),
+    }
+}

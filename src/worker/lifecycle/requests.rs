@@ -1,0 +1,338 @@
+//! Requests that only the worker's main loop can serve: init, join, leave, withdraw, recover and
+//! restart.
+
+use super::{recovery_task::recover_outside, withdraw_task};
+use crate::admin::errors::refusal_from;
+use lvs_api::{
+    AdminError, CreatedToken, InitResponse, JOIN_DEADLINE, JoinClusterResponse, LeaveRequest,
+    RecoverResponse, TokenStatus, WithdrawResponse,
+};
+use lvs_base::errors::with_sources;
+use lvs_cluster::{
+    members::{
+        self, Backup, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings,
+    },
+    raft::RaftNode,
+};
+use lvs_model::{Level, config::AgentConfig, state::security::Token};
+use lvs_transport::token::JoinToken;
+use std::{net::SocketAddr, time::Duration};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+/// A new node normally gets the state quickly, but the leader serves joining nodes one at a time.
+const STATE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A request to the worker's main loop, with its reply channel.
+pub enum WorkerRequest {
+    /// Create a cluster at this level.
+    Init(Level, oneshot::Sender<Result<InitResponse, AdminError>>),
+    Join {
+        seeds: Vec<SocketAddr>,
+        token: Option<JoinToken>,
+        reply: oneshot::Sender<Result<JoinClusterResponse, AdminError>>,
+    },
+    Leave {
+        how: LeaveRequest,
+        reply: oneshot::Sender<Result<(), AdminError>>,
+    },
+    /// Take the node out of service.
+    Withdraw {
+        reply: WithdrawReply,
+    },
+    /// Rebuild the cluster, from this backup or from this node's replica.
+    Recover(Option<Box<Backup>>, RecoverReply),
+    /// Exit, so that the guard starts the binary that is now on disk.
+    RestartWorker(oneshot::Sender<Result<(), AdminError>>),
+}
+
+pub type RecoverReply = oneshot::Sender<Result<RecoverResponse, AdminError>>;
+
+pub type WithdrawReply = oneshot::Sender<Result<WithdrawResponse, AdminError>>;
+
+/// The pending reply to `init`, `join` or `recover`, sent once the node sees itself as a member.
+pub enum PendingEntry {
+    Created(InitResponse, oneshot::Sender<Result<InitResponse, AdminError>>),
+    Joined(JoinClusterResponse, oneshot::Sender<Result<JoinClusterResponse, AdminError>>),
+    Recovered(RecoverResponse, RecoverReply),
+}
+
+impl PendingEntry {
+    /// Replies as soon as the replicated state includes this node, so that a following `status`
+    /// shows a member.
+    pub fn reply_when_applied(self, raft: RaftNode) {
+        tokio::spawn(async move {
+            let (mut state, id) = (raft.state(), raft.id());
+            let seen =
+                timeout(STATE_TIMEOUT, state.wait_for(|state| state.node_by_id(id).is_some()))
+                    .await;
+            self.send_reply(if matches!(seen, Ok(Ok(_))) { Ok(()) } else { Err(state_timeout()) });
+        });
+    }
+
+    /// Replies that the node is a member but cannot start.
+    pub fn cannot_start(self, why: &str) {
+        self.send_reply(Err(AdminError::NotStarted(why.to_owned())));
+    }
+
+    fn send_reply(self, seen: Result<(), AdminError>) {
+        // The API caller may have timed out; the change stands.
+        match self {
+            PendingEntry::Created(founded, reply) => drop(reply.send(seen.map(|()| founded))),
+            PendingEntry::Joined(membership, reply) => drop(reply.send(seen.map(|()| membership))),
+            PendingEntry::Recovered(answer, reply) => drop(reply.send(seen.map(|()| answer))),
+        }
+    }
+}
+
+fn state_timeout() -> AdminError {
+    let seconds = STATE_TIMEOUT.as_secs();
+    AdminError::Timeout(format!(
+        "this node has joined, but did not receive the cluster state within {seconds} s: `lvs-agent status` shows when it arrives and whether a leader is reachable"
+    ))
+}
+
+/// The work that a request leaves for a running member.
+pub enum MemberAction {
+    /// The request did not apply and has been answered.
+    Answered,
+    /// Adopt the CA that a join token authenticates.
+    Refresh {
+        seeds: Vec<SocketAddr>,
+        token: JoinToken,
+        reply: oneshot::Sender<Result<JoinClusterResponse, AdminError>>,
+    },
+    Leave {
+        how: LeaveRequest,
+        reply: oneshot::Sender<Result<(), AdminError>>,
+    },
+    Withdraw {
+        reply: WithdrawReply,
+    },
+    Recover(Option<Box<Backup>>, RecoverReply),
+    /// The worker must exit. The request has been answered.
+    End,
+}
+
+/// Acknowledges a restart request.
+fn acknowledge_restart(reply: oneshot::Sender<Result<(), AdminError>>) {
+    tracing::info!("restarting the worker at an administrator's request");
+    // The caller may have timed out.
+    let _ = reply.send(Ok(()));
+}
+
+/// Serves requests while the node is in no cluster. Returns its identity and the pending reply once
+/// it enters one, or `None` if stopped.
+pub async fn serve_outside(
+    config: &AgentConfig,
+    requests: &mut mpsc::Receiver<WorkerRequest>,
+    stop: &CancellationToken,
+) -> Option<(NodeIdentity, PendingEntry)> {
+    tracing::info!(node = %config.node, "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`");
+    loop {
+        // Both are cancel-safe.
+        let request = tokio::select! {
+            () = stop.cancelled() => return None,
+            request = requests.recv() => request?,
+        };
+        // The API caller may have timed out; the change stands.
+        match request {
+            WorkerRequest::Init(level, reply) => match init(config, level).await {
+                Ok((identity, founded)) => {
+                    return Some((identity, PendingEntry::Created(founded, reply)));
+                }
+                Err(error) => drop(reply.send(Err(error))),
+            },
+            WorkerRequest::Join { seeds, token, reply } => match join(config, seeds, token).await {
+                Ok(identity) => {
+                    let membership = membership(&identity);
+                    return Some((identity, PendingEntry::Joined(membership, reply)));
+                }
+                Err(error) => drop(reply.send(Err(error))),
+            },
+            WorkerRequest::Recover(backup, reply) => {
+                match recover_outside(config, backup.map(|backup| *backup)).await {
+                    Ok((identity, answer)) => {
+                        return Some((identity, PendingEntry::Recovered(answer, reply)));
+                    }
+                    Err(error) => drop(reply.send(Err(error))),
+                }
+            }
+            WorkerRequest::Leave { reply, .. } => {
+                let _ = reply.send(Err(AdminError::NotInCluster));
+            }
+            WorkerRequest::Withdraw { reply } => {
+                drop(reply.send(withdraw_task::outside(config).await))
+            }
+            WorkerRequest::RestartWorker(reply) => {
+                acknowledge_restart(reply);
+                return None;
+            }
+        }
+    }
+}
+
+/// Rejects requests that do not apply inside a cluster, and returns the others.
+pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> MemberAction {
+    let already = || AdminError::InCluster(identity.cluster_id.clone());
+    match request {
+        WorkerRequest::Leave { how, reply } => return MemberAction::Leave { how, reply },
+        WorkerRequest::Recover(backup, reply) => return MemberAction::Recover(backup, reply),
+        WorkerRequest::Withdraw { reply } => return MemberAction::Withdraw { reply },
+        WorkerRequest::RestartWorker(reply) => {
+            acknowledge_restart(reply);
+            return MemberAction::End;
+        }
+        WorkerRequest::Join { seeds, token: Some(token), reply } => {
+            return MemberAction::Refresh { seeds, token, reply };
+        }
+        WorkerRequest::Init(_, reply) => drop(reply.send(Err(already()))),
+        WorkerRequest::Join { token: None, reply, .. } => drop(reply.send(Err(already()))),
+    }
+    MemberAction::Answered
+}
+
+/// The work that a request leaves on a node whose member cannot start.
+pub enum WaitingAction {
+    /// The request has been answered.
+    Answered,
+    /// The kernel can be restored even without a member.
+    Withdraw {
+        reply: WithdrawReply,
+    },
+    Recover(Option<Box<Backup>>, RecoverReply),
+    /// The worker must exit. The request has been answered.
+    End,
+}
+
+/// Rejects requests that need a running member, and returns the others.
+pub fn triage_waiting(request: WorkerRequest, why: &str) -> WaitingAction {
+    let error = AdminError::NotStarted(why.to_owned());
+    // The caller may have timed out.
+    match request {
+        WorkerRequest::Init(_, reply) => drop(reply.send(Err(error))),
+        WorkerRequest::Join { reply, .. } => drop(reply.send(Err(error))),
+        WorkerRequest::Leave { reply, .. } => drop(reply.send(Err(error))),
+        WorkerRequest::Recover(backup, reply) => return WaitingAction::Recover(backup, reply),
+        WorkerRequest::Withdraw { reply } => return WaitingAction::Withdraw { reply },
+        WorkerRequest::RestartWorker(reply) => {
+            acknowledge_restart(reply);
+            return WaitingAction::End;
+        }
+    }
+    WaitingAction::Answered
+}
+
+pub fn membership(identity: &NodeIdentity) -> JoinClusterResponse {
+    JoinClusterResponse { cluster_id: identity.cluster_id.clone(), node: identity.name.clone() }
+}
+
+async fn init(
+    config: &AgentConfig,
+    level: Level,
+) -> Result<(NodeIdentity, InitResponse), AdminError> {
+    members::external_credentials(config).map_err(AdminError::Invalid)?;
+    let settings = InitSettings {
+        data_dir: config.data_dir.clone(),
+        name: config.node.clone(),
+        roles: config.roles.clone(),
+        addr: config.address,
+        zone: config.zone.clone(),
+        timing: config.timing,
+        external: config.tls.is_some(),
+        level,
+    };
+    let created =
+        members::init(settings).await.map_err(|error| AdminError::Refused(with_sources(&error)))?;
+    let token = created.token.map(|(secret, token)| CreatedToken {
+        token: secret.text(),
+        status: token_status(&secret, &token),
+    });
+    let founded =
+        InitResponse { membership: membership(&created.identity), seed: config.address, token };
+    Ok((created.identity, founded))
+}
+
+fn token_status(secret: &JoinToken, token: &Token) -> TokenStatus {
+    let Token { roles, uses_left, expires_unix_s, made_by, .. } = token.clone();
+    TokenStatus { id: secret.id(), roles, uses_left, expires_unix_s, made_by }
+}
+
+async fn join(
+    config: &AgentConfig,
+    seeds: Vec<SocketAddr>,
+    token: Option<JoinToken>,
+) -> Result<NodeIdentity, AdminError> {
+    let seeds = usable_seeds(
+        config,
+        seeds,
+        "; on the first machine of a new cluster run `lvs-agent init` instead",
+    )?;
+    let settings = join_settings(config, token).map_err(AdminError::Invalid)?;
+    match timeout(JOIN_DEADLINE, members::join(&seeds, settings)).await {
+        Ok(joined) => joined.map_err(join_error),
+        Err(_) => Err(join_timeout()),
+    }
+}
+
+/// Returns the given seeds, or else those of agent.toml, without this node, which cannot admit
+/// itself. `instead` is appended to the error if none remain.
+pub fn usable_seeds(
+    config: &AgentConfig,
+    named: Vec<SocketAddr>,
+    instead: &str,
+) -> Result<Vec<SocketAddr>, AdminError> {
+    let are_named = !named.is_empty();
+    let seeds = if are_named { named } else { config.seeds.clone() };
+    let (own, others): (Vec<_>, Vec<_>) =
+        seeds.into_iter().partition(|seed| is_own(config.address, *seed));
+    if !others.is_empty() {
+        return Ok(others);
+    }
+    let todo = "specify one with `lvs-agent join ADDRESS --token TOKEN`";
+    Err(AdminError::Invalid(match own.first() {
+        Some(own) if are_named => {
+            format!("{own} is this node itself: a seed must be an existing member; {todo}{instead}")
+        }
+        Some(own) => format!(
+            "`seeds` in agent.toml names only this node itself ({own}): a seed must be an existing member; {todo}, or add it to `seeds` and restart the agent{instead}"
+        ),
+        None => format!(
+            "no seed given: a seed must be an existing member; {todo}, or set `seeds` in agent.toml and restart the agent{instead}"
+        ),
+    }))
+}
+
+/// Returns true if `seed` is the node at `address`, directly or through loopback.
+fn is_own(address: SocketAddr, seed: SocketAddr) -> bool {
+    seed == address
+        || (seed.ip().is_loopback() && !address.ip().is_loopback() && seed.port() == address.port())
+}
+
+/// The error for a join that timed out. The seed may still complete it.
+pub fn join_timeout() -> AdminError {
+    let seconds = JOIN_DEADLINE.as_secs();
+    AdminError::Timeout(format!(
+        "not admitted within {seconds} s: run the same command again to resume, or try another seed"
+    ))
+}
+
+fn join_error(error: JoinError) -> AdminError {
+    match error {
+        JoinError::Unreachable { tried } => {
+            let each = tried.iter().map(|(seed, why)| format!("{seed}: {why}"));
+            AdminError::NoSeed(each.chain([UNREACHABLE_HINT.to_owned()]).collect())
+        }
+        error @ JoinError::Unavailable { .. } => AdminError::NoQuorum(error.to_string()),
+        error @ (JoinError::DataDir { .. } | JoinError::Identity(_) | JoinError::Keys(_)) => {
+            AdminError::Internal(with_sources(&error))
+        }
+        other => refusal_from(&other),
+    }
+}
+
+#[cfg(test)]
+mod tests;

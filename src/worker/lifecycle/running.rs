@@ -1,0 +1,321 @@
+//! Supervises a running member until the worker stops, the node leaves, or a task fails.
+
+use super::{
+    member_error::MemberError,
+    recovery_task,
+    requests::{self, MemberAction, WorkerRequest},
+    withdraw_task::restore_kernel,
+};
+use crate::{
+    admin::errors::{proposal_error, refusal_from},
+    director::handover::{self, Handovers},
+    projections,
+};
+use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
+use lvs_base::{errors::with_sources, tasks::Tasks};
+use lvs_cluster::{
+    gossip::ClusterView,
+    members::{ClusterMember, NodeIdentity, RemovalCheck},
+    raft::Replacement,
+};
+use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_model::config::AgentConfig;
+use lvs_transport::{io::files, token::JoinToken};
+use lvs_vip::guard::GuardHandle;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Mutex, Notify, mpsc, oneshot, watch},
+    task::JoinHandle,
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+
+/// The time that tasks other than Raft get to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time that a node keeps serving after it has left or announced its withdrawal.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// The way in which a member stopped.
+pub enum Ended {
+    /// Stopped on request; the node is still a member.
+    Stopped,
+    /// The node has left the cluster.
+    Left {
+        /// Answered once the node reports that it is in no cluster.
+        reply: oneshot::Sender<Result<(), AdminError>>,
+        /// The result of the cleanup.
+        answer: Result<(), AdminError>,
+    },
+}
+
+/// A handle to the reconcile task.
+pub struct ReconcileTask {
+    /// `None` on a withdrawn node.
+    pub(super) running: Option<JoinHandle<()>>,
+    pub(super) stop: CancellationToken,
+    /// Kept so that the kernel's state can be reported after the task has stopped.
+    pub(super) report: watch::Sender<ReconcileReport>,
+}
+
+impl ReconcileTask {
+    /// Stops the task for good and restores the kernel. Returns the number of changes.
+    async fn stop_and_restore(&mut self, config: &AgentConfig) -> Result<usize, AdminError> {
+        self.stop.cancel();
+        if let Some(running) = self.running.take() {
+            // The cleanup is the same however the task ended.
+            let _ = running.await;
+        }
+        let done = restore_kernel(config).await;
+        let error = done.as_ref().err().map(ToString::to_string);
+        self.report.send_replace(ReconcileReport { error, ..ReconcileReport::default() });
+        done
+    }
+}
+
+/// The tasks of a member.
+pub struct Running {
+    pub(super) config: Arc<AgentConfig>,
+    pub(super) identity: NodeIdentity,
+    pub(super) cluster: ClusterMember,
+    pub(super) view: watch::Receiver<Arc<ClusterView>>,
+    pub(super) reconciler: ReconcileTask,
+    pub(super) withdrawn: watch::Sender<bool>,
+    pub(super) tasks: Tasks,
+    pub(super) guard: GuardHandle,
+    pub(super) key_files: Arc<Mutex<()>>,
+    pub(super) renew_now: Arc<Notify>,
+    /// Logs with which the replica task wants this node's log replaced.
+    pub(super) replacements: mpsc::Receiver<Replacement>,
+    pub(super) handovers: Handovers,
+    /// Cancelled when the whole agent stops, not only this worker.
+    pub(super) ending: CancellationToken,
+    pub(super) shutdown: CancellationToken,
+}
+
+impl Running {
+    /// Runs until stopped, until the node has left, or until a task fails. After an error the
+    /// worker should exit and be restarted.
+    pub async fn until_ended(
+        mut self,
+        requests: &mut mpsc::Receiver<WorkerRequest>,
+        stop: &CancellationToken,
+    ) -> Result<Ended, MemberError> {
+        if *self.withdrawn.borrow() {
+            // A previous worker was withdrawn. Any failure is logged where it happens.
+            let _ = self.reconciler.stop_and_restore(&self.config).await;
+        }
+        let ended = loop {
+            // All arms are cancel-safe: faults and untaken requests stay. Raft comes first, since
+            // its failure may have ended other tasks.
+            let request = tokio::select! {
+                biased;
+                () = stop.cancelled() => {
+                    self.stop().await;
+                    return Ok(Ended::Stopped);
+                }
+                fault = self.cluster.raft().failed() => break Err(fault.into()),
+                fault = self.tasks.failed() => break Err(fault.into()),
+                Some(replacement) = self.replacements.recv() => {
+                    self.stop_tasks().await;
+                    self.cluster.raft().replace_log(&self.config.data_dir, &replacement)?;
+                    // The guard starts the next worker, on the new log.
+                    return Ok(Ended::Stopped);
+                }
+                request = requests.recv() => request,
+            };
+            let Some(request) = request else { break Ok(Ended::Stopped) };
+            match requests::triage_running(request, &self.identity) {
+                MemberAction::Answered => {}
+                MemberAction::Refresh { seeds, token, reply } => {
+                    // The API caller may have timed out; the change stands.
+                    let refreshed = self.refresh(seeds, &token).await;
+                    let _ = reply.send(refreshed.map(|()| requests::membership(&self.identity)));
+                }
+                MemberAction::Recover(backup, reply) => {
+                    let (view, backup) = (self.view.borrow().clone(), backup.map(|backup| *backup));
+                    match recovery_task::prepare_inside(
+                        &self.config,
+                        self.cluster.raft(),
+                        &view,
+                        backup,
+                    )
+                    .await
+                    {
+                        Ok(recovery) => {
+                            self.stop_tasks().await;
+                            let _ = reply.send(
+                                recovery_task::write(&recovery, &self.config)
+                                    .map(|(_, answer)| answer),
+                            );
+                            return Ok(Ended::Stopped);
+                        }
+                        Err(error) => drop(reply.send(Err(error))),
+                    }
+                }
+                MemberAction::End => break Ok(Ended::Stopped),
+                MemberAction::Withdraw { reply } => {
+                    // The API caller may have timed out; the change stands.
+                    let _ = reply.send(self.withdraw().await);
+                }
+                MemberAction::Leave { how, reply } => match self.leave(how).await {
+                    Ok(()) => {
+                        let answer = self.clean_up().await;
+                        break Ok(Ended::Left { reply, answer });
+                    }
+                    Err(error) => {
+                        let _ = reply.send(Err(error));
+                    }
+                },
+            }
+        };
+        self.stop_tasks().await;
+        ended
+    }
+
+    /// When the whole agent stops, the VIPs have just moved, and their new holders need this table.
+    async fn stop(&self) {
+        let is_ending = self.ending.is_cancelled() && !*self.withdrawn.borrow();
+        if is_ending {
+            self.handovers.linger().await;
+        }
+        self.stop_tasks().await;
+        if is_ending {
+            handover::after_stop(&self.handovers, &self.config.data_dir).await;
+        }
+    }
+
+    /// Adopts the CA that a token names and gets a certificate from it. The CAs in the local state
+    /// are ignored until it has caught up.
+    async fn refresh(&self, seeds: Vec<SocketAddr>, token: &JoinToken) -> Result<(), AdminError> {
+        if self.config.tls.is_some() {
+            return Err(AdminError::Invalid(
+                "with an external CA ([tls] in agent.toml), nodes need no token".to_owned(),
+            ));
+        }
+        let seeds = requests::usable_seeds(&self.config, seeds, "")?;
+        let rejoined =
+            tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
+        let chain = rejoined
+            .map_err(|_| requests::join_timeout())?
+            .map_err(|error| refusal_from(&error))?;
+        let dir = &self.config.data_dir;
+        let _lock = self.key_files.lock().await;
+        // Save the CA first: a certificate from an untrusted CA would be replaced at once.
+        let pinned: Vec<Vec<u8>> = chain.iter().skip(1).cloned().collect();
+        let written = files::save_adopted_authorities(dir, &pinned)
+            .and_then(|()| files::save_certificate(dir, &chain));
+        written.map_err(|error| AdminError::Internal(with_sources(&error)))?;
+        tracing::info!(node = %self.config.node, "adopted the cluster's new CA from a join token");
+        self.renew_now.notify_one();
+        Ok(())
+    }
+
+    /// Takes this node out of service and restores the kernel. It remains a member, and still votes
+    /// and gossips.
+    async fn withdraw(&mut self) -> Result<WithdrawResponse, AdminError> {
+        let node = self.config.node.clone();
+        tracing::info!(%node, "withdrawn by an administrator");
+        self.handovers.prepare_successors(&node).await;
+        let is_first = !self.withdrawn.send_replace(true);
+        let state = self.cluster.raft().state().borrow().clone();
+        let warnings = projections::last_director_warning(&state, &self.view.borrow(), &node)
+            .into_iter()
+            .collect();
+        self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
+        self.handovers.linger().await;
+        if is_first {
+            // As when leaving, let requests finish. Directors do not report what they still
+            // forward.
+            tokio::time::sleep(DRAIN_TIME).await;
+        }
+        let changes = self.reconciler.stop_and_restore(&self.config).await?;
+        Ok(WithdrawResponse { node, withdrawn: true, changes, warnings })
+    }
+
+    /// Leaves the cluster through Raft, or with `force` without notifying it, and releases the
+    /// VIPs.
+    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
+        let LeaveRequest { force, confirmed } = how;
+        tracing::info!(node = %self.config.node, force, "leaving the cluster");
+        let alone = self.cluster.raft().state().borrow().nodes.keys().eq([&self.config.node]);
+        // A removed node has no cluster to notify; only the local cleanup remains.
+        let removed = self.cluster.raft().view().borrow().refused.is_some();
+        if !removed && !force {
+            self.check_may_leave(alone, confirmed)?;
+        }
+        if !alone && !force {
+            self.handovers.prepare_successors(&self.config.node).await;
+            let gone = if removed {
+                self.cluster.raft().wait_until_non_voter(Instant::now() + CHANGE_DEADLINE).await
+            } else {
+                self.cluster.raft().leave(CHANGE_DEADLINE).await
+            };
+            gone.map_err(|error| suggest_force(proposal_error(error)))?;
+        }
+        self.guard.leave().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
+        // The directors learn of it with the next heartbeat; let requests in progress finish.
+        tokio::time::sleep(DRAIN_TIME).await;
+        Ok(())
+    }
+
+    fn check_may_leave(&self, alone: bool, confirmed: bool) -> Result<(), AdminError> {
+        let (state, view) =
+            (self.cluster.raft().state().borrow().clone(), self.view.borrow().clone());
+        let voters = self.cluster.raft().view().borrow().voters.clone();
+        let check = RemovalCheck { state: &state, view: &view, voters: &voters };
+        check.check_directors_without(&self.config.node).map_err(AdminError::Refused)?;
+        if !alone {
+            check
+                .check_quorum_without(self.cluster.raft().id())
+                .map_err(|why| suggest_force(AdminError::NoQuorum(why)))?;
+        }
+        match check.consequences(&self.config.node) {
+            Some(lost) if !confirmed => Err(AdminError::Unconfirmed(lost)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The second half of leaving: removes all cluster state from this machine.
+    async fn clean_up(&mut self) -> Result<(), AdminError> {
+        let withdrawn = self.reconciler.stop_and_restore(&self.config).await.map(drop);
+        // Notifies the hook scripts, as when the agent stops.
+        self.ending.cancel();
+        self.stop_tasks().await;
+        // The fan-out may have sent the VIP groups again since the first request, and the guard
+        // would then keep removing their addresses from this machine. If the guard is gone, the
+        // worker exits anyway.
+        let _ = self.guard.leave().await;
+        let forgotten = NodeIdentity::remove_all(&self.config.data_dir)
+            .map_err(|error| AdminError::Internal(with_sources(&error)));
+        let events = lvs_events::delete_event_log(&self.config.data_dir)
+            .map_err(|error| AdminError::Internal(with_sources(&error)));
+        let answer = withdrawn.and(forgotten).and(events);
+        if let Err(error) = &answer {
+            tracing::error!(%error, "left the cluster, but the cleanup is incomplete");
+        }
+        answer
+    }
+
+    /// Stops gossip with a goodbye and shuts Raft down cleanly. Leaves the kernel as it is.
+    async fn stop_tasks(&self) {
+        self.shutdown.cancel();
+        if tokio::time::timeout(STOP_TIMEOUT, self.tasks.all_ended()).await.is_err() {
+            tracing::warn!(tasks = self.tasks.running(), "tasks did not stop in time");
+        }
+        self.cluster.raft().shutdown().await;
+    }
+}
+
+/// Adds a hint about `--force` to a quorum error.
+fn suggest_force(error: AdminError) -> AdminError {
+    match error {
+        AdminError::NoQuorum(why) => AdminError::NoQuorum(format!(
+            "{why}; if the cluster no longer exists or is permanently unreachable, `lvs-agent leave --force` cleans up locally"
+        )),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! Tests a member with a real Raft when one of its tasks exits.
+
+use super::*;
+use crate::{dispatch::observers_task::SharedObservers, replication::verdict_task};
+use lvs_base::io::scratch::Scratch;
+use lvs_cluster::{
+    members::{InitSettings, MemberSettings, init, renewal_task},
+    raft::{MembershipObserver, MembershipObserverError},
+};
+use lvs_model::{LeaseMembership, TimingProfile};
+use lvs_vip::guard::GuardChannel;
+use std::{
+    collections::BTreeSet,
+    net::{Ipv4Addr, TcpListener},
+    os::unix::net::UnixStream,
+};
+
+/// Only a failing test waits this long.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+struct NoGuard;
+
+#[async_trait::async_trait]
+impl MembershipObserver for NoGuard {
+    async fn effective(&self, _: LeaseMembership) -> Result<(), MembershipObserverError> {
+        Ok(())
+    }
+}
+
+/// The only member of a cluster.
+async fn founder(dir: &Scratch) -> (Arc<AgentConfig>, NodeIdentity, ClusterMember) {
+    let (data_dir, addr) = (
+        dir.path().to_owned(),
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap(),
+    );
+    let text = format!(
+        "node = \"d1\"\nroles = [\"director\"]\naddress = \"{addr}\"\ndata_dir = \"{}\"\n",
+        data_dir.display()
+    );
+    let config = Arc::new(AgentConfig::parse("agent.toml", &text, "d1").unwrap());
+    let settings = InitSettings {
+        level: lvs_model::Level::MAX,
+        data_dir: data_dir.clone(),
+        name: config.node.clone(),
+        roles: config.roles.clone(),
+        addr,
+        zone: None,
+        timing: TimingProfile::Lan,
+        external: false,
+    };
+    let identity = init(settings).await.unwrap().identity;
+    let credentials = renewal_task::load(&config).unwrap();
+    let settings = MemberSettings { data_dir, identity: identity.clone(), addr, credentials };
+    let live = watch::channel(BTreeSet::new()).1;
+    let cluster = ClusterMember::start(settings, Arc::new(NoGuard), live, CancellationToken::new())
+        .await
+        .unwrap();
+    (config, identity, cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_exit_stops_the_member_and_names_the_task() {
+    let dir = Scratch::new();
+    let (config, identity, cluster) = founder(&dir).await;
+    let (worker, _guard) = UnixStream::pair().unwrap();
+    let guard = GuardChannel::serve(worker, &Tasks::default()).unwrap().handle;
+    let (gossip, view) = watch::channel(Arc::new(ClusterView::default()));
+    let (tasks, shutdown) = (Tasks::default(), CancellationToken::new());
+    let verdicts = verdict_task::run(
+        cluster.raft().clone(),
+        view.clone(),
+        SharedObservers::default(),
+        shutdown.child_token(),
+    );
+    tasks.spawn("verdicts", &shutdown, verdicts);
+    let report = watch::channel(ReconcileReport::default()).0;
+    let running = Running {
+        handovers: Handovers::new(
+            config.node.clone(),
+            cluster.raft().clone(),
+            view.clone(),
+            report.subscribe(),
+        ),
+        replacements: mpsc::channel(1).1,
+        config,
+        identity,
+        cluster,
+        view,
+        reconciler: ReconcileTask { running: None, stop: CancellationToken::new(), report },
+        withdrawn: watch::channel(false).0,
+        tasks,
+        guard,
+        key_files: Arc::default(),
+        renew_now: Arc::default(),
+        ending: CancellationToken::new(),
+        shutdown,
+    };
+    // Closing the gossip view makes the verdict task return.
+    drop(gossip);
+    let (_orders, mut given) = mpsc::channel(1);
+    let ended =
+        tokio::time::timeout(TIMEOUT, running.until_ended(&mut given, &CancellationToken::new()))
+            .await;
+    let why = ended.expect("the member stops").err().map(|error| error.to_string());
+    assert_eq!(why.as_deref(), Some("the task `verdicts` ended by itself: it returned"));
+}

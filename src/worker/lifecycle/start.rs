@@ -1,0 +1,378 @@
+//! Starts a member's tasks and connects their channels.
+
+use super::{
+    channels::Channels,
+    running::{ReconcileTask, Running},
+};
+use crate::{
+    director::{
+        connection_resync_task::ConnectionResync, fitness::FitnessTracker, handover,
+        relocation_task::Relocation, sync_flow_task,
+    },
+    dispatch::observers_task::SharedObservers,
+    event_log::{self, EventSources, notify_task::Notifications},
+    fan_out_task::{FanOut, SentToGuard, Sinks, Sources},
+    machine::{self, Machine},
+    monitors::{mark_task, network_task, stall_task, table_load_task},
+    neighbours::{self, NeighbourInputs},
+    replication::{bulk_message_task, replica_task::ReplicaWatch, verdict_task},
+    vip_probe::{ProbeInputs, run_holder, run_prober},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::{TaskOutput, Tasks},
+};
+use lvs_cluster::{
+    gossip::{self, GossipInputs, GossipSettings, NodeInfo},
+    members::{
+        ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal,
+        rotation_task,
+    },
+};
+use lvs_dataplane::{
+    kernel::io::Linux,
+    reconcile::{self, InputSource, Owned},
+};
+use lvs_events::{MoveNotifier, MoveSources};
+use lvs_health::{
+    LocalNode, NetworkProber, ScriptRunner,
+    path_probe::{self, PathProber},
+    watch_listeners, watch_overrides, watch_processes, watch_tracks,
+};
+use lvs_model::{NodeName, Role, config::AgentConfig};
+use lvs_transport::{bulk_message::BulkQueues, node_key::NodeKey, tls::Credentials};
+use lvs_vip::guard::GuardHandle;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+use tokio::{
+    sync::{Mutex, Notify, mpsc, watch},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+
+/// The resources from which a member's tasks are built.
+pub struct Parts {
+    pub config: Arc<AgentConfig>,
+    pub identity: NodeIdentity,
+    pub cluster: ClusterMember,
+    pub node_info: NodeInfo,
+    pub node_key: Arc<NodeKey>,
+    pub credentials: Credentials,
+    pub key_files: Arc<Mutex<()>>,
+    pub renew_now: Arc<Notify>,
+    pub data_plane: Linux,
+    pub owned: Owned,
+    pub live: watch::Sender<BTreeSet<NodeName>>,
+    pub guard: GuardHandle,
+    pub scripts: ScriptRunner,
+    pub withdrawn: watch::Sender<bool>,
+    pub tasks: Tasks,
+    pub shutdown: CancellationToken,
+}
+
+impl Parts {
+    /// Starts every task. Channel ends that no task has taken are closed on return.
+    pub fn start(self, channels: Channels, generation: u64) -> Running {
+        let observers = SharedObservers::default();
+        let machine = channels.machine(&self.config, self.cluster.raft());
+        self.start_events(&channels, &machine);
+        self.start_machine(&channels, machine);
+        self.start_gossip(&channels, generation);
+        self.start_health(&channels);
+        self.start_vip_probes(&channels);
+        self.start_membership(&channels);
+        let (raft, view) = (self.cluster.raft(), &channels.view.1);
+        self.run("verdicts", |stop| {
+            verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop)
+        });
+        // The task sends one log and ends.
+        let (replace, replacements) = mpsc::channel(1);
+        let replica = ReplicaWatch {
+            raft: raft.clone(),
+            view: view.clone(),
+            replica: channels.replica.0.clone(),
+            replace,
+        };
+        self.run("replica", |stop| replica.run(stop));
+        self.start_fan_out(&channels, observers);
+        let Self {
+            config,
+            identity,
+            cluster,
+            key_files,
+            renew_now,
+            data_plane,
+            owned,
+            guard,
+            withdrawn,
+            tasks,
+            shutdown,
+            ..
+        } = self;
+        let (stop, report) = (shutdown.child_token(), channels.report.0);
+        let news = InputSource::new(channels.reconcile.1, cluster.raft().priority_state())
+            .with_transits(channels.handovers.in_transit.subscribe());
+        let reconcile =
+            reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
+        // A withdrawn node does not program the kernel.
+        let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
+        let (view, kernel, ending) =
+            (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
+        Running {
+            config,
+            identity,
+            cluster,
+            view,
+            reconciler: kernel,
+            withdrawn,
+            tasks,
+            guard,
+            key_files,
+            renew_now,
+            replacements,
+            handovers: channels.handovers,
+            ending,
+            shutdown,
+        }
+    }
+
+    /// Spawns one task, passing it a cancellation token.
+    fn run<O: TaskOutput, F: Future<Output = O> + Send + 'static>(
+        &self,
+        name: &'static str,
+        task: impl FnOnce(CancellationToken) -> F,
+    ) {
+        self.tasks.spawn(name, &self.shutdown, task(self.shutdown.child_token()));
+    }
+
+    /// Starts event recording, notifications and VIP hooks.
+    fn start_events(&self, channels: &Channels, machine: &Machine) {
+        let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
+        let sources = EventSources {
+            me: config.node.clone(),
+            id: raft.id(),
+            log: raft.take_events().expect("the event stream is taken only once"),
+            state: raft.state(),
+            raft: raft.view(),
+            view: channels.view.1.clone(),
+            ownership: channels.ownership.clone(),
+            drifts: channels.drifts.resubscribe(),
+            report: channels.report.1.clone(),
+        };
+        self.run("events", |stop| event_log::run(sources, channels.events.clone(), stop));
+        let notifications = Notifications {
+            machine: machine.clone(),
+            config: config.clone(),
+            cluster_id: self.identity.cluster_id.clone(),
+            raft: raft.clone(),
+            scripts: scripts.clone(),
+            handed_over: channels.handed_over.0.clone(),
+            conditions: channels.all_conditions.1.clone(),
+        };
+        self.run("notifications", |stop| notifications.run(self.tasks.clone(), stop));
+        let targets =
+            if config.roles.has(Role::Director) { config.moves.clone() } else { Vec::new() };
+        let sources = MoveSources {
+            ownership: channels.ownership.clone(),
+            obstacles: channels.blockers.clone(),
+            state: raft.state(),
+            withdrawn: channels.withdrawn.clone(),
+            ending: channels.ending.clone(),
+        };
+        let (scripts, directory, troubles) =
+            (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
+        let hooks = MoveNotifier { scripts, directory, errors: troubles };
+        self.run("vip hooks", |stop| lvs_events::notify_moves(targets, sources, hooks, stop));
+    }
+
+    /// Starts the machine RPCs, handovers, relocation and the director's monitors.
+    fn start_machine(&self, channels: &Channels, machine: Machine) {
+        let raft = self.cluster.raft();
+        let inbound = self.cluster.request_inbox().clone();
+        self.run("machine rpc", |stop| machine::run(machine.clone(), inbound, stop));
+        let (handovers, ownership, withdrawn) =
+            (channels.handovers.clone(), channels.ownership.clone(), channels.withdrawn.clone());
+        self.run("handovers", |stop| {
+            handover::run(
+                handovers.clone(),
+                ownership,
+                withdrawn,
+                channels.conditions.clone(),
+                stop,
+            )
+        });
+        self.run("preparing to stop", |stop| {
+            handover::before_stop(
+                handovers,
+                channels.about_to_stop.clone(),
+                self.guard.clone(),
+                stop,
+            )
+        });
+        self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
+        self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
+        self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
+        let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
+        self.run("relocation", |stop| relocation.run(stop));
+        let (report, refilled) = (channels.report.1.clone(), channels.resynced.0.clone());
+        let resync = ConnectionResync { machine, raft: raft.clone(), report, resynced: refilled };
+        self.run("connection resync", |stop| resync.run(stop));
+    }
+
+    fn start_gossip(&self, channels: &Channels, generation: u64) {
+        let settings = GossipSettings {
+            node: self.config.node.clone(),
+            id: self.identity.node_id,
+            key: self.node_key.clone(),
+            cluster_id: self.identity.cluster_id.clone(),
+            listen: self.config.address,
+            interval: self.identity.timing.gossip_interval(),
+            generation,
+        };
+        let (mailbox, sent) = BulkQueues::new(self.cluster.bulk_inbox());
+        let inputs = GossipInputs {
+            seeds: channels.seeds.1.clone(),
+            peer_keys: channels.peer_keys.1.clone(),
+            node_state: channels.node_state.1.clone(),
+            target_indexes: channels.target_indexes.1.clone(),
+        };
+        let view = channels.view.0.clone();
+        self.run("gossip", |stop| gossip::run(settings, inputs, view, mailbox, stop));
+        let raft = self.cluster.raft().clone();
+        self.run("parcels", |stop| bulk_message_task::run(raft, sent, stop));
+    }
+
+    /// Starts health checks, the local watchers and tracks.
+    fn start_health(&self, channels: &Channels) {
+        let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
+        let clock: Arc<dyn Clock> = Arc::new(BootClock);
+        let (tracks, found) = (Arc::new(config.tracks.clone()), channels.tracks.0.clone());
+        self.run("tracks", |stop| watch_tracks(tracks, scripts.clone(), found, stop));
+        let (path_prober, path_probes) = PathProber::new();
+        self.run("path probes", |stop| path_probe::run(path_probes, stop));
+        let prober = NetworkProber { scripts: scripts.clone(), path_prober };
+        let (inputs, own, runs_late) = (
+            channels.health.1.clone(),
+            channels.observations.0.clone(),
+            channels.runs_late.0.clone(),
+        );
+        self.run("health", |stop| {
+            lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop)
+        });
+        let (address, self_reports) = (config.address.ip(), &channels.self_reports.0);
+        self.run("listener watch", |stop| {
+            watch_listeners(address, raft.state(), self_reports.clone(), clock.clone(), stop)
+        });
+        self.run("process watch", |stop| {
+            watch_processes(address, raft.state(), self_reports.clone(), clock.clone(), stop)
+        });
+        let machine =
+            LocalNode { node: config.node.clone(), address, directory: runtime_dir(config) };
+        let record = channels.events.clone();
+        let record_event = move |event| record.add(event);
+        self.run("local overrides", |stop| {
+            watch_overrides(machine, raft.state(), self_reports.clone(), record_event, clock, stop)
+        });
+    }
+
+    fn start_vip_probes(&self, channels: &Channels) {
+        let (me, state) = (self.config.node.clone(), self.cluster.raft().state());
+        let inputs = ProbeInputs {
+            me,
+            state,
+            view: channels.view.1.clone(),
+            report: channels.vip_probes.0.clone(),
+        };
+        self.run("vip probes", |stop| {
+            run_prober(inputs.clone(), channels.vip_prober.clone(), stop)
+        });
+        self.run("vip probe reaction", |stop| run_holder(inputs, channels.report.1.clone(), stop));
+    }
+
+    /// Starts the upkeep of addresses, keys and certificates.
+    fn start_membership(&self, channels: &Channels) {
+        let (config, raft) = (&self.config, self.cluster.raft());
+        self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
+        self.run("server expiry", |stop| expiry_task::run(raft.clone(), stop));
+        let view = channels.view.1.clone();
+        self.run("rotation", |stop| {
+            rotation_task::run(config.node.clone(), raft.clone(), view, stop)
+        });
+        let renewal = Renewal {
+            config: config.clone(),
+            member: self.cluster.clone(),
+            credentials: self.credentials.clone(),
+            key_inventory: channels.key_inventory.0.clone(),
+            renewal_errors: channels.renewal_errors.0.clone(),
+            key_files: self.key_files.clone(),
+            poll_now: self.renew_now.clone(),
+        };
+        self.run("certificate renewal", |stop| renewal.run(stop));
+    }
+
+    /// Starts the fan-out, and the network and neighbour tasks that feed only it.
+    fn start_fan_out(&self, channels: &Channels, observers: SharedObservers) {
+        let (config, raft) = (&self.config, self.cluster.raft());
+        let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
+        let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
+        table_load_task::start(&self.tasks, channels.conditions.clone(), &self.shutdown);
+        let sources = Sources {
+            state: raft.state(),
+            raft: raft.view(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            self_reports: channels.self_reports.1.clone(),
+            runs_late: channels.runs_late.1.clone(),
+            ownership: channels.ownership.clone(),
+            blockers: channels.blockers.clone(),
+            withdrawn: channels.withdrawn.clone(),
+            network: network_task::start(&self.tasks, config.clone(), &self.shutdown),
+            neighbours: neighbours::start(&self.tasks, neighbours, &self.shutdown),
+            report: channels.report.1.clone(),
+            tracks: channels.tracks.1.clone(),
+            resynced: channels.resynced.1.clone(),
+            moved_off: channels.vips.moved_off.subscribe(),
+            key_inventory: channels.key_inventory.1.clone(),
+            replica: channels.replica.1.clone(),
+            vip_probes: channels.vip_probes.1.clone(),
+            conditions: channels.conditions.subscribe(),
+        };
+        let sinks = Sinks {
+            live: self.live.clone(),
+            seeds: channels.seeds.0.clone(),
+            peer_keys: channels.peer_keys.0.clone(),
+            node_state: channels.node_state.0.clone(),
+            target_indexes: channels.target_indexes.0.clone(),
+            health: channels.health.0.clone(),
+            reconcile: channels.reconcile.0.clone(),
+            guard: self.guard.clone(),
+        };
+        let fan_out = FanOut {
+            config: config.clone(),
+            node_info: self.node_info.clone(),
+            sources,
+            sinks,
+            sent: SentToGuard::default(),
+            uninformed_since: None,
+            observers,
+            assignments: Default::default(),
+            leaderless: Default::default(),
+            first_sync_round: Default::default(),
+            path_grace: Default::default(),
+            fitness: FitnessTracker::new(self.identity.timing, BootClock.now()),
+            abstention: Default::default(),
+            target_indexes: Default::default(),
+            cache: None,
+            debounce_until: Instant::now(),
+        };
+        self.run("fan-out", |stop| fan_out.run(stop));
+    }
+}
+
+/// The runtime directory, for files that do not survive a reboot.
+fn runtime_dir(config: &AgentConfig) -> PathBuf {
+    config.socket.parent().map_or_else(PathBuf::new, Path::to_owned)
+}

@@ -1,0 +1,6 @@
+//! RPCs about a single machine: inspection queries, VIP handovers and counter resets.
+
+pub mod counters_task;
+mod task;
+
+pub use task::{Machine, run};

@@ -1,0 +1,322 @@
+//! Serves and sends the RPCs about a single machine: inspection queries, VIP handovers and counter
+//! resets.
+
+use super::counters_task::{ZeroCounters, zero};
+use crate::{
+    director::{
+        handover::{Handovers, message::Handover, table_addresses},
+        local_vips_task::{MoveVip, OwnVips, VipMoved},
+    },
+    monitors::condition_board::ConditionBoard,
+    verify::{
+        MachineQuery, MachineResponse, OpenCount, PackedConnections, VerifyInput, evaluate_probes,
+        examine, examine_tables,
+        io::{causes, open_connections},
+    },
+    vip_probe::VipProber,
+};
+use futures_util::{StreamExt, stream};
+use lvs_base::{
+    clock::{BootClock, Clock, unix_ms},
+    errors::with_sources,
+    tasks::blocking,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    raft::RaftNode,
+    rpc::{Method, RequestInbox, Rpc, RpcResponse},
+};
+use lvs_dataplane::{
+    kernel::io::{Ipvs, connections_to},
+    reconcile::ReconcileReport,
+};
+use lvs_events::{EventLog, ProgressByReceiver};
+use lvs_model::{Event, EventKind, NodeId, NodeName, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+/// Maximum concurrent queries, since each may read a large IPVS table. VIP handovers do not wait
+/// for them.
+const MAX_CONCURRENT_QUERIES: usize = 2;
+/// Maximum requests running or waiting for their turn. Further ones stay in the inbox.
+const MAX_IN_FLIGHT: usize = 16;
+/// Maximum members queried concurrently.
+const MAX_CONCURRENT_CALLS: usize = 32;
+/// Default RPC timeout.
+const RPC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The slowest timing profile gives a successor 10 s to offer itself.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Events are in memory, so the timeout is short: a member that just died delays no caller for
+/// long.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Kernels before Linux 6.13 take half a minute to list 100,000 connections, and they are read
+/// twice.
+const CONNECTIONS_TIMEOUT: Duration = Duration::from_secs(90);
+/// The member stops counting before this timeout.
+const OPEN_CONNECTIONS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The local state needed to answer queries about this machine.
+#[derive(Clone)]
+pub struct Machine {
+    pub me: NodeName,
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub report: watch::Receiver<ReconcileReport>,
+    pub withdrawn: watch::Receiver<bool>,
+    pub events: EventLog,
+    pub handed_over: watch::Receiver<ProgressByReceiver>,
+    pub vips: OwnVips,
+    pub vip_prober: VipProber,
+    pub handovers: Handovers,
+    pub conditions: ConditionBoard,
+}
+
+impl Machine {
+    async fn answer(&self, question: MachineQuery) -> Result<MachineResponse, String> {
+        match question {
+            MachineQuery::Verify => {
+                let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
+                let (report, withdrawn) = (self.report.borrow().clone(), *self.withdrawn.borrow());
+                let subject = VerifyInput {
+                    me: &self.me,
+                    state: &state,
+                    view: &view,
+                    report: &report,
+                    withdrawn,
+                };
+                let tables = examine_tables(&self.me, &self.state, &self.report);
+                let (mut examined, tables, probed) =
+                    tokio::join!(examine(subject), tables, self.vip_prober.probe_all());
+                examined.checks += 1 + probed.len();
+                // The active director's evidence may have arrived during the probes.
+                let view = self.view.borrow().clone();
+                examined.findings.extend(evaluate_probes(&self.me, &state, &view, &probed));
+                examined.findings.extend(tables);
+                Ok(MachineResponse::Examined(examined))
+            }
+            MachineQuery::Events(query) => {
+                let known = self
+                    .events
+                    .since(query)
+                    .into_iter()
+                    .filter(|event| event.kind.is_in_first_level());
+                Ok(MachineResponse::Events(known.collect(), self.handed_over.borrow().clone()))
+            }
+            MachineQuery::EventsAsJson(query) => {
+                let json = self
+                    .events
+                    .since(query)
+                    .into_iter()
+                    .filter_map(|event| serde_json::to_string(&event).ok());
+                Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
+            }
+            MachineQuery::Causes => {
+                let state = self.state.borrow().clone();
+                Ok(MachineResponse::Causes(causes(&self.me, &state).await))
+            }
+            MachineQuery::Connections => {
+                // The caller waits no longer than this, and other queries need the slot.
+                let listed = timeout(
+                    CONNECTIONS_TIMEOUT,
+                    connections_to(self.held_vips(), CONNECTIONS_TIMEOUT),
+                )
+                .await;
+                let connections =
+                    listed.map_err(|_| "timed out listing the kernel's connections".to_owned())?;
+                let connections = connections.map_err(|error| with_sources(&error))?;
+                let packed = blocking(move || PackedConnections::pack(&connections)).await;
+                packed.map(MachineResponse::Connections).map_err(|error| with_sources(&error))
+            }
+            MachineQuery::OpenConnections => {
+                let count = OpenCount::new(&self.state.borrow().rules.vips);
+                open_connections(count)
+                    .await
+                    .map(MachineResponse::OpenConnections)
+                    .map_err(|error| with_sources(&error))
+            }
+            MachineQuery::Ipvs => Ipvs::default()
+                .list()
+                .await
+                .map(MachineResponse::Ipvs)
+                .map_err(|error| error.to_string()),
+            MachineQuery::IpvsState(wanted) => {
+                let state = Ipvs::default().runtime_state(wanted).await;
+                state.map(MachineResponse::IpvsState).map_err(|error| with_sources(&error))
+            }
+        }
+    }
+
+    fn held_vips(&self) -> BTreeSet<IpAddr> {
+        let (state, view) = (self.state.borrow(), self.view.borrow());
+        table_addresses(
+            &state,
+            &state.rules.vips.keys().filter(|group| view.holds(&self.me, group)).cloned().collect(),
+        )
+    }
+
+    async fn hand_over_local(&self, order: MoveVip) -> Result<VipMoved, String> {
+        let state = self.state.borrow().clone();
+        let rules = state.rules.vips.get(&order.group);
+        self.vips.hand_over(order, state.timing, rules).await
+    }
+
+    /// Makes a member, or this node, hand over a VIP group.
+    pub async fn hand_over(
+        &self,
+        raft: &RaftNode,
+        (node, id): (&NodeName, NodeId),
+        order: MoveVip,
+    ) -> Result<VipMoved, String> {
+        let moved = if *node == self.me {
+            self.hand_over_local(order.clone()).await?
+        } else {
+            query(raft, id, &order, MOVE_TIMEOUT).await?
+        };
+        self.record_move(node, &order);
+        Ok(moved)
+    }
+
+    /// Records why a group moved. The new holder knows only whom it took over from.
+    fn record_move(&self, from: &NodeName, MoveVip { group, to, by_hand }: &MoveVip) {
+        let state = self.state.borrow().clone();
+        let what = match state.node_by_id(*to) {
+            Some(node) if node.name == *from => {
+                format!("released by {from} to the next VRRP router")
+            }
+            Some(node) => format!("moved from {from} to {}", node.name),
+            None => format!("moved from {from} to {to}"),
+        };
+        let is_by_vrrp = state.rules.vips.get(group).is_some_and(|group| group.vrrp.is_some());
+        let why = match by_hand {
+            true => format!(" by an administrator on {}", self.me),
+            false if is_by_vrrp => ", which has a higher fitness".to_owned(),
+            false => ", its preferred director".to_owned(),
+        };
+        let unix_ms = unix_ms(BootClock.unix_now());
+        let (id, text) =
+            (format!("vip/{group}/moved/{}/{unix_ms}", self.me), format!("{what}{why}"));
+        self.events.add(Event::new(
+            id,
+            unix_ms,
+            &self.me,
+            EventKind::VipMoved,
+            group.as_str(),
+            &text,
+        ));
+    }
+
+    /// Queries each of these members, which may include this node, about its machine.
+    pub async fn query(
+        &self,
+        raft: &RaftNode,
+        nodes: BTreeMap<NodeName, NodeId>,
+        question: MachineQuery,
+    ) -> Vec<(NodeName, Result<MachineResponse, String>)> {
+        let within = match question {
+            MachineQuery::Verify
+            | MachineQuery::Causes
+            | MachineQuery::Ipvs
+            | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
+            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => EVENTS_TIMEOUT,
+            MachineQuery::Connections => CONNECTIONS_TIMEOUT,
+            MachineQuery::OpenConnections => OPEN_CONNECTIONS_TIMEOUT,
+        };
+        let asked = nodes.into_iter().map(|(node, id)| async move {
+            let answer = if node == self.me {
+                self.answer(question).await
+            } else {
+                query(raft, id, &question, within).await
+            };
+            (node, answer)
+        });
+        stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
+    }
+
+    /// Resets the IPVS counters on these members, which may include this node.
+    pub async fn zero_counters(
+        &self,
+        raft: &RaftNode,
+        nodes: BTreeMap<NodeName, NodeId>,
+        order: &ZeroCounters,
+    ) -> Vec<(NodeName, Result<(), String>)> {
+        let asked = nodes.into_iter().map(|(node, id)| async move {
+            let done = if node == self.me {
+                zero(order).await
+            } else {
+                query(raft, id, order, RPC_TIMEOUT).await
+            };
+            (node, done)
+        });
+        stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
+    }
+}
+
+/// Calls another member, with a timeout.
+async fn query<T, Q: Rpc<Response = Result<T, String>>>(
+    raft: &RaftNode,
+    id: NodeId,
+    asked: &Q,
+    within: Duration,
+) -> Result<T, String> {
+    let addr = raft.directory().address_of(id).ok_or("address unknown")?;
+    raft.peers().call(Some(id), addr, asked, within).await.map_err(|error| error.to_string())?
+}
+
+/// Serves requests until `shutdown`.
+pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationToken) {
+    let (mut inbound, mut in_flight) = (inbox.open(), JoinSet::new());
+    let query_slots = Arc::new(Semaphore::new(MAX_CONCURRENT_QUERIES));
+    loop {
+        // Cancel-safe: an untaken request stays queued, and so does a task's result.
+        let inbound_request = tokio::select! {
+            () = shutdown.cancelled() => return,
+            Some(_) = in_flight.join_next() => continue,
+            inbound_request = inbound.recv(), if in_flight.len() < MAX_IN_FLIGHT => inbound_request,
+        };
+        let Some(inbound_request) = inbound_request else { return shutdown.cancelled().await };
+        let (machine, query_slots) = (machine.clone(), query_slots.clone());
+        in_flight.spawn(async move {
+            let answer = if inbound_request.request.method == Method::SwitchOver {
+                match inbound_request.request.decode::<MoveVip>() {
+                    Ok(order) => {
+                        RpcResponse::encode::<MoveVip>(&machine.hand_over_local(order).await)
+                    }
+                    Err(reply) => reply,
+                }
+            } else if inbound_request.request.method == Method::Handover {
+                match inbound_request.request.decode::<Handover>() {
+                    Ok(request) => {
+                        RpcResponse::encode::<Handover>(&machine.handovers.answer(request).await)
+                    }
+                    Err(reply) => reply,
+                }
+            } else if inbound_request.request.method == Method::ZeroCounters {
+                match inbound_request.request.decode::<ZeroCounters>() {
+                    Ok(order) => RpcResponse::encode::<ZeroCounters>(&zero(&order).await),
+                    Err(reply) => reply,
+                }
+            } else {
+                let _permit = query_slots.acquire().await.expect("the semaphore is never closed");
+                match inbound_request.request.decode::<MachineQuery>() {
+                    Ok(question) => {
+                        RpcResponse::encode::<MachineQuery>(&machine.answer(question).await)
+                    }
+                    Err(reply) => reply,
+                }
+            };
+            // The caller may have disconnected.
+            let _ = inbound_request.respond.send(answer);
+        });
+    }
+}

@@ -1,0 +1,7 @@
+//! Watches this machine for problems, and collects the conditions that its tasks post.
+
+pub mod condition_board;
+pub mod mark_task;
+pub mod network_task;
+pub mod stall_task;
+pub mod table_load_task;
