@@ -119,9 +119,7 @@ impl CheckKind {
             CheckKind::Process(check) => ("process", check.keys()),
         }
     }
-}
 
-impl CheckKind {
     /// The protocol of the socket that the server must listen on; `None` if the check needs none.
     pub const fn transport(&self) -> Option<Transport> {
         match self {

@@ -20,7 +20,8 @@ impl FromStr for DurationText {
                 "{number} has no unit: write \"{number}s\" for seconds, or use ms, m, h or d"
             )),
             None => Err(format!(
-                "`{text}` is not a duration: write whole milliseconds or more, like 500ms, 1.5s, 1m30s, 2h or 14d"
+                "`{text}` is not a duration: write whole milliseconds or more, like 500ms, 1.5s, \
+                 1m30s, 2h or 14d"
             )),
         }
     }

@@ -1,5 +1,14 @@
-//! Shared domain types: names, nodes, services, health checks and VIP groups. Values are validated
-//! once, when they are parsed.
+//! The domain model that all other crates share. Apart from loading agent.toml, it does no I/O.
+//!
+//! - The crate root exports the value types: names, nodes, VIP groups, services, events and
+//!   conditions. Values are validated once, when they are parsed.
+//! - [`check`] defines the health check types.
+//! - [`config`] parses agent.toml and the cluster file, and writes the latter.
+//! - [`state`] is the state that Raft replicates, and the commands that change it.
+//! - [`verdict`] turns the observers' probe results into health verdicts.
+//! - [`codec`], [`packed`] and [`levels`] encode values for the wire and the disk, at the cluster's
+//!   compatibility level.
+//! - [`vrrp_router`] derives the settings of a VRRP virtual router from a VIP group.
 
 pub mod address_set;
 pub mod check;
@@ -33,7 +42,6 @@ mod server;
 mod service;
 pub mod shared;
 pub mod state;
-pub mod tables;
 mod track;
 pub mod verdict;
 mod vip;

@@ -12,7 +12,8 @@ use std::{fmt, marker::PhantomData, str::FromStr};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or digit"
+    "`{0}` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or \
+     digit"
 )]
 pub struct BadName(pub String);
 

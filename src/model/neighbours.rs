@@ -86,18 +86,18 @@ mod tests {
             answers: (0..100).map(|n| (number(n), macs.clone())).collect(),
             stale: (0..100).map(|n| (number(n), number(254))).collect(),
         };
-        let told = all.for_gossip();
+        let gossiped = all.for_gossip();
         assert_eq!(
-            (told.lans.len(), told.answers.len(), told.stale.len()),
+            (gossiped.lans.len(), gossiped.answers.len(), gossiped.stale.len()),
             (MAX_LANS, MAX_VIPS, MAX_VIPS)
         );
         assert!(
-            !told.lans.contains_key("eth\n")
-                && told.lans.values().all(|lan| lan.networks.len() == 2 * MAX_NETWORKS)
+            !gossiped.lans.contains_key("eth\n")
+                && gossiped.lans.values().all(|lan| lan.networks.len() == 2 * MAX_NETWORKS)
         );
         assert!(
-            told.answers.values().all(|macs| macs.len() == MAX_ANSWERS)
-                && told.for_gossip() == told
+            gossiped.answers.values().all(|macs| macs.len() == MAX_ANSWERS)
+                && gossiped.for_gossip() == gossiped
         );
     }
 }

@@ -22,7 +22,8 @@ const MAX_MODULES: usize = 24;
 const MAX_NAME_BYTES: usize = 15;
 
 /// The package that provides kernel modules, by distribution.
-pub const MODULE_PACKAGES: &str = "Debian: linux-image-$(uname -r), Ubuntu: linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
+pub const MODULE_PACKAGES: &str = "Debian: linux-image-$(uname -r), Ubuntu: \
+     linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
 
 /// The network interfaces and addresses of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -188,11 +189,14 @@ mod tests {
             .collect();
         many.called = many.interfaces.iter().map(|name| (name.clone(), name.clone())).collect();
         many.vips_on = many.interfaces.first().cloned();
-        let told = many.for_gossip();
+        let gossiped = many.for_gossip();
         assert!(
-            told.more && told.more_addresses && told.is_valid_gossip() && !many.is_valid_gossip()
+            gossiped.more
+                && gossiped.more_addresses
+                && gossiped.is_valid_gossip()
+                && !many.is_valid_gossip()
         );
-        assert!(serde_json::to_string(&told).unwrap().len() < 2048);
+        assert!(serde_json::to_string(&gossiped).unwrap().len() < 2048);
     }
 
     #[test]

@@ -161,9 +161,8 @@ impl FromStr for WebhookUrl {
         let authority =
             url.authority().filter(|authority| !authority.host().is_empty()).ok_or(WRONG)?;
         if authority.as_str().contains('@') {
-            return Err(
-                "a URL with a user is not supported: put an Authorization header into `headers_file`",
-            );
+            return Err("a URL with a user is not supported: put an Authorization header into \
+                 `headers_file`");
         }
         let port = match authority.as_str()[authority.host().len()..].trim_start_matches(':') {
             "" => default_port(is_tls),

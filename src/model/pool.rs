@@ -115,6 +115,29 @@ impl WhenDown {
     }
 }
 
+/// The non-default settings, each after a comma: `, floor 2, slow start over 30s`.
+impl fmt::Display for WhenDown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { floor, sorry_server, slow_start, quorum, inhibit, path_faults } = self;
+        if let Some(floor) = floor {
+            write!(f, ", floor {floor}")?;
+        }
+        if *inhibit {
+            f.write_str(", inhibit on failure")?;
+        }
+        if let Some(time) = slow_start {
+            write!(f, ", slow start over {}", DurationText(*time))?;
+        }
+        if let Some(quorum) = quorum {
+            write!(f, ", quorum {quorum}")?;
+        }
+        if *path_faults != PathFaults::default() {
+            write!(f, ", {path_faults}")?;
+        }
+        sorry_server.iter().try_for_each(|server| write!(f, ", sorry server {server}"))
+    }
+}
+
 /// The minimum number of active servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Floor {

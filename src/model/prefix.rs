@@ -58,7 +58,8 @@ impl FromStr for IpPrefix {
         let wrong = || {
             let shown: String = text.chars().take(80).collect();
             format!(
-                "`{shown}` is not a network: expected something like 10.2.0.0/16 or 2001:db8::/32, or `default`"
+                "`{shown}` is not a network: expected something like 10.2.0.0/16 or \
+                 2001:db8::/32, or `default`"
             )
         };
         let (address, length) = text.split_once('/').ok_or_else(wrong)?;

@@ -142,7 +142,8 @@ impl FromStr for Scheduler {
             let known: Vec<&str> = Scheduler::ALL.iter().map(Scheduler::kernel_name).collect();
             let text: String = text.chars().take(80).collect();
             format!(
-                "`{text}` is not a scheduler: use one of {} (for a newer scheduler, give its module name: `ip_vs_NAME`)",
+                "`{text}` is not a scheduler: use one of {} (for a newer scheduler, give its \
+                 module name: `ip_vs_NAME`)",
                 known.join(", ")
             )
         })
@@ -203,7 +204,8 @@ impl SchedulerFlags {
                 };
                 let text: String = text.chars().take(80).collect();
                 Err(format!(
-                    "`{text}` is not a flag of scheduler {scheduler}: use {known}flag-1, flag-2, flag-3"
+                    "`{text}` is not a flag of scheduler {scheduler}: use {known}flag-1, flag-2, \
+                     flag-3"
                 ))
             }
         }
@@ -295,7 +297,8 @@ impl FromStr for PersistenceEngine {
         name.and_then(Self::from_kernel_name).ok_or_else(|| {
             let text: String = text.chars().take(80).collect();
             format!(
-                "`{text}` is not a persistence engine: use sip (for a newer engine, give its module name: `ip_vs_pe_NAME`)"
+                "`{text}` is not a persistence engine: use sip (for a newer engine, give its \
+                 module name: `ip_vs_pe_NAME`)"
             )
         })
     }

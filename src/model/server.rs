@@ -1,12 +1,15 @@
 //! Real servers, in ipvsadm(8)'s terms.
 
 use super::{
-    check::Check,
+    check::{Check, describe_checks},
     forward::ForwardMethod,
     name::{NodeName, ServerName},
 };
 use serde::{Deserialize, Serialize};
-use std::net::IpAddr;
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+};
 
 /// A real server's weight, 0 to 65535 as in ipvsadm(8). 0 means: no new connections (quiesced).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -34,23 +37,52 @@ pub struct RealServer {
 }
 
 impl RealServer {
-    /// A sorry server: unchecked and agentless.
-    pub fn sorry(address: IpAddr, port: Option<u16>, forward: ForwardMethod) -> Self {
+    /// A directly routed server of weight 1, with the service's port and checks.
+    pub fn new(name: ServerName, address: IpAddr) -> Self {
         Self {
-            name: "sorry-server".parse().expect("valid name"),
+            name,
             address,
             node: None,
-            port,
+            port: None,
             weight: Weight(1),
-            forward,
+            forward: ForwardMethod::Dr,
             thresholds: Thresholds::default(),
-            agentless: true,
+            agentless: false,
             checks: Vec::new(),
         }
     }
 
+    /// A sorry server: unchecked and agentless.
+    pub fn sorry(address: IpAddr, port: Option<u16>, forward: ForwardMethod) -> Self {
+        let name = "sorry-server".parse().expect("valid name");
+        Self { port, forward, agentless: true, ..Self::new(name, address) }
+    }
+
     pub const fn can_serve(&self, vip: &IpAddr) -> bool {
         self.forward.can_forward(vip, &self.address)
+    }
+}
+
+/// The settings in one line, as `plan` shows them.
+impl fmt::Display for RealServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name: _, address, node, port, weight, forward, thresholds, agentless, checks } =
+            self;
+        match port {
+            Some(port) => write!(f, "{}", SocketAddr::new(*address, *port))?,
+            None => write!(f, "{address}")?,
+        }
+        if let Some(node) = node {
+            write!(f, " on node {node},")?;
+        }
+        write!(f, " {forward} weight {}", weight.0)?;
+        if *thresholds != Thresholds::default() {
+            write!(f, ", thresholds {}..{}", thresholds.lower, thresholds.upper)?;
+        }
+        if *agentless {
+            f.write_str(", agentless")?;
+        }
+        describe_checks(checks).map_or(Ok(()), |checks| write!(f, ", check {checks}"))
     }
 }
 

@@ -1,18 +1,18 @@
 //! Virtual services, in ipvsadm(8)'s terms.
 
 use super::{
-    check::Check,
+    check::{Check, describe_checks},
     level::is_default,
     listener::Listener,
     name::{ServerName, ServiceName, VipName},
     pool::WhenDown,
     scheduler::{Persistence, Scheduler, SchedulerFlags},
     server::RealServer,
-    tables::read_full,
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     net::{IpAddr, SocketAddr},
 };
 
@@ -46,7 +46,7 @@ pub struct Service {
 fn read_servers<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<ServerName, RealServer>, D::Error> {
-    let mut servers: BTreeMap<ServerName, RealServer> = read_full(deserializer)?;
+    let mut servers: BTreeMap<ServerName, RealServer> = BTreeMap::deserialize(deserializer)?;
     servers
         .iter_mut()
         .filter(|(name, server)| **name == server.name)
@@ -55,6 +55,25 @@ fn read_servers<'de, D: Deserializer<'de>>(
 }
 
 impl Service {
+    /// A service with default settings and no servers.
+    pub fn new(name: ServiceName, vip: VipName, listener: Listener) -> Self {
+        Self {
+            name,
+            vip,
+            addresses: BTreeSet::new(),
+            listener,
+            scheduler: Scheduler::Wlc,
+            scheduler_flags: SchedulerFlags::default(),
+            persistence: None,
+            one_packet: false,
+            check: None,
+            further_checks: Vec::new(),
+            when_down: WhenDown::default(),
+            servers: BTreeMap::new(),
+            no_vip_probe: false,
+        }
+    }
+
     /// The server's address for checks and display. The port is 0 if neither the server nor the
     /// listener provides one.
     pub fn endpoint(&self, server: &RealServer) -> SocketAddr {
@@ -94,5 +113,50 @@ impl Service {
     /// True if the server has a process check, which its local agent evaluates.
     pub fn needs_process(&self, server: &RealServer) -> bool {
         self.checks_of(server).any(|check| check.kind.process().is_some())
+    }
+}
+
+/// The settings in one line, as `plan` shows them. Servers get their own lines.
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // No `..`: `plan` misses changes to any field that is not shown here.
+        let Self {
+            name: _,
+            vip,
+            addresses,
+            listener,
+            scheduler,
+            scheduler_flags,
+            persistence,
+            one_packet,
+            check: _,
+            further_checks: _,
+            when_down,
+            servers: _,
+            no_vip_probe,
+        } = self;
+        write!(f, "{listener} on vip {vip}")?;
+        if !addresses.is_empty() {
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            write!(f, " ({})", addresses.join(", "))?;
+        }
+        write!(f, ", {scheduler}")?;
+        for flag in scheduler_flags.to_names(scheduler) {
+            write!(f, " {flag}")?;
+        }
+        if *one_packet {
+            f.write_str(", one-packet scheduling")?;
+        }
+        if *no_vip_probe {
+            f.write_str(", not probed through the VIP")?;
+        }
+        if let Some(persistence) = persistence {
+            write!(f, ", {persistence}")?;
+        }
+        write!(f, "{when_down}")?;
+        match describe_checks(self.common_checks()) {
+            None => f.write_str(", no check"),
+            Some(checks) => write!(f, ", check {checks}"),
+        }
     }
 }

@@ -42,6 +42,20 @@ pub struct VipGroup {
 }
 
 impl VipGroup {
+    /// A leased group with default settings.
+    pub fn new(name: VipName, interface: impl Into<String>, addresses: BTreeSet<IpAddr>) -> Self {
+        Self {
+            name,
+            addresses,
+            interface: interface.into(),
+            elsewhere: BTreeMap::new(),
+            on_quorum_loss: OnQuorumLoss::default(),
+            vrrp: None,
+            routing: VipRouting::default(),
+            preference: Preference::default(),
+        }
+    }
+
     pub fn interface_of(&self, address: IpAddr) -> &str {
         self.elsewhere.get(&address).unwrap_or(&self.interface)
     }
@@ -88,6 +102,35 @@ impl VipGroup {
         group.routing.routes =
             std::mem::take(&mut group.routing.routes).into_iter().map(route).collect();
         group
+    }
+}
+
+/// The settings in one line, as `plan` shows them.
+impl fmt::Display for VipGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            name: _,
+            addresses,
+            interface,
+            elsewhere,
+            on_quorum_loss,
+            vrrp,
+            routing,
+            preference,
+        } = self;
+        let addresses: Vec<String> =
+            addresses.iter().map(|address| describe_address(address, elsewhere)).collect();
+        match addresses.as_slice() {
+            [] => f.write_str("no address")?,
+            addresses => write!(f, "{} on {interface}", addresses.join(", "))?,
+        }
+        if *on_quorum_loss == OnQuorumLoss::Release {
+            f.write_str(", released on quorum loss")?;
+        }
+        if let Some(instance) = vrrp {
+            write!(f, ", by {instance}")?;
+        }
+        write!(f, "{preference}{routing}")
     }
 }
 

@@ -5,10 +5,9 @@
 //! Conversions are deterministic, so all nodes get the same entry at the same index.
 
 use lvs_model::{
-    Check, CheckKind, ForwardMethod, Listener, NodeName, NodeRecord, OnQuorumLoss, Ports,
-    Preference, Protocol, RealServer, Roles, Scheduler, SchedulerFlags, ScriptName, ServerName,
-    Service, ServiceName, StatusRange, Thresholds, TimingProfile, VipGroup, VipName, VipRouting,
-    Weight, WhenDown,
+    Check, CheckKind, Listener, NodeName, NodeRecord, Ports, Protocol, RealServer, Roles,
+    Scheduler, ScriptName, ServerName, Service, ServiceName, StatusRange, TimingProfile, VipGroup,
+    VipName, Weight,
     check::http::HttpRequest,
     state::{
         ClusterState, Command, Joining, RuleSet, Security, SecurityChange, Target, Verdict,
@@ -126,16 +125,7 @@ struct OldVipGroup {
 
 impl From<OldVipGroup> for VipGroup {
     fn from(OldVipGroup { name, addresses, interface }: OldVipGroup) -> Self {
-        Self {
-            name,
-            addresses,
-            interface,
-            elsewhere: BTreeMap::new(),
-            on_quorum_loss: OnQuorumLoss::default(),
-            vrrp: None,
-            routing: VipRouting::default(),
-            preference: Preference::default(),
-        }
+        Self::new(name, interface, addresses)
     }
 }
 
@@ -155,23 +145,14 @@ impl From<OldService> for Service {
     fn from(old: OldService) -> Self {
         let OldForward::Dr = old.forward;
         Self {
-            name: old.name,
-            vip: old.vip,
-            addresses: BTreeSet::new(),
-            listener: Listener::Ports(old.protocol, Ports::one(old.port)),
             scheduler: old.scheduler.into(),
-            scheduler_flags: SchedulerFlags::default(),
-            persistence: None,
-            one_packet: false,
-            no_vip_probe: false,
             check: old.check.map(Check::from),
-            further_checks: Vec::new(),
-            when_down: WhenDown::default(),
             servers: old
                 .servers
                 .into_iter()
                 .map(|(name, server)| (name, server.convert(old.port)))
                 .collect(),
+            ..Self::new(old.name, old.vip, Listener::Ports(old.protocol, Ports::one(old.port)))
         }
     }
 }
@@ -213,16 +194,11 @@ struct OldServer {
 impl OldServer {
     fn convert(self, service_port: u16) -> RealServer {
         RealServer {
-            name: self.name,
-            address: self.address,
-            node: None,
             // The cluster file's parser drops a port that repeats the service's.
             port: (self.port != service_port).then_some(self.port),
             weight: self.weight,
-            forward: ForwardMethod::Dr,
-            thresholds: Thresholds::default(),
             agentless: self.agentless,
-            checks: Vec::new(),
+            ..RealServer::new(self.name, self.address)
         }
     }
 }

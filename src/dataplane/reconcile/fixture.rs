@@ -1,13 +1,13 @@
-//! A small cluster for tests: directors d1, d2, real servers r1 to r3, one VIP, one HTTP service with a check.
+//! A small cluster for tests: directors d1, d2, real servers r1 to r3, one VIP, one HTTP service
+//! with a check.
 
 use crate::{
     kernel::{DestKey, ServiceKey},
     reconcile::{ReconcileInputs, VipsReady},
 };
 use lvs_model::{
-    Check, CheckKind, ForwardMethod, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports,
-    Protocol, RealServer, Role, Roles, Scheduler, SchedulerFlags, ServerName, Service, ServiceName,
-    Thresholds, VipGroup, VipName, Weight,
+    Check, CheckKind, IpvsSettings, Listener, NodeId, NodeName, NodeRecord, Ports, Protocol,
+    RealServer, Role, Roles, ServerName, Service, ServiceName, VipGroup, VipName, Weight,
     shared::Shared,
     state::{ClusterState, RuleSet, Target, Verdict, VerdictReason},
     verdict::{HealthState, Observation, check_address, check_fingerprint},
@@ -74,16 +74,7 @@ pub fn cluster() -> ClusterState {
             };
             (name::<NodeName>(node), record)
         });
-    let group = VipGroup {
-        name: vip_name(),
-        addresses: [vip()].into(),
-        interface: "eth0".to_owned(),
-        elsewhere: BTreeMap::new(),
-        on_quorum_loss: lvs_model::OnQuorumLoss::default(),
-        vrrp: None,
-        routing: Default::default(),
-        preference: Default::default(),
-    };
+    let group = VipGroup::new(vip_name(), "eth0", [vip()].into());
     let service = service();
     let verdicts = service
         .servers
@@ -108,32 +99,19 @@ pub fn cluster() -> ClusterState {
 fn service() -> Service {
     let servers = [("r1", 21), ("r2", 22), ("r3", 23)].map(|(server, number)| {
         let record = RealServer {
-            name: name(server),
-            address: host(number),
-            node: None,
-            port: None,
             weight: Weight(u16::from(number)),
-            forward: ForwardMethod::Dr,
-            thresholds: Thresholds::default(),
-            agentless: false,
-            checks: Vec::new(),
+            ..RealServer::new(name(server), host(number))
         };
         (name::<ServerName>(server), record)
     });
     Service {
-        when_down: lvs_model::WhenDown::default(),
-        name: name::<ServiceName>("http"),
-        vip: vip_name(),
-        addresses: [].into(),
-        listener: Listener::Ports(Protocol::Tcp, Ports::one(80)),
-        scheduler: Scheduler::Wlc,
-        scheduler_flags: SchedulerFlags::default(),
-        persistence: None,
-        one_packet: false,
-        no_vip_probe: false,
         check: Some(Check { timeout: Duration::from_secs(1), ..Check::new(CheckKind::Tcp) }),
-        further_checks: Vec::new(),
         servers: servers.into(),
+        ..Service::new(
+            name::<ServiceName>("http"),
+            vip_name(),
+            Listener::Ports(Protocol::Tcp, Ports::one(80)),
+        )
     }
 }
 

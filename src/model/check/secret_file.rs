@@ -4,7 +4,8 @@ use super::keys::quoted;
 use serde::{Deserialize, Serialize};
 use std::{fmt, path::PathBuf, str::FromStr};
 
-/// The only directory from which a cluster file can have header values, payloads and arguments read.
+/// The only directory from which a cluster file can have header values, payloads and arguments
+/// read.
 pub const SECRETS_DIRECTORY: &str = "/etc/lvs-agent/check-secrets";
 
 /// The name of a file in [`SECRETS_DIRECTORY`].
@@ -14,7 +15,8 @@ pub struct SecretFile(String);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "put the file in {SECRETS_DIRECTORY} on each checker and give only its name: up to 63 letters, digits, `-`, `_` and `.`, without a leading dot"
+    "put the file in {SECRETS_DIRECTORY} on each checker and give only its name: up to 63 \
+     letters, digits, `-`, `_` and `.`, without a leading dot"
 )]
 pub struct BadSecretFile;
 

@@ -216,7 +216,8 @@ fn name_from_hostname(
             problems.add(
                 table.at,
                 format!(
-                    "agent.toml needs `node`, because the host name is not a valid node name: {why}"
+                    "agent.toml needs `node`, because the host name is not a valid node name: \
+                     {why}"
                 ),
             );
             None
@@ -251,7 +252,8 @@ fn seeds(
         problems.add(
             seed.at,
             format!(
-                "`seeds`: {} is not in the same address family as `address`: all nodes must use IPv4 or all IPv6",
+                "`seeds`: {} is not in the same address family as `address`: all nodes must use \
+                 IPv4 or all IPv6",
                 seed.value.ip()
             ),
         );

@@ -54,24 +54,55 @@ impl AgentFile {
         let zone = self.zone.as_ref().map(|zone| quoted(zone.as_str()));
         let timing = self.timing.map(|timing| quoted(&timing.to_string()));
         let text = [
-            "# This node's configuration, written by `lvs-agent configure`. See agent.toml(5) for all keys.\n# After editing, run `systemctl restart lvs-agent`. `configure` replaces an edited file only with --force.\n"
+            "# This node's configuration, written by `lvs-agent configure`. See agent.toml(5) for \
+             all keys.\n# After editing, run `systemctl restart lvs-agent`. `configure` replaces \
+             an edited file only with --force.\n"
                 .to_owned(),
-            key("The node's roles: any of \"director\", \"real-server\", \"witness\".", "roles", &format!("[{}]", roles.join(", "))),
             key(
-                &format!("The address that other nodes connect to: port {port} (UDP and TCP) and {guard} (UDP)."),
+                "The node's roles: any of \"director\", \"real-server\", \"witness\".",
+                "roles",
+                &format!("[{}]", roles.join(", ")),
+            ),
+            key(
+                &format!(
+                    "The address that other nodes connect to: port {port} (UDP and TCP) and \
+                     {guard} (UDP)."
+                ),
                 "address",
                 &quoted(&address),
             ),
-            key_or("The node's name, unique in the cluster. It cannot change while the node is a member.", "node", node, "\"d1\""),
-            key_or("Members that `lvs-agent join` contacts when none is given.", "seeds", seeds, "[\"10.0.0.11\"]"),
             key_or(
-                "On a director: the local name of the VIP interface, if it differs from the cluster file.",
+                "The node's name, unique in the cluster. It cannot change while the node is a \
+                 member.",
+                "node",
+                node,
+                "\"d1\"",
+            ),
+            key_or(
+                "Members that `lvs-agent join` contacts when none is given.",
+                "seeds",
+                seeds,
+                "[\"10.0.0.11\"]",
+            ),
+            key_or(
+                "On a director: the local name of the VIP interface, if it differs from the \
+                 cluster file.",
                 "interface",
                 self.interface.as_deref().map(quoted),
                 "\"eth0\"",
             ),
-            key_or("The node's failure domain, such as a rack, room or power feed.", "zone", zone, "\"rack-1\""),
-            key_or("The timing profile, used by `lvs-agent init`: fast, lan or wan.", "timing", timing, "\"lan\""),
+            key_or(
+                "The node's failure domain, such as a rack, room or power feed.",
+                "zone",
+                zone,
+                "\"rack-1\"",
+            ),
+            key_or(
+                "The timing profile, used by `lvs-agent init`: fast, lan or wan.",
+                "timing",
+                timing,
+                "\"lan\"",
+            ),
         ];
         let text = text.join("\n");
         format!(

@@ -287,7 +287,8 @@ impl<'t> Table<'t> {
             problems.add(
                 more.in_file(0),
                 format!(
-                    "`{key}` is already an inline list (line {line}): write all entries in one form"
+                    "`{key}` is already an inline list (line {line}): write all entries in one \
+                     form"
                 ),
             );
         }
@@ -346,7 +347,8 @@ impl<'t> Table<'t> {
         }
     }
 
-    /// The entries with their decoded keys. Two spellings of one key, such as `LB1` and `lb1`, are an error.
+    /// The entries with their decoded keys. Two spellings of one key, such as `LB1` and `lb1`, are
+    /// an error.
     fn user_entries<K: Ord + Clone>(
         &self,
         read: impl Fn(&str) -> Decoded<K>,

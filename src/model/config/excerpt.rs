@@ -63,7 +63,8 @@ fn is_header(line: &str) -> bool {
 }
 
 /// Judges the last line of `context` by itself, by the header of its table, and by the lists and
-/// strings that were opened since. The text may be invalid TOML, so this errs on the side of hiding.
+/// strings that were opened since. The text may be invalid TOML, so this errs on the side of
+/// hiding.
 fn is_sensitive(context: &str) -> bool {
     for (back, line) in context.rsplit('\n').enumerate() {
         let opens = line.matches(['[', '{']).count() > line.matches([']', '}']).count()

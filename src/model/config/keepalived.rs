@@ -50,5 +50,8 @@ pub(super) fn keyword_hint(word: &str) -> Option<String> {
 
 /// Explains a key that takes a plain number in keepalived and something else here.
 pub(super) fn number_hint(key: &str) -> Option<&'static str> {
-    (key == "retry").then_some("this is a delay, such as \"500ms\"; the failure count, keepalived's `retry`, is `fall` here")
+    (key == "retry").then_some(
+        "this is a delay, such as \"500ms\"; the failure count, keepalived's `retry`, is `fall` \
+         here",
+    )
 }

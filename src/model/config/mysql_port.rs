@@ -59,8 +59,9 @@ mod tests {
             (80, "", "type = 'tcp'", false),
         ] {
             let text = format!(
-                "vip = [{{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }}]\n[[service]]\nname = 's'\nvip = 'v'\n\
-                 forward = 'nat'\nport = {port}\ncheck = {{ {check} }}\nserver = [{{ name = 'r', address = '10.0.0.1'{server} }}]"
+                "vip = [{{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }}]\n\
+                 [[service]]\nname = 's'\nvip = 'v'\nforward = 'nat'\nport = {port}\ncheck = {{ \
+                 {check} }}\nserver = [{{ name = 'r', address = '10.0.0.1'{server} }}]"
             );
             assert_eq!(
                 bare_checks(&parse("c.toml", &text).unwrap()).count(),

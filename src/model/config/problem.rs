@@ -114,7 +114,8 @@ impl<'s> ProblemCollector<'s> {
         self.found.len()
     }
 
-    /// Whether there are too many problems or values to go on. At least one problem is recorded then.
+    /// Whether there are too many problems or values to go on. At least one problem is recorded
+    /// then.
     pub(super) fn has_stopped(&self) -> bool {
         self.found.len() >= MAX_PROBLEMS || self.spent_bytes > VALUE_BUDGET_BYTES
     }
@@ -127,7 +128,8 @@ impl<'s> ProblemCollector<'s> {
             self.add(
                 at,
                 format!(
-                    "the configuration up to here expands beyond the limit of {limit} MiB: {remedy}"
+                    "the configuration up to here expands beyond the limit of {limit} MiB: \
+                     {remedy}"
                 ),
             );
         }

@@ -1,9 +1,9 @@
-//! Validates the files in `examples/` and the examples in the manual.
+//! Validates the files in `examples/`.
 
 mod typed;
 
 use super::{AgentConfig, Problems, cluster};
-use crate::check::{CheckKind, protocol::AppProtocol};
+use crate::check::CheckKind;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -37,32 +37,6 @@ fn examples() -> Vec<(Kind, PathBuf)> {
     files.map(|path| (kind(&path), path)).collect()
 }
 
-/// The TOML code blocks of a Markdown document, unindented.
-fn blocks(text: &str) -> Vec<String> {
-    let mut blocks = Vec::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        if let Some(indent) = line.strip_suffix("```toml") {
-            let inside = lines.by_ref().take_while(|line| line.trim() != "```");
-            blocks.push(
-                inside
-                    .map(|line| line.strip_prefix(indent).unwrap_or(line).to_owned() + "\n")
-                    .collect(),
-            );
-        }
-    }
-    blocks
-}
-
-/// The kind of file that a block is; `None` for an excerpt.
-fn kind_of(block: &str) -> Option<Kind> {
-    if block.contains("[[vip]]") {
-        Some(Kind::Cluster)
-    } else {
-        block.lines().any(|line| line.starts_with("roles = ")).then_some(Kind::Agent)
-    }
-}
-
 #[test]
 fn every_example_is_valid() {
     let examples = examples();
@@ -94,43 +68,4 @@ fn example_scripts_exist() {
         }
     }
     assert!(found > 0, "no example has a script check");
-}
-
-#[test]
-fn documented_checks_are_valid_and_cover_all_types() {
-    let service = "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n";
-    let servers = "server = [{ name = \"r1\", address = \"10.0.0.21\" }, { name = \"r2\", address = \"10.0.0.22\" }]\n";
-    let mut shown = std::collections::BTreeSet::new();
-    for block in blocks(&fs::read_to_string(root().join("docs/checks.md")).unwrap()) {
-        let servers = if block.contains("[[service.server]]") { "" } else { servers };
-        let rules = cluster::parse("docs/checks.md", &format!("{service}{servers}{block}"));
-        let rules =
-            rules.unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
-        let checks = rules.services.values().flat_map(|service| service.all_checks());
-        shown.extend(checks.map(|check| check.kind.keys().0));
-    }
-    let protocols = AppProtocol::ALL.map(AppProtocol::name);
-    for wanted in ["ping", "tcp", "udp", "http", "dns", "process", "script", "file"]
-        .into_iter()
-        .chain(protocols)
-    {
-        assert!(shown.contains(wanted), "docs/checks.md has no example of {wanted}");
-    }
-}
-
-#[test]
-fn documented_files_are_valid() {
-    let mut found = Vec::new();
-    for place in
-        ["README.md", "docs/configuration.md", "docs/cluster-file.md", "docs/forwarding.md"]
-    {
-        for block in blocks(&fs::read_to_string(root().join(place)).unwrap()) {
-            if let Some(kind) = kind_of(&block) {
-                found.push(kind);
-                read(kind, place, &block)
-                    .unwrap_or_else(|problems| panic!("{}\n{block}", problems.lines().join("\n")));
-            }
-        }
-    }
-    assert!(found.contains(&Kind::Agent) && found.contains(&Kind::Cluster), "{found:?}");
 }

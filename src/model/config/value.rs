@@ -77,7 +77,8 @@ fn link_local_error(address: &str) -> String {
 
 fn not_an_address(text: &str) -> String {
     format!(
-        "`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
+        "`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not \
+         looked up)",
         clip(text)
     )
 }
@@ -96,7 +97,11 @@ pub fn interface(text: &str) -> Result<String, String> {
         ));
     }
     if text == "lo" {
-        return Err("VIPs go on the directors' network interface, not on `lo` (real servers use `lo` automatically)".to_owned());
+        return Err(
+            "VIPs go on the directors' network interface, not on `lo` (real servers use `lo` \
+             automatically)"
+                .to_owned(),
+        );
     }
     Ok(text.to_owned())
 }
@@ -201,7 +206,8 @@ pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
         )),
         1..=MAX_VRRP_ADDRESSES => Ok(all),
         _ => Err(format!(
-            "`{}` has too many addresses: a VIP group has at most {MAX_ADDRESSES}, or {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
+            "`{}` has too many addresses: a VIP group has at most {MAX_ADDRESSES}, or \
+             {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
             clip(text)
         )),
     }
@@ -232,7 +238,8 @@ pub(super) fn process_name(text: &str) -> Decoded<String> {
     }
     let shown = text.escape_debug().to_string();
     Err(format!(
-        "`{}` is not a process name: write it as `ps -e` shows it, at most {MAX_PROCESS_NAME_BYTES} bytes, or use `pidfile`",
+        "`{}` is not a process name: write it as `ps -e` shows it, at most \
+         {MAX_PROCESS_NAME_BYTES} bytes, or use `pidfile`",
         clip(&shown)
     ))
 }

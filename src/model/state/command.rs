@@ -1,16 +1,20 @@
-//! Commands: the Raft log entries that change the replicated state.
+//! Commands: the Raft log entries that change the replicated state, and why one may be refused.
 
 use super::{
     edit::RulesEdit,
-    security::{Founding, SecurityChange, Token, TokenUse},
-    state::{RuleSet, Target, Verdict, VerdictReason},
+    rule_set::{RuleSet, Target},
+    security::{Founding, SecurityChange, SecurityRefusal, Token, TokenUse},
+    verdicts::{Verdict, VerdictReason},
 };
 use crate::{
     Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName,
     shared::Shared,
 };
 use serde::{Deserialize, Serialize};
-use std::{fmt, net::SocketAddr};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VerdictChange {
@@ -136,4 +140,85 @@ impl fmt::Display for Command {
             }
         }
     }
+}
+
+/// Why a committed command was not applied.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum CommandRefusal {
+    /// The configuration changed after the command was prepared.
+    #[error(
+        "the configuration is now at revision {current}, but the change was made for revision \
+         {base}: run `lvs-agent plan` again"
+    )]
+    Stale { base: u64, current: u64 },
+    /// The address belongs to another member.
+    #[error(
+        "address {addr} already belongs to node {owner}: give this node another `address`, or \
+         remove the old node (`lvs-agent leave` on it, or `lvs-agent node remove {owner}` on a \
+         director)"
+    )]
+    AddressTaken { addr: String, owner: NodeName },
+    /// The address family differs from that of the existing members.
+    #[error(
+        "{address} is not in the same address family as {other} (node {owner}): all nodes must \
+         use IPv4 or all IPv6, so set another `address` in this node's agent.toml"
+    )]
+    OtherFamily { address: IpAddr, other: IpAddr, owner: NodeName },
+    #[error("no node is named {0}")]
+    NoSuchNode(NodeName),
+    #[error("no service has a server {0}: see `lvs-agent status`")]
+    NoSuchServer(ServerSelector),
+    /// A VIP would equal a node's own address, which the node would then lose.
+    #[error(
+        "{address} is both a VIP and the address of node {node}: change the node's `address` in \
+         agent.toml, or the VIP in the cluster file"
+    )]
+    VipIsNode { address: IpAddr, node: NodeName },
+    #[error(transparent)]
+    Security(#[from] SecurityRefusal),
+    #[error("the cluster is already initialised")]
+    Initialised,
+    #[error(
+        "{0} was removed from this cluster: to readmit it, run `lvs-agent node allow {0}` on a \
+         director, then repeat `lvs-agent join` on it"
+    )]
+    Barred(NodeName),
+    /// The remaining members would have no director, or none in service.
+    #[error(
+        "{0} is the only director in service: first end another director's maintenance \
+         (`lvs-agent maintenance off NODE`), add a director (`lvs-agent node set-roles` or \
+         `lvs-agent join`), or remove the other nodes"
+    )]
+    OnlyDirector(NodeName),
+    /// With an external CA, roles come from certificates.
+    #[error(
+        "roles come from certificates when an external CA is used: issue {0} a certificate with \
+         the new roles, set them in its agent.toml, then run `lvs-agent leave` and `lvs-agent \
+         join SEED` on it"
+    )]
+    RolesFromCertificate(NodeName),
+    /// A node with a different key would replace a member, using a token that does not cover all of
+    /// that member's roles.
+    #[error(
+        "{name} is already a member ({has}) with a different key: to replace it, run `lvs-agent \
+         token create --roles {has}` on a director and join with that token; otherwise set \
+         another `node` in agent.toml"
+    )]
+    Replaces {
+        name: NodeName,
+        /// The member's roles, separated by commas.
+        has: String,
+    },
+    /// The cluster has reached `MAX_MEMBERS`.
+    #[error(
+        "the cluster already has the maximum of {0} members: remove unused nodes (`lvs-agent node \
+         remove NAME`) or create another cluster"
+    )]
+    Full(usize),
+    /// No director would be left to hold VIPs.
+    #[error(
+        "{0} is the last director in service, so the VIPs would go down: first end another \
+         director's maintenance (`lvs-agent maintenance off NODE`), or use --force"
+    )]
+    LastInService(NodeName),
 }

@@ -1,13 +1,11 @@
 //! The differences between two rule sets, for `lvs-agent plan`.
 
-use super::state::RuleSet;
+use super::rule_set::RuleSet;
 use crate::{
-    DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer,
-    ServerName, Service, ServiceName, Thresholds, VipGroup, check::describe_checks,
-    vip::describe_address,
+    DurationText, IpvsSettings, IpvsValues, NodeName, RealServer, ServerName, ServiceName, VipGroup,
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, net::SocketAddr};
+use std::{collections::BTreeMap, fmt};
 
 /// One line of a plan.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,13 +42,18 @@ impl fmt::Display for Difference {
 ///
 /// Unchanged items are compared but never formatted, since there may be 250,000 servers.
 pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
-    let mut differences =
-        diff_maps(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
+    let mut differences = diff_maps(
+        &old.vips,
+        &new.vips,
+        |name| format!("vip {name}"),
+        VipGroup::to_string,
+        |_, _| false,
+    );
     differences.extend(diff_maps(
         &old.services,
         &new.services,
         |name| format!("service {name}"),
-        |service| service_line(service),
+        |service| service.to_string(),
         |old, new| old.common_checks().ne(new.common_checks()),
     ));
     let (old_servers, new_servers) = changed_servers(old, new);
@@ -58,7 +61,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &old_servers,
         &new_servers,
         |(service, server)| format!("server {service}/{server}"),
-        |server| server_line(server),
+        ToString::to_string,
         |old, new| old.checks != new.checks,
     ));
     differences.extend(diff_maps(
@@ -137,95 +140,6 @@ fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {
     };
     let sync = settings.sync.iter().map(|sync| ("ipvs sync".to_owned(), sync.to_string()));
     all.chain(settings.nodes.iter().flat_map(of_node)).chain(sync).collect()
-}
-
-fn vip_line(vip: &VipGroup) -> String {
-    let addresses: Vec<String> =
-        vip.addresses.iter().map(|address| describe_address(address, &vip.elsewhere)).collect();
-    let without_quorum = match vip.on_quorum_loss {
-        OnQuorumLoss::Fallback => "",
-        OnQuorumLoss::Release => ", released on quorum loss",
-    };
-    let by_vrrp = vip.vrrp.as_ref().map_or_else(String::new, |instance| format!(", by {instance}"));
-    let place = match addresses.as_slice() {
-        [] => "no address".to_owned(),
-        addresses => format!("{} on {}", addresses.join(", "), vip.interface),
-    };
-    format!("{place}{without_quorum}{by_vrrp}{}{}", vip.preference, vip.routing)
-}
-
-fn service_line(service: &Service) -> String {
-    let Service {
-        vip,
-        addresses,
-        listener,
-        scheduler,
-        scheduler_flags,
-        persistence,
-        one_packet,
-        when_down,
-        ..
-    } = service;
-    let mut line = format!("{listener} on vip {vip}");
-    if !addresses.is_empty() {
-        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-        line += &format!(" ({})", addresses.join(", "));
-    }
-    line += &format!(", {scheduler}");
-    for flag in scheduler_flags.to_names(scheduler) {
-        line += &format!(" {flag}");
-    }
-    if *one_packet {
-        line += ", one-packet scheduling";
-    }
-    if service.no_vip_probe {
-        line += ", not probed through the VIP";
-    }
-    if let Some(persistence) = persistence {
-        line += &format!(", {persistence}");
-    }
-    if let Some(floor) = when_down.floor {
-        line += &format!(", floor {floor}");
-    }
-    if when_down.inhibit {
-        line += ", inhibit on failure";
-    }
-    if let Some(time) = when_down.slow_start {
-        line += &format!(", slow start over {}", DurationText(time));
-    }
-    if let Some(quorum) = when_down.quorum {
-        line += &format!(", quorum {quorum}");
-    }
-    if when_down.path_faults != PathFaults::default() {
-        line += &format!(", {}", when_down.path_faults);
-    }
-    if let Some(server) = &when_down.sorry_server {
-        line += &format!(", sorry server {}", server_line(server));
-    }
-    match describe_checks(service.common_checks()) {
-        None => line + ", no check",
-        Some(check) => format!("{line}, check {check}"),
-    }
-}
-
-fn server_line(server: &RealServer) -> String {
-    let place = server.port.map_or_else(
-        || server.address.to_string(),
-        |port| SocketAddr::new(server.address, port).to_string(),
-    );
-    let node = server.node.as_ref().map_or_else(String::new, |node| format!(" on node {node},"));
-    let mut line = format!("{place}{node} {} weight {}", server.forward, server.weight.0);
-    let Thresholds { upper, lower } = server.thresholds;
-    if (upper, lower) != (0, 0) {
-        line += &format!(", thresholds {lower}..{upper}");
-    }
-    if server.agentless {
-        line += ", agentless";
-    }
-    match describe_checks(&server.checks) {
-        None => line,
-        Some(check) => format!("{line}, check {check}"),
-    }
 }
 
 #[cfg(test)]

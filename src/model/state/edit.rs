@@ -1,7 +1,7 @@
 //! Configuration deltas for the Raft log. Changing one server costs one server's worth of bytes,
 //! however large the configuration is.
 
-use super::state::RuleSet;
+use super::rule_set::RuleSet;
 use crate::{
     IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName,
     level::is_default, shared::Shared,
@@ -141,34 +141,8 @@ impl ServiceEdit {
 }
 
 fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
-    // No `..`, so that a new field cannot be forgotten here.
-    let Service {
-        name,
-        vip,
-        addresses,
-        listener,
-        scheduler,
-        scheduler_flags,
-        persistence,
-        one_packet,
-        check,
-        further_checks,
-        when_down,
-        servers: _,
-        no_vip_probe,
-    } = one;
-    *name == other.name
-        && *vip == other.vip
-        && *addresses == other.addresses
-        && *listener == other.listener
-        && *scheduler == other.scheduler
-        && *scheduler_flags == other.scheduler_flags
-        && *persistence == other.persistence
-        && *one_packet == other.one_packet
-        && *check == other.check
-        && *further_checks == other.further_checks
-        && *when_down == other.when_down
-        && *no_vip_probe == other.no_vip_probe
+    let settings = |service: &Service| Service { servers: BTreeMap::new(), ..service.clone() };
+    settings(one) == settings(other)
 }
 
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! Test builders and proptest strategies for members and rule sets.
+//! Test builders for members and rule sets.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::{
+    ClusterState, RuleSet, Target, Verdict,
     command::{Command, Joining, VerdictChange},
     security::{Authorities, Founding},
-    state::{ClusterState, RuleSet, Target, Verdict},
 };
 use crate::{
-    Check, CheckKind, Fingerprint, ForwardMethod, IpvsSettings, Listener, OnQuorumLoss, Ports,
-    Protocol, PublicKey, RealServer, Role, Roles, Scheduler, SchedulerFlags, Secret, ServerName,
-    Service, Thresholds, TimingProfile, VipGroup, Weight, check::http::HttpRequest,
+    Check, CheckKind, Fingerprint, IpvsSettings, Listener, Ports, Protocol, PublicKey, RealServer,
+    Role, Roles, Secret, ServerName, Service, TimingProfile, VipGroup, check::http::HttpRequest,
 };
-use std::{collections::BTreeMap, net::IpAddr};
+use std::net::IpAddr;
 
 pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
@@ -53,31 +54,12 @@ pub fn founding() -> Founding {
 
 /// A group with one address, `host(number)`.
 pub fn vip(group: &str, number: u8) -> VipGroup {
-    VipGroup {
-        name: name(group),
-        addresses: [host(number)].into(),
-        interface: "eth0".to_owned(),
-        elsewhere: BTreeMap::new(),
-        on_quorum_loss: OnQuorumLoss::default(),
-        vrrp: None,
-        routing: Default::default(),
-        preference: Default::default(),
-    }
+    VipGroup::new(name(group), "eth0", [host(number)].into())
 }
 
 /// The server `r<n>` at `host(20 + n)`.
 pub fn server(n: u8) -> RealServer {
-    RealServer {
-        name: name(&format!("r{n}")),
-        address: host(20 + n),
-        node: None,
-        port: None,
-        weight: Weight(1),
-        forward: ForwardMethod::Dr,
-        thresholds: Thresholds::default(),
-        agentless: false,
-        checks: Vec::new(),
-    }
+    RealServer::new(name(&format!("r{n}")), host(20 + n))
 }
 
 pub fn check(kind: CheckKind) -> Check {
@@ -92,23 +74,14 @@ pub fn script(script: &str) -> CheckKind {
     CheckKind::script(name(script), vec!["--quick".to_owned()], false)
 }
 
-/// VIP group `front` at `host(100)`, and on it service `http` with a check and servers `r1` and `r2`.
+/// VIP group `front` at `host(100)`, and on it service `http` with a check and servers `r1` and
+/// `r2`.
 pub fn web() -> RuleSet {
     let group = vip("front", 100);
     let service = Service {
-        when_down: crate::WhenDown::default(),
-        name: name("http"),
-        vip: name("front"),
-        addresses: [].into(),
-        listener: Listener::Ports(Protocol::Tcp, Ports::one(80)),
-        scheduler: Scheduler::Wlc,
-        scheduler_flags: SchedulerFlags::default(),
-        persistence: None,
-        one_packet: false,
-        no_vip_probe: false,
         check: Some(check(CheckKind::Tcp)),
-        further_checks: Vec::new(),
         servers: [1, 2].map(|n| (server(n).name, server(n))).into(),
+        ..Service::new(name("http"), name("front"), Listener::Ports(Protocol::Tcp, Ports::one(80)))
     };
     RuleSet {
         vips: [(group.name.clone(), group)].into(),

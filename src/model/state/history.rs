@@ -1,9 +1,9 @@
 //! Derives events from applied commands. Every node derives the same events.
 
 use super::{
+    ClusterState, Target, Verdict,
     command::{Command, Joining, VerdictChange},
     edit::RulesEdit,
-    state::{ClusterState, Target, Verdict},
 };
 use crate::{
     Event, EventKind, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector,

@@ -1,4 +1,5 @@
-//! The security part of the replicated state: CAs, the gossip keyring, join tokens, remote identities, barred names.
+//! The security part of the replicated state: CAs, the gossip keyring, join tokens, remote
+//! identities, barred names.
 
 use super::barred::Barred;
 use crate::{
@@ -209,7 +210,8 @@ impl Security {
         if self.tokens.values().filter(|token| !is_expired(token, 0)).count() >= MAX_TOKENS {
             return Err(SecurityRefusal::TooMany(MAX_TOKENS, "tokens".to_owned()));
         }
-        // While there is room, a leader whose clock is ahead must not delete tokens that other leaders would still accept.
+        // While there is room, a leader whose clock is ahead must not delete tokens that other
+        // leaders would still accept.
         let keep_s = if self.tokens.len() < MAX_TOKENS { KEEP_EXPIRED_S } else { 0 };
         self.tokens.retain(|_, token| !is_expired(token, keep_s));
         self.tokens.insert(id, token.clone());

@@ -203,11 +203,15 @@ impl Warning {
         match self {
             Warning::ServerIsNoMember { service, server, address } => write!(
                 f,
-                "server {service}/{server}: no cluster member has the address {address}, so no agent configures the VIP there and it gets no traffic; correct the address, or join that machine to the cluster"
+                "server {service}/{server}: no cluster member has the address {address}, so no \
+                 agent configures the VIP there and it gets no traffic; correct the address, or \
+                 join that machine to the cluster"
             ),
             Warning::ServerHasOtherRoles { service, server, node, roles } => write!(
                 f,
-                "server {service}/{server}: {node} is not a real server ({roles}), so it does not configure the VIP and gets no traffic; correct the address, or run `lvs-agent node set-roles {node} --roles {},real-server`",
+                "server {service}/{server}: {node} is not a real server ({roles}), so it does not \
+                 configure the VIP and gets no traffic; correct the address, or run `lvs-agent \
+                 node set-roles {node} --roles {},real-server`",
                 roles.to_string().replace(' ', "")
             ),
             Warning::NoDirectorHasInterface { vip, holder, directors, unknown } => {
@@ -240,12 +244,14 @@ impl Warning {
                 let nodes = join_abbreviated(nodes);
                 write!(
                     f,
-                    "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or `only`, or join it as a director"
+                    "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or \
+                     `only`, or join it as a director"
                 )
             }
             Warning::DirectorsLackSyncInterface { nodes } => write!(
                 f,
-                "[ipvs.sync] has no effect on {}: the agent's address there is a /32 or /128, or on lo, so the sync interface cannot be inferred",
+                "[ipvs.sync] has no effect on {}: the agent's address there is a /32 or /128, or \
+                 on lo, so the sync interface cannot be inferred",
                 join_abbreviated(nodes)
             ),
             Warning::NodesLackModule { module, service, nodes } => {
@@ -258,54 +264,65 @@ impl Warning {
             Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
                 write!(
                     f,
-                    "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there",
+                    "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored \
+                     there",
                     join_abbreviated(nodes)
                 )
             }
             Warning::IpvsNamesNoDirector { node, near } => write!(
                 f,
-                "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; correct the name{}, or join it as a director",
+                "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; \
+                 correct the name{}, or join it as a director",
                 suggestion(near.as_deref())
             ),
             Warning::ObserversLackScripts { service, nodes, decided: true } => write!(
                 f,
-                "service {service}: {} cannot run its check script, so the other checkers decide alone; set [scripts] in agent.toml there",
+                "service {service}: {} cannot run its check script, so the other checkers decide \
+                 alone; set [scripts] in agent.toml there",
                 join_abbreviated(nodes)
             ),
             Warning::ObserversLackScripts { service, nodes, decided: false } => write!(
                 f,
-                "service {service}: some server has no checker that can run its check script, so its health stays unknown; set [scripts] in agent.toml on {}",
+                "service {service}: some server has no checker that can run its check script, so \
+                 its health stays unknown; set [scripts] in agent.toml on {}",
                 join_abbreviated(nodes)
             ),
             Warning::ObserversLackInterface { service, interface, nodes } => write!(
                 f,
-                "service {service}: its check uses interface {interface}, which is missing on {}; correct the check's `interface`, or create that interface",
+                "service {service}: its check uses interface {interface}, which is missing on {}; \
+                 correct the check's `interface`, or create that interface",
                 join_abbreviated(nodes)
             ),
             Warning::ObserversLackAddress { service, from, nodes } => write!(
                 f,
-                "service {service}: its check needs a source address ({from}), which is missing on {}; add one there, or correct the check",
+                "service {service}: its check needs a source address ({from}), which is missing \
+                 on {}; add one there, or correct the check",
                 join_abbreviated(nodes)
             ),
             Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => {
                 write!(
                     f,
-                    "server {service}/{server}: large tunnelled packets will be dropped: the MTU is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces the same MTU (`ip link`)"
+                    "server {service}/{server}: large tunnelled packets will be dropped: the MTU \
+                     is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces \
+                     the same MTU (`ip link`)"
                 )
             }
             Warning::OnePacketWithNat { service } => write!(
                 f,
-                "service {service}: with `one_packet` the kernel does not translate responses, so clients get none; \
-                 remove `one_packet`, or forward by \"dr\" or \"tun\", unless clients expect no response"
+                "service {service}: with `one_packet` the kernel does not translate responses, so \
+                 clients get none; remove `one_packet`, or forward by \"dr\" or \"tun\", unless \
+                 clients expect no response"
             ),
             Warning::TcpCheckOfMysql { service } => write!(
                 f,
-                "service {service}: MySQL blocks a host after max_connect_errors bare TCP checks; use a check of type \"mysql\""
+                "service {service}: MySQL blocks a host after max_connect_errors bare TCP checks; \
+                 use a check of type \"mysql\""
             ),
             Warning::ServerIsBeyondVrf { service, server, node, interface } => write!(
                 f,
-                "service {service}: {interface} of {node} is in a VRF, but IPVS looks for the route to {server} in the main table; \
-                 make sure that there is one (`ip route get {server}` on each director)"
+                "service {service}: {interface} of {node} is in a VRF, but IPVS looks for the \
+                 route to {server} in the main table; make sure that there is one (`ip route get \
+                 {server}` on each director)"
             ),
             Warning::ServicesAreRemoved { services } => {
                 write!(
@@ -317,7 +334,8 @@ impl Warning {
             Warning::ServiceHasNoServers { service } => {
                 write!(
                     f,
-                    "service {service} would have no servers; check that the file is complete, or pass --prune"
+                    "service {service} would have no servers; check that the file is complete, or \
+                     pass --prune"
                 )
             }
             Warning::VipIsOutside { vip, address, node, interface, networks } => {
@@ -326,20 +344,25 @@ impl Warning {
                     if networks.is_empty() { none.to_owned() } else { join_abbreviated(networks) };
                 write!(
                     f,
-                    "vip {vip}: {address} is outside the networks of {interface} on {node} ({networks}), so neighbours will not find it; correct the address or the interface, or route it to that network"
+                    "vip {vip}: {address} is outside the networks of {interface} on {node} \
+                     ({networks}), so neighbours will not find it; correct the address or the \
+                     interface, or route it to that network"
                 )
             }
             Warning::VipIsAHostsAddress { vip, address, node } => {
                 write!(
                     f,
-                    "vip {vip}: {address} is the address of {node}, which would lose its traffic to the active director"
+                    "vip {vip}: {address} is the address of {node}, which would lose its traffic \
+                     to the active director"
                 )
             }
             Warning::VipAnswers { vip, address, hardware_address, interface, seen_by } => {
                 let by = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
                 write!(
                     f,
-                    "vip {vip}: {address} is in use: {hardware_address} answers for it by {by} on {interface} of {seen_by}; use an unused address, or remove it from that machine"
+                    "vip {vip}: {address} is in use: {hardware_address} answers for it by {by} on \
+                     {interface} of {seen_by}; use an unused address, or remove it from that \
+                     machine"
                 )
             }
         }

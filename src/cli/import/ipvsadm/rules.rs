@@ -3,8 +3,8 @@
 use super::Imported;
 use lvs_dataplane::kernel::{DestKey, Family, Forward, IpvsService, ServiceKey};
 use lvs_model::{
-    ForwardMethod, Listener, OnQuorumLoss, Ports, RealServer, Scheduler, ServerName, Service,
-    ServiceName, Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet,
+    ForwardMethod, Listener, Ports, RealServer, Scheduler, ServerName, Service, ServiceName,
+    Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,14 +55,8 @@ pub fn rules(
         rules.vips.insert(
             name.clone(),
             VipGroup {
-                name,
-                addresses: addresses.iter().copied().collect(),
-                interface,
                 elsewhere,
-                on_quorum_loss: OnQuorumLoss::default(),
-                vrrp: None,
-                routing: Default::default(),
-                preference: Default::default(),
+                ..VipGroup::new(name, interface, addresses.iter().copied().collect())
             },
         );
     }
@@ -93,7 +87,8 @@ fn service(
     };
     let (Some(group), Some(vip)) = (group, vip) else {
         return Err(format!(
-            "service {key} has no virtual address: pass --vip ADDRESS with the destination of its packets"
+            "service {key} has no virtual address: pass --vip ADDRESS with the destination of its \
+             packets"
         ));
     };
     let (listener, name_text) = match key {
@@ -123,18 +118,13 @@ fn service(
     }
     Ok(Service {
         when_down: WhenDown { sorry_server, ..WhenDown::default() },
-        name: name::<ServiceName>(name_text),
-        vip: group.name.clone(),
         addresses: if group.addresses.len() == 1 { BTreeSet::new() } else { [vip].into() },
-        listener,
         scheduler,
         scheduler_flags: options.scheduler_flags(),
         persistence: options.persistence(key.family()),
         one_packet: options.is_one_packet(),
-        no_vip_probe: false,
-        check: None,
-        further_checks: Vec::new(),
         servers,
+        ..Service::new(name::<ServiceName>(name_text), group.name.clone(), listener)
     })
 }
 
@@ -153,7 +143,8 @@ fn sorry_server(
         && service.dests.keys().any(|other| !other.address.is_loopback() && takes_new(other))
     {
         return Err(format!(
-            "{dest} of {key} gets clients alongside other servers: replace it with the director's own address, or give it weight 0 to make it the sorry server"
+            "{dest} of {key} gets clients alongside other servers: replace it with the director's \
+             own address, or give it weight 0 to make it the sorry server"
         ));
     }
     Ok(RealServer::sorry(dest.address, port_of(key, dest), ForwardMethod::Dr))
@@ -187,9 +178,6 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
     let weight = u16::try_from(properties.weight)
         .map_err(|_| format!("{dest} of {key}: weight {} is above 65535", properties.weight))?;
     Ok(RealServer {
-        name: name::<ServerName>(name_text),
-        address: dest.address,
-        node: None,
         port: port_of(key, dest),
         weight: Weight(weight),
         forward,
@@ -198,7 +186,7 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
             lower: properties.lower_threshold,
         },
         agentless: true,
-        checks: Vec::new(),
+        ..RealServer::new(name::<ServerName>(name_text), dest.address)
     })
 }
 

@@ -89,7 +89,11 @@ fn read_target(
 ) -> Option<Target> {
     let destinations = ["script", "url", "smtp", "move_script", "fifo"];
     if destinations.iter().filter(|key| table.has(key)).count() != 1 {
-        problems.add(table.at, "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of them");
+        problems.add(
+            table.at,
+            "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of \
+             them",
+        );
         return None;
     }
     if !runs_scripts && (table.has("script") || table.has("move_script")) {
@@ -180,7 +184,11 @@ fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
         problems.add(key.at, "`routing_key_file` is for the format pagerduty");
     }
     if is_pagerduty && !table.has("routing_key_file") {
-        problems.add(table.at, "the format pagerduty needs `routing_key_file`: a file with the service's integration key");
+        problems.add(
+            table.at,
+            "the format pagerduty needs `routing_key_file`: a file with the service's integration \
+             key",
+        );
     }
     let mut url = url?.value;
     match format {

@@ -115,19 +115,30 @@ colour = true
         problems,
         [
             "agent.toml:1:1: agent.toml needs `address`",
-            "agent.toml:1:8: `node`: `D 1` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or digit",
-            "agent.toml:2:22: `roles`: `webserver` is not a role: use director, real-server or witness",
+            "agent.toml:1:8: `node`: `D 1` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and \
+             `.`, starting with a letter or digit",
+            "agent.toml:2:22: `roles`: `webserver` is not a role: use director, real-server or \
+             witness",
             "agent.toml:3:1: agent.toml has no key `adress`: did you mean `address`?",
-            "agent.toml:4:13: `interface`: `an-interface-too-long` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`",
-            "agent.toml:5:10: `seeds`: `d2.example.org` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
+            "agent.toml:4:13: `interface`: `an-interface-too-long` is not an interface name: use \
+             1 to 15 characters without spaces, `/` and `:`",
+            "agent.toml:5:10: `seeds`: `d2.example.org` is not an address: write one like \
+             10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
             "agent.toml:5:28: `seeds`: 0.0.0.0 is not a unicast address",
-            "agent.toml:5:39: `seeds`: port 65535 cannot be used: use 1 to 65534 (the guard listens on the next one)",
-            "agent.toml:5:57: `seeds`: fe80::1 is link-local: use a global or unique local address (fd00::/8)",
-            "agent.toml:5:68: `seeds`: `7` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
-            "agent.toml:6:12: `data_dir`: `var/lib` is not an absolute path: it must start with `/`",
+            "agent.toml:5:39: `seeds`: port 65535 cannot be used: use 1 to 65534 (the guard \
+             listens on the next one)",
+            "agent.toml:5:57: `seeds`: fe80::1 is link-local: use a global or unique local \
+             address (fd00::/8)",
+            "agent.toml:5:68: `seeds`: `7` is not an address: write one like 10.0.0.11 or \
+             10.0.0.11:7400 (host names are not looked up)",
+            "agent.toml:6:12: `data_dir`: `var/lib` is not an absolute path: it must start with \
+             `/`",
             "agent.toml:7:10: `timing`: `man` is not a timing profile: use fast, lan or wan",
-            "agent.toml:8:7: `log`: `inof` is not a log filter: use a level (off, error, warn, info, debug, trace), or module=level, separated by commas",
-            "agent.toml:9:1: agent.toml has no key `colour`: it may have node, roles, address, interface, seeds, data_dir, socket, timing, log, zone, tls, scripts, api, track, notify, interfaces",
+            "agent.toml:8:7: `log`: `inof` is not a log filter: use a level (off, error, warn, \
+             info, debug, trace), or module=level, separated by commas",
+            "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
+             address, interface, seeds, data_dir, socket, timing, log, zone, tls, scripts, api, \
+             track, notify, interfaces",
         ]
     );
 }
@@ -214,7 +225,8 @@ fn long_socket_path_is_rejected() {
 #[test]
 fn incomplete_tls_table_is_rejected() {
     let problems = parse(
-        "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\nlisten = \"7443\"\n",
+        "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\n\
+         listen = \"7443\"\n",
     );
     let problems = problems.unwrap_err().join("\n");
     for expected_messages in [
@@ -254,13 +266,16 @@ fn script_user_cannot_be_root() {
 #[test]
 fn interface_map_validates_both_sides() {
     let problems = parse(
-        "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[interfaces]\neth0 = \"lo\"\n\"eth 1\" = \"ens4\"\neth2 = true\n",
+        "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[interfaces]\neth0 = \"lo\"\n\"eth 1\" \
+         = \"ens4\"\neth2 = true\n",
     );
     assert_eq!(
         problems.unwrap_err(),
         [
-            "agent.toml:4:8: `eth0`: VIPs go on the directors' network interface, not on `lo` (real servers use `lo` by themselves)",
-            "agent.toml:5:1: [interfaces]: `eth 1` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`",
+            "agent.toml:4:8: `eth0`: VIPs go on the directors' network interface, not on `lo` \
+             (real servers use `lo` automatically)",
+            "agent.toml:5:1: [interfaces]: `eth 1` is not an interface name: use 1 to 15 \
+             characters without spaces, `/` and `:`",
             "agent.toml:6:8: `eth2`: expected a string, found a boolean",
         ]
     );

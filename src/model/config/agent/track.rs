@@ -113,7 +113,11 @@ fn weight(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<
     let weight = table.optional("weight", integer::<i16>(WEIGHTS), problems);
     match &weight {
         Some(Located { value: 0, at }) => {
-            problems.add(*at, "`weight`: 0 has no effect: omit it to make the director a last resort when the track fails");
+            problems.add(
+                *at,
+                "`weight`: 0 has no effect: omit it to make the director a last resort when the \
+                 track fails",
+            );
             None
         }
         None if given => None,
@@ -183,7 +187,11 @@ impl KindKeys {
         match track_type {
             TrackType::Script => {
                 if !runs_scripts {
-                    problems.add(at, "[[track]] of type \"script\" needs [scripts], which sets the user that runs it");
+                    problems.add(
+                        at,
+                        "[[track]] of type \"script\" needs [scripts], which sets the user that \
+                         runs it",
+                    );
                 }
                 Some(TrackKind::Script { script: self.script?.value, args: self.args })
             }
@@ -345,7 +353,8 @@ mod tests {
             ),
             (
                 "name = \"a\"\ntype = \"process\"\nprocess = \"b\"\npidfile = \"/b\"",
-                "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`, and only one of them",
+                "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`, and only one \
+                 of them",
             ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"x\"",
@@ -357,7 +366,8 @@ mod tests {
             ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = 0",
-                "a:8:10: `weight`: 0 has no effect: omit it to make the director a last resort when the track fails",
+                "a:8:10: `weight`: 0 has no effect: omit it to make the director a last resort \
+                 when the track fails",
             ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = -1000",
@@ -394,13 +404,13 @@ mod tests {
             read(&many(33).collect::<String>()).unwrap_err(),
             ["a:132:1: [[track]]: at most 32"]
         );
-        let text = "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\ntype = \"script\"\nscript = \"b\"\n";
+        let text = "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\n\
+             type = \"script\"\nscript = \"b\"\n";
         let problems = AgentConfig::parse("a", text, "d1").unwrap_err().lines();
         assert_eq!(
             problems,
-            [
-                "a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that runs it"
-            ]
+            ["a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that \
+                 runs it"]
         );
     }
 }

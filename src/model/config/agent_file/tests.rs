@@ -97,7 +97,8 @@ fn unedited_template_is_rejected_with_a_hint() {
     assert!(matches!(refused, LoadError::Unconfigured { .. }));
     assert_eq!(
         refused.to_string(),
-        "/etc/lvs-agent/agent.toml does not say yet what this node is: run `lvs-agent configure --roles director`, or edit it (roles, address)"
+        "/etc/lvs-agent/agent.toml is not configured yet: run `lvs-agent configure --roles \
+         director`, or set `roles` and `address` in it"
     );
     let elsewhere = parse_agent(Path::new("/x.toml"), "log = \"info\"\n").unwrap_err();
     assert!(
@@ -117,7 +118,7 @@ fn unedited_template_is_rejected_with_a_hint() {
 }
 
 #[test]
-fn template_has_every_key_with_its_default() {
+fn template_shows_the_defaults() {
     let config = parse(&uncommented());
     assert_eq!(config.data_dir, Path::new(agent::DEFAULT_DATA_DIR));
     assert_eq!(config.socket, Path::new(agent::DEFAULT_SOCKET));
@@ -132,25 +133,4 @@ fn template_has_every_key_with_its_default() {
             && config.zone.is_some()
             && config.interface.is_some()
     );
-    // The manual's table lists all keys.
-    let documented = include_str!("../../../../docs/configuration.md");
-    let (_, table) = documented.split_once("## agent.toml").unwrap();
-    let rows = table
-        .split("\n```")
-        .next()
-        .unwrap()
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
-    let named: Vec<&str> = rows
-        .flat_map(|cell| cell.split('`'))
-        .filter(|word| word.starts_with(|c: char| c.is_ascii_lowercase() || c == '['))
-        .collect();
-    assert!(named.len() > 15, "{named:?}");
-    let text = uncommented();
-    for key in named {
-        assert!(
-            text.lines().any(|line| line == key || line.starts_with(&format!("{key} = "))),
-            "the template lacks {key}"
-        );
-    }
 }

@@ -88,7 +88,7 @@ impl CheckType {
 }
 
 /// Type-specific keys, with a description of the types that accept them.
-pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
+const KEYS_OF_TYPES: [(&str, &str); 35] = [
     ("path", "\"http\" and \"file\""),
     ("host", "\"http\""),
     ("status", "\"http\""),

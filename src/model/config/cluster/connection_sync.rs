@@ -60,7 +60,11 @@ pub(super) fn check<'v>(
     problems: &mut ProblemCollector<'_>,
 ) {
     if sysctls.any(|values| values.get("backup_only").is_some_and(|value| value != "0")) {
-        problems.add(sync.at, "with [ipvs.sync], `backup_only` stops directors from forwarding: remove it from the sysctls");
+        problems.add(
+            sync.at,
+            "with [ipvs.sync], `backup_only` stops directors from forwarding: remove it from the \
+             sysctls",
+        );
     }
 }
 

@@ -30,7 +30,13 @@ pub(super) fn read(
     let mark = table.optional("mark", integer::<u32>(1..=i64::from(u32::MAX)), problems);
     let port = table.optional("port", ports, problems).map(|port| ("port", port.at));
     for (key, at) in protocol.map(|protocol| ("protocol", protocol.at)).into_iter().chain(port) {
-        problems.add(at, format!("`{key}` cannot be combined with `mark`: a service matches either by port or by mark"));
+        problems.add(
+            at,
+            format!(
+                "`{key}` cannot be combined with `mark`: a service matches \
+             either by port or by mark"
+            ),
+        );
     }
     mark.map(|mark| Located { at: mark.at, value: Listener::Mark(mark.value) })
 }

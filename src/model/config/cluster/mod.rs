@@ -213,7 +213,9 @@ pub fn parse_to_apply(file: &str, text: &str, prune: bool) -> Result<RuleSet, Pr
     Err(Problems::one(file, text, 0, IS_EMPTY))
 }
 
-const IS_EMPTY: &str = "the file has no [[vip]], so applying it would delete the whole cluster configuration: add one (`lvs-agent export` prints the current ones), or pass --prune to delete everything";
+const IS_EMPTY: &str = "the file has no [[vip]], so applying it would delete the whole cluster \
+     configuration: add one (`lvs-agent export` prints the current ones), or pass --prune to \
+     delete everything";
 
 #[cfg(test)]
 mod tests;

@@ -66,8 +66,14 @@ fn quorum(
     let (hysteresis, at) =
         hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
     if hysteresis >= weight.value {
-        problems
-            .add(at, format!("`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use a smaller value", weight.value));
+        problems.add(
+            at,
+            format!(
+                "`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use \
+                 a smaller value",
+                weight.value
+            ),
+        );
     }
     Some(Some(PoolQuorum { weight: weight.value, hysteresis }))
 }
@@ -122,7 +128,8 @@ fn slow_start(
             .map(ToString::to_string);
         let others = others.collect::<Vec<_>>().join(", ");
         let why = format!(
-            "`slow_start` works by ramping up weights, which scheduler {scheduler} does not honour: use one of {others}"
+            "`slow_start` works by ramping up weights, which scheduler {scheduler} does not \
+             honour: use one of {others}"
         );
         problems.add(time.at, why);
     }

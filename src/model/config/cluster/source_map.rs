@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn warning_points_at_its_address_or_name() {
-        let text = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\ninterface = \"eth0\"\n";
+        let text = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\n\
+             interface = \"eth0\"\n";
         let places = SourceMap::new("c.toml", text);
         let vip: VipName = "web".parse().unwrap();
         let (address, node) = (IpAddr::from([10, 0, 0, 101]), "r1".parse().unwrap());

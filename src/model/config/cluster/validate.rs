@@ -91,7 +91,11 @@ fn group_sizes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     {
         let addresses = vip.addresses.iter().map(|address| address.value).collect();
         if address_set::to_bytes(&addresses).len() > MAX_ADDRESS_SET_BYTES {
-            problems.add(vip.at, "this VIP group's addresses span too many networks for one lease message: split it into two groups");
+            problems.add(
+                vip.at,
+                "this VIP group's addresses span too many networks for one lease message: split \
+                 it into two groups",
+            );
         }
     }
 }
@@ -199,7 +203,13 @@ fn shared_routes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
             if let Some(first) = first_use(&mut seen, key, *at) {
                 let line = problems.line_of(first);
                 let to = route.to;
-                problems.add(*at, format!("an identical route to {to} already exists (line {line}): give this one a different `metric`"));
+                problems.add(
+                    *at,
+                    format!(
+                        "an identical route to {to} already exists (line {line}): give this one a \
+                     different `metric`"
+                    ),
+                );
             }
         }
     }
@@ -242,7 +252,8 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCollector
             && count + listener.value.count() * addresses.len() > MAX_IPVS_SERVICES
         {
             let all = format!(
-                "this service brings the total above {MAX_IPVS_SERVICES} IPVS services (one per port and address)"
+                "this service brings the total above {MAX_IPVS_SERVICES} IPVS services (one per \
+                 port and address)"
             );
             problems.add(listener.at, all);
         }
@@ -294,7 +305,8 @@ fn destinations(
     let before = std::mem::replace(sum, *sum + ports * service.servers.len());
     if before <= MAX_DESTINATIONS && *sum > MAX_DESTINATIONS {
         let all = format!(
-            "this service brings the total to {sum} IPVS destinations (one per server, port and address); the limit is {MAX_DESTINATIONS}"
+            "this service brings the total to {sum} IPVS destinations (one per server, port and \
+             address); the limit is {MAX_DESTINATIONS}"
         );
         problems.add(service.at, all);
     }

@@ -89,7 +89,13 @@ fn without_address(
 ) -> DraftVip {
     for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
         if let Some(at) = table.unread(key) {
-            problems.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
+            problems.add(
+                at,
+                format!(
+                    "`{key}` has no effect on a group without addresses: remove \
+                 it, or add an address"
+                ),
+            );
         }
     }
     let (at, preference) = (table.at, preference::read(&mut table, false, problems));

@@ -97,7 +97,14 @@ fn route(
         None => addresses.iter().copied().find(is_same_family),
     };
     let Some(source) = source else {
-        problems.add(to.at, format!("a route needs a source address from its group, but the group has none in the family of {}", to.value));
+        problems.add(
+            to.at,
+            format!(
+                "a route needs a source address from its group, but the group \
+             has none in the family of {}",
+                to.value
+            ),
+        );
         return None;
     };
     let value = VipRoute {
@@ -135,7 +142,14 @@ fn rule(
     if let Some(to) = &to
         && !addresses.iter().any(|address| address.is_ipv4() == to.value.address.is_ipv4())
     {
-        problems.add(to.at, format!("a rule matches packets from its group's addresses, but the group has none in the family of {}", to.value));
+        problems.add(
+            to.at,
+            format!(
+                "a rule matches packets from its group's addresses, but the group has none in the \
+             family of {}",
+                to.value
+            ),
+        );
     }
     Some(VipRule { to: to.map(|to| to.value), table: number?.value, priority: priority? })
 }

@@ -133,7 +133,10 @@ fn password(text: &str) -> Decoded<String> {
         && text.len() <= MAX_PASSWORD
         && text.chars().all(|letter| letter.is_ascii_graphic());
     is_valid.then(|| text.to_owned()).ok_or_else(|| {
-        format!("invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters (keepalived truncates longer ones)")
+        format!(
+            "invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters \
+             (keepalived truncates longer ones)"
+        )
     })
 }
 

@@ -30,8 +30,11 @@ pub(super) fn read(
     let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", problems);
     let keys = keys.map(|table| table.each(id, text(key), problems)).unwrap_or_default();
     if keys.is_empty() && problems.count() == before {
-        problems
-            .add(at, "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits with `openssl rand -hex 32`");
+        problems.add(
+            at,
+            "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits \
+                 with `openssl rand -hex 32`",
+        );
     }
     let keys_are_valid = problems.count() == before;
     let active_key = table.optional("active_key", integer::<u8>(1..=255), problems);
@@ -93,7 +96,8 @@ fn key(text: &str) -> Decoded<VrrpKey> {
     let (length, limits) = (bytes.len(), VrrpKey::BYTES);
     VrrpKey::new(bytes).ok_or_else(|| {
         format!(
-            "the key has {length} bytes: use {} to {}; `openssl rand -hex 32` generates digits for \"hex:…\"",
+            "the key has {length} bytes: use {} to {}; `openssl rand -hex 32` generates digits \
+             for \"hex:…\"",
             limits.start(),
             limits.end()
         )

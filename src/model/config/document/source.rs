@@ -112,7 +112,13 @@ impl Part {
         problems: &mut ProblemCollector<'_>,
     ) -> Option<()> {
         if let Some(at) = section.too_deep {
-            problems.add(at, format!("brackets are nested more than {MAX_NESTING} deep here: check that each one is closed"));
+            problems.add(
+                at,
+                format!(
+                    "brackets are nested more than {MAX_NESTING} deep here: check that each one \
+                     is closed"
+                ),
+            );
             return None;
         }
         self.weight += section.weight;
@@ -142,7 +148,9 @@ impl Part {
     }
 }
 
-const TOO_LARGE: &str = "the table that starts here is over the limit of 6 million tokens (each nested table counts as 20): shorten it, or write its entries as [[service]] and [[service.server]] tables";
+const TOO_LARGE: &str = "the table that starts here is over the limit of 6 million tokens (each \
+     nested table counts as 20): shorten it, or write its entries as [[service]] and \
+     [[service.server]] tables";
 
 /// Parses the parts of one file and keeps their syntax errors.
 pub(in crate::config) struct Parser<'s> {

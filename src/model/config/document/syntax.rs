@@ -156,7 +156,8 @@ fn paste_fault(line: &str) -> Option<(usize, String)> {
     Some((at, format!("this line has {suspect}")))
 }
 
-/// Recognises the syntax of other configuration files. Values are left out, since they may be secret.
+/// Recognises the syntax of other configuration files. Values are left out, since they may be
+/// secret.
 fn typing_fault(line: &str) -> Option<String> {
     let line = line.trim();
     if line.starts_with([';', '!']) || line.starts_with("//") {

@@ -136,7 +136,7 @@ fn names_keep_their_capitals() {
     );
     let twin =
         format!("{CLUSTER}[[service.server]]\nname = \"APP1\"\naddress = \"198.51.100.32\"\n");
-    assert!(only_problem(Kind::Cluster, twin).contains("is called `APP1` already (line 28)"));
+    assert!(only_problem(Kind::Cluster, twin).contains("is already named `APP1` (line 28)"));
 }
 
 #[test]
@@ -160,11 +160,11 @@ fn mistakes_get_their_cause_and_line() {
         ("floor = 1", "delay_loop 6", "did you mean `interval` in [service.check]?"),
         ("floor = 1", "FLOOR = 1", "did you mean `floor`?"),
         ("floor = 1", "floor: 1", "`floor` needs `=`"),
-        ("floor = 1", "; floor = 1", "a comment begins with `#`"),
+        ("floor = 1", "; floor = 1", "comments start with `#`"),
         (r#""198.51.100.31""#, "198.51.100.31", "put the address in quotes"),
-        (".31\"", ".31:80\"", "`address` has port 80 already"),
-        (".5\"]", ".5/24\"]", "leave the prefix length off"),
-        (r#"["198.51.100.1"]"#, r#""198.51.100.1, 198.51.100.3""#, "each value in its own quotes"),
+        (".31\"", ".31:80\"", "`address` already has port 80"),
+        (".5\"]", ".5/24\"]", "omit the prefix length"),
+        (r#"["198.51.100.1"]"#, r#""198.51.100.1, 198.51.100.3""#, "each value quoted separately"),
         ("# The shop.", "ops@edge2:~$ cat shop.toml", "shell prompt"),
         ("name = \"shop\"", "name = \"\\u001b[2J\"", "`\\u001B[2J` is not a name"),
     ] {

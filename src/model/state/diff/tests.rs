@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::{
-    Check, CheckKind, ForwardMethod, Listener, Persistence, PoolQuorum, Ports, ProbeAddress,
-    Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac, VrrpHmacMode,
-    VrrpInstance, VrrpKey, Weight,
+    Check, CheckKind, ForwardMethod, Listener, OnQuorumLoss, Persistence, PoolQuorum, Ports,
+    ProbeAddress, Protocol, Scheduler, SchedulerFlags, StatusRange, VipRule, VrrpHmac,
+    VrrpHmacMode, VrrpInstance, VrrpKey, Weight,
     check::http::HttpRequest,
     state::{
         fixture::{host, http, name, server, server_of, service, vip, web},
@@ -86,7 +86,8 @@ fn vrrp_key_change_shows_only_digests() {
         diff(&signed_by(0), &signed_by(1)).iter().map(ToString::to_string).collect();
     let of = |key| {
         format!(
-            "192.0.2.100 on eth0, by VRRP 51 version 3 every 1s, auth_hmac enforce by key 1 of 1 (SHA-256 {key}…) within 5s"
+            "192.0.2.100 on eth0, by VRRP 51 version 3 every 1s, auth_hmac enforce by key 1 of 1 \
+             (SHA-256 {key}…) within 5s"
         )
     };
     assert_eq!(lines, [format!("~ vip front: {} -> {}", of("66687aad"), of("72cd6e84"))]);

@@ -437,25 +437,37 @@ impl Cluster {
 
 proptest! {
     #[test]
-    fn rotation_never_strands_a_member_and_terminates(events in proptest::collection::vec(event(), 0..60)) {
+    fn rotation_never_strands_a_member_and_terminates(
+        events in proptest::collection::vec(event(), 0..60),
+    ) {
         let mut cluster = Cluster::new();
         for event in &events {
             cluster.handle(event);
             prop_assert_eq!(cluster.check_interoperable(), Ok(()));
             if cluster.decide().is_some() {
-                prop_assert_eq!(cluster.check_interoperable(), Ok(()), "{:?}", cluster.history.last());
+                prop_assert_eq!(
+                    cluster.check_interoperable(),
+                    Ok(()),
+                    "{:?}",
+                    cluster.history.last()
+                );
             }
         }
         // Once all members are back, the rotation ends with one key and one CA.
         cluster.leaver_follows = false;
         for _ in 0..60 {
             for n in 0..3 {
-                [Event::Return(n), Event::Apply(n), Event::Certify(n), Event::Report(n)].iter().for_each(|event| cluster.handle(event));
+                [Event::Return(n), Event::Apply(n), Event::Certify(n), Event::Report(n)]
+                    .iter()
+                    .for_each(|event| cluster.handle(event));
             }
             cluster.handle(&Event::Wait(20));
             cluster.decide();
         }
         let Security { keyring, authorities, .. } = cluster.agreed();
-        prop_assert_eq!((keyring.keys.len(), keyring.stale, authorities.trusted.len()), (1, false, 1));
+        prop_assert_eq!(
+            (keyring.keys.len(), keyring.stale, authorities.trusted.len()),
+            (1, false, 1)
+        );
     }
 }

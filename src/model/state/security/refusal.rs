@@ -7,15 +7,18 @@ use serde::{Deserialize, Serialize};
 pub enum SecurityRefusal {
     /// The token never existed, is used up or revoked, or expired long ago.
     #[error(
-        "token {0} is not valid: it is used up, revoked, expired or from another cluster; create one with `lvs-agent token create`"
+        "token {0} is not valid: it is used up, revoked, expired or from another cluster; create \
+         one with `lvs-agent token create`"
     )]
     NoSuchToken(TokenId),
     #[error(
-        "token {0} has expired according to the leader's clock: create another with `lvs-agent token create`, or correct the leader's clock if it is wrong"
+        "token {0} has expired according to the leader's clock: create another with `lvs-agent \
+         token create`, or correct the leader's clock if it is wrong"
     )]
     TokenExpired(TokenId),
     #[error(
-        "token {id} allows {allowed}, but this node requests {asked}: create one with `lvs-agent token create --roles {asked}`"
+        "token {id} allows {allowed}, but this node requests {asked}: create one with `lvs-agent \
+         token create --roles {asked}`"
     )]
     TokenRoles {
         id: TokenId,
@@ -43,11 +46,13 @@ pub enum SecurityRefusal {
     NotBarred(NodeName),
     /// Names are only barred with an external CA.
     #[error(
-        "this cluster bars no names: create a token with `lvs-agent token create`, and run `lvs-agent join SEED --token T` on {0}"
+        "this cluster bars no names: create a token with `lvs-agent token create`, and run \
+         `lvs-agent join SEED --token T` on {0}"
     )]
     NeedsToken(NodeName),
     #[error(
-        "{0} removed nodes are already barred: unbar those whose certificates have expired (`lvs-agent node allow NAME`), then remove this one"
+        "{0} removed nodes are already barred: unbar those whose certificates have expired \
+         (`lvs-agent node allow NAME`), then remove this one"
     )]
     TooManyBarred(usize),
     /// The token to revoke does not exist.

@@ -105,7 +105,11 @@ fn host_name(text: &str) -> Decoded<String> {
 fn mailbox(text: &str) -> Decoded<Mailbox> {
     let mailbox = text.parse::<Mailbox>().ok().filter(|_| !text.contains(char::is_control));
     mailbox.filter(|mailbox| mailbox.email.to_string().is_ascii()).ok_or_else(|| {
-        format!("`{}` is not one mail address in ASCII: write \"ops@example.org\" or \"Ops <ops@example.org>\"", clip(text))
+        format!(
+            "`{}` is not one mail address in ASCII: write \"ops@example.org\" or \"Ops \
+             <ops@example.org>\"",
+            clip(text)
+        )
     })
 }
 

@@ -61,7 +61,8 @@ fn keys_of_earlier_releases_still_match() {
 fn routing_keys_tell_pagerduty_receivers_apart() {
     let table = |file| {
         format!(
-            "[[notify]]\nurl = \"http://pd.test\"\nformat = \"pagerduty\"\nrouting_key_file = \"{file}\"\n"
+            "[[notify]]\nurl = \"http://pd.test\"\nformat = \"pagerduty\"\nrouting_key_file = \
+             \"{file}\"\n"
         )
     };
     let targets = read(&(table("/a") + &table("/b"))).unwrap();
@@ -96,7 +97,9 @@ fn smtp_port_and_tls_follow_each_other() {
 
 #[test]
 fn move_receivers_are_read() {
-    let text = "roles = [\"director\"]\naddress = \"10.0.0.11\"\nscripts.user = 997\n[[notify]]\nfifo = \"/run/moves\"\n[[notify]]\nmove_script = \"claim\"\nvips = [\"web\"]\ntimeout = \"30s\"\n";
+    let text = "roles = [\"director\"]\naddress = \"10.0.0.11\"\nscripts.user = 997\n[[notify]]\n\
+         fifo = \"/run/moves\"\n[[notify]]\nmove_script = \"claim\"\nvips = [\"web\"]\ntimeout = \
+         \"30s\"\n";
     let config = AgentConfig::parse("a", text, "d1").unwrap();
     let fifo = MoveTarget { receiver: MoveReceiver::Fifo("/run/moves".into()), vips: [].into() };
     let receiver = MoveReceiver::Script("claim".parse().unwrap(), Duration::from_secs(30));

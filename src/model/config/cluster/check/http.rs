@@ -169,7 +169,8 @@ fn path(text: &str) -> Decoded<String> {
         return Ok(text.to_owned());
     }
     Err(format!(
-        "`{}` is not a path: start with `/` (or `http://HOST` for a proxy), percent-encode spaces and non-ASCII characters, and use at most {MAX_PATH_BYTES} bytes",
+        "`{}` is not a path: start with `/` (or `http://HOST` for a proxy), percent-encode spaces \
+         and non-ASCII characters, and use at most {MAX_PATH_BYTES} bytes",
         clip(&redacted_path(text))
     ))
 }
@@ -206,7 +207,8 @@ fn header_value(text: &str) -> Decoded<String> {
         return Ok(text.to_owned());
     }
     Err(format!(
-        "a header value must be one line of ASCII without surrounding spaces, at most {MAX_HEADER_BYTES} bytes"
+        "a header value must be one line of ASCII without surrounding spaces, at most \
+         {MAX_HEADER_BYTES} bytes"
     ))
 }
 

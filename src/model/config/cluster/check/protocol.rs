@@ -55,7 +55,13 @@ pub(super) fn read(
         check.query =
             table.optional("query", text(strings::query), problems).map(|query| query.value);
         if check.tls.is_some() && !check.starttls {
-            problems.add(table.at, format!("\"{protocol}\" starts without TLS: use `starttls = true` instead of `tls = true`"));
+            problems.add(
+                table.at,
+                format!(
+                    "\"{protocol}\" starts without TLS: use `starttls = \
+                 true` instead of `tls = true`"
+                ),
+            );
         }
         let logs_in =
             check.password_file.is_some() || check.database.is_some() || check.query.is_some();

@@ -29,7 +29,8 @@ pub(super) fn inline_or_file<T>(
 pub(super) fn unredacted(text: &str) -> Decoded<&str> {
     if text.contains(REDACTED) {
         return Err(format!(
-            "{REDACTED} is a placeholder for a hidden value: write the real value, or export as an administrator"
+            "{REDACTED} is a placeholder for a hidden value: write the real value, or export as \
+             an administrator"
         ));
     }
     Ok(text)

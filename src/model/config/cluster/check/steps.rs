@@ -80,7 +80,11 @@ fn step(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Ste
         .count();
     table.finish(problems);
     if given != 1 {
-        problems.add(at, "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
+        problems.add(
+            at,
+            "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls \
+             = true`",
+        );
         return None;
     }
     let step = steps.into_iter().flatten().next();

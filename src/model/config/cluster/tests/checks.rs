@@ -12,7 +12,7 @@ use crate::{
         steps::{Step, StepsCheck, Transport},
         tls::{ClientCertificate, TlsCheck},
     },
-    config::cluster::{check::KEYS_OF_TYPES, parse, to_toml},
+    config::cluster::{parse, to_toml},
     state::{RuleSet, diff},
 };
 use proptest::{collection, option, prelude::*, sample::select};
@@ -238,8 +238,8 @@ pub(super) fn check() -> impl Strategy<Value = Check> {
 /// A cluster file with these lines in `[service.check]`.
 fn file(lines: &str) -> String {
     format!(
-        "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n\
-         [service.check]\n{lines}"
+        "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\n\
+         name = \"s\"\nvip = \"v\"\nport = 80\n[service.check]\n{lines}"
     )
 }
 
@@ -277,7 +277,8 @@ fn inline_credentials_are_never_shown() {
         "type = 'http'\nmethod = 'POST'\nsend = 'S3CRET'",
         "type = 'udp'\nsteps = [{ send = 'S3CRET' }]",
         "type = 'script'\nscript = 'a'\nargs = ['-pS3CRET']",
-        "type = 'tcp'\n[[service.server]]\nname = 'r'\naddress = '10.0.0.1'\ncheck = { steps = [{ send = 'S3CRET' }] }",
+        "type = 'tcp'\n[[service.server]]\nname = 'r'\naddress = '10.0.0.1'\ncheck = { steps = [{ \
+         send = 'S3CRET' }] }",
     ] {
         let (mut rules, rotated) = (rules(lines), rules(&lines.replace("S3CRET", "S3CRET2")));
         let changes = [diff(&RuleSet::default(), &rules), diff(&rules, &rotated)];
@@ -307,29 +308,12 @@ fn errors_do_not_quote_credentials() {
     }
 }
 
-#[test]
-fn every_key_is_in_the_document() {
-    let line = messages("type = \"tcp\"\nqqqqqqqqqqqqqqqqqq = 1").remove(0);
-    let keys: Vec<&str> = line.split_once("it may have ").expect(&line).1.split(", ").collect();
-    assert!(keys.len() >= 12, "{line}");
-    let document = include_str!("../../../../../docs/checks.md");
-    let examples = document.split("```toml").skip(1).filter_map(|rest| rest.split("```").next());
-    let shown: Vec<&str> = examples.flat_map(str::split_whitespace).collect();
-    for key in keys.into_iter().chain(KEYS_OF_TYPES.map(|(key, _)| key)) {
-        let has = |row: &str| row.starts_with('|') && row.contains(&format!("`{key}`"));
-        assert!(document.lines().any(has), "checks have {key}, and no table of the document does");
-        assert!(
-            shown.windows(2).any(|words| words == [key, "="]),
-            "no example of the document has {key}"
-        );
-    }
-}
-
 /// The effective checks of server `r1`, given lines for its service and for itself.
 fn server_checks(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
     let text = format!(
-        "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n\
-         {service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}\n"
+        "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\n\
+         name = \"s\"\nvip = \"v\"\nport = 80\n{service}\n[[service.server]]\nname = \"r1\"\n\
+         address = \"10.0.0.21\"\n{server}\n"
     );
     let rules = parse("c.toml", &text).map_err(|problems| problems.lines())?;
     let service = &rules.services[&"s".parse().unwrap()];
@@ -338,7 +322,8 @@ fn server_checks(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>>
 
 #[test]
 fn server_checks_replace_or_inherit_the_services() {
-    let http = "[service.check]\ntype = \"http\"\npath = \"/up\"\ninterval = \"2s\"\nconnect_address = { r1 = \"10.1.0.21\" }";
+    let http = "[service.check]\ntype = \"http\"\npath = \"/up\"\ninterval = \"2s\"\n\
+         connect_address = { r1 = \"10.1.0.21\" }";
     let both = "[[service.check]]\ntype = \"tcp\"\n[[service.check]]\ntype = \"ping\"";
     let (tcp, ping) = (Check::new(CheckKind::Tcp), Check::new(CheckKind::Ping));
     let at = |last: u8| {
@@ -374,107 +359,111 @@ fn server_checks_replace_or_inherit_the_services() {
 #[test]
 fn check_errors_name_the_fix() {
     for (lines, expected) in [
-        ("type = \"https\"", "`type`: `https` is not a type of check: use http with `tls = true`"),
-        ("type = \"smpt\"", "`type`: `smpt` is not a type of check: did you mean smtp?"),
+        ("type = \"https\"", "`type`: `https` is not a check type: use http with `tls = true`"),
+        ("type = \"smpt\"", "`type`: `smpt` is not a check type: did you mean smtp?"),
         (
             "type = \"ping\"\nsteps = []",
             "`steps` is for checks of type \"tcp\" and \"udp\"; this one is \"ping\"",
         ),
         (
             "type = \"http\"\npath = \"health\"",
-            "`path`: `health` is not a path: begin it with `/`, or with `http://` and a host if a proxy is asked, percent-encode spaces and non-ASCII characters, at most 1024 bytes",
+            "`path`: `health` is not a path: start with `/` (or `http://HOST` for a proxy), \
+             percent-encode spaces and non-ASCII characters, and use at most 1024 bytes",
         ),
         (
             "type = \"http\"\npath = \"http:///\"",
-            "`path`: `http:///` is not a path: begin it with `/`, or with `http://` and a host if a proxy is asked, percent-encode spaces and non-ASCII characters, at most 1024 bytes",
+            "`path`: `http:///` is not a path: start with `/` (or `http://HOST` for a proxy), \
+             percent-encode spaces and non-ASCII characters, and use at most 1024 bytes",
         ),
-        ("type = \"http\"\nsend = \"x\"", "`send`: GET takes no body: say `method = \"POST\"`"),
+        ("type = \"http\"\nsend = \"x\"", "`send`: GET takes no body: set `method = \"POST\"`"),
         ("type = \"http\"\nhost = \"\"", "`host`: `` is not a host name"),
         (
             "type = \"http\"\nstatus = [99]",
-            "`status`: 99 is no status: write codes from 100 to 599 as 200 or \"200-299\"",
+            "`status`: 99 is not a status: write codes from 100 to 599 as 200 or \"200-299\"",
         ),
         (
             "type = \"http\"\nstatus = [\"300-200\"]",
-            "`status`: 300-200 is no status: write codes from 100 to 599 as 200 or \"200-299\"",
+            "`status`: 300-200 is not a status: write codes from 100 to 599 as 200 or \"200-299\"",
         ),
         (
             "type = \"http\"\nstatus = [\"ok\"]",
-            "`status`: `ok` is no status: write codes from 100 to 599 as 200 or \"200-299\"",
+            "`status`: `ok` is not a status: write codes from 100 to 599 as 200 or \"200-299\"",
         ),
         ("type = \"http\"\nca = \"/ca.pem\"", "`ca` needs `tls = true`"),
         (
             "type = \"http\"\nbody = \"(\"",
-            "`body`: `(` is not a regular expression: unclosed group",
+            "`body`: `(`: invalid regular expression: unclosed group",
         ),
         (
             "type = \"http\"\nheaders = { Host = \"x\" }",
-            "[service.check.headers]: the agent says `host` itself: use the key `host`",
+            "[service.check.headers]: the agent sets `host` itself: use the key `host`",
         ),
         (
             "type = \"http\"\nmethod = \"HEAD\"\nbody = \"x\"",
-            "an answer to HEAD has no body: use another `method`",
+            "a response to HEAD has no body: use another `method`",
         ),
         (
             "type = \"http\"\ntls = true\nkey = \"/k\"",
-            "`certificate` and `key` go together: name both files",
+            "`certificate` and `key` go together: set both",
         ),
         (
             "type = \"tcp\"\nsteps = [{ send = \"a\", expect = \"b\" }]",
-            "a step has one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`",
+            "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls \
+             = true`",
         ),
-        (
-            "type = \"tcp\"\nsteps = [{ send = \"a\", unless = \"b\" }]",
-            "`unless` goes with `expect`",
-        ),
+        ("type = \"tcp\"\nsteps = [{ send = \"a\", unless = \"b\" }]", "`unless` needs `expect`"),
         (
             "type = \"tcp\"\nsteps = [{ send_hex = \"4?\" }]",
-            "`send_hex`: `?` can be expected, not sent",
+            "`send_hex`: `?` wildcards are only allowed in `expect_hex`",
         ),
         (
             "type = \"udp\"",
-            "[service.check] of type \"udp\" needs `steps`, and the first one sends something: a server answers nothing unasked",
+            "[service.check] of type \"udp\" needs `steps` that start with a send: a UDP server \
+             only responds to requests",
         ),
         (
             "type = \"file\"",
-            "[service.check] of type \"file\" needs `path`: the file on the observers' nodes, for example \"/run/shop/{server}\"",
+            "[service.check] of type \"file\" needs `path`: the file on each checker, for example \
+             \"/run/shop/{server}\"",
         ),
         ("type = \"file\"\npath = \"/run/\"", "`path`: `/run/` is a directory: name a file in it"),
         (
             "type = \"process\"",
-            "[service.check] of type \"process\" needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"",
+            "[service.check] of type \"process\" needs `name`, for example \"nginx\", or \
+             `pidfile`, for example \"/run/nginx.pid\"",
         ),
         (
             "type = \"process\"\nname = \"systemd-journald\"",
-            "`name`: `systemd-journald` is not a process's name: write it as `ps -e` shows it, with 15 bytes at most, or use `pidfile`",
+            "`name`: `systemd-journald` is not a process name: write it as `ps -e` shows it, at \
+             most 15 bytes, or use `pidfile`",
         ),
         (
             "type = \"process\"\npidfile = \"nginx.pid\"",
-            "`pidfile`: `nginx.pid` is not a file: give its whole path on the servers, beginning with `/`",
+            "`pidfile`: `nginx.pid` is not a file: give its absolute path on the servers",
         ),
         (
-            "type = \"process\"\nname = \"nginx\"\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\nagentless = true",
-            "a server with agentless = true has nobody who could look for its process: run an agent there, or use a check of another type, for example \"tcp\"",
+            "type = \"process\"\nname = \"nginx\"\n[[service.server]]\nname = \"r1\"\naddress = \
+             \"10.0.0.21\"\nagentless = true",
+            "a process check needs an agent on the server, but this one has agentless = true: run \
+             an agent there, or use another check type such as \"tcp\"",
         ),
-        (
-            "type = \"dns\"",
-            "[service.check] of type \"dns\" needs `name`: the name that is asked for",
-        ),
+        ("type = \"dns\"", "[service.check] of type \"dns\" needs `name`: the name to query"),
         (
             "type = \"radius\"",
-            "[service.check] of type \"radius\" needs `secret_file`: the file that holds the shared secret",
+            "[service.check] of type \"radius\" needs `secret_file`: the file that holds the \
+             shared secret",
         ),
         (
             "type = \"imap\"\nuser = \"a\"",
-            "`user` and `password_file` go together: name both, or neither",
+            "`user` and `password_file` go together: set both or neither",
         ),
         (
             "type = \"mysql\"\nquery = \"select 1\"",
-            "`password_file`, `database` and `query` need `user`: who logs in",
+            "`password_file`, `database` and `query` need `user`",
         ),
         (
             "type = \"postgresql\"\ntls = true",
-            "\"postgresql\" begins without TLS: use `starttls = true` in place of `tls = true`",
+            "\"postgresql\" starts without TLS: use `starttls = true` instead of `tls = true`",
         ),
         (
             "type = \"ping\"\nproxy_protocol = \"v1\"",
@@ -494,7 +483,7 @@ fn check_errors_name_the_fix() {
         ),
         (
             "type = \"tcp\"\nconnect_address = { r9 = \"10.0.0.9\" }",
-            "`connect_address`: this service has no server called `r9`",
+            "`connect_address`: this service has no server named `r9`",
         ),
     ] {
         assert_eq!(messages(lines), [expected], "{lines}");

@@ -46,24 +46,24 @@ fn unsupported_settings_are_rejected() {
         ("id = 0", "`id`: 0 is out of range: use 1 to 255"),
         (
             "group = \"10.0.0.1\"",
-            "`group`: `10.0.0.1` is no multicast group like 224.0.0.81 or ff02::81",
+            "`group`: `10.0.0.1` is not a multicast group like 224.0.0.81 or ff02::81",
         ),
         ("maxlen = 100", "`maxlen`: 100 is out of range: use 1024 to 65487"),
         ("syncid = 1", "[ipvs.sync] has no key `syncid`"),
         (
             "[ipvs.sysctl]\nbackup_only = 1",
-            "with [ipvs.sync], `backup_only` keeps directors from forwarding",
+            "with [ipvs.sync], `backup_only` stops directors from forwarding",
         ),
         (
             "[ipvs.node.d1.sysctl]\nbackup_only = true",
-            "with [ipvs.sync], `backup_only` keeps directors from forwarding",
+            "with [ipvs.sync], `backup_only` stops directors from forwarding",
         ),
     ] {
         let errors = problems(&file(lines));
         assert!(errors.len() == 1 && errors[0].contains(expected), "{lines}: {errors:?}");
     }
-    let crossing = "[[service]]\nname = \"six\"\nvip = \"web\"\nport = 81\nforward = \"tun\"\ntunnel = \"gre\"\n\
-                    [[service.server]]\nname = \"r6\"\naddress = \"2001:db8::21\"";
+    let crossing = "[[service]]\nname = \"six\"\nvip = \"web\"\nport = 81\nforward = \"tun\"\n\
+         tunnel = \"gre\"\n[[service.server]]\nname = \"r6\"\naddress = \"2001:db8::21\"";
     let sorry =
         "[service.sorry_server]\naddress = \"2001:db8::21\"\nforward = \"tun\"\ntunnel = \"gre\"";
     for crossing in [crossing, sorry] {
@@ -71,7 +71,7 @@ fn unsupported_settings_are_rejected() {
         let errors = problems(&file(crossing));
         assert!(
             errors.len() == 1
-                && errors[0].contains("2001:db8::21 is of another family than the VIPs"),
+                && errors[0].contains("2001:db8::21 is not in the address family of its VIPs"),
             "{errors:?}"
         );
     }

@@ -4,7 +4,7 @@ use crate::{
     Check, ConnectionSync, ForwardMethod, IpvsSettings, Listener, NodeName, OnQuorumLoss,
     PathFaults, Persistence, PoolQuorum, PortRange, Ports, Preference, Protocol, RealServer,
     Rebalance, Scheduler, SchedulerFlags, ServerName, Service, ServiceName, Thresholds, Tunnel,
-    TunnelChecksum, VipGroup, VipName, VipRouting, Weight, WhenDown,
+    TunnelChecksum, VipGroup, VipName, Weight, WhenDown,
     config::cluster::{parse, to_toml},
     ipvs::{IpvsValues, TIMEOUTS},
     state::RuleSet,
@@ -60,14 +60,10 @@ fn rules() -> impl Strategy<Value = RuleSet> {
             (
                 name.clone(),
                 VipGroup {
-                    name,
-                    addresses,
-                    interface,
                     elsewhere,
                     on_quorum_loss,
-                    vrrp: None,
-                    routing: VipRouting::default(),
                     preference,
+                    ..VipGroup::new(name, interface, addresses)
                 },
             )
         };
@@ -161,10 +157,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                     }),
                     ..WhenDown::default()
                 },
-                name: name.clone(),
-                vip: group.name.clone(),
                 addresses: group.addresses.iter().copied().take(usize::from(one_address)).collect(),
-                listener,
                 scheduler,
                 scheduler_flags: SchedulerFlags::new(flags),
                 persistence: persistence.map(|persistence| Persistence {
@@ -176,6 +169,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                 further_checks: check.iter().flat_map(|_| more.clone()).collect(),
                 check,
                 servers: servers.collect(),
+                ..Service::new(name.clone(), group.name.clone(), listener)
             };
             all_services.insert(name, service.into());
         }
@@ -259,7 +253,7 @@ proptest! {
 }
 
 #[test]
-fn an_export_is_pleasant_to_read() {
+fn export_of_a_simple_service() {
     let text = r#"
 vip = [{ name = "web", interface = "eth0", addresses = ["10.0.0.100"] }]
 service = [{ name = "http", vip = "web", port = 80, check = { type = "http", status = ["200"], timeout = "250ms", fall = 3 }, server = [
@@ -276,7 +270,7 @@ fn empty_rule_set_exports_as_empty_text() {
 }
 
 #[test]
-fn all_that_a_service_can_be_is_written_as_people_write_it() {
+fn export_of_all_service_options() {
     let text = r#"
 vip = [{ name = "web", interface = "eth0", addresses = ["10.0.0.100-10.0.0.102"] }]
 service = [

@@ -11,7 +11,8 @@ fn services(count: usize, servers: &str) -> String {
     let service = |n: usize| {
         let (address, port) = (100 + n % 2, 1 + n / 2 % 65535);
         format!(
-            "[[service]]\nname = \"s{n}\"\nvip = \"web\"\naddresses = [\"10.0.0.{address}\"]\nport = {port}\n{servers}"
+            "[[service]]\nname = \"s{n}\"\nvip = \"web\"\naddresses = [\"10.0.0.{address}\"]\n\
+             port = {port}\n{servers}"
         )
     };
     (0..count).map(service).collect()
@@ -41,13 +42,15 @@ fn address_ranges_are_bounded() {
     assert_eq!(problems(&file("10.0.0.100-10.0.0.164")), [expected]);
     for range in ["10.0.0.1-10.0.1.1", "2001:db8::-2001:db8:1::"] {
         let expected = format!(
-            "c.toml:3:14: `addresses`: `{range}` has more addresses than a VIP group, which has 64 at most, or 256 with [vip.vrrp]"
+            "c.toml:3:14: `addresses`: `{range}` has too many addresses: a VIP group has at most \
+             64, or 256 with [vip.vrrp]"
         );
         assert_eq!(problems(&file(range)), [expected]);
     }
     for range in ["10.0.0.101-10.0.0.100", "10.0.0.100-2001:db8::100"] {
         let expected = format!(
-            "c.toml:3:14: `addresses`: `{range}` is no range: write two addresses of one family, the lowest first"
+            "c.toml:3:14: `addresses`: `{range}` is not a range: write two addresses of one \
+             family, lowest first"
         );
         assert_eq!(problems(&file(range)), [expected]);
     }
@@ -64,7 +67,8 @@ fn scattered_addresses_overflow_a_lease_message() {
         )
     };
     assert_eq!(parse("c.toml", &file(50)).unwrap().vips.len(), 1);
-    let expected = "c.toml:1:1: the addresses of this VIP group are of too many networks for one lease: make two groups";
+    let expected = "c.toml:1:1: this VIP group's addresses span too many networks for one lease \
+         message: split it into two groups";
     assert_eq!(problems(&file(60)), [expected]);
 }
 
@@ -98,7 +102,11 @@ fn check_and_destination_limits_are_reported() {
     );
     let lines = problems(&(VIP.to_owned() + &ports));
     assert!(
-        lines.len() == 1 && lines[0].ends_with("1080000 with this service, 1048576 at most"),
+        lines.len() == 1
+            && lines[0].ends_with(
+                "1080000 IPVS destinations (one per server, port and address); the limit is \
+                 1048576"
+            ),
         "{lines:?}"
     );
 }

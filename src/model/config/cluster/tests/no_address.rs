@@ -27,14 +27,14 @@ fn keys_that_need_an_address_are_rejected() {
     ] {
         let errors = problems(&format!("{CLOUD}{lines}\n"));
         let expected = format!(
-            "`{key}` is of no use to a group without `addresses`: leave it off, or add one"
+            "`{key}` has no effect on a group without addresses: remove it, or add an address"
         );
         assert!(errors.len() == 1 && errors[0].ends_with(&expected), "{errors:?}");
     }
     let service = format!("{CLOUD}[[service]]\nname = \"http\"\nvip = \"cloud\"\nport = 80\n");
     assert_eq!(
         problems(&service),
-        ["c.toml:6:7: VIP group `cloud` has no address by which clients could reach a service"]
+        ["c.toml:6:7: VIP group `cloud` has no address, so it cannot have services"]
     );
     assert!(
         problems("[[vip]]\nname = \"cloud\"\n")

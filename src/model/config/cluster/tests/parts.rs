@@ -33,11 +33,11 @@ fn headers_inside_values_do_not_split() {
 #[test]
 fn inline_list_cannot_be_continued() {
     let expected =
-        "c.toml:10:1: `server` is a list already (line 9): write all of them in one form";
+        "c.toml:10:1: `server` is already an inline list (line 9): write all entries in one form";
     assert_eq!(problems(&[VIP, SERVICE, "server = []\n", SERVER].concat()), [expected]);
     assert!(
         problems(&["service = []\n", VIP, SERVICE].concat())[0]
-            .contains("`service` is a list already")
+            .contains("`service` is already an inline list")
     );
 }
 

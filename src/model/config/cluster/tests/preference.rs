@@ -25,7 +25,8 @@ fn read(lines: &str) -> Preference {
 fn preference_and_delay_round_trip() {
     assert_eq!(read(""), Preference::default());
     let all = read(
-        "prefer = [\"d2\", \"d1\"]\nonly = [\"d3\", \"d1\", \"d2\"]\npreempt = true\npreempt_delay = \"5m\"",
+        "prefer = [\"d2\", \"d1\"]\nonly = [\"d3\", \"d1\", \"d2\"]\npreempt = true\n\
+         preempt_delay = \"5m\"",
     );
     let rank = |node: &str| all.rank(&node.parse().unwrap());
     assert_eq!([rank("d2"), rank("d1"), rank("d3"), rank("d4")], [0, 1, 2, 2]);
@@ -43,31 +44,25 @@ fn preference_and_delay_round_trip() {
 #[test]
 fn ineffective_placement_keys_are_rejected() {
     for (lines, expected) in [
-        ("prefer = []", "5:10: `prefer`: name at least one director, or leave it out"),
-        ("only = [\"d1\", \"d1\"]", "5:15: `only`: d1 is there twice"),
-        (
-            "preempt = true",
-            "5:11: `preempt`: without `prefer` no director is better than another: name those that are",
-        ),
-        (
-            "preempt_delay = \"5m\"",
-            "5:17: `preempt_delay`: the group stays where it is, unless you say `preempt = true`",
-        ),
+        ("prefer = []", "5:10: `prefer`: list at least one director, or omit it"),
+        ("only = [\"d1\", \"d1\"]", "5:15: `only`: d1 is listed twice"),
+        ("preempt = true", "5:11: `preempt` needs `prefer`: list the preferred directors"),
+        ("preempt_delay = \"5m\"", "5:17: `preempt_delay` needs `preempt = true`"),
         (
             "prefer = [\"d1\"]\npreempt = true\npreempt_delay = \"1s\"",
             "7:17: `preempt_delay`: 1s is out of range: use 5s to 24h",
         ),
         (
             "prefer = [\"d3\"]\nonly = [\"d1\"]",
-            "5:11: `prefer`: d3 is not in `only`, and so never holds the group",
+            "5:11: `prefer`: d3 is not in `only`, so it can never hold the group",
         ),
         (
             "prefer = [\"d1\"]\n[vip.vrrp]\nvrid = 1",
-            "5:10: `prefer` is for groups that are held by a lease: with [vip.vrrp], `priorities` decide",
+            "5:10: `prefer` is for leased groups: with [vip.vrrp], use `priorities`",
         ),
         (
             "only = [\"d1\"]\n[vip.vrrp]\nvrid = 1\npriorities = { d1 = 200, d2 = 100 }",
-            "`priorities`: d2 is not in `only`, and so never holds the group",
+            "`priorities`: d2 is not in `only`, so it can never hold the group",
         ),
         (
             "prefer = [\"d1\"]\npreempt = 2\npreempt_delay = \"5m\"",

@@ -25,58 +25,58 @@ fn invalid_service_options_are_rejected() {
         ("port = 0", "`port`: 0 is out of range: use 1 to 65535"),
         (
             "port = \"www\"",
-            "`port`: `www` is no port: write 80, \"8000-8010\", a list of these, or \"all\"",
+            "`port`: `www` is not a port: write 80, \"8000-8010\", a list of these, or \"all\"",
         ),
         (
             "port = [80, \"90-89\"]",
-            "`port`: `90-89` is no port: write 80, \"8000-8010\", a list of these, or \"all\"",
+            "`port`: `90-89` is not a port: write 80, \"8000-8010\", a list of these, or \"all\"",
         ),
-        ("port = []", "`port`: an empty list names no port"),
-        (
-            "port = \"all\"",
-            "a service on all ports needs [service.persistence]: IPVS takes none without",
-        ),
+        ("port = []", "`port`: the list is empty"),
+        ("port = \"all\"", "a service on all ports needs [service.persistence]: IPVS requires it"),
         ("mark = 0", "`mark`: 0 is out of range: use 1 to 4294967295"),
         (
             "mark = 8\nport = 80",
-            "`port` says nothing beside `mark`: a service takes packets either by port or by mark",
+            "`port` cannot be combined with `mark`: a service matches either by port or by mark",
         ),
         ("port = 80\none_packet = true", "`one_packet` is for protocol = \"udp\" and for `mark`"),
         (
             "port = 80\n[service.persistence]\nengine = \"sip\"",
-            "a persistence engine reads datagrams: use it with protocol = \"udp\" or with `mark`",
+            "a persistence engine needs protocol = \"udp\" or `mark`",
         ),
-        (
-            "port = 80\n[service.persistence]\ntimeout = \"1500ms\"",
-            "`timeout`: the kernel counts whole seconds here",
-        ),
+        ("port = 80\n[service.persistence]\ntimeout = \"1500ms\"", "`timeout`: use whole seconds"),
         (
             "port = 80\nscheduler_flags = [\"sh-port\"]",
-            "`scheduler_flags`: `sh-port` is not a flag of scheduler wlc: use flag-1, flag-2, flag-3",
+            "`scheduler_flags`: `sh-port` is not a flag of scheduler wlc: use flag-1, flag-2, \
+             flag-3",
         ),
         ("port = 80\nslow_start = \"2h\"", "`slow_start`: 2h is out of range: use 1s to 1h"),
         ("port = 80\nslow_start = \"1500ms\"", "`slow_start`: use whole seconds"),
         ("port = 80\nquorum = 0", "`quorum`: 0 is out of range: use 1 to 4294967295"),
-        ("port = 80\nquorum_hysteresis = 1", "`quorum_hysteresis` is of no use without `quorum`"),
+        ("port = 80\nquorum_hysteresis = 1", "`quorum_hysteresis` needs `quorum`"),
         (
             "port = 80\nquorum = 2\nquorum_hysteresis = 2",
-            "`quorum_hysteresis`: with 2 a quorum of 2 could not be lost: use less",
+            "`quorum_hysteresis`: with 2, a quorum of 2 could never be lost: use a smaller value",
         ),
         (
-            "port = 80\nquorum = 2\n[service.sorry_server]\naddress = \"10.0.0.22\"\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"",
-            "`quorum`: all servers have weight 1 together, so that 2 is never reached and the sorry server always answers: use 1 or less",
+            "port = 80\nquorum = 2\n[service.sorry_server]\naddress = \"10.0.0.22\"\n\
+             [[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"",
+            "`quorum`: the total weight of all servers is 1, so 2 is never reached and the sorry \
+             server is always used: use 1 or less",
         ),
         (
             "port = 80\n[service.sorry_server]\naddress = \"127.0.0.1\"\nforward = \"nat\"",
-            "127.0.0.1 is the director itself, which takes packets by forward = \"dr\" alone: leave `forward` out",
+            "127.0.0.1 is the director itself, which only supports forward = \"dr\": omit \
+             `forward`",
         ),
         (
             "port = 80\n[service.sorry_server]\naddress = \"127.0.0.1\"\nport = 8080",
-            "port 8080 differs from the service's 80: direct routing does not change ports, so they must be the same",
+            "port 8080 differs from the service's 80: direct routing does not change ports, so \
+             they must be the same",
         ),
         (
             "port = 80\n[service.sorry_server]\naddress = \"::1\"",
-            "::1 is an IPv6 address, and packets for this service cannot reach it: the director itself is 127.0.0.1 for IPv4, and ::1 for IPv6",
+            "::1 is an IPv6 address, and packets for this service cannot reach it: the director \
+             itself is 127.0.0.1 for IPv4, and ::1 for IPv6",
         ),
         (
             "port = 80\npath_fault_grace = \"2h\"\n[service.check]\ntype = \"tcp\"",
@@ -84,35 +84,40 @@ fn invalid_service_options_are_rejected() {
         ),
         (
             "port = 80\npath_fault_share = \"101%\"\n[service.check]\ntype = \"tcp\"",
-            "`path_fault_share`: `101%` is no share of a pool: use \"1%\" to \"100%\"",
+            "`path_fault_share`: `101%` is not a valid percentage: use \"1%\" to \"100%\"",
         ),
         (
             "port = 80\npath_fault_share = \"30%\"",
-            "path faults are found by checks: `path_fault_grace` and `path_fault_share` need [service.check]",
+            "`path_fault_grace` and `path_fault_share` need [service.check]",
         ),
         (
             "port = 80\ninhibit = true\nscheduler = \"sh\"",
-            "`inhibit`: scheduler sh gives a part of the clients to a server of weight 0, and these get no answer: add its flag \"sh-fallback\"",
+            "`inhibit`: scheduler sh still maps some clients to a server of weight 0, and they \
+             get no response: add its flag \"sh-fallback\"",
         ),
         (
             "port = 80\ninhibit = true\nscheduler = \"mh\"\nscheduler_flags = [\"mh-port\"]",
-            "`inhibit`: scheduler mh gives a part of the clients to a server of weight 0, and these get no answer: add its flag \"mh-fallback\"",
+            "`inhibit`: scheduler mh still maps some clients to a server of weight 0, and they \
+             get no response: add its flag \"mh-fallback\"",
         ),
         (
             "port = 80\ninhibit = true\n[service.persistence]",
-            "`inhibit`: persistence would bring clients back to a server that has failed: say `expire_quiescent_template = 1` in [ipvs.sysctl], and they go elsewhere",
+            "`inhibit`: persistence would send clients back to a failed server: set \
+             `expire_quiescent_template = 1` in [ipvs.sysctl]",
         ),
         (
             "protocol = \"udp\"\nport = 53\ninhibit = true",
-            "`inhibit` is for connections, and UDP has none: clients that keep their port would be sent to a server that has failed for as long as they ask; leave it out",
+            "`inhibit` does not work with UDP: clients that keep their source port would stay on \
+             the failed server; remove it",
         ),
         (
             "port = 80\nslow_start = \"30s\"\nscheduler = \"mh\"",
-            "`slow_start` lowers weights for a while, and scheduler mh does not spread connections by them: use one of wrr, wlc, sed, nq, twos",
+            "`slow_start` works by ramping up weights, which scheduler mh does not honour: use \
+             one of wrr, wlc, sed, nq, twos",
         ),
         (
             "port = 80\naddresses = [\"10.0.0.101\"]",
-            "10.0.0.101 is no address of the service's VIP group",
+            "10.0.0.101 is not an address of the service's VIP group",
         ),
     ] {
         assert_eq!(messages(lines), [expected], "{lines}");
@@ -134,10 +139,7 @@ fn loopback_is_allowed_only_as_sorry_server() {
     );
     assert_eq!(parse("export", &to_toml(&rules)).as_ref(), Ok(&rules));
     let server = "port = 80\n[[service.server]]\nname = \"r1\"\naddress = \"127.0.0.1\"";
-    assert_eq!(
-        messages(server),
-        ["`address`: 127.0.0.1 is not an address that clients or directors can reach a machine at"]
-    );
+    assert_eq!(messages(server), ["`address`: 127.0.0.1 is not a routable unicast address"]);
 }
 
 #[test]
@@ -149,14 +151,28 @@ fn server_keys_must_suit_the_forwarding_method() {
     };
     let other = "port 8080 differs from the service's 80: ";
     for (service, keys, expected) in [
-        ("port = 80", "port = 8080", format!("{other}direct routing does not change ports, so they must be the same")),
-        ("port = 80\nforward = \"tun\"", "port = 8080", format!("{other}tunnels do not change ports, so they must be the same")),
+        (
+            "port = 80",
+            "port = 8080",
+            format!("{other}direct routing does not change ports, so they must be the same"),
+        ),
+        (
+            "port = 80\nforward = \"tun\"",
+            "port = 8080",
+            format!("{other}tunnels do not change ports, so they must be the same"),
+        ),
         (
             "port = [80, 81]",
             "port = 80",
-            "leave `port` out: direct routing does not change ports, and the service has not one alone".to_owned(),
+            "omit `port`: direct routing does not change ports, and the service does not have a \
+             single port"
+                .to_owned(),
         ),
-        ("port = 80", "tunnel = \"gre\"", "`tunnel` is for forward = \"tun\"; this is \"dr\"".to_owned()),
+        (
+            "port = 80",
+            "tunnel = \"gre\"",
+            "`tunnel` is for forward = \"tun\"; this is \"dr\"".to_owned(),
+        ),
         (
             "port = 80\nforward = \"tun\"",
             "tunnel_port = 99",
@@ -170,12 +186,12 @@ fn server_keys_must_suit_the_forwarding_method() {
         (
             "port = 80",
             "upper_threshold = 5\nlower_threshold = 6",
-            "`lower_threshold`: 6 is above the upper one, which is 5".to_owned(),
+            "`lower_threshold`: 6 is above `upper_threshold` (5)".to_owned(),
         ),
         (
             "mark = 8\n[service.check]\ntype = \"tcp\"",
             "",
-            "this check needs `port`: the service names no port of its own".to_owned(),
+            "this check needs `port`, because the service has none".to_owned(),
         ),
     ] {
         assert_eq!(server(service, keys), [expected], "{service} {keys}");
@@ -186,7 +202,8 @@ fn server_keys_must_suit_the_forwarding_method() {
 fn every_vip_needs_a_reachable_server() {
     let both = |servers: &str| {
         let text = format!(
-            "[[vip]]\nname = \"v\"\naddresses = [\"10.0.0.100\", \"2001:db8::100\"]\ninterface = \"eth0\"\n[[service]]\nname = \"a\"\nvip = \"v\"\nport = 80\n{servers}"
+            "[[vip]]\nname = \"v\"\naddresses = [\"10.0.0.100\", \"2001:db8::100\"]\ninterface = \
+             \"eth0\"\n[[service]]\nname = \"a\"\nvip = \"v\"\nport = 80\n{servers}"
         );
         parse("c.toml", &text).map_or_else(|problems| problems.lines().len(), |_| 0)
     };
@@ -198,7 +215,7 @@ fn every_vip_needs_a_reachable_server() {
     assert_eq!(both(&format!("forward = \"tun\"\n{}", server("10.0.0.21"))), 0);
     assert_eq!(
         messages("port = 80\n[[service.server]]\nname = \"r1\"\naddress = \"2001:db8::21\"")[0],
-        "nobody would answer at 10.0.0.100: add a server with an IPv4 address, or say `addresses`"
+        "no server can serve 10.0.0.100: add a server with an IPv4 address, or set `addresses`"
     );
 }
 
@@ -207,19 +224,17 @@ fn overlapping_services_are_rejected() {
     let second = "[[service]]\nname = \"b\"\nvip = \"web\"\n";
     assert_eq!(
         messages(&format!("port = \"80-90\"\n{second}port = [1, 85]")),
-        ["tcp port 85 of 10.0.0.100 has a service already (line 8)"]
+        ["tcp port 85 of 10.0.0.100 already has a service (line 8)"]
     );
     assert_eq!(
         messages(&format!("mark = 8\n{second}mark = 8")),
-        ["mark 8 has a service already (line 8)"]
+        ["mark 8 already has a service (line 8)"]
     );
     let far =
         messages(&format!("port = \"1-65535\"\n{second}protocol = \"udp\"\nport = \"1-65535\""));
     assert_eq!(
         far,
-        [
-            "every port on every address is a service of IPVS, and there are more than 65536 with this one"
-        ]
+        ["this service brings the total above 65536 IPVS services (one per port and address)"]
     );
 }
 
@@ -242,9 +257,8 @@ fn tunnels_cross_families_and_gre_checksums_agree() {
     let plain = servers("tunnel = \"gre\"\n", "10.0.0.21");
     assert_eq!(
         messages(&format!("port = 80\n{checked}{second}{plain}")),
-        [
-            "10.0.0.21 gets GRE with another `tunnel_checksum` already (line 14): it takes one kind alone"
-        ]
+        ["10.0.0.21 already receives GRE with a different `tunnel_checksum` (line 14): a \
+             server supports only one setting"]
     );
 }
 
@@ -253,13 +267,15 @@ fn nat_servers_need_a_return_path() {
     let file = |addresses: &str, served: &str| {
         let server = "[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n";
         let text = format!(
-            "[[vip]]\nname = \"v\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[[service]]\nname = \"a\"\nvip = \"v\"\nport = 80\n{served}{server}[[service]]\nname = \"b\"\nvip = \"v\"\nport = 81\nforward = \"nat\"\n{served}{server}"
+            "[[vip]]\nname = \"v\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[[service]]\n\
+             name = \"a\"\nvip = \"v\"\nport = 80\n{served}{server}[[service]]\nname = \"b\"\nvip \
+             = \"v\"\nport = 81\nforward = \"nat\"\n{served}{server}"
         );
         parse("c.toml", &text).err().map(|problems| problems.to_string())
     };
     let refused = file("\"10.0.0.100\"", "").unwrap();
     assert!(
-        refused.contains("go to the director by 10.0.0.100, which this server has on `lo`"),
+        refused.contains("return through 10.0.0.100, which this server has on `lo`"),
         "{refused}"
     );
     assert_eq!(file("\"10.0.0.100\", \"10.0.0.101\"", "addresses = [\"10.0.0.100\"]\n"), None);

@@ -13,7 +13,8 @@ const TEXT: &str = "a text of thirty-two characters.";
 
 fn file(addresses: &str, lines: &str) -> String {
     format!(
-        "[[vip]]\nname = \"web\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[vip.vrrp]\n{lines}\n"
+        "[[vip]]\nname = \"web\"\naddresses = [{addresses}]\ninterface = \"eth0\"\n[vip.vrrp]\n\
+         {lines}\n"
     )
 }
 
@@ -33,8 +34,9 @@ fn only_vrid_is_required() {
 
 #[test]
 fn all_keys_round_trip() {
-    let all = "vrid = 1\nversion = 2\npassword = \"s\\\"cret\"\ninterval = \"255s\"\npriorities = { d1 = 254, \"d.2\" = 1 }\n\
-               preempt = false\npreempt_delay = \"1000s\"\npeers = [\"10.0.0.12\"]\nvirtual_mac = true";
+    let all = "vrid = 1\nversion = 2\npassword = \"s\\\"cret\"\ninterval = \"255s\"\npriorities = \
+         { d1 = 254, \"d.2\" = 1 }\npreempt = false\npreempt_delay = \"1000s\"\npeers = \
+         [\"10.0.0.12\"]\nvirtual_mac = true";
     let instance = read("\"10.0.0.100\", \"10.1.0.1 dev eth1\"", all);
     assert_eq!(instance.protocol, VrrpProtocol::V2 { password: Some("s\"cret".to_owned()) });
     assert_eq!((instance.priorities.len(), instance.peers.len(), instance.preempt), (2, 1, false));
@@ -100,7 +102,8 @@ fn vrrp_groups_allow_more_addresses() {
     assert_eq!(read("\"10.0.0.100\", \"10.0.1.1-10.0.1.255\"", lines).excluded.unwrap().len(), 255);
     let expected = messages("\"10.0.0.100-10.0.0.101\", \"10.0.1.1-10.0.1.255\"", lines);
     assert_eq!(expected, ["there are 257 addresses in this VIP group: 256 at most"]);
-    let expected = "virtual router has 90 addresses; an advertisement carries 1 to 255, of IPv6 1 to 89: name the others in `excluded`";
+    let expected = "virtual router has 90 addresses; an advertisement carries 1 to 255 (IPv6: 1 \
+         to 89): list the others in `excluded`";
     assert_eq!(messages("\"2001:db8::1-2001:db8::5a\"", "vrid = 1"), [expected]);
 }
 
@@ -117,7 +120,8 @@ fn auth_hmac_follows_keepalived() {
         VrrpHmac { time_window: Some(Duration::from_secs(6)), ..one.clone() }
     );
     let all = format!(
-        "[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{HEX}\", 255 = \"{TEXT}\" }}\nactive_key = 255\nmode = \"receive-only\"\nanti_replay = \"monotonic\""
+        "[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{HEX}\", 255 = \"{TEXT}\" }}\nactive_key = 255\n\
+         mode = \"receive-only\"\nanti_replay = \"monotonic\""
     );
     let keys = [(1, first), (255, second)].into();
     assert_eq!(
@@ -135,48 +139,50 @@ fn auth_hmac_errors_never_show_the_key() {
     for (lines, expected) in [
         (
             String::new(),
-            "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: `openssl rand -hex 32` makes the digits of one",
+            "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits with \
+             `openssl rand -hex 32`",
         ),
         (
             "keys = { 1 = \"x\" }".to_owned(),
-            "`1`: the key has 1 bytes: use 32 to 64; `openssl rand -hex 32` makes the digits for \"hex:…\"",
+            "`1`: the key has 1 bytes: use 32 to 64; `openssl rand -hex 32` generates digits for \
+             \"hex:…\"",
         ),
         (
             format!("keys = {{ 256 = \"{TEXT}\" }}"),
-            "[vip.vrrp.auth_hmac.keys]: `256` is no id of a key: use 1 to 255",
+            "[vip.vrrp.auth_hmac.keys]: `256` is not a key id: use 1 to 255",
         ),
         (
             "keys = { 1 = \"hex:0g\" }".to_owned(),
-            "`1`: after `hex:` come pairs of hexadecimal digits",
+            "`1`: `hex:` must be followed by pairs of hex digits",
         ),
         (
             "keys = { 1 = \"file:/etc/vrrp.key\" }".to_owned(),
-            "`1`: the cluster file has the key itself: put here what is in the file",
+            "`1`: `file:` is not supported: put the key itself here",
         ),
         (
             "keys = { 1 = \"hidden\" }".to_owned(),
-            "`1`: this file was exported for somebody who may only look, without the key: put the key here",
+            "`1`: this is a placeholder from a read-only export: put the real key here",
         ),
         (with("active_key = 2"), "`active_key`: `keys` has no key 2"),
         (
             format!("keys = {{ 1 = \"{HEX}\", 2 = \"{TEXT}\" }}"),
-            "[vip.vrrp.auth_hmac] needs `active_key`: the id of the key by which directors sign",
+            "[vip.vrrp.auth_hmac] needs `active_key`: the id of the signing key",
         ),
         (
             with("mode = \"strict\""),
-            "`mode`: `strict` is no mode: use receive-only, permissive or enforce",
+            "`mode`: `strict` is not a mode: use receive-only, permissive or enforce",
         ),
         (
             with("anti_replay = \"never\""),
-            "`anti_replay`: `never` is nothing that tells old advertisements from new ones: use time or monotonic",
+            "`anti_replay`: `never` is not an anti-replay method: use time or monotonic",
         ),
         (
             with("time_window = \"301s\""),
-            "`time_window`: 301s is no time window: use whole seconds from 1s to 300s",
+            "`time_window`: 301s is not a valid time window: use whole seconds from 1s to 300s",
         ),
         (
             with("anti_replay = \"monotonic\"\ntime_window = \"5s\""),
-            "`time_window`: with `anti_replay = \"monotonic\"` clocks do not count: leave one of them off",
+            "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them",
         ),
     ] {
         assert_eq!(
@@ -188,7 +194,7 @@ fn auth_hmac_errors_never_show_the_key() {
     let both = format!("vrid = 1\nversion = 2\npassword = \"secret\"\n[vip.vrrp.auth_hmac]\n{one}");
     assert_eq!(
         messages("\"10.0.0.100\"", &both),
-        ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]
+        ["[vip.vrrp.auth_hmac] replaces `password`: remove one of them"]
     );
 }
 
@@ -211,38 +217,41 @@ fn invalid_vrrp_settings_are_rejected() {
         (
             one,
             "vrid = 1\ninterval = \"15ms\"",
-            "`interval`: advertisement interval is 15ms; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s",
+            "`interval`: advertisement interval is 15ms; VRRP version 3 sends multiples of 10ms \
+             from 10ms to 40.95s",
         ),
         (
             one,
             "vrid = 1\nversion = 2\ninterval = \"500ms\"",
-            "`interval`: advertisement interval is 500ms; VRRP version 2 sends whole seconds from 1 to 255",
+            "`interval`: advertisement interval is 500ms; VRRP version 2 sends whole seconds from \
+             1 to 255",
         ),
         (one, "vrid = 1\npriorities = { d1 = 256 }", "`d1`: 256 is out of range: use 1 to 255"),
         (
             one,
             "vrid = 1\npriorities = { d1 = 255, d2 = 255 }",
-            "`priorities`: 255 is for one router, which is always MASTER, and d1 and d2 have it",
+            "`priorities`: only one router can have 255, but d1 and d2 do",
         ),
         (
             one,
             "vrid = 1\npassword = \"secret\"",
-            "`password`: version 3 of VRRP has none: leave it off, or say `version = 2`",
+            "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`",
         ),
         (
             one,
             "vrid = 1\nversion = 2\npassword = \"123456789\"",
-            "`password`: this is no password of VRRP: use 1 to 8 letters, digits and signs (keepalived cuts longer ones off there)",
+            "`password`: invalid VRRP password: use 1 to 8 printable ASCII characters (keepalived \
+             truncates longer ones)",
         ),
         (
             one,
             "vrid = 1\nversion = 2\nchecksum = \"message-only\"",
-            "`checksum`: it is for version 3: version 2 has but one form",
+            "`checksum` is only for version 3",
         ),
         (
             one,
             "vrid = 1\npeers = [\"2001:db8::1\"]",
-            "`peers`: 2001:db8::1 is of another family than 10.0.0.100, which is advertised to it",
+            "`peers`: 2001:db8::1 is not in the same address family as the advertised 10.0.0.100",
         ),
         (
             one,
@@ -252,17 +261,21 @@ fn invalid_vrrp_settings_are_rejected() {
         (
             "\"10.0.0.100\", \"2001:db8::1\"",
             "vrid = 1",
-            "a virtual router has addresses of one family, and this group has 10.0.0.100 and 2001:db8::1: make it two groups, each with a [vip.vrrp], or name those of one family in `excluded`",
+            "a virtual router advertises one address family, but this group has 10.0.0.100 and \
+             2001:db8::1: split it into two groups, each with a [vip.vrrp], or list one family in \
+             `excluded`",
         ),
         (
             "\"10.0.0.100 dev eth1\"",
             "vrid = 1",
-            "VRRP needs an address to advertise: one on the group's own `interface`, or one on another that `excluded` does not name, like `excluded = []`",
+            "VRRP needs an address to advertise: one on the group's own `interface`, or one on \
+             another interface with `excluded = []`",
         ),
         (
             one,
             "vrid = 1\nexcluded = [\"10.0.0.100\"]",
-            "VRRP needs an address to advertise: one on the group's own `interface`, or one on another that `excluded` does not name, like `excluded = []`",
+            "VRRP needs an address to advertise: one on the group's own `interface`, or one on \
+             another interface with `excluded = []`",
         ),
     ] {
         assert_eq!(messages(addresses, lines), [expected], "{lines}");
@@ -285,13 +298,15 @@ fn sync_groups_need_a_partner_and_equal_priorities() {
     assert_eq!(parse("f", &to_toml(&rules)).ok(), Some(rules));
     let errors = problems(&one);
     assert!(
-        errors.len() == 1 && errors[0].contains("`sync`: no other VIP group is of `pair`"),
+        errors.len() == 1 && errors[0].contains("`sync`: no other VIP group is in `pair`"),
         "{errors:?}"
     );
     let errors = problems(&(one + &other.replace("200", "100")));
     assert!(
         errors.len() == 1
-            && errors[0].ends_with("`priorities`: groups of `pair` move together, so that they need the same ones as in line 5"),
+            && errors[0].ends_with(
+                "`priorities`: groups in `pair` move together, so this must match line 5"
+            ),
         "{errors:?}"
     );
 }
@@ -303,8 +318,8 @@ fn address_owner_cannot_be_in_a_sync_group() {
         &(one.clone()
             + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")),
     );
-    let expected =
-        "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
+    let expected = "`priorities`: 255 makes a router MASTER unconditionally, which conflicts with \
+         `sync`: use 254 at most";
     assert!(errors.len() == 2 && errors.iter().all(|line| line.ends_with(expected)), "{errors:?}");
 }
 
@@ -316,14 +331,14 @@ fn duplicate_vrid_and_lease_keys_are_rejected() {
     assert!(
         errors.len() == 1
             && errors[0].ends_with(
-                "another VIP group on this interface has the virtual router id 7 already (line 5)"
+                "another VIP group on this interface already has virtual router id 7 (line 5)"
             ),
         "{errors:?}"
     );
     let lease = file("\"10.0.0.100\"", "vrid = 7")
         .replace("[vip.vrrp]", "on_quorum_loss = \"release\"\n[vip.vrrp]");
     assert!(
-        problems(&lease)[0].contains("`on_quorum_loss` is for groups that are held by a lease"),
+        problems(&lease)[0].contains("`on_quorum_loss` is for leased groups"),
         "{:?}",
         problems(&lease)
     );

@@ -45,7 +45,9 @@ pub(super) fn check(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCo
                 problems.add(
                     address.at,
                     format!(
-                        "NAT responses from {} return through {vip}, which this server has on `lo` for another service: add an address to VIP group `{group}` that none of its services uses",
+                        "NAT responses from {} return through {vip}, which this server has on \
+                         `lo` for another service: add an address to VIP group `{group}` that \
+                         none of its services uses",
                         address.value
                     ),
                 );

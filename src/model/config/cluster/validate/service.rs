@@ -112,7 +112,8 @@ fn processes(service: &DraftService, problems: &mut ProblemCollector<'_>) {
     let needs_process =
         |server: &&DraftServer| checks_of(service, server).iter().any(is_of_process);
     for server in service.servers.iter().filter(|server| server.agentless).filter(needs_process) {
-        let what = "a process check needs an agent on the server, but this one has agentless = true: run an agent there, or use another check type such as \"tcp\"";
+        let what = "a process check needs an agent on the server, but this one has agentless = \
+             true: run an agent there, or use another check type such as \"tcp\"";
         problems.add(server.at, what);
     }
 }
@@ -128,7 +129,8 @@ fn quorum(service: &DraftService, problems: &mut ProblemCollector<'_>) {
     // A total weight of 0 is a deliberate switch to the sorry server.
     if (1..u64::from(quorum.weight)).contains(&total_weight) {
         let what = format!(
-            "`quorum`: the total weight of all servers is {total_weight}, so {} is never reached and the sorry server is always used: use {total_weight} or less",
+            "`quorum`: the total weight of all servers is {total_weight}, so {} is never reached \
+             and the sorry server is always used: use {total_weight} or less",
             quorum.weight
         );
         problems.add(service.at, what);
@@ -164,7 +166,8 @@ fn ports(service: &DraftService, problems: &mut ProblemCollector<'_>) {
         let message = match own {
             Some(own) => {
                 format!(
-                    "port {port} differs from the service's {own}: {how} not change ports, so they must be the same"
+                    "port {port} differs from the service's {own}: {how} not change ports, so \
+                     they must be the same"
                 )
             }
             None => format!(
@@ -190,7 +193,8 @@ pub(super) fn inhibited(
     if let Some(Listener::Ports(Protocol::Udp, _)) =
         service.listener.as_ref().map(|listener| &listener.value)
     {
-        let what = "`inhibit` does not work with UDP: clients that keep their source port would stay on the failed server; remove it";
+        let what = "`inhibit` does not work with UDP: clients that keep their source port would \
+             stay on the failed server; remove it";
         problems.add(service.at, what);
     }
     if let Some(scheduler) = service
@@ -203,13 +207,15 @@ pub(super) fn inhibited(
             _ => "use another scheduler".to_owned(),
         };
         let what = format!(
-            "`inhibit`: scheduler {scheduler} still maps some clients to a server of weight 0, and they get no response: {instead}"
+            "`inhibit`: scheduler {scheduler} still maps some clients to a server of weight 0, \
+             and they get no response: {instead}"
         );
         problems.add(service.at, what);
     }
     if service.persistence.is_some() && !ipvs.all.contains_key(EXPIRES) {
         let what = format!(
-            "`inhibit`: persistence would send clients back to a failed server: set `{EXPIRES} = 1` in [ipvs.sysctl]"
+            "`inhibit`: persistence would send clients back to a failed server: set `{EXPIRES} = \
+             1` in [ipvs.sysctl]"
         );
         problems.add(service.at, what);
     }
@@ -227,7 +233,8 @@ pub(super) fn synchronised(
             |vip: &IpAddr| vip.is_ipv4() != address.is_ipv4() && forward.can_forward(vip, &address);
         if addresses.iter().any(is_crossed) {
             let what = format!(
-                "{address} is not in the address family of its VIPs, which stops IPVS from syncing connections: remove [ipvs.sync] or this server"
+                "{address} is not in the address family of its VIPs, which stops IPVS from \
+                 syncing connections: remove [ipvs.sync] or this server"
             );
             problems.add(at, what);
         }
@@ -250,7 +257,8 @@ pub(super) fn gre_checksums(services: &[DraftService], problems: &mut ProblemCol
         if first != checksum {
             let (address, line) = (address.value, problems.line_of(at));
             let what = format!(
-                "{address} already receives GRE with a different `tunnel_checksum` (line {line}): a server supports only one setting"
+                "{address} already receives GRE with a different `tunnel_checksum` (line {line}): \
+                 a server supports only one setting"
             );
             problems.add(server.at, what);
         }
@@ -278,7 +286,8 @@ fn families(
                 "forward = \"tun\" can cross families"
             };
             let what = format!(
-                "{address} is an {family} address, and packets for this service cannot reach it: {instead}"
+                "{address} is an {family} address, and packets for this service cannot reach it: \
+                 {instead}"
             );
             problems.add(at, what);
         }
@@ -287,7 +296,12 @@ fn families(
         addresses.iter().find(|vip| !service.servers.iter().any(|server| reaches(vip, server)));
     if let Some(vip) = unserved.filter(|_| !service.servers.is_empty()) {
         let family = family(vip);
-        problems
-            .add(service.at, format!("no server can serve {vip}: add a server with an {family} address, or set `addresses`"));
+        problems.add(
+            service.at,
+            format!(
+                "no server can serve {vip}: add a server with an {family} address, or set \
+                 `addresses`"
+            ),
+        );
     }
 }

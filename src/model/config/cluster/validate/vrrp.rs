@@ -7,7 +7,8 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr};
 
-const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the group's own `interface`, or one on another interface with `excluded = []`";
+const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the group's own \
+     `interface`, or one on another interface with `excluded = []`";
 
 pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
@@ -55,7 +56,11 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
         if let Some(line) = seen.insert(id, *at).map(|other| problems.line_of(other)) {
             problems.add(
                 *at,
-                format!("another VIP group on this interface already has virtual router id {} (line {line})", instance.vrid),
+                format!(
+                    "another VIP group on this interface already has virtual router id {} (line \
+                     {line})",
+                    instance.vrid
+                ),
             );
         }
     }
@@ -71,7 +76,11 @@ fn one_owner(instance: &VrrpInstance, at: usize, problems: &mut ProblemCollector
             format!("`priorities`: only one router can have 255, but {} do", owners.join(" and ")),
         );
     } else if !owners.is_empty() && instance.sync.is_some() {
-        problems.add(at, "`priorities`: 255 makes a router MASTER unconditionally, which conflicts with `sync`: use 254 at most");
+        problems.add(
+            at,
+            "`priorities`: 255 makes a router MASTER unconditionally, which conflicts with \
+             `sync`: use 254 at most",
+        );
     }
 }
 
@@ -93,7 +102,8 @@ fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
             problems.add(
                 first,
                 format!(
-                    "`sync`: no other VIP group is in `{sync}`: set the same name in each [vip.vrrp] that should move with this one"
+                    "`sync`: no other VIP group is in `{sync}`: set the same name in each \
+                     [vip.vrrp] that should move with this one"
                 ),
             );
         }
@@ -118,7 +128,9 @@ fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
 fn describe_error(why: SettingsError) -> String {
     match why {
         SettingsError::Families { first, other } => format!(
-            "a virtual router advertises one address family, but this group has {first} and {other}: split it into two groups, each with a [vip.vrrp], or list one family in `excluded`"
+            "a virtual router advertises one address family, but this group has {first} and \
+             {other}: split it into two groups, each with a [vip.vrrp], or list one family in \
+             `excluded`"
         ),
         SettingsError::AddressCount(_) => format!("{why}: list the others in `excluded`"),
         SettingsError::Version(_)

@@ -1,13 +1,7 @@
 //! Overrides across renames, removals and node maintenance.
 
 use super::*;
-use crate::{
-    Listener, Ports, Protocol, Weight,
-    state::{
-        Command,
-        fixture::{cluster, name, server_of, service, target},
-    },
-};
+use crate::{Ports, Protocol};
 
 const DRAIN: MaintenanceChange = MaintenanceChange::Drain;
 
@@ -21,7 +15,7 @@ fn set(state: &mut ClusterState, server: &str, change: MaintenanceChange) {
         .unwrap();
 }
 
-fn node_maintenance(state: &mut ClusterState, on: bool) {
+fn set_node_maintenance(state: &mut ClusterState, on: bool) {
     state
         .apply(&Command::NodeMaintenance { name: name("r1"), on, force: false, at_unix_s: 1 })
         .unwrap();
@@ -107,39 +101,39 @@ fn removed_server_keeps_its_drain_for_an_hour() {
 fn enable_waits_for_the_end_of_node_maintenance() {
     let mut state = state();
     set(&mut state, "r1", MaintenanceChange::Disable);
-    node_maintenance(&mut state, true);
+    set_node_maintenance(&mut state, true);
     for _ in 0..2 {
         set(&mut state, "r1", MaintenanceChange::Enable);
         assert_eq!(state.maintenance[&target("http", "r1")].halt.unwrap().value, Halt::Drained);
         assert_eq!(state.drained_by_node(&target("http", "r1")), Some(&name("r1")));
     }
-    node_maintenance(&mut state, false);
+    set_node_maintenance(&mut state, false);
     assert!(state.maintenance.is_empty());
 }
 
 #[test]
 fn explicit_drain_outlasts_node_maintenance() {
     let mut state = state();
-    node_maintenance(&mut state, true);
+    set_node_maintenance(&mut state, true);
     set(&mut state, "r1", DRAIN);
-    node_maintenance(&mut state, false);
+    set_node_maintenance(&mut state, false);
     assert_eq!(overridden(&state), ["http/r1"]);
 }
 
 #[test]
 fn node_drain_ends_with_the_maintenance_after_a_rename() {
     let mut state = state();
-    node_maintenance(&mut state, true);
+    set_node_maintenance(&mut state, true);
     edit(&mut state, 10, |rules| rename(rules, "r1", "web1"));
     assert_eq!(overridden(&state), ["http/web1"]);
-    node_maintenance(&mut state, false);
+    set_node_maintenance(&mut state, false);
     assert!(state.maintenance.is_empty());
 }
 
 #[test]
 fn lower_levels_apply_as_their_releases_did() {
     let mut state = ClusterState { level: Level(2), ..cluster() };
-    node_maintenance(&mut state, true);
+    set_node_maintenance(&mut state, true);
     set(&mut state, "r1", MaintenanceChange::Enable);
     set(&mut state, "r2", DRAIN);
     edit(&mut state, 10, |rules| rename(rules, "r2", "web2"));

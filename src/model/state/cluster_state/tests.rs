@@ -18,6 +18,8 @@ mod maintenance;
 mod members;
 mod memory;
 mod node_maintenance;
+mod overrides;
+mod quorum;
 
 fn init(cluster_id: &str, timing: TimingProfile) -> Command {
     Command::Init { cluster_id: cluster_id.to_owned(), timing, founding: founding() }
@@ -383,18 +385,24 @@ proptest! {
         for change in &changes {
             let before = state.clone();
             let _ = state.apply(change);
-            prop_assert_eq!(state.revision - before.revision, u64::from(state.rules != before.rules));
+            prop_assert_eq!(
+                state.revision - before.revision,
+                u64::from(state.rules != before.rules)
+            );
         }
     }
 
     #[test]
     fn node_id_never_changes_owner(changes in arb_commands()) {
         let mut state = ClusterState::default();
-        let mut given: std::collections::BTreeMap<NodeId, NodeName> = std::collections::BTreeMap::new();
+        let mut given: BTreeMap<NodeId, NodeName> =
+            BTreeMap::new();
         for change in &changes {
             let before = state.clone();
             let result = state.apply(change);
-            if let (Command::NodeJoined(Joining { name, keeps_id, .. }), Ok(Some(id))) = (change, result) {
+            if let (Command::NodeJoined(Joining { name, keeps_id, .. }), Ok(Some(id))) =
+                (change, result)
+            {
                 let kept = *keeps_id && before.nodes.get(name).is_some_and(|node| node.id == id);
                 prop_assert_eq!(given.insert(id, name.clone()), kept.then(|| name.clone()));
             }
@@ -410,31 +418,52 @@ proptest! {
             prop_assert_eq!(addresses.len(), state.nodes.len());
             let vips = state.rules.vips.values().flat_map(|group| &group.addresses);
             prop_assert_eq!(vips.copied().find(|vip| state.node_at(*vip).is_some()), None);
-            let targets: BTreeSet<Target> = state.rules.targets().map(|(target, ..)| target).collect();
-            prop_assert!(state.verdicts.keys().chain(state.maintenance.keys()).all(|target| targets.contains(target)));
+            let targets: BTreeSet<Target> =
+                state.rules.targets().map(|(target, ..)| target).collect();
+            prop_assert!(
+                state
+                    .verdicts
+                    .keys()
+                    .chain(state.maintenance.keys())
+                    .all(|target| targets.contains(target))
+            );
         }
     }
 
     #[test]
     fn members_keep_a_director_and_are_not_barred(changes in arb_commands()) {
-        let has_director = |state: &ClusterState| state.nodes.values().any(|node| node.roles.has(Role::Director));
+        let has_director =
+            |state: &ClusterState| state.nodes.values().any(|node| node.roles.has(Role::Director));
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
             let _ = state.apply(change);
-            prop_assert!(!has_director(&before) || state.nodes.is_empty() || has_director(&state), "{}", change);
-            prop_assert_eq!(state.security.barred.names().find(|name| state.nodes.contains_key(*name)), None);
+            prop_assert!(
+                !has_director(&before) || state.nodes.is_empty() || has_director(&state),
+                "{}",
+                change
+            );
+            prop_assert_eq!(
+                state.security.barred.names().find(|name| state.nodes.contains_key(*name)),
+                None
+            );
         }
     }
 
     #[test]
     fn departure_marks_the_gossip_key_stale(changes in arb_commands()) {
-        let keys = |state: &ClusterState| state.nodes.values().map(|node| node.key).collect::<BTreeSet<_>>();
+        let keys = |state: &ClusterState| {
+            state.nodes.values().map(|node| node.key).collect::<BTreeSet<_>>()
+        };
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
             let _ = state.apply(change);
-            prop_assert!(keys(&before).is_subset(&keys(&state)) || state.security.keyring.stale, "{}", change);
+            prop_assert!(
+                keys(&before).is_subset(&keys(&state)) || state.security.keyring.stale,
+                "{}",
+                change
+            );
         }
     }
 }

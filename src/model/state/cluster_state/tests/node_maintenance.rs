@@ -25,7 +25,7 @@ fn node_maintenance_drains_current_and_new_servers() {
     let mut rules = web();
     let mut mail = service(&mut rules).clone();
     mail.name = name("mail");
-    mail.listener = crate::Listener::Ports(crate::Protocol::Tcp, crate::Ports::one(25));
+    mail.listener = Listener::Ports(crate::Protocol::Tcp, crate::Ports::one(25));
     rules.services.insert(mail.name.clone(), mail.into());
     state.apply(&replace(None, rules)).unwrap();
     assert_eq!(halted(&state), ["http/r1", "mail/r1"]);

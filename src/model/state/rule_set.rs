@@ -1,0 +1,213 @@
+//! The cluster configuration, as parsed from a cluster file.
+
+use super::warning::join_abbreviated;
+use crate::{
+    IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName, ServerSelector, Service,
+    ServiceName, VipGroup, VipName, VrrpHmac, level::is_default, shared::Shared,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+    time::Duration,
+};
+
+/// One real server of one service: the unit of health checks and verdicts.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Target {
+    pub service: ServiceName,
+    pub server: ServerName,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.service, self.server)
+    }
+}
+
+impl fmt::Debug for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}")
+    }
+}
+
+/// The cluster configuration: VIP groups, services and global settings. It was validated when the
+/// cluster file was parsed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RuleSet {
+    pub vips: BTreeMap<VipName, VipGroup>,
+    pub services: BTreeMap<ServiceName, Shared<Service>>,
+    pub ipvs: IpvsSettings,
+    #[serde(default)]
+    pub rebalance: Rebalance,
+    /// Members that are only real servers are removed after being unreachable for this long.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub remove_servers_after: Option<Duration>,
+}
+
+impl RuleSet {
+    /// Redacts VRRP signing keys and inline check credentials, for read-only clients.
+    pub fn hide_secrets(&mut self) {
+        let signed = self.vips.values_mut().filter_map(|group| group.vrrp.as_mut()?.hmac.as_mut());
+        signed.for_each(VrrpHmac::hide_keys);
+        self.services.values_mut().for_each(|service| service.redact_checks());
+    }
+
+    /// The interfaces of all VIP groups, by their names in the cluster file.
+    pub fn interfaces(&self) -> BTreeSet<&str> {
+        self.vips.values().flat_map(VipGroup::interfaces).collect()
+    }
+
+    pub fn is_on_one_interface(&self) -> bool {
+        self.interfaces().len() == 1
+    }
+
+    /// The addresses on which a service is served.
+    pub fn addresses_of(&self, service: &Service) -> BTreeSet<IpAddr> {
+        let Some(group) = self.vips.get(&service.vip) else { return BTreeSet::new() };
+        if service.addresses.is_empty() {
+            group.addresses.clone()
+        } else {
+            &group.addresses & &service.addresses
+        }
+    }
+
+    /// The service and the server that `target` names.
+    pub fn server(&self, target: &Target) -> Option<(&Service, &RealServer)> {
+        let service = self.services.get(&target.service)?;
+        Some((service, service.servers.get(&target.server)?))
+    }
+
+    /// Every real server of every service.
+    pub fn targets(&self) -> impl Iterator<Item = (Target, &Service, &RealServer)> {
+        self.services.values().flat_map(|service| targets_of(service))
+    }
+
+    /// The servers that `selector` matches.
+    pub fn select<'a>(&'a self, selector: &'a ServerSelector) -> impl Iterator<Item = Target> + 'a {
+        let services = self.services.values().filter(|service| {
+            selector.service.as_ref().is_none_or(|wanted| wanted.matches(&service.name))
+        });
+        let servers = services.flat_map(|service| targets_of(service));
+        let is_selected = |(_, service, server): &(Target, &Service, &RealServer)| {
+            selector.matches(&service.name, &server.name, server.address)
+        };
+        servers.filter(is_selected).map(|(target, _, _)| target)
+    }
+
+    /// Every real server that has a check.
+    pub fn checked_targets(&self) -> impl Iterator<Item = (Target, &Service, &RealServer)> {
+        self.services.values().flat_map(|service| {
+            service.checked_servers().map(move |server| target_of(service, server))
+        })
+    }
+
+    /// Surprising consequences of the configuration, one per line. `plan` and `apply` print them
+    /// but never fail because of them.
+    pub fn notes(&self) -> Vec<String> {
+        self.persistence_note().into_iter().chain(self.local_clients_note()).collect()
+    }
+
+    /// Services that programs on the active director cannot use. The kernel gives their connections
+    /// the VIP as the source, and the agent corrects that only for TCP and UDP on named ports.
+    fn local_clients_note(&self) -> Option<String> {
+        let is_covered = |listener: &Listener| match listener {
+            Listener::Ports(protocol, ports) => {
+                *protocol != Protocol::Sctp && ports.iter().next() != Some(0)
+            }
+            Listener::Mark(_) => false,
+        };
+        let uncovered = self.services.values().filter(|service| !is_covered(&service.listener));
+        let affected = uncovered
+            .filter(|service| service.servers.values().any(|server| server.forward.needs_vip()));
+        let names: Vec<_> = affected.map(|service| &service.name).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "service {}: programs on the active director cannot use it, since the kernel \
+                 gives their connections the VIP as the source",
+                join_abbreviated(&names)
+            )
+        })
+    }
+
+    /// Services with persistence on several ports. IPVS tracks persistence per port.
+    fn persistence_note(&self) -> Option<String> {
+        let spans_ports =
+            |service: &&Service| service.persistence.is_some() && service.listener.count() > 1;
+        let names: Vec<_> = self
+            .services
+            .values()
+            .map(|service| &**service)
+            .filter(spans_ports)
+            .map(|service| &service.name)
+            .collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "service {}: each port is a separate IPVS service, so persistence may send a \
+                 client to different servers on different ports; use `mark` instead of `port` to \
+                 keep it on one server",
+                join_abbreviated(&names)
+            )
+        })
+    }
+}
+
+fn targets_of(service: &Service) -> impl Iterator<Item = (Target, &Service, &RealServer)> {
+    service.servers.values().map(move |server| target_of(service, server))
+}
+
+fn target_of<'a>(
+    service: &'a Service,
+    server: &'a RealServer,
+) -> (Target, &'a Service, &'a RealServer) {
+    (Target { service: service.name.clone(), server: server.name.clone() }, service, server)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        Listener, Persistence, PortRange, Ports, Protocol,
+        state::fixture::{service, web},
+    };
+    use std::time::Duration;
+
+    #[test]
+    fn note_on_services_that_the_director_cannot_use() {
+        let mut rules = web();
+        assert_eq!(rules.notes(), [""; 0]);
+        for listener in [
+            Listener::Mark(1),
+            Listener::Ports(Protocol::Sctp, Ports::one(80)),
+            Listener::Ports(Protocol::Tcp, Ports::all()),
+        ] {
+            service(&mut rules).listener = listener;
+            assert!(
+                rules.notes()[0]
+                    .starts_with("service http: programs on the active director cannot use it")
+            );
+        }
+    }
+
+    #[test]
+    fn note_on_persistence_across_ports() {
+        let two = Ports::new([80, 443].map(|port| PortRange { first: port, last: port }).into());
+        let mut rules = web();
+        service(&mut rules).listener = Listener::Ports(Protocol::Tcp, two);
+        assert_eq!(rules.persistence_note(), None, "no note without persistence");
+        let timeout = Duration::from_secs(300);
+        service(&mut rules).persistence =
+            Some(Persistence { timeout, ipv4_prefix: 32, ipv6_prefix: 128, engine: None });
+        assert!(
+            rules
+                .persistence_note()
+                .unwrap()
+                .starts_with("service http: each port is a separate IPVS service, so")
+        );
+        let of_tcp = |ports| Listener::Ports(Protocol::Tcp, ports);
+        for one in [of_tcp(Ports::one(443)), of_tcp(Ports::all()), Listener::Mark(1)] {
+            service(&mut rules).listener = one;
+            assert_eq!(rules.persistence_note(), None);
+        }
+    }
+}
