@@ -20,7 +20,7 @@ use lvs_model::{
         security::{RemoteIdentity, Token},
     },
 };
-use lvs_transport::{authority::Authority, io::files, token::JoinToken};
+use lvs_transport::{authority::Authority, files, token::JoinToken};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Fails, naming the directors, unless this node is one.

@@ -31,7 +31,7 @@ pub struct VipMoved {
 }
 
 impl Rpc for MoveVip {
-    const TOPIC: Method = Method::SwitchOver;
+    const METHOD: Method = Method::SwitchOver;
     type Response = Result<VipMoved, String>;
 }
 

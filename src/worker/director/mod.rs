@@ -1,11 +1,25 @@
 //! Decides whether this director should hold VIPs, and preserves connections when they move.
+//!
+//! - `policy` combines `readiness`, `fitness` and `path_grace`. `groups` and `interfaces` derive
+//!   the VIP groups for the guard. None of them waits or reads a clock.
+//! - `relocation_task` and `local_vips_task` move groups on purpose; `takeover` explains each move.
+//! - `handover`, `connection_resync_task` and `sync_flow_task` keep connection tables in step.
 
 pub mod connection_resync_task;
-pub mod fitness;
+mod fitness;
+pub mod groups;
 pub mod handover;
+pub mod interfaces;
 pub mod local_vips_task;
-pub mod path_grace;
+mod path_grace;
+pub mod policy;
+pub mod readiness;
 pub mod relocation_task;
 mod sync_flow;
 pub mod sync_flow_task;
 pub mod sync_restarts;
+pub mod takeover;
+pub mod withdrawal;
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,17 @@
-//! Derives the inputs of each task from the outputs of the others.
+//! Derives the inputs of each task from the outputs of the others, and sends only changes.
+//!
+//! ```text
+//! Raft state ──┐   ┌─ peers_task ─────▶ gossip, guard, Raft
+//! gossip view ─┼──▶├─ director_task ──▶ reconciler, guard ──┐
+//! local tasks ─┘   └─ checks_task ────▶ health task ────────┴─▶ node_state_task ──▶ gossip
+//! ```
 
-pub mod assignment_cache;
+mod assignment_cache;
+pub mod checks_task;
+pub mod director_task;
+mod guard_feed;
+pub mod node_state_task;
 pub mod observers_task;
+pub mod peers_task;
+pub mod projections;
+mod wait;

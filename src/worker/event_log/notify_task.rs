@@ -1,7 +1,7 @@
 //! Collects the cluster's events for the receivers of `[[notify]]`, and saves their progress.
 
 use super::history_task::history;
-use crate::{machine::Machine, projections};
+use crate::{dispatch::projections, machine::Machine};
 use futures_util::FutureExt;
 use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
@@ -13,7 +13,7 @@ use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
 use lvs_events::{
     Notifier, ProgressByReceiver,
     delivery::{
-        Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE, Sender, deliver_alerts,
+        Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE_CAPACITY, Sender, deliver_alerts,
         deliver_events,
     },
 };
@@ -182,7 +182,7 @@ impl Notifications {
         let (feed, task) =
             match Sender::new(&target.receiver, &self.scripts, self.config.address.ip()) {
                 Sender::Events(sender) => {
-                    let (queue, events) = broadcast::channel(QUEUE);
+                    let (queue, events) = broadcast::channel(QUEUE_CAPACITY);
                     (
                         Feed::Events(queue),
                         deliver_events(target.clone(), sender, events, out).boxed(),

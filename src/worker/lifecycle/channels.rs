@@ -2,9 +2,9 @@
 
 use crate::{
     director::{handover::Handovers, local_vips_task::OwnVips, sync_restarts::SyncRestarts},
+    dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
     machine::Machine,
     monitors::condition_board::ConditionBoard,
-    projections,
     replication::replica_task::Replica,
     vip_probe::VipProber,
 };
@@ -42,6 +42,8 @@ pub struct Channels {
     pub tracks: Watch<Arc<TrackStates>>,
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: Watch<SyncRestarts>,
+    pub vip_report: Watch<Option<VipReport>>,
+    pub check_results: Watch<CheckResults>,
     pub node_state: Watch<Arc<NodeState>>,
     /// Target indexes for decoding other nodes' bitmaps of healthy servers.
     pub target_indexes: Watch<TargetIndexes>,
@@ -134,6 +136,8 @@ impl Channels {
             report,
             tracks: watch::channel(Arc::default()),
             resynced: watch::channel(SyncRestarts::default()),
+            vip_report: watch::channel(None),
+            check_results: watch::channel(CheckResults::default()),
             node_state: watch::channel(Arc::new(node_state)),
             target_indexes: watch::channel(TargetIndexes::default()),
             seeds: watch::channel(config.seeds.iter().copied().collect()),

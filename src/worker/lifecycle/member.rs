@@ -1,7 +1,6 @@
 //! The running cluster member: its startup, and the handle through which the API uses it.
 
 mod condition_task;
-mod status;
 
 use super::{
     channels::{Channels, GuardMembership},
@@ -16,14 +15,18 @@ use crate::{
     },
     director::{
         handover::Handovers,
+        interfaces::interface_problems,
         local_vips_task::{MoveVip, VipMoved},
     },
     event_log::history_task::history,
     machine::{Machine, counters_task::ZeroCounters},
-    status::conditions::StartTimes,
+    status::{
+        self, StatusInput,
+        conditions::{self, StartTimes, node::LocalProblem, start_times},
+    },
     verify::{MachineQuery, MachineResponse},
 };
-use lvs_api::{AdminError, CHANGE_DEADLINE};
+use lvs_api::{AdminError, CHANGE_DEADLINE, Status};
 use lvs_base::{
     build_info,
     clock::{BootClock, Clock, unix_ms},
@@ -41,17 +44,17 @@ use lvs_dataplane::{
 use lvs_events::{EventHistory, NotifyErrors};
 use lvs_health::ScriptRunner;
 use lvs_model::{
-    NodeId, NodeName, Role,
+    Condition, NodeId, NodeName, Role, ServiceName,
     config::AgentConfig,
     state::{ClusterState, Command, Target},
     verdict::Observation,
 };
-use lvs_transport::io::files;
+use lvs_transport::files;
 use lvs_vip::guard::{GuardChannel, GuardProblem};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
-    sync::Arc,
+    sync::{Arc, PoisonError},
 };
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
@@ -213,6 +216,82 @@ impl Member {
 
     pub fn handovers(&self) -> &Handovers {
         &self.machine.handovers
+    }
+
+    /// The full status, optionally limited to one service.
+    pub fn status(&self, service: Option<&ServiceName>) -> Status {
+        self.build_status(service, status::status)
+    }
+
+    /// The conditions of [`Self::status`], at a fraction of its cost.
+    pub fn conditions(&self) -> Vec<Condition> {
+        self.build_status(None, status::summary).conditions
+    }
+
+    /// The notes that `plan` and `apply` repeat.
+    pub fn notes(&self) -> Vec<String> {
+        let (notes, now) = (
+            conditions::notes(&self.state(), &self.raft_view.borrow()),
+            unix_ms(BootClock.unix_now()),
+        );
+        notes.iter().map(|note| Condition::new(note, &self.config.node, now).to_string()).collect()
+    }
+
+    /// Calls `build` with the inputs from which a status is built.
+    pub fn with_status_input<T>(
+        &self,
+        service: Option<&ServiceName>,
+        build: impl FnOnce(&StatusInput<'_>) -> T,
+    ) -> T {
+        // Cloned, because a borrow would block the tasks that send new values.
+        let (state, view, own) = (self.state(), self.view(), self.observations.borrow().clone());
+        let (raft, report) = (self.raft_view.borrow().clone(), self.report());
+        let start_times = self.start_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        build(&StatusInput {
+            me: &self.config.node,
+            state: &state,
+            view: &view,
+            raft: &raft,
+            report: &report,
+            own: &own,
+            voters_why: &self.raft().voter_reasons(),
+            configured: &self.config.roles,
+            interfaces: &interface_problems(&state, &self.config),
+            posted: &self.machine.conditions.all(),
+            start_times: &start_times,
+            unix_now: BootClock.unix_now(),
+            service,
+        })
+    }
+
+    /// Builds a status, and keeps the start times of its conditions for the next one.
+    fn build_status(
+        &self,
+        service: Option<&ServiceName>,
+        build: fn(&StatusInput<'_>) -> Status,
+    ) -> Status {
+        self.post_own_problems();
+        let status = self.with_status_input(service, build);
+        *self.start_times.lock().unwrap_or_else(PoisonError::into_inner) =
+            Arc::new(start_times(&status.conditions));
+        status
+    }
+
+    /// Posts the problems of the guard, and of the tasks that report on their own channels.
+    fn post_own_problems(&self) {
+        let board = &self.machine.conditions;
+        board.set("guard", self.guard_problems.borrow().iter().cloned());
+        board.set(
+            "renewal",
+            self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed),
+        );
+        let moves = self.hook_errors.borrow().clone();
+        let moves =
+            moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
+        board.set("moves", moves);
+        board.set("reconcile", self.with_status_input(None, conditions::node::kernel_problem));
+        board.set("local clients", self.report.borrow().local_clients.clone());
+        board.set("return path", self.report.borrow().return_limit.clone());
     }
 
     /// Starts all tasks. On return, the guard has this node's identity and the membership stored on

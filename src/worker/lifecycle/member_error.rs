@@ -7,7 +7,7 @@ use lvs_cluster::{
 };
 use lvs_dataplane::kernel::{DataPlaneError, io::address::AddressError};
 use lvs_model::NodeName;
-use lvs_transport::io::files;
+use lvs_transport::files;
 use lvs_vip::guard::GuardGone;
 use std::{io, net::SocketAddr};
 

@@ -19,9 +19,7 @@ use super::{
     running::{Ended, Running},
     start_retry::{Next, NotStarted, Reread, StartRetry},
 };
-use crate::{
-    admin::{Agent, WorkerState, authorisation, remote_task::RemoteApi},
-};
+use crate::admin::{Agent, WorkerState, authorisation, remote_task::RemoteApi};
 use lvs_base::{
     build_info,
     errors::with_sources,

@@ -12,7 +12,7 @@ use lvs_cluster::{
     raft::RaftNode,
 };
 use lvs_model::config::AgentConfig;
-use lvs_transport::io::files;
+use lvs_transport::files;
 use tokio::task::spawn_blocking;
 
 fn internal(error: &dyn std::error::Error) -> AdminError {

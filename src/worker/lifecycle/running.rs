@@ -8,8 +8,10 @@ use super::{
 };
 use crate::{
     admin::errors::{proposal_error, refusal_from},
-    director::handover::{self, Handovers},
-    projections,
+    director::{
+        handover::{self, Handovers},
+        withdrawal::last_director_warning,
+    },
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{errors::with_sources, tasks::Tasks};
@@ -20,7 +22,7 @@ use lvs_cluster::{
 };
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::config::AgentConfig;
-use lvs_transport::{io::files, token::JoinToken};
+use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -219,9 +221,8 @@ impl Running {
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
-        let warnings = projections::last_director_warning(&state, &self.view.borrow(), &node)
-            .into_iter()
-            .collect();
+        let warnings =
+            last_director_warning(&state, &self.view.borrow(), &node).into_iter().collect();
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
         self.handovers.linger().await;
         if is_first {
@@ -282,7 +283,7 @@ impl Running {
         // Notifies the hook scripts, as when the agent stops.
         self.ending.cancel();
         self.stop_tasks().await;
-        // The fan-out may have sent the VIP groups again since the first request, and the guard
+        // The director task may have sent the VIP groups again since the first request, and the guard
         // would then keep removing their addresses from this machine. If the guard is gone, the
         // worker exits anyway.
         let _ = self.guard.leave().await;

@@ -6,12 +6,17 @@ use super::{
 };
 use crate::{
     director::{
-        connection_resync_task::ConnectionResync, fitness::FitnessTracker, handover,
-        relocation_task::Relocation, sync_flow_task,
+        connection_resync_task::ConnectionResync, handover, relocation_task::Relocation,
+        sync_flow_task,
     },
-    dispatch::observers_task::SharedObservers,
+    dispatch::{
+        checks_task::{ChecksInputs, ChecksOutputs, ChecksTask},
+        director_task::{DirectorInputs, DirectorOutputs, DirectorTask},
+        node_state_task::NodeStateTask,
+        observers_task::SharedObservers,
+        peers_task::PeersTask,
+    },
     event_log::{self, EventSources, notify_task::Notifications},
-    fan_out_task::{FanOut, SentToGuard, Sinks, Sources},
     machine::{self, Machine},
     monitors::{mark_task, network_task, stall_task, table_load_task},
     neighbours::{self, NeighbourInputs},
@@ -47,10 +52,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-use tokio::{
-    sync::{Mutex, Notify, mpsc, watch},
-    time::Instant,
-};
+use tokio::sync::{Mutex, Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The resources from which a member's tasks are built.
@@ -97,7 +99,8 @@ impl Parts {
             replace,
         };
         self.run("replica", |stop| replica.run(stop));
-        self.start_fan_out(&channels, observers);
+        self.start_dispatch(&channels, observers);
+        self.start_node_state(&channels);
         let Self {
             config,
             identity,
@@ -242,7 +245,7 @@ impl Parts {
         let view = channels.view.0.clone();
         self.run("gossip", |stop| gossip::run(settings, inputs, view, mailbox, stop));
         let raft = self.cluster.raft().clone();
-        self.run("parcels", |stop| bulk_message_task::run(raft, sent, stop));
+        self.run("bulk messages", |stop| bulk_message_task::run(raft, sent, stop));
     }
 
     /// Starts health checks, the local watchers and tracks.
@@ -313,62 +316,82 @@ impl Parts {
         self.run("certificate renewal", |stop| renewal.run(stop));
     }
 
-    /// Starts the fan-out, and the network and neighbour tasks that feed only it.
-    fn start_fan_out(&self, channels: &Channels, observers: SharedObservers) {
+    /// Starts the tasks that derive the other tasks' inputs.
+    fn start_dispatch(&self, channels: &Channels, observers: SharedObservers) {
+        let (config, raft) = (&self.config, self.cluster.raft());
+        let peers = PeersTask {
+            config: config.clone(),
+            state: raft.state(),
+            view: channels.view.1.clone(),
+            guard: self.guard.clone(),
+            peer_keys: channels.peer_keys.0.clone(),
+            seeds: channels.seeds.0.clone(),
+            live: self.live.clone(),
+        };
+        self.run("peers", |stop| peers.run(stop));
+
+        let inputs = DirectorInputs {
+            state: raft.state(),
+            raft: raft.view(),
+            replica: channels.replica.1.clone(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            report: channels.report.1.clone(),
+            ownership: channels.ownership.clone(),
+            blockers: channels.blockers.clone(),
+            tracks: channels.tracks.1.clone(),
+            resynced: channels.resynced.1.clone(),
+            vip_probes: channels.vip_probes.1.clone(),
+        };
+        let outputs = DirectorOutputs {
+            reconcile: channels.reconcile.0.clone(),
+            vip_report: channels.vip_report.0.clone(),
+        };
+        let (timing, guard) = (self.identity.timing, self.guard.clone());
+        let director =
+            DirectorTask::new(config.clone(), timing, inputs, outputs, guard, observers.clone());
+        self.run("director", |stop| director.run(stop));
+
+        let inputs = ChecksInputs {
+            state: raft.state(),
+            raft: raft.view(),
+            replica: channels.replica.1.clone(),
+            view: channels.view.1.clone(),
+            observations: channels.observations.1.clone(),
+            runs_late: channels.runs_late.1.clone(),
+        };
+        let outputs = ChecksOutputs {
+            health: channels.health.0.clone(),
+            target_indexes: channels.target_indexes.0.clone(),
+            results: channels.check_results.0.clone(),
+        };
+        let checks = ChecksTask::new(config.node.clone(), inputs, outputs, observers);
+        self.run("checks", |stop| checks.run(stop));
+    }
+
+    /// Starts the task that assembles this node's gossip, and the monitors that feed only it.
+    fn start_node_state(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
         let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
         table_load_task::start(&self.tasks, channels.conditions.clone(), &self.shutdown);
-        let sources = Sources {
+        let task = NodeStateTask {
+            config: config.clone(),
+            node_info: self.node_info.clone(),
             state: raft.state(),
-            raft: raft.view(),
-            view: channels.view.1.clone(),
-            observations: channels.observations.1.clone(),
+            vip_report: channels.vip_report.1.clone(),
+            check_results: channels.check_results.1.clone(),
             self_reports: channels.self_reports.1.clone(),
-            runs_late: channels.runs_late.1.clone(),
-            ownership: channels.ownership.clone(),
-            blockers: channels.blockers.clone(),
-            withdrawn: channels.withdrawn.clone(),
             network: network_task::start(&self.tasks, config.clone(), &self.shutdown),
             neighbours: neighbours::start(&self.tasks, neighbours, &self.shutdown),
-            report: channels.report.1.clone(),
-            tracks: channels.tracks.1.clone(),
-            resynced: channels.resynced.1.clone(),
             moved_off: channels.vips.moved_off.subscribe(),
             key_inventory: channels.key_inventory.1.clone(),
             replica: channels.replica.1.clone(),
             vip_probes: channels.vip_probes.1.clone(),
             conditions: channels.conditions.subscribe(),
+            withdrawn: channels.withdrawn.clone(),
         };
-        let sinks = Sinks {
-            live: self.live.clone(),
-            seeds: channels.seeds.0.clone(),
-            peer_keys: channels.peer_keys.0.clone(),
-            node_state: channels.node_state.0.clone(),
-            target_indexes: channels.target_indexes.0.clone(),
-            health: channels.health.0.clone(),
-            reconcile: channels.reconcile.0.clone(),
-            guard: self.guard.clone(),
-        };
-        let fan_out = FanOut {
-            config: config.clone(),
-            node_info: self.node_info.clone(),
-            sources,
-            sinks,
-            sent: SentToGuard::default(),
-            uninformed_since: None,
-            observers,
-            assignments: Default::default(),
-            leaderless: Default::default(),
-            first_sync_round: Default::default(),
-            path_grace: Default::default(),
-            fitness: FitnessTracker::new(self.identity.timing, BootClock.now()),
-            abstention: Default::default(),
-            target_indexes: Default::default(),
-            cache: None,
-            debounce_until: Instant::now(),
-        };
-        self.run("fan-out", |stop| fan_out.run(stop));
+        self.run("node state", |stop| task.run(channels.node_state.0.clone(), stop));
     }
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct ZeroCounters(pub Option<ServiceKey>);
 
 impl Rpc for ZeroCounters {
-    const TOPIC: Method = Method::ZeroCounters;
+    const METHOD: Method = Method::ZeroCounters;
     type Response = Result<(), String>;
 }
 

@@ -43,7 +43,7 @@ const POLL_DEADLINE: Duration = Duration::from_secs(1);
 /// The interval at which a starting director polls one that is ahead of it.
 const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 
-/// The status of this node's replica, as input to the fan-out.
+/// The status of this node's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Replica {
     /// The part that is published by gossip.

@@ -1,6 +1,6 @@
 //! Commits the observers' majority verdicts while this node is the Raft leader.
 
-use crate::{dispatch::observers_task::SharedObservers, projections};
+use crate::dispatch::{observers_task::SharedObservers, projections};
 use lvs_base::{
     clock::{BootClock, Clock},
     debounce::debounce_interval,
@@ -160,7 +160,7 @@ async fn pools_in_need(
         return BTreeSet::new();
     }
     let weights = observers.weights(state, &view.observer_reports()).await;
-    short_pools(state, due, damping, projections::in_place(view), &weights)
+    short_pools(state, due, damping, projections::vips_ready(view), &weights)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::StatusInput;
 use lvs_api::status::SecurityStatus;
-use lvs_cluster::members::key_inventory::key_inventory;
+use lvs_cluster::members::key_inventory;
 use lvs_model::{
     NodeName,
     state::{Security, rotation::RotationStage},

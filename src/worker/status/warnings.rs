@@ -17,8 +17,6 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-mod kernel_limits;
-
 /// Everything that an operator should review before applying `rules`, VIP groups first.
 pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<Warning> {
     let known = WarningInput { state, view, one_interface: rules.is_on_one_interface() };
@@ -420,6 +418,57 @@ impl<'a> WarningInput<'a> {
         let node = registered.or_else(|| self.state.nodes.keys().find(has))?;
         Some(Warning::VipIsAHostsAddress { vip: group.name.clone(), address, node: node.clone() })
     }
+
+    /// Warns of settings that IPVS cannot implement as written, once per kind and service.
+    fn kernel_limits(&self, rules: &RuleSet) -> Vec<Warning> {
+        let of_service = |service: &Service| {
+            one_packet(service).into_iter().chain(self.outside_vrf(rules, service))
+        };
+        rules.services.values().flat_map(|service| of_service(service)).take(MAX_EXAMINED).collect()
+    }
+
+    /// The agent routes IPVS traffic into a VRF only for servers on the director's own networks.
+    fn outside_vrf(&self, rules: &RuleSet, service: &Service) -> Option<Warning> {
+        let group = rules.vips.get(&service.vip)?;
+        self.directors().filter(|name| group.preference.allows(name)).find_map(|name| {
+            let (network, lans) = (self.network(name)?, &self.peer(name)?.neighbours.lans);
+            let mut interfaces = group
+                .interfaces()
+                .into_iter()
+                .map(|configured| network.local_interface(configured, self.one_interface));
+            let interface = interfaces.find(|interface| {
+                network.in_vrf.contains(*interface) && lans.contains_key(*interface)
+            })?;
+            let is_near = |server: &RealServer| {
+                server.address.is_loopback()
+                    || lans
+                        .values()
+                        .flat_map(|lan| &lan.networks)
+                        .any(|lan| lan.contains(server.address))
+            };
+            let server = servers(service).find(|server| !is_near(server))?.address;
+            Some(Warning::ServerIsBeyondVrf {
+                service: service.name.clone(),
+                server,
+                node: name.clone(),
+                interface: interface.to_owned(),
+            })
+        })
+    }
+}
+
+/// IPVS keeps no entry for such a datagram, so it cannot translate a response. Its SIP persistence
+/// engine is the exception (`ip_vs_sip_conn_out` in net/netfilter/ipvs/ip_vs_pe_sip.c).
+fn one_packet(service: &Service) -> Option<Warning> {
+    let has_engine =
+        service.persistence.as_ref().is_some_and(|persistence| persistence.engine.is_some());
+    let is_affected =
+        service.one_packet && !has_engine && servers(service).any(|server| server.forward.is_nat());
+    is_affected.then(|| Warning::OnePacketWithNat { service: service.name.clone() })
+}
+
+fn servers(service: &Service) -> impl Iterator<Item = &RealServer> {
+    service.servers.values().chain(&service.when_down.sorry_server)
 }
 
 /// The source of each server's probes: the address that its check names, or any of the server's

@@ -146,7 +146,7 @@ impl MachineResponse {
 }
 
 impl Rpc for MachineQuery {
-    const TOPIC: Method = Method::Machine;
+    const METHOD: Method = Method::Machine;
     type Response = Result<MachineResponse, String>;
 }
 

@@ -37,6 +37,6 @@ pub enum HandoverAnswer {
 }
 
 impl Rpc for Handover {
-    const TOPIC: Method = Method::Handover;
+    const METHOD: Method = Method::Handover;
     type Response = Result<HandoverAnswer, String>;
 }

@@ -8,7 +8,7 @@ use lvs_model::{
 };
 
 /// d1 and d2 with eth0, plus r1 and r2. All are reachable, and d1 holds `front`.
-pub(super) fn healthy() -> (ClusterState, ClusterView) {
+fn healthy() -> (ClusterState, ClusterView) {
     let state = cluster();
     let node = |name: &NodeName| {
         let network = NodeNetwork {
@@ -23,7 +23,7 @@ pub(super) fn healthy() -> (ClusterState, ClusterView) {
     (state, view)
 }
 
-pub(super) fn network<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeNetwork {
+fn network<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeNetwork {
     view.nodes.get_mut(&name(node)).unwrap().network.as_mut().unwrap()
 }
 
@@ -33,7 +33,7 @@ fn on(interface: &str) -> RuleSet {
     rules
 }
 
-pub(super) fn messages(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
+fn messages(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
     warnings(rules, state, view).iter().map(ToString::to_string).collect()
 }
 
@@ -457,4 +457,39 @@ fn small_tunnel_mtu_warns() {
         other => other.to_string(),
     };
     assert_eq!(found.iter().map(describe).collect::<Vec<_>>(), ["r2 1400 1500"]);
+}
+
+#[test]
+fn one_packet_warns_with_nat_only() {
+    let ((state, view), mut rules) = (healthy(), web());
+    for (forward, warnings) in
+        [(ForwardMethod::Dr, 0), (ForwardMethod::Nat, 1), (ForwardMethod::SourceNat, 1)]
+    {
+        let service = rules.services.values_mut().next().unwrap();
+        service.one_packet = true;
+        service.servers.values_mut().for_each(|server| server.forward = forward);
+        assert_eq!(
+            messages(&rules, &state, &view)
+                .iter()
+                .filter(|text| text.contains("`one_packet`"))
+                .count(),
+            warnings
+        );
+    }
+}
+
+#[test]
+fn vrf_warns_of_servers_behind_a_router() {
+    let (state, mut view) = healthy();
+    network(&mut view, "d1").in_vrf = ["eth0".to_owned()].into();
+    for (lan, warns) in [("0.0.0.0/0", false), ("203.0.113.0/24", true)] {
+        let lan = Lan { mac: Mac([2; 6]), networks: [lan.parse().unwrap()].into() };
+        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans.insert("eth0".to_owned(), lan);
+        assert_eq!(
+            messages(&web(), &state, &view)
+                .iter()
+                .any(|text| text.contains("eth0 of d1 is in a VRF")),
+            warns
+        );
+    }
 }

@@ -1,15 +1,24 @@
 //! Tests of candidate order, interfaces, readiness and withdrawal.
 
-use super::*;
-use lvs_cluster::gossip::NodeView;
-use lvs_health::TrackState;
+use super::{
+    groups::*,
+    interfaces::{local_names, unused_interface},
+    readiness::{has_informed_director, not_ready_reason},
+    withdrawal::*,
+};
+use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
+use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};
+use lvs_health::{TrackState, TrackStates};
 use lvs_model::{
-    ForwardMethod, Role, Roles, VrrpInstance,
+    ForwardMethod, HoldBlockers, Holding, Ownership, Role, Roles, VipName, VrrpInstance,
+    config::AgentConfig,
     state::{
-        Command,
+        ClusterState, Command,
         fixture::{cluster, joined, name, server_of, vip},
     },
 };
+use lvs_vip::guard::protocol::GroupSpec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A cluster with these directors, in join order, and these VIP groups.
 fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
@@ -25,8 +34,8 @@ fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
 }
 
 /// One `group: candidates` line per group.
-fn orders(state: &ClusterState) -> Vec<String> {
-    let line = |order: GroupSpec| format!("{}: {:?}", order.group.name, order.candidates);
+fn specs(state: &ClusterState) -> Vec<String> {
+    let line = |spec: GroupSpec| format!("{}: {:?}", spec.group.name, spec.candidates);
     group_specs(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new())
         .into_iter()
         .map(line)
@@ -37,10 +46,10 @@ fn orders(state: &ClusterState) -> Vec<String> {
 fn groups_start_at_different_directors() {
     let state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b", "c", "d"]);
     assert_eq!(
-        orders(&state),
+        specs(&state),
         ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]
     );
-    assert_eq!(orders(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
+    assert_eq!(specs(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
 }
 
 #[test]
@@ -50,11 +59,11 @@ fn sync_group_starts_at_one_director() {
         let instance = VrrpInstance { sync: Some(name("pair")), ..VrrpInstance::new(vrid) };
         state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(instance);
     }
-    assert_eq!(orders(&state), ["a: [n1, n2]", "b: [n2, n1]", "c: [n2, n1]"]);
+    assert_eq!(specs(&state), ["a: [n1, n2]", "b: [n2, n1]", "c: [n2, n1]"]);
     let priorities = |me| {
         group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())
             .into_iter()
-            .map(|order| order.priority.well)
+            .map(|spec| spec.priority.well)
     };
     assert_eq!(
         (priorities("d1").collect::<Vec<_>>(), priorities("d2").collect::<Vec<_>>()),
@@ -72,25 +81,25 @@ fn track_affects_whole_vrrp_sync_group() {
             Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
     }
     let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = -30\nvips = [\"a\", \"d\"]\n";
-    let mut orders = group_specs(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
+    let mut specs = group_specs(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
     let priorities =
-        |orders: &[GroupSpec]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
-    assert_eq!(priorities(&orders), [150, 150, 150, 0]);
-    let (tracks, rules) = (config(lines).tracks, orders.clone());
-    apply_tracks(&mut orders, &tracks, &TrackStates::new(), &Ownership::new());
-    assert_eq!(priorities(&orders), [120, 120, 150, 0]);
+        |specs: &[GroupSpec]| specs.iter().map(|spec| spec.priority.well).collect::<Vec<_>>();
+    assert_eq!(priorities(&specs), [150, 150, 150, 0]);
+    let (tracks, rules) = (config(lines).tracks, specs.clone());
+    apply_tracks(&mut specs, &tracks, &TrackStates::new(), &Ownership::new());
+    assert_eq!(priorities(&specs), [120, 120, 150, 0]);
     // The previous worker knew that the track passes.
     let master = |group: &str| {
         (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 })
     };
     let ownership: Ownership = ["a", "b"].map(master).into();
-    orders = rules.clone();
-    apply_tracks(&mut orders, &tracks, &TrackStates::new(), &ownership);
-    assert_eq!(priorities(&orders), [150, 150, 150, 0]);
+    specs = rules.clone();
+    apply_tracks(&mut specs, &tracks, &TrackStates::new(), &ownership);
+    assert_eq!(priorities(&specs), [150, 150, 150, 0]);
     let fails = TrackState::Fails { cost: Some(30), priority_delta: -30, why: String::new() };
-    orders = rules;
-    apply_tracks(&mut orders, &tracks, &[(name("uplink"), fails)].into(), &ownership);
-    assert_eq!(priorities(&orders), [120, 120, 150, 0]);
+    specs = rules;
+    apply_tracks(&mut specs, &tracks, &[(name("uplink"), fails)].into(), &ownership);
+    assert_eq!(priorities(&specs), [120, 120, 150, 0]);
 }
 
 #[test]
@@ -99,7 +108,7 @@ fn node_in_maintenance_is_no_candidate() {
     state
         .apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 })
         .unwrap();
-    assert_eq!(orders(&state), ["a: [n1, n3]", "b: [n3, n1]"]);
+    assert_eq!(specs(&state), ["a: [n1, n3]", "b: [n3, n1]"]);
     assert!(
         in_maintenance(&state, &name("d2")).is_some()
             && in_maintenance(&state, &name("d1")).is_none()
@@ -111,13 +120,13 @@ fn prefer_orders_and_only_restricts_candidates() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
     let group = state.rules.vips.get_mut(&name("b")).unwrap();
     group.preference.prefer = vec![name("d1"), name("d9")];
-    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n1, n2, n3]"]);
+    assert_eq!(specs(&state), ["a: [n1, n2, n3]", "b: [n1, n2, n3]"]);
     state.rules.vips.get_mut(&name("b")).unwrap().preference.prefer = vec![name("d3")];
-    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n2, n1]"]);
+    assert_eq!(specs(&state), ["a: [n1, n2, n3]", "b: [n3, n2, n1]"]);
     state.rules.vips.get_mut(&name("b")).unwrap().preference.only = [name("d1"), name("d3")].into();
-    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n1]"]);
-    let orders = group_specs(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
-    let reported = hold_blockers(&orders, &name("d2"), &BTreeSet::new(), HoldBlockers::new(), None);
+    assert_eq!(specs(&state), ["a: [n1, n2, n3]", "b: [n3, n1]"]);
+    let specs = group_specs(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
+    let reported = hold_blockers(&specs, &name("d2"), &BTreeSet::new(), HoldBlockers::new(), None);
     assert_eq!(reported, [(name("b"), NOT_ALLOWED.to_owned())].into());
 }
 
@@ -128,7 +137,7 @@ fn only_restricts_vrrp_priorities() {
     group.vrrp =
         Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
     group.preference.only = [name("d2"), name("d3")].into();
-    assert_eq!(orders(&state), ["a: [n2, n3]"]);
+    assert_eq!(specs(&state), ["a: [n2, n3]"]);
     let well =
         |me| group_specs(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
     assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 does not count in the ranking");
@@ -137,10 +146,10 @@ fn only_restricts_vrrp_priorities() {
 #[test]
 fn rejoin_with_new_id_keeps_candidate_order() {
     let mut state = directors_and_groups(&["d2", "d1"], &["a", "b"]);
-    assert_eq!(orders(&state), ["a: [n2, n1]", "b: [n1, n2]"]);
+    assert_eq!(specs(&state), ["a: [n2, n1]", "b: [n1, n2]"]);
     // d1 rejoins with an empty disk.
     state.apply(&joined("d1", 2, Role::Director)).unwrap();
-    assert_eq!(orders(&state), ["a: [n5, n1]", "b: [n1, n5]"]);
+    assert_eq!(specs(&state), ["a: [n5, n1]", "b: [n1, n5]"]);
 }
 
 #[test]
@@ -179,8 +188,8 @@ fn arp_is_suppressed_except_under_nat() {
 
 #[test]
 fn no_directors_means_no_candidates() {
-    assert_eq!(orders(&directors_and_groups(&[], &["a", "b"])), ["a: []", "b: []"]);
-    assert_eq!(orders(&directors_and_groups(&["d1"], &[])), [""; 0]);
+    assert_eq!(specs(&directors_and_groups(&[], &["a", "b"])), ["a: []", "b: []"]);
+    assert_eq!(specs(&directors_and_groups(&["d1"], &[])), [""; 0]);
 }
 
 /// agent.toml of d1 with these lines.
@@ -201,7 +210,7 @@ fn groups_on(interfaces: &[&str]) -> ClusterState {
 #[test]
 fn interface_and_interfaces_map_to_local_names() {
     let placed = |named: &[&str], lines: &str| {
-        let placed = interfaces(&groups_on(named), &config(lines));
+        let placed = local_names(&groups_on(named), &config(lines));
         placed.into_values().collect::<Vec<_>>()
     };
     assert_eq!(placed(&["eth0", "eth0"], ""), ["eth0"]);
@@ -245,17 +254,17 @@ fn ambiguous_interface_is_reported() {
 #[test]
 fn missing_interface_removes_own_candidacy() {
     let (state, here) = (groups_on(&["eth0", "eth1"]), config("[interfaces]\neth1 = \"ens4\"\n"));
-    let orders = |absent: &[&str]| {
+    let specs = |absent: &[&str]| {
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
-        let orders = group_specs(&state, &here.node, &interfaces(&state, &here), &absent);
-        orders
+        let specs = group_specs(&state, &here.node, &local_names(&state, &here), &absent);
+        specs
             .iter()
-            .map(|order| format!("{}: {:?}", order.group.interface, order.candidates))
+            .map(|spec| format!("{}: {:?}", spec.group.interface, spec.candidates))
             .collect::<Vec<_>>()
     };
-    assert_eq!(orders(&[]), ["eth0: [n1, n2]", "ens4: [n2, n1]"]);
-    assert_eq!(orders(&["ens4"]), ["eth0: [n1, n2]", "ens4: [n2]"]);
-    assert_eq!(orders(&["eth0", "ens4"]), ["eth0: [n2]", "ens4: [n2]"]);
+    assert_eq!(specs(&[]), ["eth0: [n1, n2]", "ens4: [n2, n1]"]);
+    assert_eq!(specs(&["ens4"]), ["eth0: [n1, n2]", "ens4: [n2]"]);
+    assert_eq!(specs(&["eth0", "ens4"]), ["eth0: [n2]", "ens4: [n2]"]);
 }
 
 #[test]
@@ -265,8 +274,8 @@ fn group_needs_the_interfaces_of_all_addresses() {
     let inner = "10.1.0.1".parse().unwrap();
     group.addresses.insert(inner);
     group.elsewhere.insert(inner, "eth1".to_owned());
-    let interfaces = interfaces(&state, &here);
-    let order = |absent: &[&str]| {
+    let interfaces = local_names(&state, &here);
+    let spec = |absent: &[&str]| {
         group_specs(
             &state,
             &here.node,
@@ -275,10 +284,10 @@ fn group_needs_the_interfaces_of_all_addresses() {
         )
         .remove(0)
     };
-    assert_eq!(order(&[]).group.interface_of(inner), "ens4");
-    assert_eq!((order(&[]).candidates.len(), order(&["ens4"]).candidates.len()), (2, 1));
+    assert_eq!(spec(&[]).group.interface_of(inner), "ens4");
+    assert_eq!((spec(&[]).candidates.len(), spec(&["ens4"]).candidates.len()), (2, 1));
     let reported = hold_blockers(
-        &[order(&[])],
+        &[spec(&[])],
         &name("d1"),
         &["ens4".to_owned()].into(),
         HoldBlockers::new(),
@@ -327,28 +336,7 @@ fn most_specific_blocker_wins() {
 }
 
 #[test]
-fn unreachable_nodes_keep_their_last_state() {
-    let node = |live| {
-        let in_place = [(name("front"), Ok(()))].into();
-        NodeView { live, in_place, ..NodeView::default() }
-    };
-    let view = ClusterView { nodes: [(name("d1"), node(true)), (name("r1"), node(false))].into() };
-    assert_eq!(view.live(), [name("d1")].into());
-    let reports: Vec<(String, bool)> = view
-        .observer_reports()
-        .into_iter()
-        .map(|(name, node_state)| (name.to_string(), node_state.live))
-        .collect();
-    assert_eq!(reports, [("d1".to_owned(), true), ("r1".to_owned(), false)]);
-    assert_eq!(
-        in_place(&view)[&name::<NodeName>("r1")],
-        VipsReady::from([(name("front"), Ok(()))])
-    );
-    assert_eq!(ClusterView::default().live(), BTreeSet::new());
-}
-
-#[test]
-fn uninformed_director_yields_to_informed_one() {
+fn only_reachable_directors_count_as_informed() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
     let informed = |live, informed| NodeView { live, informed, ..NodeView::default() };
     let known = |node: &str, view: NodeView| {
@@ -360,19 +348,6 @@ fn uninformed_director_yields_to_informed_one() {
     assert!(!known("d2", informed(true, false)) && !known("d2", informed(false, true)));
     // Only a director could hold it instead.
     assert!(!known("r1", informed(true, true)) && !known("x", informed(true, true)));
-    // It first waits for results, then defers to directors that have them.
-    assert_eq!(
-        (readiness(true, None, true), readiness(false, None, false)),
-        (Some(true), Some(false))
-    );
-    assert_eq!(
-        (readiness(true, Some(false), true), readiness(true, Some(false), false)),
-        (None, None)
-    );
-    assert_eq!(
-        (readiness(true, Some(true), true), readiness(true, Some(true), false)),
-        (Some(false), Some(true))
-    );
 }
 
 #[test]

@@ -1,0 +1,169 @@
+//! Derives the VIP groups that the guard should compete for, and the reasons why it cannot.
+
+use lvs_dataplane::kernel::fence::Packets;
+use lvs_health::{TrackStates, priority_delta_of};
+use lvs_model::{
+    HoldBlockers, Holding, NodeId, NodeName, Ownership, RealServer, Role, SyncName, Track,
+    VipGroup, VipName, state::ClusterState,
+};
+use lvs_vip::guard::protocol::GroupSpec;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The reason that a director gives for a group whose `only` excludes it.
+pub(super) const NOT_ALLOWED: &str = "not listed in the group's `only`";
+
+/// Returns every VIP group with its candidate directors, best first: the preferred ones, then the
+/// rest. Each group starts at a different director to spread the VIPs, except groups in one VRRP
+/// sync group.
+///
+/// `interfaces` maps to local names. This node is no candidate for groups that need an `absent`
+/// interface. Nodes in maintenance are no candidates at all.
+pub fn group_specs(
+    state: &ClusterState,
+    me: &NodeName,
+    interfaces: &BTreeMap<String, String>,
+    absent: &BTreeSet<String>,
+) -> Vec<GroupSpec> {
+    let mut directors: Vec<(NodeId, &NodeName)> =
+        state.directors().map(|node| (node.id, &node.name)).collect();
+    directors.sort_by_key(|(_, name)| *name);
+    let own = state.nodes.get(me).map(|node| node.id);
+    let groups = state.rules.vips.values().enumerate();
+    groups
+        .map(|(position, group)| {
+            let mut directors = directors.clone();
+            let position = sync_group_position(&state.rules.vips, group).unwrap_or(position);
+            let first = position.checked_rem(directors.len()).unwrap_or(0);
+            directors.rotate_left(first);
+            let named = directors
+                .iter()
+                .map(|(_, name)| *name)
+                .filter(|name| group.preference.allows(name));
+            let priority = group
+                .vrrp
+                .as_ref()
+                .map(|instance| instance.priority_of(me, &named.collect::<Vec<_>>()));
+            let priority = priority.unwrap_or_default();
+            directors.sort_by_key(|(_, name)| group.preference.rank(name));
+            let may =
+                |name: &NodeName| group.preference.allows(name) && !state.is_in_maintenance(name);
+            let mut candidates: Vec<NodeId> =
+                directors.into_iter().filter(|(_, name)| may(name)).map(|(id, _)| id).collect();
+            let group = group.with_interfaces(|configured| {
+                interfaces.get(configured).map_or(configured, String::as_str).to_owned()
+            });
+            if group.interfaces().into_iter().any(|interface| absent.contains(interface)) {
+                candidates.retain(|id| Some(*id) != own);
+            }
+            let packets = packets(state, me, &group.name);
+            let suppresses_arp = suppresses_arp(state, me, &group.name);
+            GroupSpec { group, candidates, packets, is_silent: suppresses_arp, priority }
+        })
+        .collect()
+}
+
+/// The position of the first group in this group's VRRP sync group, if it has one.
+fn sync_group_position(groups: &BTreeMap<VipName, VipGroup>, group: &VipGroup) -> Option<usize> {
+    let sync = sync_of(group)?;
+    groups.values().position(|other| sync_of(other) == Some(sync))
+}
+
+fn sync_of(group: &VipGroup) -> Option<&SyncName> {
+    group.vrrp.as_ref()?.sync.as_ref()
+}
+
+/// Applies this node's tracks to the VRRP priorities. Groups in a sync group share one priority, so
+/// a track of one affects all.
+///
+/// If `ownership` shows this node as MASTER and a track has no result yet, the priority stays at
+/// least as high as under the previous worker.
+pub fn apply_tracks(
+    specs: &mut [GroupSpec],
+    tracks: &[Track],
+    track_states: &TrackStates,
+    ownership: &Ownership,
+) {
+    let mut together = BTreeMap::<SyncName, Vec<VipName>>::new();
+    for GroupSpec { group, .. } in specs.iter() {
+        if let Some(sync) = sync_of(group) {
+            together.entry(sync.clone()).or_default().push(group.name.clone());
+        }
+    }
+    for GroupSpec { group, priority, .. } in
+        specs.iter_mut().filter(|spec| spec.group.vrrp.is_some())
+    {
+        let alone = std::slice::from_ref(&group.name);
+        let groups =
+            sync_of(group).and_then(|sync| together.get(sync)).map_or(alone, Vec::as_slice);
+        let concerned =
+            || tracks.iter().filter(|track| groups.iter().any(|group| track.applies_to(group)));
+        *priority = priority.with_tracks(priority_delta_of(concerned(), track_states));
+        let is_known = concerned().all(|track| track_states.contains_key(&track.name));
+        if let Some(Holding::Master { priority: before, .. }) =
+            ownership.get(&group.name).filter(|_| !is_known)
+        {
+            *priority = priority.with_tracks(before.saturating_sub(priority.well).into());
+        }
+    }
+}
+
+/// Decides what happens to a group's packets if the lease expires while the address is still
+/// present. The director may also be a real server of the group.
+fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
+    let Some(node) = state.nodes.get(me) else { return Packets::Stop };
+    let mut services =
+        state.rules.services.values().filter(|service| service.vip == *group).peekable();
+    let forwards = services.peek().is_some();
+    let serves = services.any(|service| {
+        service.servers.values().any(|server| state.is_server_at(server, node.addr.ip()))
+    });
+    match (forwards, serves) {
+        (_, true) if node.roles.has(Role::RealServer) => Packets::Take,
+        // A director that serves the group itself has its services in IPVS only while it holds the
+        // VIP.
+        (_, true) | (false, false) => Packets::Stop,
+        (true, false) => Packets::Forward,
+    }
+}
+
+/// Returns true if this node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
+fn suppresses_arp(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
+    let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else {
+        return false;
+    };
+    let is_here = |server: &RealServer| {
+        server.forward.needs_vip() && state.is_server_at(server, node.addr.ip())
+    };
+    let mut services = state.rules.services.values().filter(|service| service.vip == *group);
+    services.any(|service| service.servers.values().any(is_here))
+}
+
+/// The reasons why this director cannot take each group: `only`, an `absent` interface, the guard's
+/// failed attempts, or not being ready.
+pub fn hold_blockers(
+    groups: &[GroupSpec],
+    me: &NodeName,
+    absent: &BTreeSet<String>,
+    from_guard: HoldBlockers,
+    not_ready_reason: Option<String>,
+) -> HoldBlockers {
+    let lacking = groups.iter().filter_map(|GroupSpec { group, .. }| {
+        let missing =
+            group.interfaces().into_iter().find(|interface| absent.contains(*interface))?;
+        Some((group.name.clone(), format!("interface {missing} is missing")))
+    });
+    let not_ready_reason = not_ready_reason
+        .iter()
+        .flat_map(|why| groups.iter().map(|spec| (spec.group.name.clone(), why.clone())));
+    let others = groups.iter().filter(|spec| !spec.group.preference.allows(me));
+    let others = others.map(|spec| (spec.group.name.clone(), NOT_ALLOWED.to_owned()));
+    // Later entries replace earlier ones, so the most specific cause wins.
+    not_ready_reason.chain(from_guard).chain(lacking).chain(others).collect()
+}
+
+/// The reason to report if this director is in maintenance.
+pub fn in_maintenance(state: &ClusterState, me: &NodeName) -> Option<String> {
+    state
+        .is_in_maintenance(me)
+        .then(|| format!("in maintenance until `lvs-agent maintenance off {me}`"))
+}

@@ -1,0 +1,370 @@
+//! Runs the director policy, and passes its decisions to the reconciler, the guard and gossip.
+//!
+//! Every node runs this task, since real servers have a reconciler and a guard too.
+
+use super::{
+    guard_feed::GuardFeed,
+    observers_task::SharedObservers,
+    projections,
+    wait::{debounced, earliest},
+};
+use crate::{
+    director::{
+        groups::{group_specs, hold_blockers, in_maintenance},
+        interfaces,
+        policy::{Decisions, Policy, PolicyInputs},
+        readiness::not_ready_reason,
+        sync_restarts::SyncRestarts,
+        takeover::{Takeover, Takeovers},
+    },
+    replication::replica_task::Replica,
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::send_if_changed,
+};
+use lvs_cluster::{gossip::ClusterView, raft::RaftView};
+use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport, VipsReady};
+use lvs_health::TrackStates;
+use lvs_model::{
+    DegradedGroups, HoldBlockers, NodeName, Ownership, Role, Roles, TimingProfile, VipProbeReport,
+    config::AgentConfig,
+    state::{ClusterState, Target},
+    verdict::{
+        DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports, local_verdicts,
+    },
+};
+use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::watch::{self, error::RecvError},
+    time::{Interval, MissedTickBehavior, interval},
+};
+use tokio_util::sync::CancellationToken;
+
+/// Poll interval for the presence of the VIP groups' interfaces.
+const INTERFACE_POLL: Duration = Duration::from_millis(500);
+
+/// The part of this node's gossiped state that concerns VIPs. It changes as a whole, because other
+/// nodes take a group in `holding` without a blocker as an offer to hold it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VipReport {
+    pub roles: Roles,
+    pub holding: Ownership,
+    pub hold_blockers: HoldBlockers,
+    pub degraded: DegradedGroups,
+    pub vips_ready: VipsReady,
+    pub applied_revision: u64,
+    pub has_server_state: bool,
+}
+
+pub struct DirectorInputs {
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub raft: watch::Receiver<RaftView>,
+    pub replica: watch::Receiver<Replica>,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    /// This node's health check results.
+    pub observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    pub report: watch::Receiver<ReconcileReport>,
+    pub ownership: watch::Receiver<Ownership>,
+    /// The groups that the guard has failed to take.
+    pub blockers: watch::Receiver<HoldBlockers>,
+    pub tracks: watch::Receiver<Arc<TrackStates>>,
+    /// The sync restarts up to which other directors' connections have been copied.
+    pub resynced: watch::Receiver<SyncRestarts>,
+    pub vip_probes: watch::Receiver<VipProbeReport>,
+}
+
+impl DirectorInputs {
+    /// The current values, which are marked as seen.
+    fn snapshot(&mut self) -> Snapshot {
+        let replica = *self.replica.borrow_and_update();
+        let raft = self.raft.borrow_and_update();
+        Snapshot {
+            state: self.state.borrow_and_update().clone(),
+            is_loaded: raft.loaded && replica.checked,
+            has_quorum: raft.quorum,
+            replica,
+            view: self.view.borrow_and_update().clone(),
+            observations: self.observations.borrow_and_update().clone(),
+            report: self.report.borrow_and_update().clone(),
+            ownership: self.ownership.borrow_and_update().clone(),
+            blockers: self.blockers.borrow_and_update().clone(),
+            tracks: self.tracks.borrow_and_update().clone(),
+        }
+    }
+
+    /// Waits for a change. Cancel-safe.
+    async fn changed(&mut self) -> Result<(), RecvError> {
+        let servers = self.observations.borrow().len();
+        // The reconciler receives new verdicts directly, without this delay.
+        let per_server = debounced(servers, async {
+            tokio::select! {
+                changed = self.state.changed() => changed,
+                changed = self.raft.changed() => changed,
+                changed = self.view.changed() => changed,
+                changed = self.observations.changed() => changed,
+                changed = self.report.changed() => changed,
+            }
+        });
+        tokio::select! {
+            changed = per_server => changed,
+            changed = self.replica.changed() => changed,
+            changed = self.ownership.changed() => changed,
+            changed = self.blockers.changed() => changed,
+            changed = self.tracks.changed() => changed,
+            changed = self.resynced.changed() => changed,
+            changed = self.vip_probes.changed() => changed,
+        }
+    }
+}
+
+/// The inputs of one pass.
+struct Snapshot {
+    state: Arc<ClusterState>,
+    /// True once `state` is complete and may be acted on.
+    is_loaded: bool,
+    has_quorum: bool,
+    replica: Replica,
+    view: Arc<ClusterView>,
+    observations: Arc<BTreeMap<Target, Observation>>,
+    report: ReconcileReport,
+    ownership: Ownership,
+    blockers: HoldBlockers,
+    tracks: Arc<TrackStates>,
+}
+
+impl Snapshot {
+    fn roles(&self, config: &AgentConfig) -> Roles {
+        self.state.nodes.get(&config.node).map_or(&config.roles, |node| &node.roles).clone()
+    }
+}
+
+pub struct DirectorOutputs {
+    pub reconcile: watch::Sender<ReconcileInputs>,
+    /// `None` before the first pass.
+    pub vip_report: watch::Sender<Option<VipReport>>,
+}
+
+/// Cached projections, valid until the state or the view changes.
+#[derive(Default)]
+struct Cache {
+    state: Arc<ClusterState>,
+    view: Arc<ClusterView>,
+    vips_ready: Arc<BTreeMap<NodeName, VipsReady>>,
+    weights: Arc<DynamicWeights>,
+    local_verdicts: Option<Arc<LocalVerdicts>>,
+}
+
+/// The VIP groups as this machine can serve them.
+#[derive(Default)]
+struct LocalGroups {
+    /// The state from which `specs` was derived.
+    state: Arc<ClusterState>,
+    specs: Arc<Vec<GroupSpec>>,
+    missing_interfaces: BTreeSet<String>,
+}
+
+impl LocalGroups {
+    /// Derives the groups again, and logs interfaces that have disappeared or returned.
+    fn refresh(&mut self, state: Arc<ClusterState>, config: &AgentConfig) {
+        let (node, (names, missing)) = (&config.node, interfaces::look_up(&state, config));
+        for interface in missing.difference(&self.missing_interfaces) {
+            tracing::warn!(
+                %node,
+                interface,
+                "interface is missing: other directors serve its VIP groups until it appears"
+            );
+        }
+        for interface in self.missing_interfaces.difference(&missing) {
+            tracing::info!(%node, interface, "interface is no longer missing");
+        }
+        let specs = Arc::new(group_specs(&state, node, &names, &missing));
+        *self = Self { state, specs, missing_interfaces: missing };
+    }
+
+    /// Waits until an interface appears or disappears. Cancel-safe.
+    async fn interfaces_changed(&self, config: &AgentConfig, poll: &mut Interval) {
+        if !self.state.is_director(&config.node) {
+            return pending().await;
+        }
+        loop {
+            poll.tick().await;
+            if interfaces::look_up(&self.state, config).1 != self.missing_interfaces {
+                return;
+            }
+        }
+    }
+}
+
+pub struct DirectorTask {
+    config: Arc<AgentConfig>,
+    inputs: DirectorInputs,
+    outputs: DirectorOutputs,
+    guard: GuardFeed,
+    observers: SharedObservers,
+    policy: Policy,
+    takeovers: Takeovers,
+    groups: LocalGroups,
+    cache: Cache,
+}
+
+impl DirectorTask {
+    pub fn new(
+        config: Arc<AgentConfig>,
+        timing: TimingProfile,
+        inputs: DirectorInputs,
+        outputs: DirectorOutputs,
+        guard: GuardHandle,
+        observers: SharedObservers,
+    ) -> Self {
+        let (guard, policy) = (GuardFeed::new(guard), Policy::new(timing, BootClock.now()));
+        let (takeovers, groups, cache) = Default::default();
+        Self { config, inputs, outputs, guard, observers, policy, takeovers, groups, cache }
+    }
+
+    /// Runs until `shutdown`, or until the sender of an input is dropped.
+    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
+        let mut poll = interval(INTERFACE_POLL);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            self.update().await?;
+            tokio::select! {
+                () = shutdown.cancelled() => return Ok(()),
+                changed = self.inputs.changed() => if changed.is_err() { return Ok(()) },
+                () = earliest([self.policy.deadline(), self.takeovers.deadline()]) => {}
+                () = self.groups.interfaces_changed(&self.config, &mut poll) => {
+                    let state = self.inputs.state.borrow().clone();
+                    self.groups.refresh(state, &self.config);
+                }
+            }
+        }
+    }
+
+    /// Updates all outputs. The reconciler comes first, since it affects traffic.
+    async fn update(&mut self) -> Result<(), GuardGone> {
+        let current = self.inputs.snapshot();
+        let reports = current.view.observer_reports();
+        self.refresh_cache(&current, &reports).await;
+        let decisions = self.decide(&current, &reports);
+        self.update_reconciler(&current, &reports, &decisions).await;
+        if !Arc::ptr_eq(&current.state, &self.groups.state) {
+            self.groups.refresh(current.state.clone(), &self.config);
+        }
+        let report = self.vip_report(&current, &decisions);
+        send_if_changed(&self.outputs.vip_report, Some(report));
+        // An incomplete configuration would make the guard release its VIPs.
+        if current.is_loaded {
+            // Sent before the reconciler runs, since a VIP must be removed before its services.
+            let (groups, tracks) = (&self.groups.specs, &self.config.tracks);
+            self.guard.send_groups(groups, tracks, &current.tracks, &current.ownership)?;
+            self.guard.send_fitness_and_readiness(decisions.degraded.as_ref(), decisions.ready)?;
+        }
+        self.log_takeovers(&current);
+        Ok(())
+    }
+
+    async fn refresh_cache(&mut self, current: &Snapshot, reports: &ObserverReports<'_>) {
+        let Snapshot { state, view, .. } = current;
+        if !Arc::ptr_eq(state, &self.cache.state) || !Arc::ptr_eq(view, &self.cache.view) {
+            let weights = self.observers.weights(state, reports).await;
+            self.cache = Cache {
+                state: state.clone(),
+                view: view.clone(),
+                vips_ready: Arc::new(projections::vips_ready(view)),
+                weights,
+                local_verdicts: None,
+            };
+        }
+    }
+
+    fn decide(&mut self, current: &Snapshot, reports: &ObserverReports<'_>) -> Decisions {
+        let inputs = PolicyInputs {
+            config: &self.config,
+            state: &current.state,
+            has_quorum: current.has_quorum,
+            replica: current.replica,
+            view: &current.view,
+            checker_reports: reports,
+            vips_ready: &self.cache.vips_ready,
+            observations: &current.observations,
+            report: &current.report,
+            ownership: &current.ownership,
+            tracks: &current.tracks,
+            resynced: &self.inputs.resynced.borrow_and_update(),
+            vip_probes: &self.inputs.vip_probes.borrow_and_update(),
+        };
+        self.policy.step(&inputs, BootClock.now())
+    }
+
+    async fn update_reconciler(
+        &mut self,
+        current: &Snapshot,
+        reports: &ObserverReports<'_>,
+        decisions: &Decisions,
+    ) {
+        let (state, config) = (&current.state, &self.config);
+        if !decisions.use_local_verdicts {
+            self.cache.local_verdicts = None;
+        } else if self.cache.local_verdicts.is_none() {
+            let pool = ObserverPool::from_reports(state, reports);
+            let observers = self.observers.get(state, &pool).await;
+            let verdicts = local_verdicts(&config.node, state, reports, &observers);
+            self.cache.local_verdicts = Some(Arc::new(verdicts));
+        }
+        let roles = current.roles(config);
+        let inputs = ReconcileInputs {
+            loaded: current.is_loaded,
+            address: config.address.ip(),
+            state: state.clone(),
+            vips_ready: self.cache.vips_ready.clone(),
+            weights: self.cache.weights.clone(),
+            own: current.observations.clone(),
+            local_verdicts: self.cache.local_verdicts.clone().unwrap_or_default(),
+            is_leaderless: decisions.use_local_verdicts,
+            ownership: current.ownership.clone(),
+            in_transit: BTreeSet::new(),
+            kept_whole: decisions.kept_whole.clone(),
+            in_grace: decisions.in_grace.clone(),
+            sync_interface: interfaces::sync_interface(state, config),
+            virtual_mac_parents: interfaces::virtual_mac_parents(state, config),
+            directors: projections::director_links(&roles, state, &current.view),
+            roles,
+        };
+        send_if_changed(&self.outputs.reconcile, inputs);
+    }
+
+    fn vip_report(&self, current: &Snapshot, decisions: &Decisions) -> VipReport {
+        let (me, roles) = (&self.config.node, current.roles(&self.config));
+        let groups = if roles.has(Role::Director) { self.groups.specs.as_slice() } else { &[] };
+        let not_ready = in_maintenance(&current.state, me)
+            .or_else(|| not_ready_reason(decisions.ready, &current.report));
+        let missing = &self.groups.missing_interfaces;
+        VipReport {
+            roles,
+            holding: current.ownership.clone(),
+            hold_blockers: hold_blockers(groups, me, missing, current.blockers.clone(), not_ready),
+            degraded: decisions.degraded.clone().unwrap_or_default(),
+            vips_ready: current.report.vips_ready.clone(),
+            applied_revision: current.report.applied_revision,
+            has_server_state: current.report.has_server_state,
+        }
+    }
+
+    fn log_takeovers(&mut self, current: &Snapshot) {
+        let to = &self.config.node;
+        // Also stepped after a role change, so that a pending takeover still expires.
+        if !current.state.is_director(to) && self.takeovers.deadline().is_none() {
+            return;
+        }
+        let takeovers = self.takeovers.step(to, &current.ownership, &current.view, BootClock.now());
+        for Takeover { group: vip, from, reason: why } in takeovers {
+            tracing::info!(%vip, %from, %to, why, "active director changed");
+        }
+    }
+}

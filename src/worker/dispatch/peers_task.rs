@@ -1,0 +1,73 @@
+//! Distributes the members' keys, addresses and reachability to gossip, the guard and Raft.
+
+use super::{projections, wait::debounced};
+use lvs_base::tasks::send_if_changed;
+use lvs_cluster::{gossip::ClusterView, members::gossip_seeds};
+use lvs_model::{
+    NodeName,
+    config::AgentConfig,
+    state::{ClusterState, security::PeerKeys},
+};
+use lvs_vip::guard::{GuardGone, GuardHandle};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub struct PeersTask {
+    pub config: Arc<AgentConfig>,
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub guard: GuardHandle,
+    /// Authorised peers and their keys, for gossip.
+    pub peer_keys: watch::Sender<Arc<PeerKeys>>,
+    /// Seed addresses, for gossip.
+    pub seeds: watch::Sender<BTreeSet<SocketAddr>>,
+    /// Reachable nodes, for Raft.
+    pub live: watch::Sender<BTreeSet<NodeName>>,
+}
+
+impl PeersTask {
+    /// Runs until `shutdown`, or until the sender of an input is dropped.
+    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
+        let (mut previous, mut sent_to_guard) = (None, None);
+        loop {
+            let state = self.state.borrow_and_update().clone();
+            if !previous
+                .replace(state.clone())
+                .is_some_and(|previous| Arc::ptr_eq(&previous, &state))
+            {
+                let peer_keys = Arc::new(projections::peer_keys(&state));
+                self.send_to_guard(&peer_keys, &mut sent_to_guard)?;
+                send_if_changed(&self.peer_keys, peer_keys);
+                let seeds = gossip_seeds(&state, &self.config.node, &self.config.seeds);
+                send_if_changed(&self.seeds, seeds);
+            }
+            send_if_changed(&self.live, self.view.borrow_and_update().live());
+            let change = debounced(state.verdicts.len(), async {
+                tokio::select! {
+                    changed = self.state.changed() => changed,
+                    changed = self.view.changed() => changed,
+                }
+            });
+            if !matches!(shutdown.run_until_cancelled(change).await, Some(Ok(()))) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Sends nothing until there is a key, since no datagram could be authenticated anyway.
+    fn send_to_guard(
+        &self,
+        keys: &Arc<PeerKeys>,
+        sent: &mut Option<Arc<PeerKeys>>,
+    ) -> Result<(), GuardGone> {
+        // The other fields concern only gossip.
+        let is_same =
+            |sent: &Arc<PeerKeys>| sent.keyring == keys.keyring && sent.members == keys.members;
+        if !keys.keyring.keys.is_empty() && !sent.as_ref().is_some_and(is_same) {
+            self.guard.peer_keys(keys.keyring.clone(), projections::guards(keys))?;
+            *sent = Some(keys.clone());
+        }
+        Ok(())
+    }
+}
