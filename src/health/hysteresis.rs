@@ -1,30 +1,19 @@
 //! Hysteresis: a target goes down after `fall` consecutive failures, and up again after `rise`
 //! consecutive successes.
 
+use crate::result::ProbeOutcome;
 use lvs_model::verdict::HealthState;
-
-/// The result of one probe.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProbeOutcome {
-    Passed,
-    Failed,
-    /// This node lacked a resource such as descriptors or ports. Says nothing about the server.
-    Skipped,
-    /// This node cannot probe until an operator fixes something on it. The observer withdraws its
-    /// vote.
-    Unable,
-}
 
 /// An observer's position between up and down.
 ///
 /// ```text
-///              pass             fail
-///  Unknown ──────────▶  Up  ──────────▶ Suspect(n)
-///     │ fail          ▲ ▲ ▲◀─── pass ─────  │
-///     ▼      pass     │ │                   │ n = fall
-///  Doubtful(n) ───────┘ │ m = rise          │
-///     │ n = fall        │                   │
-///     └──────────▶   Down(m)  ◀─────────────┘
+///                   pass                  fail
+/// Unknown ────────────────────▶ Up ──────────────▶ Suspect(n)
+///    │ fail                   ▲ ▲ ▲      pass        │  │
+///    ▼             pass       │ │ └──────────────────┘  │
+/// Doubtful(n) ────────────────┘ │ `rise` passes         │ `fall` failures
+///    │         `fall` failures  │                       │
+///    └─────────────────────▶ Down(m) ◀──────────────────┘
 /// ```
 ///
 /// A failure in `Down` resets `m`. Any state can become `Unable`, which is left like `Unknown`.
@@ -133,7 +122,7 @@ mod tests {
     #[test]
     fn probe_sequences_give_expected_states() {
         use HealthState::{Down, Suspect, Unable, Up};
-        for (probes, fall, rise, seen) in [
+        for (probes, fall, rise, expected) in [
             ("", 3, 2, None),
             (".", 3, 2, None),
             ("+", 3, 2, Some(Up)),
@@ -158,7 +147,7 @@ mod tests {
             ("x--", 3, 2, None),
             ("+x---", 3, 2, Some(Down)),
         ] {
-            assert_eq!(after(probes, fall, rise).health_state(), seen, "{probes}");
+            assert_eq!(after(probes, fall, rise).health_state(), expected, "{probes}");
         }
     }
 
@@ -198,10 +187,18 @@ mod tests {
     proptest! {
         #[test]
         fn hysteresis_matches_reference_model(
-            probes in prop::collection::vec(0_usize..4, 0..21), fall in 1_u8..5, rise in 1_u8..5,
+            probes in prop::collection::vec(0_usize..4, 0..21),
+            fall in 1_u8..5,
+            rise in 1_u8..5,
         ) {
-            let probes: String = probes.into_iter().map(|letter| ['+', '.', 'x', '-'][letter]).collect();
-            prop_assert_eq!(after(&probes, fall, rise).health_state(), reference_model(&probes, fall.into(), rise.into()), "{}", probes);
+            let probes: String =
+                probes.into_iter().map(|letter| ['+', '.', 'x', '-'][letter]).collect();
+            prop_assert_eq!(
+                after(&probes, fall, rise).health_state(),
+                reference_model(&probes, fall.into(), rise.into()),
+                "{}",
+                probes
+            );
         }
     }
 }

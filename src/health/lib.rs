@@ -1,41 +1,56 @@
-//! Probes real servers as one of several observers and publishes the results. The verdict is
-//! decided from the results of all observers.
+//! Health checks of real servers, tracks of the local machine, and the script runner.
+//!
+//! | module | job |
+//! |---|---|
+//! | `observer` | schedules this node's probes and turns their results into votes |
+//! | `probes` | one probe of each check type: TCP, HTTP, DNS, databases, scripts, … |
+//! | [`path_probe`] | tests that a server also responds on the VIP, or its NAT return path |
+//! | `local` | a real server's reports on itself: sockets, processes, override files |
+//! | `tracks` | local conditions that lower a director's fitness |
+//! | [`script_runner`] | runs scripts as an unprivileged user, in a separate process |
+//! | `result`, `hysteresis` | probe results, and `fall` and `rise` |
+//!
+//! A failed probe removes a server in four steps. The server's `Observer` publishes "down" after
+//! `fall` failures, gossip carries that vote, the Raft leader commits the majority's verdict
+//! (`lvs_model::verdict`), and `lvs_dataplane::reconcile` updates IPVS.
 
-pub mod abstention;
-mod assign;
-mod combine;
-mod deadlines;
-mod dns_answer;
-#[cfg(test)]
-mod histories;
-pub mod hysteresis;
-mod in_path;
-pub mod io;
-pub mod lateness;
-mod listener_watch;
-pub mod listener_watch_task;
-mod local_overrides;
-pub mod local_overrides_task;
-pub mod observer;
+mod hysteresis;
+mod local;
+mod observer;
 pub mod path_probe;
-mod process_watch;
-pub mod process_watch_task;
-pub mod protocols;
-mod reasons;
-mod schedule;
-pub mod script;
-mod secrets;
-mod sharing;
-mod task;
-mod track;
-pub mod track_task;
+mod probes;
+mod result;
+pub mod script_runner;
+mod tracks;
 
-pub use assign::{Alarm, Assignment, Assignments, HealthInputs, assignments, peer_alarms};
-pub use io::{
-    post::{Connection, Deadline, read_file},
-    prober::NetworkProber,
-    script_client::{RunnerChannelError, ScriptRunner},
+pub use local::{LocalNode, SelfReports, watch_listeners, watch_overrides, watch_processes};
+pub use observer::{
+    Abstention, AbstentionInputs, Alarm, Assignment, Assignments, HealthInputs, NetworkProber,
+    assignments, peer_alarms, run,
 };
-pub use listener_watch::SelfReports;
-pub use task::run;
-pub use track::{TrackState, TrackStates, fitness_by_group, priority_delta_of};
+pub use probes::io::{
+    ping,
+    post::{Connection, Deadline, read_file},
+    probe::probe,
+};
+pub use result::{ProbeOutcome, ProbeResult};
+pub use script_runner::io::client::{RunnerChannelError, ScriptRunner};
+pub use tracks::{TrackState, TrackStates, fitness_by_group, priority_delta_of, watch_tracks};
+
+/// Internals for the simulations and fuzz targets.
+#[cfg(feature = "testing")]
+pub mod testing {
+    pub use crate::{
+        observer::{
+            lateness::Lateness,
+            state_machine::{Observer, ObserverEffect, ObserverEvent},
+        },
+        probes::{
+            io::{dns, http::head::HeadParser},
+            protocols::{self, ProbeParams, conversation::Action},
+        },
+        script_runner::messages::{
+            MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+        },
+    };
+}

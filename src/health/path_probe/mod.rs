@@ -6,17 +6,20 @@
 //! own probes.
 
 mod destinations;
-pub mod io;
-pub mod packets;
-pub mod task;
+mod io;
+mod packets;
+mod task;
 
-pub use io::reply_socket::ReplySocket;
-pub use task::{PathProbe, PathProber, PathReply};
+pub use io::{
+    reply_socket::ReplySocket,
+    route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
+};
+pub use packets::{ProbeDestination, Reply, Segment};
+pub use task::{PathProbe, PathProber, PathReply, run};
 
 use lvs_model::{
     ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState,
 };
-use packets::ProbeDestination;
 use std::net::SocketAddr;
 
 /// The destinations to probe on a server. With direct routing or a tunnel these are the VIPs: the

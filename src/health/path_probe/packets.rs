@@ -167,7 +167,7 @@ fn echo_reply(frame: &[u8]) -> Option<u32> {
 mod tests {
     use super::*;
 
-    fn answer(
+    fn tcp_frame(
         from: &str,
         to: &str,
         flags: impl Fn(
@@ -192,14 +192,14 @@ mod tests {
     fn tcp_reply_is_matched_by_its_ack() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             assert_eq!(
-                reply(&answer(server, me, |tcp| tcp.syn().ack(8))),
+                reply(&tcp_frame(server, me, |tcp| tcp.syn().ack(8))),
                 Some(Reply { sequence: 7, is_open: true })
             );
             assert_eq!(
-                reply(&answer(server, me, |tcp| tcp.rst().ack(8))),
+                reply(&tcp_frame(server, me, |tcp| tcp.rst().ack(8))),
                 Some(Reply { sequence: 7, is_open: false })
             );
-            assert_eq!(reply(&answer(server, me, |tcp| tcp.ack(8))), None);
+            assert_eq!(reply(&tcp_frame(server, me, |tcp| tcp.ack(8))), None);
         }
         let to = |to: &str| ProbeDestination::Connection(to.parse().unwrap());
         let probe = Segment {

@@ -351,7 +351,11 @@ impl Exchange {
 
     fn log_error(&mut self, error: &io::Error) {
         if let Some(times) = self.log_throttle.due(&(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(%error, times, "cannot send in-path probes: servers are only checked at their own addresses");
+            tracing::warn!(
+                %error,
+                times,
+                "cannot send in-path probes: servers are only checked at their own addresses"
+            );
         }
     }
 }

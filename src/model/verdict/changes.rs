@@ -215,14 +215,14 @@ fn collect_ballots<'a>(
     service: &Service,
     server: &RealServer,
 ) -> Vec<Ballot<'a>> {
-    let Some(ChosenObservers { fingerprint: asked, names }) = observers.get(target) else {
+    let Some(ChosenObservers { fingerprint, names }) = observers.get(target) else {
         return Vec::new();
     };
-    let ballot = |observer: &NodeName, is_own| {
+    let ballot = |observer: &NodeName, is_self_report| {
         let report = reports.get(observer);
-        let observation = report.and_then(|report| report.observation(target, *asked));
+        let observation = report.and_then(|report| report.observation(target, *fingerprint));
         Ballot {
-            is_self_report: is_own,
+            is_self_report,
             reachable: report.is_some_and(|report| report.live),
             observer: observer.clone(),
             observation,

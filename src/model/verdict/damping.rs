@@ -26,7 +26,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Recent verdict changes. Every node tracks them, so that a new leader has the history.
 #[derive(Debug, Default)]
 pub struct Damping {
-    seen: Option<Shared<Verdicts>>,
+    last_verdicts: Option<Shared<Verdicts>>,
     revision: u64,
     changes: BTreeMap<Target, Changes>,
     /// Time since which a majority has found each damped server up.
@@ -49,8 +49,10 @@ impl Damping {
                 .retain(|target, changes| changes.fingerprint == target_fingerprint(state, target));
         }
         let verdicts = &state.verdicts;
-        let previous =
-            self.seen.replace(verdicts.clone()).filter(|previous| !previous.is_same(verdicts));
+        let previous = self
+            .last_verdicts
+            .replace(verdicts.clone())
+            .filter(|previous| !previous.is_same(verdicts));
         for (target, (verdict, _)) in previous.iter().flat_map(|_| verdicts.iter()) {
             if previous
                 .as_ref()
@@ -85,8 +87,8 @@ impl Damping {
     }
 
     /// Returns the changes of `due` that may be committed now, and the time at which others may be.
-    /// A server that is held back gets a new reason, once. Servers of the `short` pools are not held
-    /// back, since clients would get a dead server or the sorry server instead.
+    /// A server that is held back gets a new reason, once. Servers of the `short` pools are not
+    /// held back, since clients would get a dead server or the sorry server instead.
     pub fn admit(
         &mut self,
         due: Vec<VerdictChange>,
@@ -215,10 +217,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn changes_are_bounded_and_last_result_wins(mut results in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
+        fn changes_are_bounded_and_last_result_wins(
+            mut results in prop::collection::vec(any::<bool>(), 1..300),
+            last: bool,
+        ) {
             results.extend([last; 130]);
             let changed = changes(results.into_iter(), None);
-            prop_assert!(changed.windows(9).all(|some| some[8].0 - some[0].0 >= WINDOW.as_secs()), "{changed:?}");
+            prop_assert!(
+                changed.windows(9).all(|some| some[8].0 - some[0].0 >= WINDOW.as_secs()),
+                "{changed:?}"
+            );
             let end = changed.last().map_or(Verdict::Up, |(_, to)| *to);
             prop_assert_eq!(end == Verdict::Up, last);
         }

@@ -185,10 +185,10 @@ mod tests {
             ProbeSource { mark: Some(1), ..Default::default() },
             ProbeSource { leaves_out_vip: true, ..Default::default() },
         ];
-        let ways = [here, there]
+        let origins = [here, there]
             .into_iter()
             .flat_map(|address| sources.iter().map(move |source| (address, source)));
-        let all = ways.flat_map(|(address, source)| {
+        let all = origins.flat_map(|(address, source)| {
             kinds.iter().map(move |kind| check_fingerprint(address, kind, source))
         });
         let all: Vec<u32> = all.collect();

@@ -11,6 +11,13 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(4);
 const LEADER_SETTLE_TIME: Duration = LOST_AFTER.saturating_add(Duration::from_secs(2));
 
 /// Tracks for how long the cluster has been without a stable leader.
+///
+/// ```text
+///                     no stable leader for LEADERLESS_TIMEOUT
+/// committed verdicts ────────────────────────────────────────▶ local verdicts
+///                    ◀────────────────────────────────────────
+///                         a leader for LEADER_SETTLE_TIME
+/// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leaderless {
     /// Whether a leader with a quorum exists, and since when that has been so.

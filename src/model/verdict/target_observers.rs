@@ -40,10 +40,10 @@ pub struct ObserverPool {
 
 impl ObserverPool {
     /// Builds the pool from gossip, ignoring observations of outdated checks.
-    pub fn from_reports(state: &ClusterState, heard: &ObserverReports<'_>) -> Self {
+    pub fn from_reports(state: &ClusterState, reports: &ObserverReports<'_>) -> Self {
         let (mut live, mut unable) =
             (BTreeSet::new(), BTreeMap::<Target, BTreeSet<NodeName>>::new());
-        for (node, report) in heard.iter().filter(|(_, report)| report.live) {
+        for (node, report) in reports.iter().filter(|(_, report)| report.live) {
             live.insert((*node).clone());
             for (target, observation) in report.observations {
                 let has_no_vote =
@@ -171,11 +171,11 @@ mod tests {
         fewer.rules.services.values_mut().for_each(|service| drop(service.servers.pop_first()));
         let mut smaller = first.clone();
         smaller.nodes.pop_last();
-        let heard = |names: &[&str]| ObserverPool {
+        let pool_of = |names: &[&str]| ObserverPool {
             live: names.iter().map(|node| name(node)).collect(),
             ..ObserverPool::default()
         };
-        let (all, some) = (heard(&["d1", "d2", "r1", "r2"]), heard(&["d1", "r2"]));
+        let (all, some) = (pool_of(&["d1", "d2", "r1", "r2"]), pool_of(&["d1", "r2"]));
         let mut known = ObserverCache::default();
         assert_eq!(known.get(&first, &all), None);
         let before = known.put(&first, &all, observers_of_targets(&first, &all));

@@ -21,7 +21,7 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
 /// Builds a ballot from a letter: (u)p, (s)uspect, (d)own, `x` unable, (l)ate, `?` no result yet. A
 /// capital letter means that the observer is unreachable.
 fn ballot(observer: &str, letter: char) -> Ballot<'static> {
-    let seen = match letter.to_ascii_lowercase() {
+    let health = match letter.to_ascii_lowercase() {
         'u' => Some(HealthState::Up),
         's' => Some(HealthState::Suspect),
         'd' => Some(HealthState::Down),
@@ -29,9 +29,9 @@ fn ballot(observer: &str, letter: char) -> Ballot<'static> {
         'l' => Some(HealthState::Late),
         _ => None,
     };
-    let reason = if seen == Some(HealthState::Up) { "200 in 1 ms" } else { "connection refused" };
-    let observation = seen.map(|seen| Observation {
-        state: seen,
+    let reason = if health == Some(HealthState::Up) { "200 in 1 ms" } else { "connection refused" };
+    let observation = health.map(|health| Observation {
+        state: health,
         reason: reason.into(),
         weight: None,
         since_unix_ms: 0,
@@ -69,7 +69,7 @@ fn others_suffice_only_with_enough_reachable_members() {
     let mut state = fixture::cluster();
     let is_needed = |state: &ClusterState, silent: &str| {
         let (me, none) = (name("d1"), BTreeMap::new());
-        let most = max_observers(&observers_of_targets(state, &ObserverPool::default()));
+        let max = max_observers(&observers_of_targets(state, &ObserverPool::default()));
         let reports = state.nodes.keys().map(|node| {
             (
                 node,
@@ -81,7 +81,7 @@ fn others_suffice_only_with_enough_reachable_members() {
             )
         });
         let reports_by_node: ObserverReports<'_> = reports.collect();
-        !others_suffice(&me, &state.nodes, &reports_by_node, most)
+        !others_suffice(&me, &state.nodes, &reports_by_node, max)
     };
     assert!(is_needed(&state, "none"), "d2 and r2 are too few for r1");
     state.apply(&fixture::joined("r3", 23, Role::RealServer)).unwrap();
@@ -94,11 +94,11 @@ fn others_suffice_only_with_enough_reachable_members() {
 /// Reference model: a majority of the observers that are not unable decides.
 fn reference_model(letters: &str) -> VoteOutcome {
     let letters = letters.replace('x', "");
-    let says = |of: &str| letters.chars().filter(|letter| of.contains(*letter)).count();
+    let count = |of: &str| letters.chars().filter(|letter| of.contains(*letter)).count();
     let rest = |votes: usize| letters.len() - votes;
-    if says("d") > rest(says("d")) {
+    if count("d") > rest(count("d")) {
         VoteOutcome::Decided(Verdict::Down)
-    } else if says("us") > rest(says("us")) {
+    } else if count("us") > rest(count("us")) {
         VoteOutcome::Decided(Verdict::Up)
     } else {
         VoteOutcome::Undecided
@@ -112,7 +112,8 @@ static BALLOTS: LazyLock<Vec<(char, Ballot<'static>)>> =
 proptest! {
     #[test]
     fn decide_matches_reference_model(cast in prop::collection::vec(0_usize..11, 0..10)) {
-        let (letters, ballots): (String, Vec<Ballot<'_>>) = cast.into_iter().map(|letter| BALLOTS[letter].clone()).unzip();
+        let (letters, ballots): (String, Vec<Ballot<'_>>) =
+            cast.into_iter().map(|letter| BALLOTS[letter].clone()).unzip();
         prop_assert_eq!(decide(&ballots), reference_model(&letters), "{}", letters);
     }
 
@@ -248,7 +249,10 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn observer_count_depends_only_on_membership((nodes, live) in some_cluster(), fingerprint: u32) {
+    fn observer_count_depends_only_on_membership(
+        (nodes, live) in some_cluster(),
+        fingerprint: u32,
+    ) {
         let all = nodes.keys().cloned().collect();
         let none = BTreeSet::new();
         let target = observed(fingerprint);
@@ -261,11 +265,18 @@ proptest! {
 
     #[test]
     fn silence_never_makes_a_majority_smaller(
-        (nodes, live) in some_cluster(), unable in prop::collection::btree_set(0_usize..14, 0..14), silent in 0_usize..14, fingerprint: u32,
+        (nodes, live) in some_cluster(),
+        unable in prop::collection::btree_set(0_usize..14, 0..14),
+        silent in 0_usize..14,
+        fingerprint: u32,
     ) {
         let Some(silent) = live.iter().nth(silent) else { return Ok(()) };
-        let unable: BTreeSet<NodeName> =
-            live.iter().enumerate().filter(|(i, _)| unable.contains(i)).map(|(_, node)| node.clone()).collect();
+        let unable: BTreeSet<NodeName> = live
+            .iter()
+            .enumerate()
+            .filter(|(i, _)| unable.contains(i))
+            .map(|(_, node)| node.clone())
+            .collect();
         // An unreachable node cannot report that it is unable.
         let counted = |live: &BTreeSet<NodeName>| {
             let unable = &unable & live;
@@ -273,18 +284,28 @@ proptest! {
         };
         let mut left = live.clone();
         left.remove(silent);
-        prop_assert!(counted(&left) >= counted(&live), "{silent} of {live:?} becomes unreachable; unable: {unable:?}");
+        prop_assert!(
+            counted(&left) >= counted(&live),
+            "{silent} of {live:?} becomes unreachable; unable: {unable:?}"
+        );
     }
 
     #[test]
-    fn a_death_replaces_at_most_the_dead_node((nodes, live) in some_cluster(), fingerprint: u32, who in 0_usize..14) {
+    fn a_death_replaces_at_most_the_dead_node(
+        (nodes, live) in some_cluster(),
+        fingerprint: u32,
+        who in 0_usize..14,
+    ) {
         let Some(dead) = live.iter().nth(who) else { return Ok(()) };
         let mut left = live.clone();
         left.remove(dead);
         let before = observers(&observed(fingerprint), &nodes, &live, &BTreeSet::new());
         let after = observers(&observed(fingerprint), &nodes, &left, &BTreeSet::new());
         let gone: Vec<_> = before.difference(&after).collect();
-        prop_assert!(gone.is_empty() || gone == vec![dead], "{before:?} became {after:?} when {dead} died");
+        prop_assert!(
+            gone.is_empty() || gone == vec![dead],
+            "{before:?} became {after:?} when {dead} died"
+        );
     }
 }
 
@@ -318,7 +339,7 @@ fn with_reports<T>(
     let fingerprints = ["10.0.0.3:80", "10.0.0.4:80"].map(|address| {
         check_fingerprint(address.parse().unwrap(), &CheckKind::Tcp, &Default::default())
     });
-    let said = |letters: &str| -> (bool, BTreeMap<Target, Observation>) {
+    let reported = |letters: &str| -> (bool, BTreeMap<Target, Observation>) {
         let live = !letters.contains(|letter: char| letter.is_ascii_uppercase());
         let about = |(i, letter): (usize, char)| {
             let mut observation = ballot("x", letter).observation?.into_owned();
@@ -329,8 +350,8 @@ fn with_reports<T>(
     };
     let reports_by_node: BTreeMap<NodeName, (bool, BTreeMap<Target, Observation>)> = spec
         .split_whitespace()
-        .map(|word| word.split_once(':').unwrap())
-        .map(|(node, l)| (name(node), said(l)))
+        .map(|entry| entry.split_once(':').unwrap())
+        .map(|(node, l)| (name(node), reported(l)))
         .collect();
     let reports_by_node = reports_by_node
         .iter()

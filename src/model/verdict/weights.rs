@@ -79,11 +79,11 @@ fn median_weight(
     server: &RealServer,
 ) -> Option<(Target, Weight)> {
     let target = Target { service: service.name.clone(), server: server.name.clone() };
-    let ChosenObservers { fingerprint: asked, names } = observers.get(&target)?;
+    let ChosenObservers { fingerprint, names } = observers.get(&target)?;
     let reports = names.iter().filter_map(|observer| reports_by_node.get(observer));
     let observed = reports
         .filter(|report| report.live)
-        .filter_map(|report| report.observation(&target, *asked));
+        .filter_map(|report| report.observation(&target, *fingerprint));
     let up = observed
         .filter(|observed| matches!(observed.state, HealthState::Up | HealthState::Suspect));
     let mut weights: Vec<Weight> =
@@ -117,9 +117,9 @@ mod tests {
         service(&mut state.rules).check.as_mut().unwrap().kind = kind;
         let http = &state.rules.services[&name("http")];
         let fingerprint = fingerprint_or_zero(http, &http.servers[&name("r1")]);
-        let observations = observed.iter().map(|(seen, weight)| {
+        let observations = observed.iter().map(|(health, weight)| {
             let observation = Observation {
-                state: *seen,
+                state: *health,
                 reason: "".into(),
                 weight: weight.map(Weight),
                 since_unix_ms: 0,
@@ -197,10 +197,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_outlier_cannot_move_the_weight_out_of_range(mut observed in prop::collection::vec(0_u16..99, 2..8), wrong: u16) {
+        fn one_outlier_cannot_move_the_weight_out_of_range(
+            mut observed in prop::collection::vec(0_u16..99, 2..8),
+            wrong: u16,
+        ) {
             let (low, high) = (*observed.iter().min().unwrap(), *observed.iter().max().unwrap());
             observed.push(wrong);
-            let observed: Vec<_> = observed.into_iter().map(|weight| (HealthState::Up, Some(weight))).collect();
+            let observed: Vec<_> =
+                observed.into_iter().map(|weight| (HealthState::Up, Some(weight))).collect();
             prop_assert!((low..=high).contains(&weight(&observed).unwrap()));
         }
     }

@@ -192,7 +192,8 @@ impl Diagnosis {
         if failed_checks > 0 && failed_checks == checks.len() {
             return Some(End::Inconclusive(symptom));
         }
-        // A server that listens on the VIP alone refuses direct connections, so symptoms must match.
+        // A server that listens on the VIP alone refuses direct connections, so symptoms must
+        // match.
         let servers_fail = connects
             .iter()
             .any(|tally| !tally.has_passed && tally.symptom.as_ref() == Some(&symptom));

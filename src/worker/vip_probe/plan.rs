@@ -316,11 +316,15 @@ fn usable_check(service: &Service, protocol: Protocol, port: u16) -> Option<usiz
     }
     service.common_checks().position(|check| {
         // Without a name, the certificate would be compared with the VIP instead of the server.
-        let is_tied_to_address = check.kind.tls().is_some_and(|tls| tls.ca.is_some() && tls.server_name.is_none());
+        let is_tied_to_address =
+            check.kind.tls().is_some_and(|tls| tls.ca.is_some() && tls.server_name.is_none());
         // The probe's own connection test proves more than a bare TCP check does.
         let tests_more = check.kind != CheckKind::Tcp || check.source.proxy_protocol.is_some();
         // A redirect may lead to a port that the servers have and the VIP has not.
-        let may_leave = matches!(&check.kind, CheckKind::Http(http) if http.requests().any(|request| request.follow_redirects));
+        let may_leave = match &check.kind {
+            CheckKind::Http(http) => http.requests().any(|request| request.follow_redirects),
+            _ => false,
+        };
         tests_more
             && !is_tied_to_address
             && !may_leave

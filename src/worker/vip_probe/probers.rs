@@ -37,7 +37,8 @@ impl<'a> Candidates<'a> {
         Self(able)
     }
 
-    /// The probers of a group. Its own real servers mostly have the VIP, so they are the last resort.
+    /// The probers of a group. Its own real servers mostly have the VIP, so they are the last
+    /// resort.
     pub fn probers(&self, vip: &VipName, holder: &NodeName) -> Vec<&'a NodeRecord> {
         let others = self.0.iter().filter(|(node, _)| node.name != *holder);
         let outside = others.clone().filter(|(_, peer)| !peer.in_place.contains_key(vip));

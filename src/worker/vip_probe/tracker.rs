@@ -248,7 +248,8 @@ impl Tracker {
         }
     }
 
-    /// A job has ended; `None`: it failed without a diagnosis. Returns whether the report may change.
+    /// A job has ended; `None`: it failed without a diagnosis. Returns whether the report may
+    /// change.
     pub fn finish(
         &mut self,
         key: &Key,

@@ -22,9 +22,9 @@ fn verdicts(rows: &[(&str, String)]) -> String {
             rows.iter().map(|(member, letters)| format!("{member}:{}", &letters[second..=second]));
         let spec = spec.collect::<Vec<_>>().join(" ");
         damping.record(&state, now);
-        let due = with_reports(&state, &spec, |heard, observers| {
-            lost.update(&state, heard, true, now);
-            verdict_changes(&state, heard, observers, lost.names())
+        let due = with_reports(&state, &spec, |reports, observers| {
+            lost.update(&state, reports, true, now);
+            verdict_changes(&state, reports, observers, lost.names())
         });
         for change in damping.admit(due, &state.verdicts, &BTreeSet::new(), now).0 {
             state.verdicts.insert(change.target, (change.to, change.why.into()));

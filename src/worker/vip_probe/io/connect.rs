@@ -31,7 +31,8 @@ pub async fn connect(
     is_handshake_only: bool,
 ) -> Attempted {
     let is_tcp = protocol == Protocol::Tcp;
-    // Opening an SCTP socket would load the module, which administrators may have left out on purpose.
+    // Opening an SCTP socket would load the module, which administrators may have left out on
+    // purpose.
     if !is_tcp && !Path::new("/proc/net/sctp").exists() {
         return Err(ProbeObstacle::Local);
     }

@@ -107,7 +107,10 @@ impl<'a> Probe<'a> {
                 Some((done, result)) = attempts.next() => diagnosis.record(done, result?),
                 _ = ticks.tick() => {
                     for next in diagnosis.tick() {
-                        let control = if let Attempt::Control(index) = next { Some(diagnosis.control(index)) } else { None };
+                        let control = match next {
+                            Attempt::Control(index) => Some(diagnosis.control(index)),
+                            Attempt::Connect | Attempt::Check => None,
+                        };
                         attempts.push(attempt(next, control));
                     }
                 }

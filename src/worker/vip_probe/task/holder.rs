@@ -68,10 +68,11 @@ pub async fn run_holder(
         let due = director
             .sample_due()
             .or_else(|| director.suspicions.groups().next().map(|_| now + SLOW));
+        let not_before = now + DEBOUNCE + debounce_interval(state.rules.services.len() * 10);
         // Cancel-safe: a change that is not taken stays, and the instants are fixed.
         tokio::select! {
             () = shutdown.cancelled() => return,
-            () = inputs.changed(now + DEBOUNCE + debounce_interval(state.rules.services.len() * 10)) => {}
+            () = inputs.changed(not_before) => {}
             () = sleep_until_some(due) => {}
         }
     }

@@ -1,0 +1,208 @@
+//! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
+
+use crate::local::processes::ProcessState;
+use lvs_base::io::plain_file;
+use lvs_model::check::process::ProcessCheck;
+use rustix::{
+    io::Errno,
+    process::{Pid, PidfdFlags, pidfd_open},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    io::{self, ErrorKind, Read},
+    os::fd::OwnedFd,
+};
+use tokio::io::{Interest, unix::AsyncFd};
+
+/// Bytes read from a pidfile. Only the first word is used.
+const PIDFILE_BYTES: u64 = 64;
+
+/// A running process.
+#[derive(Debug)]
+pub struct Process {
+    pub pid: i32,
+    pidfd: OwnedFd,
+}
+
+/// A process whose exit can be awaited.
+#[derive(Debug)]
+pub struct WatchedProcess(AsyncFd<OwnedFd>);
+
+impl Process {
+    /// Returns `None` if the process has exited.
+    fn open(number: i32) -> io::Result<Option<Self>> {
+        let Some(pid) = Pid::from_raw(number) else { return Ok(None) };
+        let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
+            Ok(pidfd) => pidfd,
+            // `EINVAL` and `ENOENT` mean that the number is a thread ID.
+            Err(Errno::SRCH | Errno::INVAL | Errno::NOENT) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        // A zombie keeps its PID until it is reaped.
+        let stat = fs::read_to_string(format!("/proc/{number}/stat")).unwrap_or_default();
+        let has_ended =
+            stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
+        Ok((!has_ended).then_some(Self { pid: number, pidfd }))
+    }
+
+    /// Registers the pidfd with the runtime.
+    ///
+    /// # Errors
+    /// epoll(7) cannot take another descriptor.
+    pub fn watch(self) -> io::Result<WatchedProcess> {
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
+        Ok(WatchedProcess(unsafe {
+            AsyncFd::register_with_interest(self.pidfd, Interest::READABLE)
+        }?))
+    }
+}
+
+impl WatchedProcess {
+    /// Waits until the process exits. Cancel-safe.
+    pub async fn exited(&self) {
+        // An error means that the runtime is shutting down.
+        drop(self.0.readable().await);
+    }
+}
+
+/// Looks up each process once. This may read the name of every process, so call it on a blocking
+/// thread.
+pub fn find(
+    wanted: BTreeSet<ProcessCheck>,
+) -> BTreeMap<ProcessCheck, Result<Process, ProcessState>> {
+    let named = wanted.iter().filter_map(|process| match process {
+        ProcessCheck::Name(name) => Some(name.as_str()),
+        ProcessCheck::Pidfile(_) => None,
+    });
+    let mut by_name = by_names(&named.collect());
+    let found = wanted.into_iter().map(|process| {
+        let found = match &process {
+            ProcessCheck::Name(name) => {
+                by_name.remove(name).unwrap_or_else(|| Err(no_process(name)))
+            }
+            ProcessCheck::Pidfile(path) => by_pidfile(path),
+        };
+        (process, found)
+    });
+    found.collect()
+}
+
+/// If /proc hides other users' processes, a missing process proves nothing.
+fn no_process(name: &str) -> ProcessState {
+    match fs::read("/proc/1/comm") {
+        Ok(_) => ProcessState::Missing(format!("no process named {name}")),
+        Err(_) => ProcessState::Hidden(format!(
+            "cannot find {name}: other processes are hidden from the agent (ProtectProc= in its \
+             systemd unit, or hidepid= on /proc)"
+        )),
+    }
+}
+
+fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessState>> {
+    let mut found = BTreeMap::new();
+    let entries = if names.is_empty() { None } else { fs::read_dir("/proc").ok() };
+    for entry in entries.into_iter().flatten().flatten() {
+        let Some(number) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
+            continue;
+        };
+        let Some(name) = name_of(number)
+            .filter(|name| names.contains(name.as_str()) && !found.contains_key(name))
+        else {
+            continue;
+        };
+        match Process::open(number) {
+            // The PID may have been reused meanwhile.
+            Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => {
+                drop(found.insert(name, Ok(process)))
+            }
+            Ok(_) => {}
+            Err(error) => drop(found.insert(name, Err(watch_error(number, &error)))),
+        }
+        if found.len() == names.len() {
+            break;
+        }
+    }
+    found
+}
+
+fn name_of(number: i32) -> Option<String> {
+    let mut name = fs::read_to_string(format!("/proc/{number}/comm")).ok()?;
+    name.truncate(name.trim_end_matches('\n').len());
+    Some(name)
+}
+
+fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
+    let number = read_pidfile(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
+        _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
+    })?;
+    let number =
+        number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
+    let process = Process::open(number).map_err(|error| watch_error(number, &error))?;
+    process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
+}
+
+fn read_pidfile(path: &str) -> io::Result<Option<i32>> {
+    let mut bytes = Vec::new();
+    plain_file::open(path)?.take(PIDFILE_BYTES).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text
+        .split_whitespace()
+        .next()
+        .and_then(|number| number.parse().ok())
+        .filter(|number| *number > 0))
+}
+
+fn watch_error(number: i32, error: &io::Error) -> ProcessState {
+    ProcessState::Hidden(format!("cannot watch process {number}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{process::Command, time::Duration};
+
+    fn find_one(process: ProcessCheck) -> Result<Process, ProcessState> {
+        find([process].into()).pop_first().unwrap().1
+    }
+
+    #[tokio::test]
+    async fn pidfile_process_is_found_until_it_exits() {
+        let path = std::env::temp_dir().join(format!("lvs-process-{}.pid", std::process::id()));
+        let pidfile = ProcessCheck::Pidfile(path.display().to_string());
+        let missing = |why: &str| ProcessState::Missing(why.to_owned());
+        assert_eq!(
+            find_one(pidfile.clone()).unwrap_err(),
+            missing(&format!("{} does not exist", path.display()))
+        );
+        fs::write(&path, "soon\n").unwrap();
+        assert_eq!(
+            find_one(pidfile.clone()).unwrap_err(),
+            missing(&format!("{} does not contain a PID", path.display()))
+        );
+
+        let mut child = Command::new("sleep").arg("600").spawn().unwrap();
+        fs::write(&path, format!(" {}\nmore", child.id())).unwrap();
+        let found = find_one(pidfile.clone()).unwrap();
+        assert_eq!(found.pid, i32::try_from(child.id()).unwrap());
+        let watched = found.watch().unwrap();
+        assert!(tokio::time::timeout(Duration::from_millis(20), watched.exited()).await.is_err());
+        child.kill().unwrap();
+        tokio::time::timeout(Duration::from_secs(20), watched.exited()).await.unwrap();
+        // Not reaped yet, so it is a zombie.
+        let ended = missing(&format!("process {} from {} has exited", child.id(), path.display()));
+        assert_eq!(find_one(pidfile.clone()).unwrap_err(), ended);
+        child.wait().unwrap();
+        assert_eq!(find_one(pidfile).unwrap_err(), ended);
+        fs::remove_file(&path).unwrap();
+    }
+
+    #[test]
+    fn process_is_found_by_name() {
+        let own = name_of(i32::try_from(std::process::id()).unwrap()).unwrap();
+        assert!(find_one(ProcessCheck::Name(own)).is_ok());
+        let absent = find_one(ProcessCheck::Name("no such one".to_owned())).unwrap_err();
+        assert_eq!(absent, ProcessState::Missing("no process named no such one".to_owned()));
+    }
+}

@@ -1,0 +1,93 @@
+//! Polls the listening sockets of this node's servers, and reports a closed one immediately.
+
+use super::{
+    io::sock_diag::SockDiag,
+    listeners::{ListenerStates, LocalListener, local_listeners},
+    self_reports::{ConfigCache, SelfReports},
+};
+use lvs_base::{
+    clock::{BothClocks, Clock},
+    repeats::LogThrottles,
+};
+use lvs_model::state::{ClusterState, Target};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+/// A lookup takes microseconds. Subscribing to socket close events instead would cost something for
+/// every connection of a busy server.
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
+/// The pause between polls is at least this multiple of a poll's duration, which limits them to
+/// 0.5% of the time.
+const IDLE_FACTOR: u32 = 200;
+/// Retry delay after a sock_diag error.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// Publishes the closed sockets of this node's servers on `out`.
+pub async fn watch_listeners(
+    own: IpAddr,
+    mut state: watch::Receiver<Arc<ClusterState>>,
+    out: watch::Sender<SelfReports>,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) {
+    let mut sockets = ListenerStates::default();
+    let mut services = ConfigCache::<BTreeMap<Target, LocalListener>>::default();
+    let (mut listeners, mut log_throttle) = (None, LogThrottles::default());
+    loop {
+        let current = state.borrow_and_update().clone();
+        services.refresh(&current, || local_listeners(&current, own));
+        let start = clock.now();
+        let mut failure = None;
+        let mut is_listening = |transport, address| match &mut listeners {
+            Some(listeners) => SockDiag::is_listening(listeners, transport, address),
+            none => none.insert(SockDiag::open()?).is_listening(transport, address),
+        };
+        let listens = |service: &LocalListener| {
+            for address in &service.addresses {
+                match is_listening(service.transport, *address) {
+                    Ok(true) => return Some(true),
+                    Ok(false) => {}
+                    Err(error) => {
+                        failure = Some(error);
+                        return None;
+                    }
+                }
+            }
+            Some(false)
+        };
+        let reports = sockets.poll(
+            &services.value,
+            BothClocks { boot: start, unix: clock.unix_now() },
+            listens,
+        );
+        out.send_if_modified(|current_reports| {
+            let changed_reports = *current_reports.sockets != reports;
+            if changed_reports {
+                current_reports.sockets = Arc::new(reports);
+            }
+            changed_reports
+        });
+        let wait = match &failure {
+            Some(error) => {
+                if let Some(times) = log_throttle.due(&(), &error.to_string(), start) {
+                    tracing::warn!(
+                        %error,
+                        times,
+                        "cannot list local listening sockets: a stopped service is only detected \
+                         by its health checks"
+                    );
+                }
+                listeners = None;
+                RETRY_DELAY
+            }
+            None => POLL_INTERVAL.max(clock.now().saturating_since(start) * IDLE_FACTOR),
+        };
+        // All arms are cancel-safe: the next pass polls everything again.
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            changed = state.changed(), if services.value.is_empty() => if changed.is_err() { return },
+            () = sleep(wait), if !services.value.is_empty() => {}
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Runs the probes that observers request.
+
+pub(super) mod probe_queue;
+pub(super) mod prober;

@@ -1,0 +1,111 @@
+//! Runs one probe for all targets that share a check, then each target's in-path check.
+
+use crate::{
+    observer::{
+        assign::{Assignment, TargetCheck},
+        in_path::{InPath, ServerInPath},
+    },
+    path_probe::{PathProbe, PathProber, ProbeDestination},
+    probes::io::probe::probe,
+    result::{ProbeOutcome, ProbeResult},
+    script_runner::io::client::ScriptRunner,
+};
+use futures_util::future::join_all;
+use lvs_model::{shared::Shared, state::Target, verdict::Reason};
+use std::{future::Future, time::Duration};
+
+/// The I/O behind the health task, replaced in tests.
+pub trait Prober: Clone + Send + Sync + 'static {
+    /// Probes one target. Returns within the check's timeout, or slightly later for a script.
+    fn probe(
+        &self,
+        target: &Target,
+        assignment: &Assignment,
+    ) -> impl Future<Output = ProbeResult> + Send;
+
+    /// Runs the in-path check of a server whose probe passed. Returns the failure, or `None` if
+    /// this node detects none.
+    fn check_in_path(
+        &self,
+        in_path: &ServerInPath,
+        reply_timeout: Duration,
+    ) -> impl Future<Output = Option<Reason>> + Send;
+}
+
+/// Probes over the network or through the script runner.
+#[derive(Clone, Debug)]
+pub struct NetworkProber {
+    pub scripts: ScriptRunner,
+    /// Sends the in-path probes.
+    pub path_prober: PathProber,
+}
+
+impl Prober for NetworkProber {
+    async fn probe(&self, target: &Target, assignment: &Assignment) -> ProbeResult {
+        probe(&self.scripts, target, assignment.address, &assignment.check).await
+    }
+
+    async fn check_in_path(
+        &self,
+        (server, in_path): &ServerInPath,
+        reply_timeout: Duration,
+    ) -> Option<Reason> {
+        let (server, forward) = (*server, in_path.forward);
+        let send = |to: ProbeDestination| {
+            self.path_prober.probe(PathProbe { server, forward, to, timeout: reply_timeout })
+        };
+        in_path.fault(&join_all(in_path.destinations(server).into_iter().map(send)).await)
+    }
+}
+
+/// A target that a probe is run for.
+#[derive(Clone, Debug)]
+pub struct ProbedTarget {
+    pub check: TargetCheck,
+    /// The probe's sequence number within the check's observer.
+    pub number: u64,
+    /// The in-path check to run if the probe passes.
+    pub in_path: Option<ServerInPath>,
+}
+
+/// Runs the check of `assignment` once and derives each target's result from it.
+pub async fn probe_for<P: Prober>(
+    prober: P,
+    assignment: Shared<Assignment>,
+    targets: Vec<ProbedTarget>,
+) -> Vec<(ProbedTarget, ProbeResult)> {
+    let Some(first) = targets.first() else { return Vec::new() };
+    let result = prober.probe(&first.check.target, &assignment).await;
+    let (prober, result, check) = (&prober, &result, &assignment.check);
+    let reply_timeout = if check.kind.uses_network() {
+        InPath::reply_timeout(result.took, check.timeout)
+    } else {
+        check.timeout
+    };
+    let evaluate = |probed: ProbedTarget| async move {
+        let fault = match probed.in_path.as_ref().filter(|_| result.outcome == ProbeOutcome::Passed)
+        {
+            Some(in_path) => prober.check_in_path(in_path, reply_timeout).await,
+            None => None,
+        };
+        let target_result = match fault {
+            // A missing NAT return path is only a warning: the server may have routes to all of its
+            // real clients.
+            Some(note)
+                if probed
+                    .in_path
+                    .as_ref()
+                    .is_some_and(|(_, in_path)| in_path.returns_to.is_some()) =>
+            {
+                ProbeResult {
+                    reason: [note, result.reason.clone()].into_iter().collect(),
+                    ..result.clone()
+                }
+            }
+            Some(reason) => ProbeResult { outcome: ProbeOutcome::Failed, reason, ..result.clone() },
+            None => result.clone(),
+        };
+        (probed, target_result)
+    };
+    join_all(targets.into_iter().map(evaluate)).await
+}

@@ -1,0 +1,25 @@
+//! Probes real servers as one of several observers, and publishes this node's votes.
+//!
+//! `assign` derives the targets, and `task` runs one `state_machine` for each of their checks at
+//! the times that `schedule` gives. `sharing` merges identical probes, `in_path` adds the check of
+//! the VIP, and `combine` merges a server's checks. `lateness` and `abstention` withhold votes
+//! that this node cannot trust.
+
+mod abstention;
+mod assign;
+mod combine;
+mod deadlines;
+#[cfg(test)]
+mod histories;
+mod in_path;
+mod io;
+pub(crate) mod lateness;
+mod schedule;
+mod sharing;
+pub(crate) mod state_machine;
+mod task;
+
+pub use abstention::{Abstention, AbstentionInputs};
+pub use assign::{Alarm, Assignment, Assignments, HealthInputs, assignments, peer_alarms};
+pub use io::prober::NetworkProber;
+pub use task::run;

@@ -1,0 +1,216 @@
+//! Opens probe sockets with the check's source address, interface and mark.
+
+use super::deadline::{ProbeDeadline, ProbeError};
+use crate::result::ProbeOutcome;
+use lvs_dataplane::kernel::io::address::{Addresses, MARK};
+use lvs_model::{ProbeAddress, ProbeSource};
+use socket2::{Domain, Protocol, Socket, Type};
+use std::{
+    io::{Error, ErrorKind},
+    net::{IpAddr, SocketAddr},
+};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpSocket, TcpStream, UdpSocket},
+};
+
+/// The destination, source settings and deadline of one probe.
+#[derive(Clone, Copy, Debug)]
+pub struct ProbeContext<'a> {
+    pub(super) address: SocketAddr,
+    pub(super) source: &'a ProbeSource,
+    pub(super) deadline: ProbeDeadline,
+}
+
+impl ProbeContext<'_> {
+    /// Connects by TCP, and sends the PROXY header if the check has one.
+    pub(super) async fn connect(&self) -> Result<TcpStream, ProbeError> {
+        let socket =
+            TcpSocket::from_std_stream(self.socket(Type::STREAM, Protocol::TCP).await?.into());
+        let connecting = async {
+            match socket.connect(self.address).await {
+                Ok(stream) => self
+                    .send_proxy_header(stream)
+                    .await
+                    .map_err(|error| ProbeError::from_io_error(&error)),
+                Err(error) => Err(self.connect_error(&error).await),
+            }
+        };
+        self.deadline.run("connect", connecting).await
+    }
+
+    async fn send_proxy_header(&self, mut stream: TcpStream) -> Result<TcpStream, Error> {
+        if let Some(version) = self.source.proxy_protocol {
+            // Otherwise the request would wait for the server's delayed ACK of the header.
+            stream.set_nodelay(true)?;
+            stream.write_all(&version.header(stream.local_addr()?, self.address)).await?;
+        }
+        Ok(stream)
+    }
+
+    /// Classifies a failed connect. A router's ICMP error looks like a missing local route, so look
+    /// up the local route to tell them apart.
+    async fn connect_error(&self, error: &Error) -> ProbeError {
+        // `EADDRNOTAVAIL` means either no address of the server's family or no free port.
+        let is_about_routes = matches!(
+            error.kind(),
+            ErrorKind::HostUnreachable
+                | ErrorKind::NetworkUnreachable
+                | ErrorKind::AddrNotAvailable
+        );
+        let own = if is_about_routes { self.connect_udp().await.err() } else { None };
+        own.unwrap_or_else(|| ProbeError::from_io_error(error))
+    }
+
+    /// Opens a UDP socket connected to the server.
+    pub(super) async fn connect_udp(&self) -> Result<UdpSocket, ProbeError> {
+        let socket = self.socket(Type::DGRAM, Protocol::UDP).await?;
+        socket
+            .connect(&self.address.into())
+            .map_err(|error| ProbeError::from_route_error(&error))?;
+        UdpSocket::from_std(socket.into()).map_err(|error| ProbeError::from_io_error(&error))
+    }
+
+    /// Opens a non-blocking socket, bound as the check requires.
+    pub(super) async fn socket(
+        &self,
+        kind: Type,
+        protocol: Protocol,
+    ) -> Result<Socket, ProbeError> {
+        let ProbeSource { bind, interface, mark, leaves_out_vip: _, proxy_protocol: _ } =
+            self.source;
+        let socket = Socket::new(
+            Domain::for_address(self.address),
+            kind.nonblocking().cloexec(),
+            Some(protocol),
+        );
+        let socket = socket.map_err(|error| ProbeError::from_route_error(&error))?;
+        if let Some(interface) = interface {
+            let bound = socket.bind_device(Some(interface.as_bytes()));
+            bound.map_err(|error| {
+                local_error(&error, &format!("cannot bind probes to interface {interface}"))
+            })?;
+        }
+        if let Some(mark) = mark {
+            socket
+                .set_mark(*mark)
+                .map_err(|error| local_error(&error, "cannot set the firewall mark of probes"))?;
+        }
+        if let Some(wanted) = bind {
+            // Boxed, because it is large and few checks need it.
+            let own = Box::pin(source_address(wanted, self.deadline)).await?;
+            let bound = socket.bind(&SocketAddr::new(own, 0).into());
+            bound.map_err(|error| match error.kind() {
+                ErrorKind::AddrNotAvailable => {
+                    unable(format!("this node has no address {own} to probe from"))
+                }
+                _ => ProbeError::from_io_error(&error),
+            })?;
+        }
+        Ok(socket)
+    }
+}
+
+/// An error on this node that only an operator can fix.
+pub(super) fn unable(what: String) -> ProbeError {
+    ProbeError { outcome: ProbeOutcome::Unable, reason: what.into() }
+}
+
+fn local_error(error: &Error, what: &str) -> ProbeError {
+    unable(format!("{what}: {error}"))
+}
+
+async fn source_address(
+    wanted: &ProbeAddress,
+    deadline: ProbeDeadline,
+) -> Result<IpAddr, ProbeError> {
+    if wanted.is_single() {
+        return Ok(wanted.address);
+    }
+    let listing = async {
+        let listed = async { Addresses::open()?.list().await };
+        listed.await.map_err(ProbeError::skipped)
+    };
+    let installed = deadline.run("source address lookup", listing).await?;
+    // Skip VIPs: they move, so responses to them may reach another node.
+    let own =
+        installed.into_iter().find(|own| own.proto != Some(MARK) && wanted.matches(own.address));
+    own.map(|own| own.address)
+        .ok_or_else(|| unable(format!("this node has no address in {wanted} to probe from")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::{net::TcpListener, time::Instant};
+
+    fn context(address: SocketAddr, source: &ProbeSource) -> ProbeContext<'_> {
+        let total = Duration::from_secs(10);
+        ProbeContext {
+            address,
+            source,
+            deadline: ProbeDeadline { total, until: Instant::now() + total },
+        }
+    }
+
+    fn from(address: &str, prefix: u8) -> ProbeSource {
+        ProbeSource {
+            bind: Some(ProbeAddress { address: address.parse().unwrap(), prefix }),
+            ..ProbeSource::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn bind_sets_the_source_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap();
+        // All of 127/8 is local, but only 127.0.0.1 is configured on an interface.
+        for (source, comes_from) in
+            [(from("127.0.0.9", 32), "127.0.0.9"), (from("127.0.0.0", 8), "127.0.0.1")]
+        {
+            let _stream = context(server, &source).connect().await.unwrap();
+            assert_eq!(listener.accept().await.unwrap().1.ip().to_string(), comes_from);
+            let socket = context(server, &source).connect_udp().await.unwrap();
+            assert_eq!(socket.local_addr().unwrap().ip().to_string(), comes_from);
+        }
+        for (source, what) in [
+            (from("203.0.113.1", 32), "203.0.113.1"),
+            (from("203.0.113.0", 24), "in 203.0.113.0/24"),
+        ] {
+            let fault = context(server, &source).connect().await.unwrap_err();
+            assert_eq!(fault, unable(format!("this node has no address {what} to probe from")));
+        }
+    }
+
+    #[tokio::test]
+    async fn mark_and_interface_are_applied() {
+        let server = "127.0.0.1:9".parse().unwrap();
+        let source = ProbeSource {
+            interface: Some("lo".to_owned()),
+            mark: Some(7),
+            ..ProbeSource::default()
+        };
+        match context(server, &source).socket(Type::DGRAM, Protocol::UDP).await {
+            Ok(socket) => assert_eq!(
+                (socket.mark().unwrap(), socket.device().unwrap()),
+                (7, Some(b"lo".to_vec()))
+            ),
+            // Unprivileged users cannot set a mark.
+            Err(fault) => {
+                assert!(
+                    fault.outcome == ProbeOutcome::Unable
+                        && fault.reason.to_string().starts_with("cannot "),
+                    "{fault:?}"
+                )
+            }
+        }
+        let source = ProbeSource { interface: Some("none0".to_owned()), ..ProbeSource::default() };
+        let fault = context(server, &source).socket(Type::STREAM, Protocol::TCP).await.unwrap_err();
+        assert!(
+            fault.outcome == ProbeOutcome::Unable
+                && fault.reason.to_string().starts_with("cannot bind probes to interface none0: "),
+            "{fault:?}"
+        );
+    }
+}

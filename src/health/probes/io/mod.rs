@@ -1,0 +1,17 @@
+//! Probe implementations. Each makes one attempt and returns one result within its timeout.
+
+mod connection;
+mod context;
+mod deadline;
+pub mod dns;
+mod file;
+mod grpc;
+pub(crate) mod http;
+pub mod ping;
+pub(crate) mod post;
+pub(crate) mod probe;
+mod protocol;
+mod script;
+mod secret_files;
+mod tcp;
+mod tls;

@@ -1,0 +1,115 @@
+//! The ping check: an ICMP echo request (RFC 792, RFC 4443).
+
+use super::{context::ProbeContext, deadline::ProbeError};
+use socket2::{Protocol, Socket, Type};
+use std::{io::Read, net::IpAddr};
+use tokio::io::unix::AsyncFd;
+
+/// Type, code, checksum, identifier, sequence number, and eight bytes of data.
+pub const ECHO_BYTES: usize = 16;
+
+pub(super) async fn probe(context: ProbeContext<'_>) -> Result<String, ProbeError> {
+    // Raw sockets have no port (raw(7)).
+    let context = ProbeContext { address: (context.address.ip(), 0).into(), ..context };
+    let protocol = if context.address.is_ipv4() { Protocol::ICMPV4 } else { Protocol::ICMPV6 };
+    let socket = context.socket(Type::RAW, protocol).await?;
+    let system = |error: std::io::Error| ProbeError::from_io_error(&error);
+    socket
+        .connect(&context.address.into())
+        .map_err(|error| ProbeError::from_route_error(&error))?;
+    let request = request(context.address.ip(), rand::random());
+    // SAFETY: the socket keeps the same descriptor open while it is registered.
+    let socket = unsafe { AsyncFd::register(socket) }.map_err(|error| system(error.into()))?;
+    socket.get_ref().send(&request).map_err(system)?;
+    context.deadline.run("ping", wait_for_reply(&socket, context.address.ip(), &request)).await?;
+    Ok("responded".to_owned())
+}
+
+async fn wait_for_reply(
+    socket: &AsyncFd<Socket>,
+    peer: IpAddr,
+    request: &[u8; ECHO_BYTES],
+) -> Result<(), ProbeError> {
+    loop {
+        let mut ready =
+            socket.readable().await.map_err(|error| ProbeError::from_io_error(&error))?;
+        let mut packet = [0; 128];
+        match ready.try_io(|socket| socket.get_ref().read(&mut packet)) {
+            Ok(Ok(read)) if is_reply(peer, &packet[..read], request) => return Ok(()),
+            Ok(Err(error)) => return Err(ProbeError::from_io_error(&error)),
+            Ok(Ok(_)) | Err(_) => {}
+        }
+    }
+}
+
+/// Builds an echo request. The identifier, sequence number and data are random, so that replies to
+/// other programs do not match. The kernel computes the ICMPv6 checksum (RFC 3542 §3.1).
+pub fn request(to: IpAddr, random: [u8; ECHO_BYTES - 4]) -> [u8; ECHO_BYTES] {
+    let mut request = [0; ECHO_BYTES];
+    request[0] = if to.is_ipv4() { 8 } else { 128 };
+    request[4..].copy_from_slice(&random);
+    if to.is_ipv4() {
+        let sum: u32 =
+            request.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+        let folded = (sum & 0xffff) + (sum >> 16);
+        let folded = (folded & 0xffff) + (folded >> 16);
+        let checksum = !u16::try_from(folded).expect("the sum fits 16 bits after two folds");
+        request[2..4].copy_from_slice(&checksum.to_be_bytes());
+    }
+    request
+}
+
+/// Returns true if `packet` is the reply to `request`. A raw socket delivers IPv4 packets with
+/// their header and IPv6 packets without (raw(7)).
+pub fn is_reply(peer: IpAddr, packet: &[u8], request: &[u8; ECHO_BYTES]) -> bool {
+    let (reply, header) = match peer {
+        IpAddr::V4(_) => (0, packet.first().map_or(0, |first| usize::from(first & 0xf) * 4)),
+        IpAddr::V6(_) => (129, 0),
+    };
+    packet.get(header..).is_some_and(|icmp| {
+        icmp.len() >= ECHO_BYTES && icmp[0] == reply && icmp[4..ECHO_BYTES] == request[4..]
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{probes::io::probe::tests::run_probe, result::ProbeOutcome};
+    use lvs_model::CheckKind;
+
+    #[test]
+    fn reply_must_match_the_request() {
+        let (v4, v6) = ("10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap());
+        let sent = request(v4, [7; 12]);
+        // RFC 1071: a packet including its checksum sums to all ones.
+        let sum: u32 =
+            sent.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+        assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff);
+        let mut reply = [&[0x45][..], &[0; 19], &sent].concat();
+        assert!(!is_reply(v4, &reply, &sent), "a request is not a reply");
+        reply[20] = 0;
+        assert!(
+            is_reply(v4, &reply, &sent)
+                && !is_reply(v4, &reply[..35], &sent)
+                && !is_reply(v4, &[], &sent)
+        );
+        reply[25] = 0;
+        assert!(!is_reply(v4, &reply, &sent), "reply to another request");
+        let sent = request(v6, [7; 12]);
+        let reply = [&[129][..], &sent[1..]].concat();
+        assert!(is_reply(v6, &reply, &sent) && !is_reply(v6, &sent, &sent));
+    }
+
+    #[tokio::test]
+    async fn loopback_responds_and_discard_prefix_does_not() {
+        let up = run_probe("127.0.0.1:0".parse().unwrap(), CheckKind::Ping, 2_000).await;
+        // Raw sockets need CAP_NET_RAW, which the test run may lack.
+        if up.reason.to_string().contains("not permitted") {
+            return;
+        }
+        assert_eq!((up.outcome, &*up.reason.to_string()), (ProbeOutcome::Passed, "responded"));
+        // The discard prefix of RFC 6666.
+        let down = run_probe("[100::1]:0".parse().unwrap(), CheckKind::Ping, 100).await;
+        assert_eq!(down.outcome, ProbeOutcome::Failed, "{}", down.reason);
+    }
+}

@@ -1,0 +1,187 @@
+//! One HTTP request for a webhook, with the connections, TLS and file access of the HTTP check.
+
+use super::{
+    context::ProbeContext,
+    deadline::{ProbeDeadline, ProbeError},
+    http::{DEFAULT_USER_AGENT, client::from_hyper_error},
+    secret_files, tls,
+};
+use futures_util::{FutureExt, TryFutureExt};
+use http_body_util::{BodyExt, Full};
+use hyper::{
+    HeaderMap, Request, Response,
+    body::{Bytes, Incoming},
+    client::conn::http1,
+    header::{CONNECTION, CONTENT_TYPE, HOST, USER_AGENT},
+};
+use hyper_util::rt::TokioIo;
+use lvs_model::{ProbeSource, WebhookUrl, check::tls::TlsCheck};
+use std::{net::SocketAddr, time::Duration};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::{Instant, timeout_at},
+};
+use zeroize::Zeroizing;
+
+/// The rest of a longer response body is not read.
+const MAX_BODY_BYTES: usize = 16 << 10;
+/// A body that is still incomplete this long after the status line is taken as it is.
+const BODY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A deadline with its original duration.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline {
+    /// The duration, for messages.
+    pub limit: Duration,
+    pub until: Instant,
+}
+
+impl Deadline {
+    /// A deadline `limit` from now.
+    pub fn after(limit: Duration) -> Self {
+        Self { limit, until: Instant::now() + limit }
+    }
+
+    fn to_probe_deadline(self) -> ProbeDeadline {
+        ProbeDeadline { total: self.limit, until: self.until }
+    }
+}
+
+/// Reads a file of credentials or certificates.
+///
+/// # Errors
+/// A message that includes the path.
+pub async fn read_file(path: &str, deadline: Deadline) -> Result<Zeroizing<Vec<u8>>, String> {
+    secret_files::read(path, deadline.to_probe_deadline()).await.map(Zeroizing::new).map_err(reason)
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A connection for one request.
+pub struct Connection(Box<dyn Stream>);
+
+impl Connection {
+    /// Connects to one address of `url`'s host. A TLS certificate must be signed by a CA in `ca`.
+    ///
+    /// # Errors
+    /// The connection or the handshake failed.
+    pub async fn open(
+        address: SocketAddr,
+        url: &WebhookUrl,
+        ca: &str,
+        deadline: Deadline,
+    ) -> Result<Self, String> {
+        let context = ProbeContext {
+            address,
+            source: &ProbeSource::default(),
+            deadline: deadline.to_probe_deadline(),
+        };
+        let stream = context.connect().await.map_err(reason)?;
+        if !url.is_tls {
+            return Ok(Self(Box::new(stream)));
+        }
+        let settings = TlsCheck {
+            server_name: Some(url.host.clone()),
+            ca: Some(ca.to_owned()),
+            ..TlsCheck::default()
+        };
+        let (stream, _) = tls::start(stream, &settings, None, &context).await.map_err(reason)?;
+        Ok(Self(Box::new(stream)))
+    }
+
+    /// Posts `json`. `headers` replace the default headers of the same name.
+    ///
+    /// # Errors
+    /// No status line was received.
+    pub async fn post(
+        self,
+        url: &WebhookUrl,
+        headers: &HeaderMap,
+        json: &str,
+        deadline: Deadline,
+    ) -> Result<Response<Vec<u8>>, String> {
+        let mut request = Request::post(&url.path)
+            .header(HOST, url.authority())
+            .header(CONNECTION, "close")
+            .header(USER_AGENT, DEFAULT_USER_AGENT.as_str())
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::new(Bytes::from(json.to_owned())))
+            .map_err(|error| error.to_string())?;
+        request.headers_mut().extend(headers.clone());
+        let mut client = http1::Builder::new();
+        client
+            .ignore_invalid_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true);
+        let (mut sender, connection) = client
+            .handshake(TokioIo::new(self.0))
+            .await
+            .map_err(|error| reason(from_hyper_error(&error)))?;
+        let exchange = async {
+            let response = sender.send_request(request).map_err(|error| from_hyper_error(&error));
+            let (head, body) = deadline
+                .to_probe_deadline()
+                .run("request", response)
+                .await
+                .map_err(reason)?
+                .into_parts();
+            // The status counts even if the body breaks off.
+            let mut bytes = Vec::new();
+            let _ = timeout_at(
+                deadline.until.min(Instant::now() + BODY_TIMEOUT),
+                read_body(body, &mut bytes),
+            )
+            .await;
+            Ok(Response::from_parts(head, bytes))
+        };
+        // The connection only has to be polled. Its errors reach the exchange.
+        tokio::select! {
+            result = exchange => result,
+            never = connection.then(|_| std::future::pending()) => never,
+        }
+    }
+}
+
+async fn read_body(mut body: Incoming, bytes: &mut Vec<u8>) {
+    while bytes.len() < MAX_BODY_BYTES
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        bytes.extend(frame.into_data().unwrap_or_default());
+    }
+}
+
+fn reason(fault: ProbeError) -> String {
+    fault.reason.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    /// Debian's whole CA bundle must parse, so that the error comes from the handshake.
+    #[tokio::test]
+    async fn system_ca_bundle_is_usable() {
+        let ca = "/etc/ssl/certs/ca-certificates.crt";
+        if !std::path::Path::new(ca).exists() {
+            return;
+        }
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let served = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream.write_all(b"no TLS here").await.unwrap();
+        });
+        let url = format!("https://{address}/").parse().unwrap();
+        let error = Connection::open(address, &url, ca, Deadline::after(Duration::from_secs(10)))
+            .await
+            .err()
+            .unwrap();
+        assert!(error.starts_with("TLS: "), "{error}");
+        served.await.unwrap();
+    }
+}

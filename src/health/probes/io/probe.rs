@@ -1,0 +1,110 @@
+//! Runs one probe of any check type.
+
+use super::{
+    connection,
+    context::ProbeContext,
+    deadline::{ProbeDeadline, ProbeError, passed},
+    dns, file, http, ping, protocol, script, secret_files, tcp,
+};
+use crate::{
+    result::{ProbeOutcome, ProbeResult},
+    script_runner::io::client::ScriptRunner,
+};
+use lvs_model::{
+    Check, CheckKind, Weight, check::server_file_path, state::Target, verdict::Reason,
+};
+use std::net::SocketAddr;
+use tokio::time::Instant;
+
+/// Probes `target` at `address`. Returns within the check's timeout, or slightly later for a script
+/// that times out.
+pub async fn probe(
+    scripts: &ScriptRunner,
+    target: &Target,
+    address: SocketAddr,
+    check: &Check,
+) -> ProbeResult {
+    let started = Instant::now();
+    let deadline = ProbeDeadline { total: check.timeout, until: started + check.timeout };
+    let context = ProbeContext { address, source: &check.source, deadline };
+    let result = async {
+        // Boxed, because few checks have secret files and every probe's future would grow.
+        let resolved = match check.kind.has_secret_files() {
+            true => Some(Box::new(Box::pin(secret_files::resolved(&check.kind, deadline)).await?)),
+            false => None,
+        };
+        dispatch(scripts, target, context, resolved.as_deref().unwrap_or(&check.kind)).await
+    };
+    match result.await {
+        Ok((reason_text, weight)) => ProbeResult {
+            outcome: ProbeOutcome::Passed,
+            reason: reason_text,
+            weight,
+            took: started.elapsed(),
+        },
+        Err(ProbeError { outcome, reason: reason_text }) => {
+            ProbeResult { outcome, reason: reason_text, weight: None, took: started.elapsed() }
+        }
+    }
+}
+
+/// Dispatches on the check type. Returns the reason, and a weight if the check reports one.
+async fn dispatch(
+    scripts: &ScriptRunner,
+    target: &Target,
+    context: ProbeContext<'_>,
+    kind: &CheckKind,
+) -> Result<(Reason, Option<Weight>), ProbeError> {
+    let plain = |reason_text: String| passed(reason_text, None);
+    let weighted = |(reason_text, weight)| (plain(reason_text), weight);
+    // A future is as large as its largest branch, so the large ones are boxed.
+    let reason = match kind {
+        CheckKind::Tcp => tcp::probe(context).await.map(plain),
+        CheckKind::Ping => ping::probe(context).await.map(plain),
+        // The server's own agent watches the process. Observers only ping the host.
+        CheckKind::Process(_) => ping::probe(context).await.map(|_| passed("host responds", None)),
+        CheckKind::Http(check) => Box::pin(http::probe(context, check)).await,
+        CheckKind::Steps(check) => Box::pin(connection::probe(context, check)).await,
+        CheckKind::Protocol(check) => Box::pin(protocol::probe(context, check)).await,
+        CheckKind::Dns(check) => Box::pin(dns::probe(context, check)).await.map(plain),
+        CheckKind::Script { script, args, dynamic_weight, .. } => {
+            let run = script::probe(scripts, target, context, script, args, *dynamic_weight);
+            return Box::pin(run).await.map(weighted);
+        }
+        CheckKind::File { path } => {
+            return Box::pin(file::probe(
+                &server_file_path(path, &target.server),
+                context.deadline,
+            ))
+            .await
+            .map(weighted);
+        }
+    };
+    Ok((reason?, None))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// Runs a probe without a script runner.
+    pub(crate) async fn run_probe(
+        address: SocketAddr,
+        kind: CheckKind,
+        timeout_ms: u64,
+    ) -> ProbeResult {
+        let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
+        let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::new(kind) };
+        probe(&ScriptRunner::off(), &target, address, &check).await
+    }
+
+    /// Hundreds of probes are in flight at startup.
+    #[test]
+    fn tcp_probe_future_is_small() {
+        let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
+        let (scripts, check) = (ScriptRunner::off(), Check::new(CheckKind::Tcp));
+        let bytes = size_of_val(&probe(&scripts, &target, "10.0.0.1:80".parse().unwrap(), &check));
+        assert!(bytes <= 2048, "{bytes} bytes");
+    }
+}

@@ -1,0 +1,37 @@
+//! The `script` check: a program on this node exits with 0, or with a weight.
+
+use super::{context::ProbeContext, deadline::ProbeError};
+use crate::{
+    probes::secrets::masked,
+    result::ProbeOutcome,
+    script_runner::{
+        io::client::ScriptRunner,
+        messages::{ScriptSubject, evaluate_exit, exit_weight},
+    },
+};
+use lvs_model::{ScriptName, Weight, check::secret::split_argument, state::Target};
+
+/// Runs `script` for `target`. With `dynamic_weight` the exit code may be a weight.
+pub(super) async fn probe(
+    runner: &ScriptRunner,
+    target: &Target,
+    context: ProbeContext<'_>,
+    script: &ScriptName,
+    args: &[String],
+    dynamic_weight: bool,
+) -> Result<(String, Option<Weight>), ProbeError> {
+    let Target { service, server } = target.clone();
+    let subject = ScriptSubject::Server { address: context.address, service, server };
+    let timeout = context.deadline.total;
+    let (ended, line) = runner.run(subject, script, args, timeout).await;
+    if let Some(weight) = exit_weight(&ended).filter(|_| dynamic_weight) {
+        return Ok((format!("weight {}", weight.0), Some(weight)));
+    }
+    let secrets: Vec<&[u8]> =
+        args.iter().filter_map(|arg| split_argument(arg).1).map(str::as_bytes).collect();
+    let line = masked(line.as_bytes(), &secrets);
+    match evaluate_exit(ended, &String::from_utf8_lossy(&line), timeout) {
+        (ProbeOutcome::Passed, reason) => Ok((reason.to_string(), None)),
+        (outcome, reason) => Err(ProbeError { outcome, reason }),
+    }
+}

@@ -1,0 +1,67 @@
+//! The result of one probe, shared by all kinds of check.
+
+use lvs_model::{
+    Weight,
+    verdict::{Cause, HealthState, Reason},
+};
+use std::time::Duration;
+
+/// A failure that took at least this long includes its duration, since the delay may be the
+/// problem.
+const SLOW_FAILURE: Duration = Duration::from_millis(100);
+
+/// Whether a probe passed, failed or could not run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProbeOutcome {
+    Passed,
+    Failed,
+    /// This node lacked a resource such as descriptors or ports. Says nothing about the server.
+    Skipped,
+    /// This node cannot probe until an operator fixes something on it. The observer withdraws its
+    /// vote.
+    Unable,
+}
+
+/// The result of a probe.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProbeResult {
+    pub outcome: ProbeOutcome,
+    /// The result without figures that vary between probes: `200`, `connection refused`.
+    pub reason: Reason,
+    /// The weight reported for the server. `None` means the configured weight.
+    pub weight: Option<Weight>,
+    pub took: Duration,
+}
+
+impl ProbeResult {
+    /// The result with its duration: `200 in 1 ms`, `status 503, expected 200-299 (after 812 ms)`.
+    pub fn timed_reason(&self) -> Reason {
+        // A timeout already states its duration.
+        let is_late = self.took >= SLOW_FAILURE
+            && !self.reason.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
+        match self.outcome {
+            ProbeOutcome::Failed if is_late => {
+                Cause::FailedAfter(self.reason.clone(), self.took.as_millis()).into()
+            }
+            ProbeOutcome::Passed => {
+                Cause::PassedIn(self.reason.clone(), self.took.as_millis().max(1)).into()
+            }
+            ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable => {
+                self.reason.clone()
+            }
+        }
+    }
+}
+
+/// The worst state, with the reasons of all checks in that state.
+pub(crate) fn worst(found: Vec<(HealthState, Reason)>) -> (HealthState, Reason) {
+    let bad = [HealthState::Down, HealthState::Unable, HealthState::Suspect];
+    let worst = bad
+        .into_iter()
+        .find(|bad| found.iter().any(|(state, _)| state == bad))
+        .unwrap_or(HealthState::Up);
+    (
+        worst,
+        found.into_iter().filter(|(state, _)| *state == worst).map(|(_, reason)| reason).collect(),
+    )
+}

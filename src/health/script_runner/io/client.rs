@@ -1,0 +1,373 @@
+//! The worker's client of the script runner. Sends requests and routes each report to the waiting
+//! caller.
+
+use super::socket::{PacketError, PacketSocket};
+use crate::{
+    result::ProbeOutcome,
+    script_runner::messages::{
+        MAX_RUN_BYTES, RUNNER_EXITED, RunId, SCRIPTS_DISABLED, ScriptEnd, ScriptReport,
+        ScriptRequest, ScriptSubject, evaluate_exit,
+    },
+};
+use lvs_base::{
+    io::{
+        inherit::{self, NotInherited},
+        runner_channel::{MAX_REPORT_BYTES, RUNNER_FD, is_packet_socket},
+    },
+    tasks::Tasks,
+};
+use lvs_model::{Event, GroupMove, ScriptName};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    os::fd::OwnedFd,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+/// The runner kills a script at its timeout and reports at once. A report later than this means
+/// that the runner hangs.
+const GRACE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunnerChannelError {
+    #[error("{RUNNER_FD} is not a socket: the worker is started by `lvs-agent run`, not by hand")]
+    NotASocket,
+    #[error("cannot use the socket to the script runner")]
+    Socket(#[source] io::Error),
+}
+
+/// The connection to the script runner. Clones share it.
+#[derive(Clone, Debug)]
+pub struct ScriptRunner(Option<Arc<RunnerSocket>>);
+
+#[derive(Debug)]
+struct RunnerSocket {
+    packets: PacketSocket,
+    worker_id: u64,
+    waiting: Mutex<PendingReports>,
+}
+
+#[derive(Debug)]
+enum PendingReports {
+    /// Report senders by run number, one per run in flight.
+    For {
+        next: u64,
+        reports: HashMap<u64, oneshot::Sender<ScriptReport>>,
+    },
+    RunnerGone,
+}
+
+impl ScriptRunner {
+    /// A client for a node that runs no scripts.
+    pub const fn off() -> Self {
+        Self(None)
+    }
+
+    /// Connects over the inherited socket, if there is one. Call this once, before anything else
+    /// opens files.
+    ///
+    /// # Errors
+    /// The inherited descriptor is unusable.
+    pub fn from_inherited(
+        tasks: &Tasks,
+        stop: &CancellationToken,
+    ) -> Result<Self, RunnerChannelError> {
+        match inherit::take(RUNNER_FD) {
+            Err(NotInherited::Unset) => Ok(Self::off()),
+            Err(NotInherited::NotOpen) => Err(RunnerChannelError::NotASocket),
+            Ok(fd) if is_packet_socket(&fd) => {
+                Self::serve(fd, tasks, stop).map_err(RunnerChannelError::Socket)
+            }
+            Ok(_) => Err(RunnerChannelError::NotASocket),
+        }
+    }
+
+    /// Connects over one end of a socket pair.
+    ///
+    /// # Errors
+    /// The socket cannot be registered with the runtime.
+    pub fn serve(fd: OwnedFd, tasks: &Tasks, stop: &CancellationToken) -> io::Result<Self> {
+        let waiting = Mutex::new(PendingReports::For { next: 0, reports: HashMap::new() });
+        let line = Arc::new(RunnerSocket {
+            packets: PacketSocket::new(fd)?,
+            worker_id: rand::random(),
+            waiting,
+        });
+        let (reader, stopped) = (line.clone(), stop.clone());
+        tasks.spawn("script reports", stop, async move {
+            read_reports(reader).await;
+            // The runner is gone, and restarting the worker would not bring it back. Script checks
+            // report "unable" from now on.
+            stopped.cancelled().await;
+        });
+        Ok(Self(Some(line)))
+    }
+
+    /// Runs a notify script for an event. Returns shortly after `limit` at the latest.
+    ///
+    /// # Errors
+    /// The script could not be run or failed.
+    pub async fn notify_event(
+        &self,
+        script: &ScriptName,
+        event: &Event,
+        limit: Duration,
+    ) -> Result<(), String> {
+        // The names of all nodes would not fit into a request.
+        let event = Event { seen_by: BTreeSet::new(), ..event.clone() };
+        match self.run_and_evaluate(ScriptSubject::Event(event), script, &[], limit).await {
+            (ProbeOutcome::Passed, _) => Ok(()),
+            (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable, why) => Err(why),
+        }
+    }
+
+    /// Runs a notify script for this node's new state in a VIP group. Returns shortly after `limit`
+    /// at the latest.
+    ///
+    /// # Errors
+    /// The script could not be run or failed.
+    pub async fn notify_move(
+        &self,
+        script: &ScriptName,
+        what: &GroupMove,
+        limit: Duration,
+    ) -> Result<(), String> {
+        match self
+            .run_and_evaluate(ScriptSubject::Move(what.clone()), script, &what.args(), limit)
+            .await
+        {
+            (ProbeOutcome::Passed, _) => Ok(()),
+            (ProbeOutcome::Failed | ProbeOutcome::Skipped | ProbeOutcome::Unable, why) => Err(why),
+        }
+    }
+
+    /// Runs a script and returns its outcome with the reason.
+    pub(crate) async fn run_and_evaluate(
+        &self,
+        subject: ScriptSubject,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> (ProbeOutcome, String) {
+        let (ended, line) = self.run(subject, script, args, limit).await;
+        let (outcome, reason) = evaluate_exit(ended, &line, limit);
+        (outcome, reason.to_string())
+    }
+
+    /// Runs a script and returns how it ended and its first output line. Returns within `limit`
+    /// plus [`GRACE`].
+    pub(crate) async fn run(
+        &self,
+        subject: ScriptSubject,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> (ScriptEnd, String) {
+        let Some(line) = &self.0 else {
+            return (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), String::new());
+        };
+        let (script, args) = (script.clone(), args.to_vec());
+        let request = |id| ScriptRequest { id, script, args, timeout: limit, subject };
+        let ScriptReport { ended, line, .. } = line.run(request, limit).await;
+        (ended, line)
+    }
+}
+
+impl RunnerSocket {
+    async fn run(
+        &self,
+        request: impl FnOnce(RunId) -> ScriptRequest,
+        limit: Duration,
+    ) -> ScriptReport {
+        let empty_report = |id, ended| ScriptReport { id, ended, line: String::new() };
+        let Some(mut awaited) = self.register() else {
+            return empty_report(
+                RunId { life: self.worker_id, number: 0 },
+                ScriptEnd::Unable(RUNNER_EXITED.to_owned()),
+            );
+        };
+        let id = RunId { life: self.worker_id, number: awaited.number };
+        let exchange = async {
+            match self.packets.send(&request(id), MAX_RUN_BYTES).await {
+                Ok(()) => (&mut awaited.report).await.unwrap_or_else(|_| {
+                    empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned()))
+                }),
+                Err(PacketError::Socket(_)) => {
+                    empty_report(id, ScriptEnd::Unable(RUNNER_EXITED.to_owned()))
+                }
+                Err(error @ PacketError::Codec(_)) => {
+                    empty_report(id, ScriptEnd::Unable(error.to_string()))
+                }
+            }
+        };
+        let hangs = || {
+            empty_report(
+                id,
+                ScriptEnd::Unable(
+                    "the script runner is not responding: restart the agent".to_owned(),
+                ),
+            )
+        };
+        timeout(limit + GRACE, exchange).await.unwrap_or_else(|_| hangs())
+    }
+
+    /// Registers a run, so that its report can be awaited. Returns `None` if the runner is gone.
+    fn register(&self) -> Option<AwaitedReport<'_>> {
+        match &mut *self.waiting.lock().expect("lock is not poisoned") {
+            PendingReports::RunnerGone => None,
+            PendingReports::For { next, reports } => {
+                let (sender, report) = oneshot::channel();
+                *next += 1;
+                reports.insert(*next, sender);
+                Some(AwaitedReport { socket: self, number: *next, report })
+            }
+        }
+    }
+
+    fn deliver(&self, report: ScriptReport) {
+        // A report for a previous worker.
+        if report.id.life != self.worker_id {
+            return;
+        }
+        if let PendingReports::For { reports, .. } =
+            &mut *self.waiting.lock().expect("lock is not poisoned")
+            && let Some(waiter) = reports.remove(&report.id.number)
+        {
+            // The caller may have given up meanwhile.
+            let _ = waiter.send(report);
+        }
+    }
+}
+
+/// A run whose report is awaited. Dropping it unregisters the run.
+struct AwaitedReport<'a> {
+    socket: &'a RunnerSocket,
+    number: u64,
+    report: oneshot::Receiver<ScriptReport>,
+}
+
+impl Drop for AwaitedReport<'_> {
+    fn drop(&mut self) {
+        if let PendingReports::For { reports, .. } =
+            &mut *self.socket.waiting.lock().expect("lock is not poisoned")
+        {
+            reports.remove(&self.number);
+        }
+    }
+}
+
+async fn read_reports(line: Arc<RunnerSocket>) {
+    loop {
+        match line.packets.receive::<ScriptReport>(MAX_REPORT_BYTES).await {
+            Ok(Some(report)) => line.deliver(report),
+            Err(error @ PacketError::Codec(_)) => {
+                tracing::warn!(%error, "invalid message from the script runner")
+            }
+            Ok(None) => {
+                break tracing::error!(
+                    "script runner exited, script checks are unavailable on this node: restart \
+                     the agent"
+                );
+            }
+            Err(PacketError::Socket(error)) => {
+                break tracing::error!(
+                    %error,
+                    "cannot read from the script runner, script checks are unavailable on this \
+                     node: restart the agent"
+                );
+            }
+        }
+    }
+    // Dropping the senders wakes all waiting callers.
+    *line.waiting.lock().expect("lock is not poisoned") = PendingReports::RunnerGone;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_base::io::runner_channel;
+    use tokio::task::JoinHandle;
+
+    fn runner() -> (ScriptRunner, PacketSocket) {
+        let (worker, runner) = runner_channel::pair().unwrap();
+        (
+            ScriptRunner::serve(worker, &Tasks::default(), &CancellationToken::new()).unwrap(),
+            PacketSocket::new(runner).unwrap(),
+        )
+    }
+
+    fn spawn_probe(scripts: &ScriptRunner, script: &str) -> JoinHandle<(ProbeOutcome, String)> {
+        let (scripts, script) = (scripts.clone(), script.parse().unwrap());
+        tokio::spawn(async move {
+            scripts.run_and_evaluate(subject(), &script, &[], Duration::from_secs(1)).await
+        })
+    }
+
+    fn subject() -> ScriptSubject {
+        ScriptSubject::Server {
+            address: "10.0.0.21:3306".parse().unwrap(),
+            service: "sql".parse().unwrap(),
+            server: "r1".parse().unwrap(),
+        }
+    }
+
+    async fn request(runner: &PacketSocket) -> ScriptRequest {
+        runner.receive(MAX_RUN_BYTES).await.unwrap().unwrap()
+    }
+
+    async fn report(runner: &PacketSocket, id: RunId, code: i32, line: &str) {
+        let report = ScriptReport { id, ended: ScriptEnd::Exited(code), line: line.to_owned() };
+        runner.send(&report, MAX_REPORT_BYTES).await.unwrap();
+    }
+
+    fn unable(why: &str) -> (ProbeOutcome, String) {
+        (ProbeOutcome::Unable, why.to_owned())
+    }
+
+    #[tokio::test]
+    async fn reports_are_routed_by_id_and_worker() {
+        let (scripts, runner) = runner();
+        let first = spawn_probe(&scripts, "a");
+        let a = request(&runner).await;
+        let second = spawn_probe(&scripts, "b");
+        let b = request(&runner).await;
+        assert_eq!((a.script.as_str(), a.subject), ("a", subject()));
+        report(&runner, RunId { life: a.id.life.wrapping_add(1), ..a.id }, 9, "a former worker's")
+            .await;
+        report(&runner, b.id, 0, "").await;
+        report(&runner, a.id, 2, "no").await;
+        assert_eq!(second.await.unwrap(), (ProbeOutcome::Passed, "exit 0".to_owned()));
+        assert_eq!(first.await.unwrap(), (ProbeOutcome::Failed, "exit 2: no".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn runner_exit_fails_pending_and_later_runs() {
+        let (scripts, runner) = runner();
+        let waiting = spawn_probe(&scripts, "a");
+        request(&runner).await;
+        drop(runner);
+        assert_eq!(waiting.await.unwrap(), unable(RUNNER_EXITED));
+        assert_eq!(spawn_probe(&scripts, "a").await.unwrap(), unable(RUNNER_EXITED));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hung_runner_times_out() {
+        let (scripts, _runner) = runner();
+        assert_eq!(
+            spawn_probe(&scripts, "a").await.unwrap(),
+            unable("the script runner is not responding: restart the agent")
+        );
+        let Some(line) = &scripts.0 else { panic!("the client is connected") };
+        assert!(
+            matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty())
+        );
+    }
+
+    #[tokio::test]
+    async fn script_checks_are_off_without_a_runner() {
+        assert_eq!(spawn_probe(&ScriptRunner::off(), "a").await.unwrap(), unable(SCRIPTS_DISABLED));
+    }
+}

@@ -1,0 +1,277 @@
+//! The script runner process, which runs this node's scripts as an unprivileged user on the
+//! worker's request.
+//!
+//! It is a separate process because only it needs the capabilities to switch users and to kill that
+//! user's processes. It has one socket to the worker, no network access and no keys.
+
+mod account;
+mod child;
+mod descendants;
+mod directory;
+#[cfg(test)]
+mod tests;
+
+use super::socket::{PacketError, PacketSocket};
+use crate::script_runner::messages::{
+    MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+};
+use crate::script_runner::slots::{Owner, Slots};
+use account::{Account, AccountError};
+use child::Script;
+use directory::ScriptDirectory;
+use futures_util::FutureExt;
+use lvs_base::{
+    errors::with_sources,
+    io::{
+        memory,
+        privilege::{PrivilegeError, SCRIPT_RUNNER, drop_privileges, lower_limits, missing},
+        runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
+    },
+};
+use lvs_model::config::ScriptsConfig;
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    task::{JoinError, JoinSet},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+/// A report that is not read within this time is dropped, since the worker is gone or hangs.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunnerError {
+    /// The process was not started by a guard.
+    #[error(
+        "standard input is not a socket: the script runner is started by `lvs-agent run`, not by \
+         hand"
+    )]
+    NoGuard,
+    #[error("agent.toml has no [scripts] section")]
+    NotConfigured,
+    #[error(transparent)]
+    Account(#[from] AccountError),
+    #[error(
+        "{without} because {capability} is missing: add it to the unit's CapabilityBoundingSet, \
+         or remove [scripts] from agent.toml"
+    )]
+    Missing {
+        capability: caps::Capability,
+        /// Describes what fails without the capability.
+        without: &'static str,
+    },
+    #[error(transparent)]
+    Privilege(#[from] PrivilegeError),
+    /// Setting up the runtime, the socket or the signal handler failed.
+    #[error("cannot set up the script runner")]
+    Runtime(#[source] io::Error),
+}
+
+/// Runs scripts until the guard exits. Call this on the main thread before starting any other:
+/// scripts are killed when the calling thread exits.
+///
+/// # Errors
+/// Setup failed. The error has also been sent to the guard.
+pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
+    let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)
+        .map_err(|errno| RunnerError::Runtime(errno.into()))?;
+    if !is_packet_socket(&socket) {
+        return Err(RunnerError::NoGuard);
+    }
+    memory::drop_program_pages();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(RunnerError::Runtime)?;
+    let prepared = prepare(config);
+    runtime.block_on(async {
+        let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
+        let packets = PacketSocket::new(socket).map_err(RunnerError::Runtime)?;
+        let greeting: RunnerReady =
+            prepared.as_ref().map(drop).map_err(|error| with_sources(error));
+        // The first packet never blocks.
+        packets
+            .send(&greeting, MAX_REPORT_BYTES)
+            .await
+            .map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
+        let (user, directory) = prepared?;
+        tracing::info!(user = user.name, directory = %directory, "script runner started");
+        let runner = Runner::new(packets, user, directory);
+        tokio::select! {
+            () = runner.serve() => {}
+            // Sent when the guard exits.
+            _ = terminate.recv() => {}
+        }
+        Ok(())
+    })
+    // Dropping the runtime kills the running scripts.
+}
+
+/// Looks up the user, then drops all privileges that the runner does not need.
+fn prepare(config: Option<&ScriptsConfig>) -> Result<(Account, ScriptDirectory), RunnerError> {
+    let config = config.ok_or(RunnerError::NotConfigured)?;
+    let user = Account::look_up(&config.user)?;
+    if let Some((capability, without)) = missing(&SCRIPT_RUNNER)? {
+        return Err(RunnerError::Missing { capability, without });
+    }
+    lower_limits();
+    drop_privileges(&SCRIPT_RUNNER, &[])?;
+    Ok((user, ScriptDirectory::new(&config.directory)))
+}
+
+struct Runner {
+    packets: Arc<PacketSocket>,
+    user: Arc<Account>,
+    directory: Arc<ScriptDirectory>,
+    /// Each task ends within its timeout, unless the script is stuck in the kernel.
+    running: JoinSet<Owner>,
+    slots: Slots,
+    /// Owners whose slot exhaustion has been logged since they were last idle.
+    full: BTreeSet<Owner>,
+    /// The ID of the current worker, and a token that is cancelled when another worker takes over.
+    worker: (u64, CancellationToken),
+}
+
+impl Runner {
+    fn new(packets: PacketSocket, user: Account, directory: ScriptDirectory) -> Self {
+        Self {
+            packets: packets.into(),
+            user: user.into(),
+            directory: directory.into(),
+            running: JoinSet::new(),
+            slots: Slots::default(),
+            full: BTreeSet::new(),
+            worker: (0, CancellationToken::new()),
+        }
+    }
+
+    /// Serves requests until the other end is closed.
+    async fn serve(mut self) {
+        loop {
+            // Both arms are cancel-safe.
+            tokio::select! {
+                request = self.packets.receive::<ScriptRequest>(MAX_RUN_BYTES) => match request {
+                    Ok(Some(request)) => self.dispatch(request),
+                    Err(error @ PacketError::Codec(_)) => {
+                        tracing::warn!(
+                            error = %with_sources(&error),
+                            "invalid request from the worker"
+                        );
+                    }
+                    Ok(None) => return,
+                    Err(error @ PacketError::Socket(_)) => {
+                        tracing::error!(
+                            error = %with_sources(&error),
+                            "cannot read from the worker"
+                        );
+                        return;
+                    }
+                },
+                Some(ended) = self.running.join_next() => self.release(ended),
+            }
+        }
+    }
+
+    fn dispatch(&mut self, request: ScriptRequest) {
+        let (packets, id) = (self.packets.clone(), request.id);
+        if self.worker.0 != id.life {
+            self.worker.1.cancel();
+            self.worker = (id.life, CancellationToken::new());
+        }
+        while let Some(ended) = self.running.try_join_next() {
+            self.release(ended);
+        }
+        let owner = Owner::from(&request.subject);
+        if !self.slots.try_acquire(&owner) {
+            if self.full.insert(owner.clone()) {
+                tracing::warn!(
+                    ?owner,
+                    "too many scripts running, skipping further ones: they hang or their \
+                     interval is too short"
+                );
+            }
+            let ended = ScriptEnd::NotNow(
+                "too many scripts of this service are running on this node".to_owned(),
+            );
+            // Never block here on a worker that floods requests without reading reports.
+            let _ = packets
+                .send(&ScriptReport { id, ended, line: String::new() }, MAX_REPORT_BYTES)
+                .now_or_never();
+            return;
+        }
+        let (user, directory, replaced) =
+            (self.user.clone(), self.directory.clone(), self.worker.1.clone());
+        self.running.spawn(async move {
+            run_one(&packets, &user, &directory, request, &replaced).await;
+            owner
+        });
+    }
+
+    fn release(&mut self, ended: Result<Owner, JoinError>) {
+        // Tasks are aborted only when the set is dropped, so an error is a panic.
+        let owner = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+        self.slots.release(&owner);
+        if self.slots.is_idle(&owner) {
+            self.full.remove(&owner);
+        }
+    }
+}
+
+/// Runs one script. `replaced` is cancelled when a new worker sends its first request.
+async fn run_one(
+    packets: &PacketSocket,
+    user: &Account,
+    directory: &ScriptDirectory,
+    request: ScriptRequest,
+    replaced: &CancellationToken,
+) {
+    let id = request.id;
+    // A dead worker's VIP notify script must not finish after its successor's, since the last one
+    // to run wins.
+    let is_move = matches!(request.subject, ScriptSubject::Move(_));
+    match start(user, directory, &request) {
+        Err(ended) => send_report(packets, ScriptReport { id, ended, line: String::new() }).await,
+        Ok(mut script) => {
+            // Both arms are cancel-safe: `Script` keeps the output read so far.
+            let (ended, line) = tokio::select! {
+                ended = script.wait(request.timeout) => ended,
+                () = replaced.cancelled(), if is_move => script.wait(Duration::ZERO).await,
+            };
+            tracing::debug!(
+                script = %request.script,
+                subject = ?request.subject,
+                ?ended,
+                "script ended"
+            );
+            send_report(packets, ScriptReport { id, ended, line }).await;
+            script.wait_reaped().await;
+        }
+    }
+}
+
+fn start(
+    user: &Account,
+    directory: &ScriptDirectory,
+    request: &ScriptRequest,
+) -> Result<Script, ScriptEnd> {
+    if !request.is_valid() {
+        return Err(ScriptEnd::Unable("invalid script request".to_owned()));
+    }
+    let file = directory.find(&request.script, user).map_err(ScriptEnd::Unable)?;
+    Script::start(&file, request, user)
+}
+
+async fn send_report(packets: &PacketSocket, report: ScriptReport) {
+    match timeout(REPORT_TIMEOUT, packets.send(&report, MAX_REPORT_BYTES)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(error = %with_sources(&error), "cannot send a report"),
+        Err(_elapsed) => tracing::debug!("timeout sending a report"),
+    }
+}
+
+/// Serves requests without dropping privileges, for tests.
+#[cfg(test)]
+async fn serve(socket: std::os::fd::OwnedFd, user: Account, directory: ScriptDirectory) {
+    Runner::new(PacketSocket::new(socket).expect("a socket"), user, directory).serve().await;
+}

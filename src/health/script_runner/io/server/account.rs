@@ -1,0 +1,118 @@
+//! Looks up the user that scripts run as, which is never root.
+//!
+//! `/etc/passwd` is parsed directly. libc would load NSS modules (nsswitch.conf(5)) into a process
+//! that can become any user, would block on them at boot, and crashes on them in a static binary.
+
+use lvs_model::config::{agent::ScriptUser, read_text};
+use rustix::process::{Gid, Uid};
+use std::{fs::File, io, path::Path};
+
+const PASSWD: &str = "/etc/passwd";
+const MAX_PASSWD_BYTES: u64 = 16 << 20;
+
+/// A local user other than root.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Account {
+    pub name: String,
+    pub uid: Uid,
+    /// The primary group. Scripts have no supplementary groups.
+    pub gid: Gid,
+}
+
+/// The user named in agent.toml is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum AccountError {
+    #[error(
+        "agent.toml, [scripts] user: {0} is not in {PASSWD}: create it with `useradd --system \
+         --shell /usr/sbin/nologin NAME`, or name another user"
+    )]
+    Unknown(String),
+    /// The user is root, or has root's group, which owns too much.
+    #[error(
+        "agent.toml, [scripts] user: {0} is user or group 0: give scripts a user of their own \
+         (useradd --system --shell /usr/sbin/nologin lvs-check)"
+    )]
+    Root(String),
+    #[error("agent.toml, [scripts] user: cannot read {PASSWD}")]
+    LookUp(#[source] io::Error),
+}
+
+impl Account {
+    /// Looks up a local user.
+    ///
+    /// # Errors
+    /// The user does not exist or is root.
+    pub fn look_up(user: &ScriptUser) -> Result<Self, AccountError> {
+        let text = File::open(Path::new(PASSWD)).and_then(|file| read_text(file, MAX_PASSWD_BYTES));
+        Self::find(&text.map_err(AccountError::LookUp)?, user)
+    }
+
+    /// Returns the first matching entry, as libc does. Malformed lines are skipped.
+    fn find(passwd: &str, user: &ScriptUser) -> Result<Self, AccountError> {
+        let fits = |name: &str, uid: u32| match user {
+            ScriptUser::Name(wanted) => wanted == name,
+            ScriptUser::Id(wanted) => *wanted == uid,
+        };
+        let found = passwd.lines().filter_map(entry).find(|(name, uid, _)| fits(name, *uid));
+        match found.ok_or_else(|| AccountError::Unknown(user.to_string()))? {
+            (_, 0, _) | (_, _, 0) => Err(AccountError::Root(user.to_string())),
+            (name, uid, gid) => {
+                Ok(Self { name: name.to_owned(), uid: Uid::from_raw(uid), gid: Gid::from_raw(gid) })
+            }
+        }
+    }
+}
+
+/// Parses `name:password:uid:gid:…`. -1 is not a valid ID (setresuid(2)).
+fn entry(line: &str) -> Option<(&str, u32, u32)> {
+    let mut fields = line.split(':');
+    let name = fields.next().filter(|name| !name.is_empty())?;
+    let mut number =
+        |skip| fields.nth(skip)?.parse::<u32>().ok().filter(|number| *number != u32::MAX);
+    Some((name, number(1)?, number(0)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const USERS: &str = "root:x:0:0:root:/:/bin/sh\nbroken\n:x:5:5::/:\nbad:x:997\nminus:x:4294967295:4::/:\n\
+                         lvs-check:x:997:996::/nonexistent:/usr/sbin/nologin\nlvs-check:x:0:0::/:\noperator:x:11:0::/:\n";
+
+    fn find(user: ScriptUser) -> Result<Account, String> {
+        Account::find(USERS, &user).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn user_is_found_by_name_or_id() {
+        let account = Account {
+            name: "lvs-check".to_owned(),
+            uid: Uid::from_raw(997),
+            gid: Gid::from_raw(996),
+        };
+        assert_eq!(find(ScriptUser::Name("lvs-check".to_owned())), Ok(account.clone()));
+        assert_eq!(find(ScriptUser::Id(997)), Ok(account));
+        assert!(
+            Account::look_up(&ScriptUser::Id(0)).is_err(),
+            "root is refused in the real /etc/passwd"
+        );
+    }
+
+    #[test]
+    fn root_and_unknown_users_are_refused() {
+        for root in [
+            ScriptUser::Name("root".to_owned()),
+            ScriptUser::Id(0),
+            ScriptUser::Name("operator".to_owned()),
+        ] {
+            assert!(find(root).unwrap_err().contains("is user or group 0"));
+        }
+        for unknown in ["no-such-user", "broken", "bad", "minus", "x"] {
+            let why = find(ScriptUser::Name(unknown.to_owned())).unwrap_err();
+            assert!(
+                why.contains(" is not in /etc/passwd") && why.contains("useradd --system"),
+                "{why}"
+            );
+        }
+    }
+}

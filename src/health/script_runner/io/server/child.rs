@@ -1,0 +1,256 @@
+//! One script process. Starts it as the script user without the runner's descriptors, reads its
+//! first line and kills its process group.
+
+use super::{account::Account, descendants::kill_tree};
+use crate::script_runner::messages::{FirstLine, ScriptEnd, ScriptRequest};
+use rustix::{
+    fs::{Mode, OFlags, open},
+    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
+    thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid},
+};
+use std::{
+    ffi::CStr,
+    io::{self, ErrorKind},
+    os::{
+        fd::OwnedFd,
+        unix::process::{CommandExt, ExitStatusExt},
+    },
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncReadExt, Interest, unix::AsyncFd},
+    net::unix::pipe,
+    time::{Instant, sleep_until},
+};
+
+/// The search path of scripts.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The process's OOM killer adjustment (proc(5)).
+const OOM_SCORE: &CStr = c"/proc/self/oom_score_adj";
+const CHUNK_BYTES: usize = 4 << 10;
+/// Maximum bytes drained from the pipe after the script has exited: the default pipe capacity.
+const DRAIN_BYTES: usize = 64 << 10;
+
+/// A running script. Dropping it kills its process group.
+#[derive(Debug)]
+pub struct Script {
+    group: ProcessGroup,
+    pidfd: AsyncFd<OwnedFd>,
+    output: Option<pipe::Receiver>,
+    line: FirstLine,
+}
+
+/// A session and process group leader. It is reaped only after the group has been killed, so that
+/// its ID cannot have been reused by then.
+#[derive(Debug)]
+struct ProcessGroup {
+    leader: Child,
+    pgid: Pid,
+    reaped: bool,
+}
+
+impl ProcessGroup {
+    fn kill(&self) {
+        match kill_process_group(self.pgid, Signal::KILL) {
+            // `ESRCH`: the group is empty.
+            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
+            Err(error) => {
+                tracing::error!(%error, group = self.pgid.as_raw_pid(), "cannot kill a script")
+            }
+        }
+    }
+
+    /// Kills the group immediately, because its exit cannot be watched.
+    fn abort(mut self, why: io::Error) -> ScriptEnd {
+        self.kill();
+        let _ = self.leader.wait();
+        self.reaped = true;
+        resource_error("a pidfd")(why)
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if !self.reaped {
+            self.kill();
+        }
+    }
+}
+
+impl Script {
+    /// Starts `file` as `user`. Call this on the runner's main thread, whose exit kills the script.
+    ///
+    /// # Errors
+    /// The script could not be started.
+    pub fn start(file: &Path, request: &ScriptRequest, user: &Account) -> Result<Self, ScriptEnd> {
+        let (output, write_end) = io::pipe().map_err(resource_error("a pipe"))?;
+        let output =
+            pipe::Receiver::from_owned_fd(output.into()).map_err(resource_error("a pipe"))?;
+        let mut command = Command::new(file);
+        let errors = write_end.try_clone().map_err(resource_error("a pipe"))?;
+        command
+            .args(&request.args)
+            .stdin(Stdio::null())
+            .stdout(write_end)
+            .stderr(errors)
+            .current_dir("/");
+        command.env_clear().env("PATH", PATH);
+        command.envs(request.subject.variables());
+        let (runner, oom_protected, user_ids) =
+            (rustix::process::getpid(), is_oom_protected(), (user.uid, user.gid));
+        // SAFETY: only system calls run between fork and exec, on values created before the fork.
+        unsafe { command.pre_exec(move || become_user(runner, oom_protected, user_ids)) };
+        let leader = command.spawn().map_err(|error| cannot_run(file, user, &error))?;
+        // `command` holds the write end of the pipe, which would prevent EOF.
+        drop(command);
+        let pgid = Pid::from_child(&leader);
+        let group = ProcessGroup { leader, pgid, reaped: false };
+        let ended = pidfd_open(pgid, PidfdFlags::empty()).map_err(io::Error::from);
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
+        match ended
+            .and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?))
+        {
+            Ok(ended) => {
+                Ok(Self { group, pidfd: ended, output: Some(output), line: FirstLine::default() })
+            }
+            Err(error) => Err(group.abort(error)),
+        }
+    }
+
+    /// Waits for the script to exit, or kills it after `limit`, then kills the rest of its group.
+    /// Returns how it ended and its first line. Call [`Script::wait_reaped`] afterwards.
+    pub async fn wait(&mut self, limit: Duration) -> (ScriptEnd, String) {
+        let deadline = Instant::now() + limit;
+        let mut chunk = [0; CHUNK_BYTES];
+        let in_time = loop {
+            let read = async {
+                match &mut self.output {
+                    Some(output) => output.read(&mut chunk).await,
+                    None => std::future::pending().await,
+                }
+            };
+            // All arms are cancel-safe. Output comes last, so that endless output cannot hide an
+            // exit.
+            tokio::select! {
+                biased;
+                _ = self.pidfd.readable() => break true,
+                () = sleep_until(deadline) => break false,
+                read = read => match read {
+                    Ok(length) if length > 0 => self.line.feed(&chunk[..length]),
+                    Ok(_) | Err(_) => self.output = None,
+                },
+            }
+        };
+        if !in_time {
+            kill_tree(self.group.pgid).await;
+        }
+        // Also kills processes left behind by a script that exited normally.
+        self.group.kill();
+        self.drain_output();
+        let ended = if in_time { self.reap() } else { ScriptEnd::TimedOut };
+        (ended, self.line.text())
+    }
+
+    /// Waits until the process is reaped. One in uninterruptible sleep may take long, and keeps its
+    /// slot until then.
+    pub async fn wait_reaped(mut self) {
+        if !self.group.reaped {
+            let _ = self.pidfd.readable().await;
+            self.reap();
+        }
+    }
+
+    /// Drains the pipe without blocking: another process may hold it open forever.
+    fn drain_output(&mut self) {
+        let Some(output) = self.output.take() else { return };
+        let mut chunk = [0; CHUNK_BYTES];
+        for _ in 0..DRAIN_BYTES / CHUNK_BYTES {
+            match output.try_read(&mut chunk) {
+                Ok(length) if length > 0 => self.line.feed(&chunk[..length]),
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+
+    /// Call only after the process has exited and its group has been killed.
+    fn reap(&mut self) -> ScriptEnd {
+        self.group.reaped = true;
+        match self.group.leader.wait() {
+            Ok(status) => status.code().map_or_else(
+                || ScriptEnd::Killed(status.signal().unwrap_or_default()),
+                ScriptEnd::Exited,
+            ),
+            Err(error) => resource_error("the exit status")(error),
+        }
+    }
+}
+
+/// Runs in the child between fork and exec, so it may only make system calls.
+fn become_user(
+    runner: Pid,
+    oom_protected: bool,
+    (uid, gid): (rustix::process::Uid, rustix::process::Gid),
+) -> io::Result<()> {
+    rustix::process::setsid()?;
+    // Any PID enables it. It persists across exec.
+    rustix::process::set_child_subreaper(Some(runner))?;
+    if oom_protected {
+        // Reset the OOM score while still root. Best effort.
+        let _ = open(OOM_SCORE, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+            .and_then(|file| rustix::io::write(file, b"0"));
+    }
+    set_thread_groups(&[])?;
+    set_thread_res_gid(gid, gid, gid)?;
+    set_thread_res_uid(uid, uid, uid)?;
+    // Must follow the change of user, which clears it.
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    if rustix::process::getppid() != Some(runner) {
+        return Err(ErrorKind::BrokenPipe.into());
+    }
+    // Close inherited descriptors on exec.
+    // SAFETY: only sets close-on-exec, which std's own descriptors already have. Old kernels may
+    // reject the call.
+    unsafe { libc::syscall(libc::SYS_close_range, 3_u32, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
+    Ok(())
+}
+
+/// Returns true if this process is protected from the OOM killer, as the unit sets up for the
+/// guard. Scripts must not inherit that.
+fn is_oom_protected() -> bool {
+    let text = OOM_SCORE.to_str().ok().and_then(|path| std::fs::read_to_string(path).ok());
+    text.and_then(|text| text.trim().parse::<i32>().ok()).is_some_and(|score| score < 0)
+}
+
+/// Returns true if the error is a transient resource shortage.
+fn is_transient(error: &io::Error) -> bool {
+    let lacks = [libc::EAGAIN, libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ETXTBSY];
+    error.raw_os_error().is_some_and(|code| lacks.contains(&code))
+}
+
+/// Maps a failure to obtain `what` to the end of a run.
+fn resource_error(what: &'static str) -> impl Fn(io::Error) -> ScriptEnd {
+    move |error| {
+        let why = format!("cannot get {what} for a script: {error}");
+        if is_transient(&error) { ScriptEnd::NotNow(why) } else { ScriptEnd::Unable(why) }
+    }
+}
+
+fn cannot_run(file: &Path, user: &Account, error: &io::Error) -> ScriptEnd {
+    let file = file.display();
+    match error.raw_os_error() {
+        _ if is_transient(error) => ScriptEnd::NotNow(format!("cannot start {file}: {error}")),
+        Some(libc::ENOENT) => {
+            ScriptEnd::Unable(format!("the interpreter in the #! line of {file} does not exist"))
+        }
+        Some(libc::EACCES) => ScriptEnd::Unable(format!(
+            "{file} cannot be run by {}: give that user access to it, its interpreter and their \
+             directories",
+            user.name
+        )),
+        Some(_) | None => {
+            ScriptEnd::Unable(format!("cannot start {file} as {}: {error}", user.name))
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! Runs real scripts as an unprivileged user. Switching users needs root, so these tests print a
+//! notice and skip otherwise.
+
+use super::{
+    directory::tests::{Scratch, checker},
+    *,
+};
+use crate::script_runner::{messages::RunId, slots::MAX_PER_OWNER};
+use lvs_base::io::runner_channel;
+use lvs_model::{GroupMove, MoveState, MoveSubject};
+use std::{collections::BTreeMap, fs, path::Path};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+
+struct Harness {
+    scratch: Scratch,
+    worker: PacketSocket,
+    runner: JoinHandle<()>,
+    worker_id: u64,
+    requests: u64,
+}
+
+/// Starts a runner with these scripts. Returns `None` unless running as root.
+fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
+    if !rustix::process::geteuid().is_root() {
+        eprintln!("SKIPPED: not root, so no script can be run as another user");
+        return None;
+    }
+    let scratch = Scratch::new();
+    scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
+    let (worker, runner) = runner_channel::pair().unwrap();
+    let runner = tokio::spawn(serve(runner, checker(), scratch.directory()));
+    Some(Harness {
+        scratch,
+        worker: PacketSocket::new(worker).unwrap(),
+        runner,
+        worker_id: 1,
+        requests: 0,
+    })
+}
+
+impl Harness {
+    async fn request(&mut self, script: &str, args: &[&str], timeout: Duration) -> RunId {
+        let subject = ScriptSubject::Server {
+            address: "10.0.0.21:3306".parse().unwrap(),
+            service: "sql".parse().unwrap(),
+            server: "r1".parse().unwrap(),
+        };
+        self.request_for(subject, script, args, timeout).await
+    }
+
+    async fn request_for(
+        &mut self,
+        subject: ScriptSubject,
+        script: &str,
+        args: &[&str],
+        timeout: Duration,
+    ) -> RunId {
+        self.requests += 1;
+        let id = RunId { life: self.worker_id, number: self.requests };
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let request = ScriptRequest { id, script: script.parse().unwrap(), args, timeout, subject };
+        self.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
+        id
+    }
+
+    async fn report(&self) -> ScriptReport {
+        let report = self.worker.receive(MAX_REPORT_BYTES);
+        timeout(Duration::from_secs(30), report).await.unwrap().unwrap().unwrap()
+    }
+
+    async fn run(&mut self, script: &str, args: &[&str]) -> (ScriptEnd, String) {
+        self.run_for(script, args, Duration::from_secs(20)).await
+    }
+
+    async fn run_for(
+        &mut self,
+        script: &str,
+        args: &[&str],
+        timeout: Duration,
+    ) -> (ScriptEnd, String) {
+        let id = self.request(script, args, timeout).await;
+        let report = self.report().await;
+        assert_eq!(report.id, id);
+        (report.ended, report.line)
+    }
+
+    /// A directory that scripts may write to, for output longer than one line.
+    fn output_dir(&self) -> String {
+        let folder = self.scratch.path("out");
+        fs::create_dir(&folder).unwrap();
+        std::os::unix::fs::chown(&folder, Some(checker().uid.as_raw()), None).unwrap();
+        folder.to_str().unwrap().to_owned()
+    }
+}
+
+/// Returns true if this PID exists and is not a zombie.
+fn is_alive(pid: &str) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
+    stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
+}
+
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < Duration::from_secs(20), "timeout waiting for {what}");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test]
+async fn exit_code_and_first_line_are_reported() {
+    let Some(mut harness) = harness(&[
+        ("good", "echo fine"),
+        ("bad", "echo >&2; echo \"no $1 here\" >&2; echo more; exit 3"),
+        ("killed", "kill -SEGV $$"),
+    ]) else {
+        return;
+    };
+    assert_eq!(harness.run("good", &[]).await, (ScriptEnd::Exited(0), "fine".to_owned()));
+    assert_eq!(
+        harness.run("bad", &["a b"]).await,
+        (ScriptEnd::Exited(3), "no a b here".to_owned())
+    );
+    assert_eq!(harness.run("killed", &[]).await.0, ScriptEnd::Killed(11));
+}
+
+#[tokio::test]
+async fn script_gets_no_privileges_environment_or_descriptors() {
+    let text = "exec >$1/said; env; pwd; umask; echo groups=$(id -G); grep -E '^(Uid|Gid|Groups|CapEff|CapPrm|CapAmb):' /proc/self/status; \
+                echo session=$(($(cut -d' ' -f6 /proc/$$/stat) - $$)); ls -l /proc/$$/fd; ulimit -c";
+    let Some(mut harness) = harness(&[("look", text)]) else { return };
+    // Descriptors that the runner inherited must not reach scripts.
+    let (leak, _other) = rustix::net::socketpair(
+        rustix::net::AddressFamily::UNIX,
+        rustix::net::SocketType::STREAM,
+        rustix::net::SocketFlags::empty(),
+        None,
+    )
+    .unwrap();
+    let folder = harness.output_dir();
+    assert_eq!(harness.run("look", &[&folder]).await, (ScriptEnd::Exited(0), String::new()));
+    let output = fs::read_to_string(Path::new(&folder).join("said")).unwrap();
+    let environment: BTreeMap<&str, &str> =
+        output.lines().filter_map(|line| line.split_once('=')).collect();
+    for (name, value) in [
+        ("LVS_ADDRESS", "10.0.0.21"),
+        ("LVS_PORT", "3306"),
+        ("LVS_SERVICE", "sql"),
+        ("LVS_SERVER", "r1"),
+        ("groups", "54322"),
+        ("session", "0"),
+    ] {
+        assert_eq!(environment.get(name), Some(&value), "{output}");
+    }
+    // Only the variables that a shell sets itself.
+    let ours =
+        ["LVS_ADDRESS", "LVS_PORT", "LVS_SERVICE", "LVS_SERVER", "PATH", "groups", "session"];
+    let others: Vec<_> = environment.keys().filter(|name| !ours.contains(name)).collect();
+    assert!(others.iter().all(|name| ["PWD", "OLDPWD", "SHLVL", "_"].contains(name)), "{others:?}");
+    for line in [
+        "/",
+        "Uid:\t54321\t54321\t54321\t54321",
+        "Gid:\t54322\t54322\t54322\t54322",
+        "CapEff:\t0000000000000000",
+        "CapPrm:\t0000000000000000",
+        "CapAmb:\t0000000000000000",
+    ] {
+        assert!(output.lines().any(|output| output == line), "{line} is not in:\n{output}");
+    }
+    assert!(!output.contains("socket:"), "{output}");
+    drop(leak);
+}
+
+#[tokio::test]
+async fn hung_script_is_killed_with_its_children() {
+    let Some(mut harness) = harness(&[(
+        "hang",
+        "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000",
+    )]) else {
+        return;
+    };
+    let folder = harness.output_dir();
+    let start = Instant::now();
+    let ended = harness.run_for("hang", &[&folder], Duration::from_millis(500)).await;
+    assert_eq!(ended, (ScriptEnd::TimedOut, "hanging".to_owned()));
+    assert!(start.elapsed() >= Duration::from_millis(500));
+    for who in ["child", "self"] {
+        let pid = fs::read_to_string(Path::new(&folder).join(who)).unwrap();
+        wait_until("the process to exit", || !is_alive(&pid)).await;
+    }
+}
+
+#[tokio::test]
+async fn leftover_children_are_killed_without_delay() {
+    let Some(mut harness) = harness(&[("leave", "sleep 1000 & echo $!; exit 0")]) else { return };
+    let (ended, child) = harness.run("leave", &[]).await;
+    assert_eq!(ended, ScriptEnd::Exited(0));
+    assert!(child.parse::<u32>().is_ok(), "{child}");
+    wait_until("the process to exit", || !is_alive(&child)).await;
+}
+
+#[tokio::test]
+async fn excess_output_is_discarded() {
+    let Some(mut harness) = harness(&[
+        ("much", "echo first; head -c 5000000 /dev/zero; exit 1"),
+        ("endless", "exec yes"),
+    ]) else {
+        return;
+    };
+    assert_eq!(harness.run("much", &[]).await, (ScriptEnd::Exited(1), "first".to_owned()));
+    assert_eq!(
+        harness.run_for("endless", &[], Duration::from_millis(300)).await,
+        (ScriptEnd::TimedOut, "y".to_owned())
+    );
+}
+
+#[tokio::test]
+async fn unrunnable_script_reports_why() {
+    let Some(mut harness) = harness(&[("interpreter", "")]) else { return };
+    harness.scratch.write("interpreter", "#!/no/such/program\n");
+    for (script, args, expected) in [
+        ("missing", &[][..], "put the script there"),
+        ("interpreter", &[], "the interpreter in the #! line of"),
+        ("interpreter", &["a\nb"], "invalid script request"),
+    ] {
+        match harness.run(script, args).await {
+            (ScriptEnd::Unable(why), line) => {
+                assert!(why.contains(expected) && line.is_empty(), "{why}")
+            }
+            other => panic!("{script}: {other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn timeout_kills_daemons_and_other_groups() {
+    let stay = "sh -c 'echo $$ >$0/$$; exec sleep 1000' $1";
+    let Some(mut harness) =
+        harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))])
+    else {
+        return;
+    };
+    let folder = harness.output_dir();
+    assert_eq!(
+        harness.run_for("escape", &[&folder], Duration::from_secs(3)).await.0,
+        ScriptEnd::TimedOut
+    );
+    let pids: Vec<String> = fs::read_dir(&folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    assert_eq!(pids.len(), 3);
+    wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
+}
+
+#[tokio::test]
+async fn slots_are_limited_and_scripts_die_with_the_runner() {
+    let Some(mut harness) =
+        harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")])
+    else {
+        return;
+    };
+    let folder = harness.output_dir();
+    for _ in 0..MAX_PER_OWNER {
+        harness.request("wait", &[&folder], Duration::from_secs(600)).await;
+    }
+    let pids = || {
+        fs::read_dir(&folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect::<Vec<_>>()
+    };
+    wait_until("all scripts to start", || pids().len() == MAX_PER_OWNER).await;
+    let (ended, _) = harness.run("good", &[]).await;
+    assert_eq!(
+        ended,
+        ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned())
+    );
+    let (address, service, server) =
+        ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
+    harness
+        .request_for(
+            ScriptSubject::Server { address, service, server },
+            "good",
+            &[],
+            Duration::from_secs(20),
+        )
+        .await;
+    assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
+    let pids = pids();
+    assert!(pids.iter().all(|pid| is_alive(pid)));
+    harness.runner.abort();
+    wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
+}
+
+#[tokio::test]
+async fn new_worker_kills_old_vip_notify_scripts() {
+    let Some(mut harness) =
+        harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")])
+    else {
+        return;
+    };
+    let (folder, long) = (harness.output_dir(), Duration::from_secs(600));
+    let (subject, state) = (MoveSubject::Vip("web".parse().unwrap()), MoveState::Master);
+    let subject = ScriptSubject::Move(GroupMove {
+        subject,
+        state,
+        priority: 100,
+        epoch: Some(5),
+        since_unix_ms: 1,
+        rivals: 0,
+    });
+    let notify_id = harness.request_for(subject, "wait", &[&folder, "move"], long).await;
+    harness.request("wait", &[&folder, "check"], long).await;
+    let is_running =
+        |who: &str| is_alive(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
+    wait_until("both scripts to start", || is_running("move") && is_running("check")).await;
+    harness.request("good", &[], long).await;
+    assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0));
+    assert!(is_running("move"), "the same worker");
+    harness.worker_id = 2;
+    harness.request("good", &[], long).await;
+    let reports = [harness.report().await, harness.report().await];
+    assert!(
+        reports.iter().any(|report| report.id == notify_id && report.ended == ScriptEnd::TimedOut),
+        "{reports:?}"
+    );
+    wait_until("the process to exit", || !is_running("move")).await;
+    assert!(is_running("check"));
+}

@@ -1,0 +1,3 @@
+//! Polls the subjects of tracks.
+
+pub(crate) mod poller;

@@ -1,0 +1,266 @@
+//! Polls the subject of a track: a file, an interface, a process or a script.
+
+use crate::{
+    local::{
+        io::process_table::{Process, WatchedProcess, find},
+        processes::ProcessState,
+    },
+    result::ProbeOutcome,
+    script_runner::{io::client::ScriptRunner, messages::ScriptSubject},
+    tracks::tracker::TrackResult,
+};
+use futures_util::FutureExt;
+use lvs_base::io::plain_file;
+use lvs_dataplane::kernel::io::address::Addresses;
+use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
+use std::{
+    io::{self, ErrorKind, Read},
+    path::Path,
+    time::Duration,
+};
+use tokio::{task::JoinHandle, time::timeout};
+
+/// Maximum size of a number file, including whitespace.
+const MAX_NUMBER_BYTES: u64 = 64;
+
+/// Polls one track repeatedly.
+#[derive(Debug)]
+pub struct TrackPoller {
+    scripts: ScriptRunner,
+    addresses: Option<Addresses>,
+    /// A pending file read. A dead network file system thus blocks only one thread.
+    pending_read: Option<JoinHandle<TrackResult>>,
+    /// A pending process search, kept for the same reason.
+    search: Option<JoinHandle<Option<Result<Process, ProcessState>>>>,
+    /// The last process found. No search runs while it is alive.
+    running: Option<WatchedProcess>,
+}
+
+impl TrackPoller {
+    pub fn new(scripts: ScriptRunner) -> Self {
+        Self { scripts, addresses: None, pending_read: None, search: None, running: None }
+    }
+
+    /// Polls once. Returns within the track's timeout, or slightly later for a script that times
+    /// out.
+    pub async fn poll(&mut self, track: &Track) -> TrackResult {
+        match &track.kind {
+            TrackKind::Script { script, args } => {
+                let subject = ScriptSubject::Track(track.name.clone());
+                match self.scripts.run_and_evaluate(subject, script, args, track.timeout).await {
+                    (ProbeOutcome::Passed, _) => TrackResult::Passed,
+                    (ProbeOutcome::Skipped, _) => TrackResult::Skipped,
+                    // A script that cannot be run counts as failed.
+                    (ProbeOutcome::Failed | ProbeOutcome::Unable, why) => TrackResult::Failed(why),
+                }
+            }
+            TrackKind::File { path, expects } => {
+                let (path, expects) = (path.clone(), *expects);
+                let reading = self
+                    .pending_read
+                    .take()
+                    .unwrap_or_else(|| tokio::task::spawn_blocking(move || file(&path, expects)));
+                self.wait(reading, track.timeout).await
+            }
+            TrackKind::Interface(interface) => {
+                let result = timeout(track.timeout, self.carrier(interface)).await;
+                result.unwrap_or_else(|_| timed_out(track.timeout))
+            }
+            TrackKind::Process(process) => self.process(process, track.timeout).await,
+        }
+    }
+
+    async fn process(&mut self, process: &ProcessCheck, limit: Duration) -> TrackResult {
+        let runs = |running: &WatchedProcess| running.exited().now_or_never().is_none();
+        if self.running.as_ref().is_some_and(runs) {
+            return TrackResult::Passed;
+        }
+        self.running = None;
+        let process = process.clone();
+        let begin =
+            || tokio::task::spawn_blocking(move || find([process].into()).into_values().next());
+        let mut search = self.search.take().unwrap_or_else(begin);
+        match timeout(limit, &mut search).await {
+            // A process that cannot be watched is searched for again next time.
+            Ok(Ok(Some(Ok(found)))) => {
+                self.running = found.watch().ok();
+                TrackResult::Passed
+            }
+            Ok(Ok(Some(Err(ProcessState::Running(_))))) => TrackResult::Passed,
+            Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => {
+                TrackResult::Failed(why)
+            }
+            Ok(Ok(None)) => TrackResult::Skipped,
+            Ok(Err(error)) => TrackResult::Failed(error.to_string()),
+            Err(_) => {
+                self.search = Some(search);
+                timed_out(limit)
+            }
+        }
+    }
+
+    async fn wait(&mut self, mut reading: JoinHandle<TrackResult>, limit: Duration) -> TrackResult {
+        match timeout(limit, &mut reading).await {
+            Ok(Ok(poll)) => poll,
+            Ok(Err(error)) => TrackResult::Failed(error.to_string()),
+            Err(_) => {
+                self.pending_read = Some(reading);
+                timed_out(limit)
+            }
+        }
+    }
+
+    async fn carrier(&mut self, interface: &str) -> TrackResult {
+        let addresses = match self.addresses.take() {
+            Some(addresses) => addresses,
+            None => match Addresses::open() {
+                Ok(addresses) => addresses,
+                Err(error) => return TrackResult::Failed(error.to_string()),
+            },
+        };
+        match self.addresses.insert(addresses).has_carrier(interface).await {
+            Ok(Some(true)) => TrackResult::Passed,
+            Ok(Some(false)) => TrackResult::Failed(format!("{interface} has no carrier")),
+            Ok(None) => TrackResult::Failed(format!("interface {interface} does not exist")),
+            Err(error) => TrackResult::Failed(error.to_string()),
+        }
+    }
+}
+
+fn timed_out(limit: Duration) -> TrackResult {
+    TrackResult::Failed(format!("timeout after {} ms", limit.as_millis()))
+}
+
+pub(crate) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
+    let shown = path.display();
+    match (expects, std::fs::metadata(path)) {
+        (_, Err(error)) if error.kind() != ErrorKind::NotFound => {
+            TrackResult::Failed(format!("cannot access {shown}: {error}"))
+        }
+        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => {
+            TrackResult::Passed
+        }
+        (FileExpectation::Present, Err(_)) => {
+            TrackResult::Failed(format!("{shown} does not exist"))
+        }
+        (FileExpectation::Absent, Ok(_)) => TrackResult::Failed(format!("{shown} exists")),
+        (FileExpectation::Number, Err(_)) => TrackResult::Number(0),
+        (FileExpectation::Number, Ok(_)) => match number(path) {
+            Ok(Some(number)) => TrackResult::Number(number),
+            Ok(None) => TrackResult::Failed(format!("{shown} does not contain an integer")),
+            Err(error) => TrackResult::Failed(format!("cannot read {shown}: {error}")),
+        },
+    }
+}
+
+fn number(path: &Path) -> io::Result<Option<i64>> {
+    let mut bytes = Vec::new();
+    plain_file::open(path)?.take(MAX_NUMBER_BYTES + 1).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.trim().parse().ok().filter(|_| bytes.len() as u64 <= MAX_NUMBER_BYTES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script_runner::messages::SCRIPTS_DISABLED;
+
+    fn track(kind: TrackKind) -> Track {
+        let second = Duration::from_secs(1);
+        let (name, vips) = ("t".parse().unwrap(), Default::default());
+        Track {
+            name,
+            kind,
+            interval: second,
+            timeout: second,
+            fall: 1,
+            rise: 1,
+            weight: None,
+            reverse: false,
+            vips,
+        }
+    }
+
+    async fn poll(kind: TrackKind) -> TrackResult {
+        TrackPoller::new(ScriptRunner::off()).poll(&track(kind)).await
+    }
+
+    #[tokio::test]
+    async fn file_presence_and_number_are_read() {
+        let dir = std::env::temp_dir().join(format!("lvs-track-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        let (there, absent) = (dir.join("there"), dir.join("absent"));
+        let file = |path: &Path, expects| TrackKind::File { path: path.to_owned(), expects };
+        for (text, found) in [
+            ("7\n", TrackResult::Number(7)),
+            (" -12 ", TrackResult::Number(-12)),
+            ("", TrackResult::Failed(format!("{} does not contain an integer", there.display()))),
+            (
+                "7.5",
+                TrackResult::Failed(format!("{} does not contain an integer", there.display())),
+            ),
+            (
+                &format!("1{}", " ".repeat(64)),
+                TrackResult::Failed(format!("{} does not contain an integer", there.display())),
+            ),
+        ] {
+            std::fs::write(&there, text).unwrap();
+            assert_eq!(poll(file(&there, FileExpectation::Number)).await, found, "{text:?}");
+        }
+        assert_eq!(poll(file(&absent, FileExpectation::Number)).await, TrackResult::Number(0));
+        assert_eq!(poll(file(&there, FileExpectation::Present)).await, TrackResult::Passed);
+        assert_eq!(poll(file(&absent, FileExpectation::Absent)).await, TrackResult::Passed);
+        assert_eq!(
+            poll(file(&absent, FileExpectation::Present)).await,
+            TrackResult::Failed(format!("{} does not exist", absent.display()))
+        );
+        assert_eq!(
+            poll(file(&there, FileExpectation::Absent)).await,
+            TrackResult::Failed(format!("{} exists", there.display()))
+        );
+        assert_eq!(
+            poll(file(&dir, FileExpectation::Number)).await,
+            TrackResult::Failed(format!("cannot read {}: not a regular file", dir.display()))
+        );
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[tokio::test]
+    async fn process_track_fails_after_exit() {
+        let path = std::env::temp_dir().join(format!("lvs-track-{}.pid", std::process::id()));
+        let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
+        std::fs::write(&path, child.id().to_string()).unwrap();
+        let track = track(TrackKind::Process(ProcessCheck::Pidfile(path.display().to_string())));
+        let mut poller = TrackPoller::new(ScriptRunner::off());
+        for _ in 0..2 {
+            assert_eq!(poller.poll(&track).await, TrackResult::Passed);
+        }
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let ended = TrackResult::Failed(format!(
+            "process {} from {} has exited",
+            child.id(),
+            path.display()
+        ));
+        let noticed = async {
+            while poller.poll(&track).await != ended {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), noticed).await.unwrap();
+        std::fs::remove_file(&path).unwrap();
+    }
+
+    #[tokio::test]
+    async fn missing_interface_fails() {
+        let found = poll(TrackKind::Interface("no-such-if".to_owned())).await;
+        assert_eq!(found, TrackResult::Failed("interface no-such-if does not exist".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn script_track_fails_without_a_runner() {
+        let found =
+            poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
+        assert_eq!(found, TrackResult::Failed(SCRIPTS_DISABLED.to_owned()));
+    }
+}

@@ -1,0 +1,118 @@
+//! Polls each of this node's tracks at its interval and publishes their states.
+
+use super::{
+    io::poller::TrackPoller,
+    tracker::{TrackState, TrackStates, Tracker},
+};
+use crate::script_runner::io::client::ScriptRunner;
+use futures_util::future::join_all;
+use lvs_model::Track;
+use std::sync::Arc;
+use tokio::{
+    sync::watch,
+    time::{MissedTickBehavior, interval},
+};
+use tokio_util::sync::CancellationToken;
+
+/// Runs until `shutdown`.
+pub async fn watch_tracks(
+    tracks: Arc<Vec<Track>>,
+    scripts: ScriptRunner,
+    out: watch::Sender<Arc<TrackStates>>,
+    shutdown: CancellationToken,
+) {
+    let followed = tracks.iter().map(|track| follow(track, scripts.clone(), &out));
+    // Polls have no side effects, so they may be cancelled at any point. Without tracks this just
+    // waits for shutdown.
+    tokio::select! {
+        () = shutdown.cancelled() => {}
+        () = async { join_all(followed).await; std::future::pending().await } => {}
+    }
+}
+
+async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<TrackStates>>) {
+    let (mut poller, mut tracker) = (TrackPoller::new(scripts), Tracker::new(track.clone()));
+    let mut due = interval(track.interval);
+    due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        due.tick().await;
+        tracker.step(poller.poll(track).await);
+        let Some(state) = tracker.state() else { continue };
+        out.send_if_modified(|states| {
+            let before = states.get(&track.name);
+            if before == Some(&state) {
+                return false;
+            }
+            match (&state, before) {
+                (TrackState::Fails { why, .. }, _) => {
+                    tracing::warn!(track = %track.name, why, "track fails")
+                }
+                (TrackState::Passes { .. }, Some(TrackState::Fails { .. })) => {
+                    tracing::info!(track = %track.name, "track passes again");
+                }
+                (TrackState::Passes { .. }, None) => {
+                    tracing::info!(track = %track.name, "track passes")
+                }
+                // Only the number changed.
+                (TrackState::Passes { .. }, Some(TrackState::Passes { .. })) => {}
+            }
+            Arc::make_mut(states).insert(track.name.clone(), state.clone());
+            true
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{FileExpectation, TrackKind};
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn tracked_file_changes_are_published() {
+        let path = std::env::temp_dir().join(format!("lvs-track-task-{}", std::process::id()));
+        let kind = TrackKind::File { path: path.clone(), expects: FileExpectation::Absent };
+        let (every, vips) = (Duration::from_millis(10), Default::default());
+        let limit = Duration::from_secs(10);
+        let track = Track {
+            name: "drain".parse().unwrap(),
+            kind,
+            interval: every,
+            timeout: limit,
+            fall: 2,
+            rise: 2,
+            weight: Some(-5),
+            reverse: false,
+            vips,
+        };
+        let (out, mut states) = watch::channel(Arc::default());
+        let shutdown = CancellationToken::new();
+        let task = tokio::spawn(watch_tracks(
+            Arc::new(vec![track.clone()]),
+            ScriptRunner::off(),
+            out,
+            shutdown.clone(),
+        ));
+        let passes = |states: &Arc<TrackStates>| {
+            states.get(&track.name) == Some(&TrackState::Passes { priority_delta: 0 })
+        };
+        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
+        std::fs::write(&path, "").unwrap();
+        let fails = TrackState::Fails {
+            cost: Some(5),
+            priority_delta: -5,
+            why: format!("{} exists", path.display()),
+        };
+        tokio::time::timeout(
+            limit,
+            states.wait_for(|found| found.get(&track.name) == Some(&fails)),
+        )
+        .await
+        .unwrap()
+        .unwrap();
+        std::fs::remove_file(&path).unwrap();
+        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
+        shutdown.cancel();
+        task.await.unwrap();
+    }
+}

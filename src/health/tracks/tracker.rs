@@ -1,0 +1,341 @@
+//! Turns the poll results of this node's tracks into their effect on its fitness or VRRP priority.
+
+use crate::{hysteresis::Hysteresis, result::ProbeOutcome};
+use lvs_model::{Fitness, Track, TrackName, VipGroup, VipName};
+use std::collections::BTreeMap;
+
+/// The result of polling a track once.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TrackResult {
+    Passed,
+    Failed(String),
+    /// The number in the tracked file.
+    Number(i64),
+    /// The poll could not run just now.
+    Skipped,
+}
+
+/// keepalived treats a larger priority loss from one track as a fault.
+const MAX_PRIORITY_LOSS: i64 = 253;
+
+/// The state of a track.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TrackState {
+    Passes {
+        /// The change to the VRRP priority.
+        priority_delta: i64,
+    },
+    Fails {
+        /// The fitness lost. `None` leaves only the last-resort fitness.
+        cost: Option<u64>,
+        /// The change to the VRRP priority: zero or negative.
+        priority_delta: i64,
+        why: String,
+    },
+}
+
+/// The state of each track. A track without a first result is absent.
+pub type TrackStates = BTreeMap<TrackName, TrackState>;
+
+/// Applies hysteresis and weights to the polls of one track.
+#[derive(Clone, Debug)]
+pub struct Tracker {
+    track: Track,
+    hysteresis: Hysteresis,
+    /// The state according to the last passing poll.
+    passed: TrackState,
+    /// The state according to the last failing poll.
+    failed: TrackState,
+}
+
+impl Tracker {
+    pub fn new(track: Track) -> Self {
+        let failed = TrackState::Fails { cost: None, priority_delta: 0, why: String::new() };
+        Self {
+            track,
+            hysteresis: Hysteresis::default(),
+            passed: TrackState::Passes { priority_delta: 0 },
+            failed,
+        }
+    }
+
+    /// Records one poll result.
+    pub fn step(&mut self, result: TrackResult) {
+        let (weight, reverse) = (self.track.signed_weight(), self.track.reverse);
+        let result = match result {
+            TrackResult::Passed if reverse => {
+                TrackResult::Failed("it passes, and `reverse` is set".to_owned())
+            }
+            TrackResult::Failed(_) if reverse => TrackResult::Passed,
+            result => result,
+        };
+        let fails = |cost: Option<i64>, priority_delta, why| TrackState::Fails {
+            cost: cost.map(i64::unsigned_abs),
+            priority_delta,
+            why,
+        };
+        let found = match result {
+            TrackResult::Passed => Some(TrackState::Passes {
+                priority_delta: weight.map_or(0, |weight| weight.max(0)),
+            }),
+            TrackResult::Skipped => None,
+            TrackResult::Failed(why) => {
+                Some(fails(weight, weight.map_or(0, |weight| weight.min(0)), why))
+            }
+            TrackResult::Number(number) => {
+                Some(match weight.map(|weight| number.saturating_mul(weight)) {
+                    None if (number != 0) != reverse => {
+                        fails(None, 0, format!("file contains {number}"))
+                    }
+                    Some(priority_delta) if priority_delta < 0 => fails(
+                        Some(priority_delta),
+                        priority_delta,
+                        format!("file contains {number}"),
+                    ),
+                    priority_delta => {
+                        TrackState::Passes { priority_delta: priority_delta.unwrap_or(0) }
+                    }
+                })
+            }
+        };
+        let outcome = match found {
+            None => ProbeOutcome::Skipped,
+            Some(passes @ TrackState::Passes { .. }) => {
+                self.passed = passes;
+                ProbeOutcome::Passed
+            }
+            Some(fails @ TrackState::Fails { .. }) => {
+                self.failed = fails;
+                ProbeOutcome::Failed
+            }
+        };
+        self.hysteresis = self.hysteresis.after(outcome, self.track.fall, self.track.rise);
+    }
+
+    /// The current state, or `None` before the first result.
+    pub fn state(&self) -> Option<TrackState> {
+        match self.hysteresis {
+            Hysteresis::Unknown | Hysteresis::Doubtful(_) => None,
+            Hysteresis::Up | Hysteresis::Suspect(_) => Some(self.passed.clone()),
+            Hysteresis::Down(_) | Hysteresis::Unable => Some(self.failed.clone()),
+        }
+    }
+}
+
+/// The remaining fitness and the reasons for each group that has failing tracks. For a VRRP group
+/// only outright faults count here; weights go through [`priority_delta_of`].
+pub fn fitness_by_group<'a>(
+    tracks: &[Track],
+    states: &TrackStates,
+    groups: impl Iterator<Item = &'a VipGroup>,
+) -> Vec<(VipName, Fitness, String)> {
+    let failing = tracks.iter().filter_map(|track| match states.get(&track.name)? {
+        TrackState::Passes { .. } => None,
+        TrackState::Fails { cost, priority_delta, why } => {
+            Some((track, cost, why, cost.is_none() || *priority_delta < -MAX_PRIORITY_LOSS))
+        }
+    });
+    let failing: Vec<_> = failing.collect();
+    let of_group = |VipGroup { name, vrrp, .. }: &VipGroup| {
+        let counts = |is_fault: bool| is_fault || vrrp.is_none();
+        let concerned = || {
+            failing
+                .iter()
+                .filter(|(track, .., is_fault)| track.applies_to(name) && counts(*is_fault))
+        };
+        let reasons: Vec<String> = concerned()
+            .map(|(track, _, why, _)| format!("track {} fails: {why}", track.name))
+            .collect();
+        let lost =
+            concerned().map(|(_, cost, ..)| cost.unwrap_or(u64::MAX)).fold(0, u64::saturating_add);
+        let left = u64::from(Fitness::FULL.0).saturating_sub(lost);
+        let fitness = match vrrp {
+            Some(_) => Fitness::NONE,
+            None => u16::try_from(left).map_or(Fitness::FULL, Fitness).max(Fitness::LAST_RESORT),
+        };
+        (!reasons.is_empty()).then(|| (name.clone(), fitness, reasons.join("; ")))
+    };
+    groups.filter_map(of_group).collect()
+}
+
+/// The change that tracks make to this node's VRRP priority, as with `weight` in
+/// keepalived.conf(5). A track without a result counts as failing, so that a starting agent does
+/// not take a group because of it.
+pub fn priority_delta_of<'a>(tracks: impl Iterator<Item = &'a Track>, states: &TrackStates) -> i64 {
+    let of_track = |track: &Track| match states.get(&track.name) {
+        Some(TrackState::Passes { priority_delta } | TrackState::Fails { priority_delta, .. }) => {
+            *priority_delta
+        }
+        None => track.signed_weight().map_or(0, |weight| weight.min(0)),
+    };
+    tracks.map(of_track).fold(0, i64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{FileExpectation, TrackKind, VrrpInstance, state::fixture::vip};
+    use std::time::Duration;
+
+    fn track(name: &str, weight: Option<i16>, vips: &[&str]) -> Track {
+        Track {
+            name: name.parse().unwrap(),
+            kind: TrackKind::File { path: "/x".into(), expects: FileExpectation::Number },
+            interval: Duration::from_secs(1),
+            timeout: Duration::from_secs(1),
+            fall: 2,
+            rise: 2,
+            weight,
+            reverse: false,
+            vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(),
+        }
+    }
+
+    fn after(weight: Option<i16>, results: &[TrackResult]) -> Option<TrackState> {
+        let mut tracker = Tracker::new(track("a", weight, &[]));
+        results.iter().for_each(|result| tracker.step(result.clone()));
+        tracker.state()
+    }
+
+    fn fails(cost: Option<u64>, priority_delta: i64, why: &str) -> Option<TrackState> {
+        Some(TrackState::Fails { cost, priority_delta, why: why.to_owned() })
+    }
+
+    fn passes(priority_delta: i64) -> Option<TrackState> {
+        Some(TrackState::Passes { priority_delta })
+    }
+
+    #[test]
+    fn track_follows_fall_and_rise() {
+        let (passed, failed) = (TrackResult::Passed, TrackResult::Failed("exit 2".to_owned()));
+        let results = [&passed, &failed, &failed, &passed, &TrackResult::Skipped, &passed]
+            .map(TrackResult::clone);
+        let states: Vec<_> =
+            (0..=results.len()).map(|count| after(Some(-20), &results[..count])).collect();
+        let down = fails(Some(20), -20, "exit 2");
+        assert_eq!(
+            states,
+            [None, passes(0), passes(0), down.clone(), down.clone(), down, passes(0)]
+        );
+        assert_eq!(after(None, std::slice::from_ref(&failed)), None);
+        // The sign affects the VRRP priority but not the fitness.
+        assert_eq!(after(Some(20), &[failed.clone(), failed]), fails(Some(20), 0, "exit 2"));
+        assert_eq!(after(Some(20), &[TrackResult::Passed]), passes(20));
+    }
+
+    #[test]
+    fn reverse_flips_the_weight_like_keepalived() {
+        let after = |weight, result: &TrackResult| {
+            let mut tracker = Tracker::new(Track { reverse: true, ..track("a", weight, &[]) });
+            (0..2).for_each(|_| tracker.step(result.clone()));
+            tracker.state()
+        };
+        let (passed, failed) = (TrackResult::Passed, TrackResult::Failed("exit 2".to_owned()));
+        let why = "it passes, and `reverse` is set";
+        assert_eq!([after(None, &passed), after(None, &failed)], [fails(None, 0, why), passes(0)]);
+        assert_eq!(
+            [after(Some(10), &passed), after(Some(10), &failed)],
+            [fails(Some(10), -10, why), passes(0)]
+        );
+        assert_eq!(
+            [after(Some(-10), &passed), after(Some(-10), &failed)],
+            [fails(Some(10), 0, why), passes(10)]
+        );
+        let zero = fails(None, 0, "file contains 0");
+        assert_eq!(
+            [after(None, &TrackResult::Number(0)), after(None, &TrackResult::Number(3))],
+            [zero, passes(0)]
+        );
+        assert_eq!(
+            after(Some(5), &TrackResult::Number(3)),
+            fails(Some(15), -15, "file contains 3")
+        );
+    }
+
+    #[test]
+    fn number_times_weight_fails_if_negative() {
+        let number = |weight, number| {
+            after(weight, &[TrackResult::Number(number), TrackResult::Number(number)])
+        };
+        assert_eq!(
+            (number(None, 0), number(Some(5), 7), number(Some(-5), 0)),
+            (passes(0), passes(35), passes(0))
+        );
+        assert_eq!(number(None, 3), fails(None, 0, "file contains 3"));
+        assert_eq!(number(Some(-5), 7), fails(Some(35), -35, "file contains 7"));
+        assert_eq!(number(Some(5), -7), fails(Some(35), -35, "file contains -7"));
+        assert_eq!(
+            number(Some(-999), i64::MAX),
+            fails(Some(1 << 63), i64::MIN, "file contains 9223372036854775807")
+        );
+    }
+
+    #[test]
+    fn costs_add_up_per_group_down_to_last_resort() {
+        let tracks = [
+            track("a", Some(-200), &[]),
+            track("b", Some(-300), &["web"]),
+            track("c", None, &["db"]),
+            track("d", None, &[]),
+        ];
+        let state =
+            |cost, why: &str| TrackState::Fails { cost, priority_delta: 0, why: why.to_owned() };
+        let states: TrackStates = [
+            ("a", state(Some(200), "x")),
+            ("b", state(Some(300), "y")),
+            ("c", state(None, "z")),
+            ("d", TrackState::Passes { priority_delta: 0 }),
+        ]
+        .map(|(name, state)| (name.parse().unwrap(), state))
+        .into();
+        let groups = ["db", "mail", "web"].map(|name| vip(name, 1));
+        let fitness: Vec<_> = fitness_by_group(&tracks, &states, groups.iter());
+        let expected = [
+            ("db", 1, "track a fails: x; track c fails: z"),
+            ("mail", 800, "track a fails: x"),
+            ("web", 500, "track a fails: x; track b fails: y"),
+        ];
+        assert_eq!(
+            fitness,
+            expected.map(|(group, left, why)| (
+                group.parse().unwrap(),
+                Fitness(left),
+                why.to_owned()
+            ))
+        );
+        assert_eq!(fitness_by_group(&tracks, &TrackStates::new(), groups.iter()), []);
+    }
+
+    #[test]
+    fn vrrp_weight_changes_priority_and_no_weight_is_a_fault() {
+        let tracks = [
+            track("a", Some(-10), &[]),
+            track("b", Some(30), &[]),
+            track("c", None, &[]),
+            track("d", Some(-254), &[]),
+        ];
+        let group = VipGroup { vrrp: Some(VrrpInstance::new(51)), ..vip("web", 1) };
+        let after = |result: &TrackResult| -> TrackStates {
+            let state = |track: &Track| {
+                (
+                    track.name.clone(),
+                    after(track.weight, &[result.clone(), result.clone()]).unwrap(),
+                )
+            };
+            tracks.iter().map(state).collect()
+        };
+        let effects = |states: &TrackStates| {
+            (
+                priority_delta_of(tracks[..2].iter(), states),
+                fitness_by_group(&tracks, states, std::iter::once(&group)),
+            )
+        };
+        assert_eq!(effects(&TrackStates::new()), (-10, vec![]), "no results yet");
+        assert_eq!(effects(&after(&TrackResult::Passed)), (30, vec![]));
+        let why = "track c fails: x; track d fails: x".to_owned();
+        assert_eq!(
+            effects(&after(&TrackResult::Failed("x".to_owned()))),
+            (-10, vec![(group.name.clone(), Fitness::NONE, why)])
+        );
+    }
+}
