@@ -80,32 +80,6 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// Reads both clocks cheaply: Unix time is read once a second and extrapolated in between.
-pub struct QuickClocks {
-    clock: Arc<dyn Clock>,
-    read: BothClocks,
-}
-
-/// Time for which a reading of Unix time is reused.
-const UNIX_STANDS: Duration = Duration::from_secs(1);
-
-impl QuickClocks {
-    pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let read = BothClocks { boot: clock.now(), unix: clock.unix_now() };
-        Self { clock, read }
-    }
-
-    pub fn now(&mut self) -> BothClocks {
-        let boot = self.clock.now();
-        let since = boot - self.read.boot;
-        if since >= UNIX_STANDS {
-            self.read = BothClocks { boot, unix: self.clock.unix_now() };
-            return self.read;
-        }
-        BothClocks { boot, unix: self.read.unix + since }
-    }
-}
-
 /// The kernel's `CLOCK_BOOTTIME` (`clock_gettime(2)`).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;

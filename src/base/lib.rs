@@ -1,4 +1,12 @@
-//! Small utilities shared by all other crates.
+//! Small utilities shared by all other crates. Nothing here knows about clusters or IPVS.
+//!
+//! - Time: [`clock`] and [`debounce`].
+//! - Tasks: [`tasks`] supervises them.
+//! - Limits per host: [`host`], [`per_source`] and [`rate_limit`].
+//! - Messages: [`errors`] formats error chains, and [`repeats`] throttles log lines.
+//! - Input: [`text`] decodes files and detects pasting mistakes.
+//! - The operating system: [`io`] has durable files, privileges and memory locking.
+//! - [`build_info`] has the version and commit.
 
 pub mod build_info;
 pub mod clock;

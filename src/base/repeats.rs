@@ -17,7 +17,8 @@ pub struct LogThrottle {
 }
 
 impl LogThrottle {
-    /// Counts one occurrence. If a line is due, returns the number of occurrences since the last line, this one included.
+    /// Counts one occurrence. If a line is due, returns the number of occurrences since the last
+    /// line, this one included.
     pub fn due(&mut self, now: BootInstant) -> Option<u64> {
         self.occurrences = self.occurrences.saturating_add(1);
         if self.logged.is_some_and(|logged| now < logged + LOG_INTERVAL) {

@@ -55,16 +55,6 @@ pub fn configure_allocator() {
     }
 }
 
-/// Returns free pages in the middle of the heap to the kernel (malloc_trim(3)). A change to
-/// thousands of servers briefly needs much more memory than its result.
-pub fn trim_heap() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: `malloc_trim` may be called at any time.
-    unsafe {
-        libc::malloc_trim(0);
-    }
-}
-
 /// Locks current and future pages as they are touched, and pre-faults spare heap and stack.
 ///
 /// # Errors
@@ -209,7 +199,7 @@ mod tests {
     #[test]
     fn dropping_program_pages_lowers_rss() {
         // Needs its own process: concurrent tests would fault the pages back in.
-        let test = "io::memory::tests::a_start_is_forgotten";
+        let test = "io::memory::tests::drop_pages_in_child";
         let output = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", test, "--ignored"])
             .output()
@@ -220,7 +210,7 @@ mod tests {
 
     #[test]
     #[ignore = "runs in a child process of the test above"]
-    fn a_start_is_forgotten() {
+    fn drop_pages_in_child() {
         // Touch every page, so that there is something to drop.
         for segment in program_segments() {
             // SAFETY: the segment is mapped and readable.

@@ -161,7 +161,7 @@ mod tests {
 
     /// Set in the child that drops its privileges; the test process must keep its own.
     const CHILD: &str = "LVS_AGENT_TEST_PRIVILEGE";
-    const TEST: &str = "io::privilege::tests::what_is_given_up_stays_given_up_in_this_process_and_in_what_it_starts";
+    const TEST: &str = "io::privilege::tests::dropped_privileges_stay_dropped_in_children";
 
     fn status(text: &str) -> BTreeMap<&str, &str> {
         text.lines()
@@ -180,7 +180,7 @@ mod tests {
 
     /// Runs in a child process with the privileges of the test run: all as root, none otherwise.
     #[test]
-    fn what_is_given_up_stays_given_up_in_this_process_and_in_what_it_starts() {
+    fn dropped_privileges_stay_dropped_in_children() {
         if std::env::var_os(CHILD).is_none() {
             let output = Command::new(std::env::current_exe().unwrap())
                 .args(["--exact", TEST, "--nocapture", "--test-threads=1"])

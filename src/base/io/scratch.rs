@@ -20,16 +20,16 @@ impl Scratch {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let memory = Path::new("/dev/shm");
         let parent = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
-        let path = parent.join(format!("lvs-agent-raft-{}-{number}", std::process::id()));
+        let path = parent.join(format!("lvs-agent-test-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).unwrap();
+        fs::create_dir_all(&path).expect("the temporary directory is writable");
         Self(path)
     }
 
     /// Creates a subdirectory.
     pub fn nested(&self) -> Self {
         let path = self.0.join("nested");
-        fs::create_dir_all(&path).unwrap();
+        fs::create_dir_all(&path).expect("the temporary directory is writable");
         Self(path)
     }
 
